@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import type { BlobReader, BlobSource, GrowingBlob } from '../core/content-store.ts'
+import type { BlobReader, BlobSource, GrowingBlob, StoreStatus } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { Progress } from './planner/messages.ts'
@@ -7,6 +7,7 @@ import type { Progress } from './planner/messages.ts'
 export interface DownloadStore {
   reader(): BlobReader
   source(): BlobSource
+  status(): Pick<StoreStatus, 'problem'>
 }
 
 /** A complete but uncommitted download up to this size is hashed, to learn whether it was corrupt. */
@@ -25,8 +26,8 @@ export class Downloads {
   }
 
   /**
-   * Returns a download's progress, or undefined if it is missing or unreadable. The state `wrong` means that it was
-   * complete but failed its digest check. Never rejects.
+   * Returns a download's progress, or undefined if it is missing, unreadable or abandoned. The state `wrong` means that
+   * it was complete but failed its digest check. Never rejects.
    */
   async look(key: FlightKey): Promise<Progress | undefined> {
     const text = keyText(key)
@@ -43,8 +44,11 @@ export class Downloads {
         blob = raced ?? blob
       }
       const { state, reachedBytes, sizeBytes } = await blob.look()
-      if (state !== 'gone') return { state, offset: reachedBytes, sizeBytes }
-      const isWhole = sizeBytes !== undefined && sizeBytes > 0 && reachedBytes === sizeBytes
+      // A containerd that dies leaves its downloads in place, so only the lost connection shows that they have ended.
+      const isRunning = state === 'open' && this.#store.status().problem === undefined
+      if (isRunning || state === 'done') return { state, offset: reachedBytes, sizeBytes }
+      const isWhole =
+        state === 'gone' && sizeBytes !== undefined && sizeBytes > 0 && reachedBytes === sizeBytes
       if (isWhole && sizeBytes <= maxJudgedBytes) return await this.#judge(key, blob, sizeBytes)
     } catch {
       // An unreadable download is treated as gone.

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import type { PeerView } from '../../lib/core/ops-view.ts'
+import { defaultFlightSettings } from '../../lib/flights/planner/settings.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
@@ -96,6 +97,28 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     await leader.starling.start()
     await lab.cluster.waitWhole()
     assert.ok(sentByUpstream(lab) <= 2.3 * sizeOf(image), `${sentByUpstream(lab)} bytes came from upstream`)
+  })
+
+  it("is given up by a leader whose containerd dies, before the download's own timeout", async () => {
+    const { name, image, big } = await newImage(lab, 16 * mib)
+    const pulls = new Map(lab.nodes.map((node) => [node, outcome(node.containerd.pull(name))]))
+    const leader = await leaderOf(big, lab.nodes)
+    await leader.containerd.kill()
+    try {
+      const isLeading = async () =>
+        (await flightsOf(leader)).some(({ digest, role }) => digest === big && role === 'lead')
+      await eventually(async () => !(await isLeading()), {
+        what: 'the leader resigns',
+        timeoutMs: defaultFlightSettings.ceilingMs / 2,
+      })
+      const others = lab.nodes.filter((node) => node !== leader)
+      for (const node of others) assert.equal(await pulls.get(node), 'pulled')
+      await rightEverywhere(others, image)
+    } finally {
+      await Promise.all(pulls.values())
+      await leader.containerd.restart()
+      await leader.starling.waitReady()
+    }
   })
 
   for (const status of [429, 401]) {

@@ -43,8 +43,28 @@ function storeOf(body: Uint8Array) {
     close: async () => {},
   }
   const source = { kind: 'oci-layout', path: '/nowhere' } as const
-  return { download, downloads: new Downloads({ reader: () => reader, source: () => source }) }
+  const status = { problem: undefined as string | undefined }
+  const downloads = new Downloads({ reader: () => reader, source: () => source, status: () => status })
+  return { download, downloads, status }
 }
+
+test('an unfinished download counts as gone while containerd is unavailable', async () => {
+  const { download, downloads, status } = storeOf(bytes)
+  download.reachedBytes = 1000
+  assert.equal((await downloads.look(key))?.state, 'open')
+  status.problem = 'nothing listens on the socket'
+  assert.equal(await downloads.look(key), undefined)
+  assert.equal(download.closed, download.opened)
+  status.problem = undefined
+  assert.equal((await downloads.look(key))?.state, 'open')
+})
+
+test('a committed download stays usable while containerd is unavailable', async () => {
+  const { download, downloads, status } = storeOf(bytes)
+  download.state = 'done'
+  status.problem = 'nothing listens on the socket'
+  assert.equal((await downloads.look(key))?.state, 'done')
+})
 
 test('a download that vanishes after its last byte counts as cancelled if its digest matches', async () => {
   const { download, downloads } = storeOf(bytes)

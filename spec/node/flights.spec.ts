@@ -106,6 +106,7 @@ describe('flights of a node', () => {
           close: async () => {},
         }),
         source: () => ({ kind: 'oci-layout', path: '/nowhere' }),
+        status: () => ({ problem: undefined }),
       },
       clock: { monotonicMs: () => performance.now(), wallMs: () => Date.now() },
       log: recordingLog(),
