@@ -5,8 +5,8 @@ import { totalUploadRate, uploadLoadHeader } from './plan/upload-load.ts'
 import type { TransferDeps, TransferJob } from './transfer-job.ts'
 
 const checkIntervalMs = 500
-/** A comparison with the registry's rate costs the holder a request. */
-const compareIntervalMs = 2000
+/** A comparison with the registry's rate costs the holder a request, so there is one for each sample of its rate. */
+const compareIntervalMs = 1000
 const loadTimeoutMs = 1000
 
 /** Finds out whether one transfer should leave a slow holder for the registry. */
@@ -53,7 +53,9 @@ export class FallbackWatch {
     if (await ask(undefined)) return true
     if (rate === undefined || now() < (this.#nextComparisonMs.get(peerId) ?? 0)) return false
     this.#nextComparisonMs.set(peerId, now() + compareIntervalMs)
-    const totalRate = totalUploadRate(rate, (await this.#currentLoad(peer)) ?? rates?.loadOf(peerId))
+    const load = (await this.#currentLoad(peer)) ?? rates?.loadOf(peerId)
+    // On a slow link that request takes as long as a sample, so there may be a newer rate.
+    const totalRate = totalUploadRate(rates?.sustained(peerId, now()) ?? rate, load)
     return totalRate !== undefined && (await ask(totalRate))
   }
 

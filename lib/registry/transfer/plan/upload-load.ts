@@ -17,14 +17,20 @@ export function formatUploadLoad(
   return Number.isFinite(limit) ? `peers=${peers}, limit=${Math.floor(limit)}` : `peers=${peers}`
 }
 
-/** Whether the holder may delay responses on purpose. Earlier releases send no header, so they may. */
+/** A holder that sends no valid header is assumed to serve one peer at `undeclaredLimit`. */
+function parseUploadLoad(header: string | undefined): { peers: number; limit: number } {
+  const match = /^peers=([1-9]\d{0,5})(?:, limit=(\d{1,16}))?(?:,|$)/.exec(header ?? '')
+  if (match === null) return { peers: 1, limit: undeclaredLimit }
+  return { peers: Number(match[1]), limit: Number(match[2] ?? Number.POSITIVE_INFINITY) }
+}
+
+/** Whether the holder may delay responses on purpose. */
 export function declaresLimit(header: string | undefined): boolean {
-  return header === undefined || header.includes('limit=')
+  return Number.isFinite(parseUploadLoad(header).limit)
 }
 
 /** Estimates a holder's total upload rate from the rate received here. Undefined if a configured limit explains that rate. */
 export function totalUploadRate(bytesPerSecond: number, header: string | undefined): number | undefined {
-  const match = /^peers=([1-9]\d{0,5})(?:, limit=(\d{1,16}))?(?:,|$)/.exec(header ?? '')
-  const limit = match === null ? undeclaredLimit : Number(match[2] ?? Number.POSITIVE_INFINITY)
-  return bytesPerSecond * limitTolerance >= limit ? undefined : bytesPerSecond * Number(match?.[1] ?? 1)
+  const { peers, limit } = parseUploadLoad(header)
+  return bytesPerSecond * limitTolerance >= limit ? undefined : bytesPerSecond * peers
 }
