@@ -5,6 +5,19 @@ import { type MachineAddress, machineAddresses } from './machine-addresses.ts'
 const cacheMs = 10
 /** Below containerd's 30 s timeout for response headers. A longer outage counts as a change of the network. */
 const maxOutageMs = 25_000
+/**
+ * An outage lasts this long after the carrier is back. Linux takes three seconds to give up an ARP or NDP resolution,
+ * and a new connection fails together with a resolution that began during the outage.
+ */
+const settleMs = 3000
+
+interface Outage {
+  readonly beganMs: number
+  /** When the link last went down, which is later than `beganMs` if it flaps. */
+  readonly downMs: number
+  /** When the link came back. Undefined while it is down. */
+  readonly upMs: number | undefined
+}
 
 export interface LinkWatchOptions {
   /** This node's preferred address in the cluster. */
@@ -20,7 +33,7 @@ export interface LinkWatchOptions {
 export class LinkWatch {
   readonly #options: LinkWatchOptions
   #device: string | undefined
-  #downSinceMs: number | undefined
+  #outage: Outage | undefined
   #checkedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: LinkWatchOptions) {
@@ -28,22 +41,28 @@ export class LinkWatch {
     this.check()
   }
 
-  /** The monotonic time at which the current outage was noticed, or undefined if the link is up. */
+  /** The monotonic time at which the link was last seen going down, or undefined if it is up and has settled. */
   downSinceMs(): number | undefined {
     if (this.#options.clock.monotonicMs() - this.#checkedMs >= cacheMs) this.check()
-    return this.#downSinceMs
+    return this.#outage?.downMs
   }
 
   /** Call this periodically, so that the interface is known before it fails. */
   check(machine = (this.#options.machine ?? machineAddresses)()): void {
     const nowMs = this.#options.clock.monotonicMs()
     this.#checkedMs = nowMs
-    if (this.#device !== undefined && !machine.some(({ device }) => device === this.#device)) {
-      this.#downSinceMs ??= nowMs
-      if (nowMs - this.#downSinceMs < maxOutageMs) return
-    }
-    this.#downSinceMs = undefined
+    const isDown = this.#device !== undefined && !machine.some(({ device }) => device === this.#device)
+    this.#outage = nextOutage(this.#outage, isDown, nowMs)
+    if (this.#outage !== undefined) return
     const host = this.#options.host()
     this.#device = machine.find((address) => address.host === host)?.device
   }
+}
+
+function nextOutage(outage: Outage | undefined, isDown: boolean, nowMs: number): Outage | undefined {
+  if (outage === undefined) return isDown ? { beganMs: nowMs, downMs: nowMs, upMs: undefined } : undefined
+  if (nowMs - outage.beganMs >= maxOutageMs) return undefined
+  if (isDown) return outage.upMs === undefined ? outage : { ...outage, downMs: nowMs, upMs: undefined }
+  const upMs = outage.upMs ?? nowMs
+  return nowMs - upMs < settleMs ? { ...outage, upMs } : undefined
 }

@@ -37,7 +37,7 @@ export class RegistryFallback {
   /** The start of the last link outage during which each registry was still reachable. */
   readonly #reachedDuringOutage = new LRUCache<string, number>({ max: maxEntries })
 
-  /** @param linkDownSinceMs returns when this node's link went down, or undefined while it is up */
+  /** @param linkDownSinceMs returns when this node's link went down, or undefined once it is usable again */
   constructor(
     upstream: Pick<UpstreamReach, 'isReachable'>,
     clock: Clock,
@@ -48,7 +48,7 @@ export class RegistryFallback {
     this.#linkDownSinceMs = linkDownSinceMs
   }
 
-  /** Whether the link is down and no probe has reached the registry since, for example through a second interface. */
+  /** Whether the link went down and no probe has reached the registry since, for example through a second interface. */
   isOffline(registry: string): boolean {
     const sinceMs = this.#linkDownSinceMs()
     if (sinceMs === undefined || this.#reachedDuringOutage.get(registry) === sinceMs) return false

@@ -7,11 +7,11 @@ import { RegistryFallback } from '../../lib/routing/registry-fallback.ts'
 const uplink = { host: '192.0.2.1', prefixBits: 24, device: 'eth0' }
 const bridge = { host: '198.51.100.1', prefixBits: 24, device: 'cni0' }
 
-function setUp(isRegistryReachable = false) {
+function setUp(registry = { isReachable: false }) {
   const state = { nowMs: 0, machine: [uplink, bridge] as MachineAddress[] }
   const clock = { monotonicMs: () => state.nowMs, wallMs: () => 0 }
   const link = new LinkWatch({ host: () => state.machine[0]?.host, machine: () => state.machine, clock })
-  const upstream = { isReachable: async () => isRegistryReachable }
+  const upstream = { isReachable: async () => registry.isReachable }
   const fallback = new RegistryFallback(upstream, clock, () => link.downSinceMs())
   return async function isOfflineAfter(delayMs: number, machine: MachineAddress[]) {
     Object.assign(state, { nowMs: state.nowMs + delayMs, machine })
@@ -25,7 +25,25 @@ describe('a node', () => {
     assert.equal(await isOfflineAfter(1000, [uplink, bridge]), false)
     assert.equal(await isOfflineAfter(1000, [bridge]), true)
     assert.equal(await isOfflineAfter(8000, [bridge]), true)
+  })
+
+  it('stays offline after its link is back, until address resolutions from the outage have failed', async () => {
+    const isOfflineAfter = setUp()
+    assert.equal(await isOfflineAfter(1000, [bridge]), true)
+    assert.equal(await isOfflineAfter(5000, [uplink, bridge]), true)
+    assert.equal(await isOfflineAfter(2900, [uplink, bridge]), true)
     assert.equal(await isOfflineAfter(100, [uplink, bridge]), false)
+  })
+
+  it('is online earlier if a probe reaches the registry, and offline again if the link flaps', async () => {
+    const registry = { isReachable: false }
+    const isOfflineAfter = setUp(registry)
+    assert.equal(await isOfflineAfter(1000, [bridge]), true)
+    registry.isReachable = true
+    assert.equal(await isOfflineAfter(5000, [uplink, bridge]), true)
+    assert.equal(await isOfflineAfter(100, [uplink, bridge]), false)
+    registry.isReachable = false
+    assert.equal(await isOfflineAfter(100, [bridge]), true)
   })
 
   it('is not offline when its address changes or another interface disappears', async () => {
@@ -41,8 +59,15 @@ describe('a node', () => {
     assert.equal(await isOfflineAfter(1000, []), false)
   })
 
+  it('counts a flapping link as one outage for that limit', async () => {
+    const isOfflineAfter = setUp()
+    for (let second = 0; second < 25; second++)
+      assert.equal(await isOfflineAfter(1000, second % 2 === 0 ? [] : [uplink]), true)
+    assert.equal(await isOfflineAfter(1000, []), false)
+  })
+
   it('is not offline once a new probe reaches the registry through another interface', async () => {
-    const isOfflineAfter = setUp(true)
+    const isOfflineAfter = setUp({ isReachable: true })
     assert.equal(await isOfflineAfter(1000, [bridge]), true)
     assert.equal(await isOfflineAfter(1000, [bridge]), true)
     assert.equal(await isOfflineAfter(1000, [bridge]), true)

@@ -31,7 +31,7 @@ export interface FaultContext {
 }
 
 /**
- * The unavoidable effect of a fault on the victim's own pull. Apart from `freedSlotDuring` in round.ts, these are
+ * The unavoidable effect of a fault on the victim's own pull. Apart from `freedSlotSince` in round.ts, these are
  * the suite's only exceptions.
  *
  * - `impaired`: the fault affects the machine, so the pull is compared with a control that suffers the same fault.

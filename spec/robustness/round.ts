@@ -140,7 +140,7 @@ async function compareVictim(round: Round, victim: MirrorNode, times: FaultTimes
   const control = await resultOf(round, testbed.control)
   if (effect === undefined) return { pull, control }
   const couldNotConnect =
-    plan.fault === 'link-down' && pull.error !== undefined && !freedSlotDuring(victim, times)
+    plan.fault === 'link-down' && pull.error !== undefined && !(await freedSlotSince(victim, times.active))
   if (effect === 'aborted' || couldNotConnect) {
     await waitForCri(victim)
     startPulls(round, [victim])
@@ -160,16 +160,15 @@ async function compareVictim(round: Round, victim: MirrorNode, times: FaultTimes
 
 /**
  * A pull fails, with or without a mirror, if containerd opens a connection to the registry while the link is down. The
- * mirror is responsible only if it sent containerd there, or freed a download slot, after it could have noticed the outage.
+ * mirror is responsible if it sent containerd there, or freed a download slot, between the start of the outage and the
+ * failure. That includes the time after the repair.
  */
-function freedSlotDuring({ starling }: MirrorNode, { active, repaired }: FaultTimes): boolean {
-  const noticed = new Date(Date.parse(active) + noticeMs).toISOString()
+async function freedSlotSince({ starling }: MirrorNode, outageStart: string): Promise<boolean> {
+  await delay(noticeMs)
+  const noticed = new Date(Date.parse(outageStart) + noticeMs).toISOString()
   return starling
     .logs()
-    .filter(
-      ({ msg, fromPeer, time }) =>
-        msg === 'request' && fromPeer === false && time > noticed && time < repaired,
-    )
+    .filter(({ msg, fromPeer, time }) => msg === 'request' && fromPeer === false && time > noticed)
     .some(
       ({ status, reason }) => status === 404 || /^requeued|no peer can serve the rest/.test(String(reason)),
     )

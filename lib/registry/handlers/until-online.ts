@@ -4,7 +4,7 @@ import type { RegistryControl } from '../../core/lookup.ts'
 const pollMs = 100
 
 /**
- * Waits while this machine's network link is down. Call it before any response that frees a download slot of containerd
+ * Waits while this machine's network link is down or settling. Call it before any response that frees a download slot of containerd
  * without completing the blob. A direct download survives a short outage on its open connection, but the next request
  * in that slot may need a new one, and containerd fails the pull if it cannot connect. The control plane limits the
  * wait. Never rejects.
