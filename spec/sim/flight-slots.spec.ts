@@ -76,11 +76,26 @@ test(`waits never form a cycle when a node is killed and its peers take over (se
     fc.property(rollouts, fc.nat(1500), (options, atMs) => {
       const cluster = new SlotCluster(options)
       cluster.run(atMs)
-      Object.assign(cluster.nodes[0] ?? {}, { fault: 'killed' })
+      Object.assign(cluster.nodes[0] ?? {}, { fault: 'killed', knownDeadAtMs: atMs })
       assert.equal(finish(cluster).deadlockedMs, 0)
     }),
     { seed, numRuns },
   )
+})
+
+test("followers that two stewards make each other's parents separate within two seconds", () => {
+  let cycles = 0
+  for (let round = 0; round < 150; round++) {
+    const pulls = Array(4).fill(image('a', 30, 18 * mib, round))
+    const cluster = new SlotCluster({ ...base, pulls, seed: round, spreadMs: 100 })
+    cluster.run(100 + 7 * round)
+    // Until its death is known, the stand-ins of this steward assign parents on their own.
+    Object.assign(cluster.nodes[0] ?? {}, { fault: 'killed', knownDeadAtMs: cluster.nowMs + 600 })
+    const { longestFollowCycleMs } = finish(cluster)
+    assert.ok(longestFollowCycleMs <= 2000, `round ${round}: ${longestFollowCycleMs} ms`)
+    if (longestFollowCycleMs > 0) cycles++
+  }
+  assert.ok(cycles > 0, 'no round had a cycle')
 })
 
 for (const [sizeMib, layers] of [

@@ -240,7 +240,7 @@ export class Claimant {
         claim: this.#claims.get(message),
         isHeld: this.#view.isHeld(message),
       }
-      const word = statusFor(own, this.#conditions(nowMs))
+      const word = statusFor(from, own, this.#conditions(nowMs))
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {
       const role = this.#roles.get(keyText(message))

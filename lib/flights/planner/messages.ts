@@ -60,10 +60,18 @@ export type FlightMessage =
   /** To a parent: requests its status. */
   | ({ readonly type: 'ask' } & FlightKey)
   /** The parent's status. `quietMs`: time since a leader's download grew. */
-  | ({ readonly type: 'word'; readonly quietMs: number } & FlightKey & Progress)
+  | ({
+      readonly type: 'word'
+      readonly quietMs: number
+      /** A follower's own parent, that node's parent, and so on. Nodes of 0.1.0 neither send nor read this. */
+      readonly ancestors?: readonly PeerId[]
+    } & FlightKey &
+      Progress)
 
 /** The limit for each of a claim's lists of peers. */
 export const maxNamedPeers = 6
+/** A status names this many ancestors, which keeps it within one datagram. A longer cycle ends by timeout. */
+export const maxAncestors = 16
 
 const types = ['claim', 'verdict', 'progress', 'ask', 'word'] as const
 const states = ['absent', 'open', 'done', 'gone', 'wrong', 'stuck'] as const
@@ -87,6 +95,7 @@ const field = {
   quiet: 14,
   cannotWait: 15,
   patient: 16,
+  ancestor: 17,
 } as const
 
 const code = <T>(list: readonly T[], value: T): number => list.indexOf(value) + 1
@@ -113,7 +122,11 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
     if (message.parent !== undefined) writer.bytes(field.parent, publicKeyFromPeerId(message.parent))
   }
   if (message.type === 'verdict') writer.uint(field.interval, message.intervalMs)
-  if (message.type === 'word') writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
+  if (message.type === 'word') {
+    writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
+    for (const peer of message.ancestors?.slice(0, maxAncestors) ?? [])
+      writer.bytes(field.ancestor, publicKeyFromPeerId(peer))
+  }
   if ('cannotWait' in message) writer.uint(field.cannotWait, 1)
   if ('isPatient' in message) writer.uint(field.patient, 1)
   const body = writer.finishVersioned(flightsVersion)
@@ -132,6 +145,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const numbers = new Map<number, number>()
   const lost: PeerId[] = []
   const holders: PeerId[] = []
+  const ancestors: PeerId[] = []
   let parent: PeerId | undefined
   let registry = ''
   let digest: FlightKey['digest'] | undefined
@@ -142,6 +156,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.digest) digest = digestFromBytes(entry.fixedBytes(digestSizeBytes))
       else if (entry.number === field.lost) add(lost, entry)
       else if (entry.number === field.holder) add(holders, entry)
+      else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
       else if (entry.number <= field.patient) numbers.set(entry.number, entry.uint())
     },
@@ -170,7 +185,10 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   }
   const state = states[number('state') - 1]
   if (state === undefined) return undefined
-  if (type === 'word') return { type, ...key, state, offset, sizeBytes, quietMs: number('quiet') }
+  if (type === 'word') {
+    const word = { type, ...key, state, offset, sizeBytes, quietMs: number('quiet') }
+    return ancestors.length > 0 ? { ...word, ancestors } : word
+  }
   if (role !== 'lead' && role !== 'follow') return undefined
   return { type, ...key, role, parent, slots, state, offset, sizeBytes }
 }
@@ -179,6 +197,6 @@ function peerOf(entry: Field): PeerId {
   return peerIdFromPublicKey(entry.fixedBytes(publicKeySizeBytes))
 }
 
-function add(list: PeerId[], entry: Field): void {
-  if (list.length < maxNamedPeers) list.push(peerOf(entry))
+function add(list: PeerId[], entry: Field, limit = maxNamedPeers): void {
+  if (list.length < limit) list.push(peerOf(entry))
 }

@@ -1,6 +1,14 @@
 /** Decides when a follower leaves its parent, and what a parent reports so that its children can decide. */
+import type { PeerId } from '../../core/peer-id.ts'
 import type { Progress } from './messages.ts'
-import { backlogBytes, hasStarted, type OwnRole, type PendingClaim, reachedBytes } from './roles.ts'
+import {
+  ancestorsOf,
+  backlogBytes,
+  hasStarted,
+  type OwnRole,
+  type PendingClaim,
+  reachedBytes,
+} from './roles.ts'
 import type { FlightSettings } from './settings.ts'
 
 /** The state of this node at the time of a decision. */
@@ -64,21 +72,28 @@ export function isQueued(role: OwnRole, conditions: Conditions): boolean {
 /**
  * The status for a child. A node that holds the blob is `done`, because the child may still be reading. A node with a
  * pending claim is `open`, because its verdict may be in transit. Only a leader reports its time without progress.
+ *
+ * Invariant "follow cycles are short-lived": one steward never builds a cycle, but two that disagree can, for example
+ * just after a third has died. Each status therefore lists the follower's ancestors, and a child that is among them is
+ * told that its parent is `gone`.
  */
 export function statusFor(
+  child: PeerId,
   own: {
     readonly role: OwnRole | undefined
     readonly isHeld: boolean
     readonly claim: PendingClaim | undefined
   },
   conditions: Conditions,
-): Progress & { quietMs: number } {
+): Progress & { quietMs: number; ancestors?: readonly PeerId[] } {
   const { role, isHeld, claim } = own
   const { nowMs } = conditions
   if (role !== undefined) {
     const quietMs = role.role === 'lead' ? nowMs - role.grewMs : 0
     if (!role.isPatient && isQueued(role, conditions)) return { ...role.progress, state: 'absent', quietMs }
-    return { ...reportedProgress(role, conditions), quietMs }
+    const ancestors = ancestorsOf(role)
+    if (ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs }
+    return { ...reportedProgress(role, conditions), quietMs, ...(ancestors.length > 0 ? { ancestors } : {}) }
   }
   if (isHeld) return { state: 'done', offset: 0, sizeBytes: undefined, quietMs: 0 }
   if (claim === undefined) return { state: 'gone', offset: 0, sizeBytes: undefined, quietMs: 0 }

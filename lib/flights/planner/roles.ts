@@ -1,7 +1,7 @@
 import type { PeerId } from '../../core/peer-id.ts'
 import type { QueuedDownload } from './download-queue.ts'
 import type { FlightKey } from './flight-key.ts'
-import type { FlightMessage, Progress, Role } from './messages.ts'
+import { type FlightMessage, maxAncestors, type Progress, type Role } from './messages.ts'
 import type { FlightSettings } from './settings.ts'
 
 const maxWatchGapMs = 1000
@@ -47,6 +47,8 @@ export interface OwnRole {
   unanswered: number
   askedMs: number
   parentStatus: (Pick<Progress, 'state' | 'offset'> & { readonly quietMs: number }) | undefined
+  /** The ancestors in the parent's last status. Data clears them, because no status is requested while it flows. */
+  parentAncestors: readonly PeerId[]
   /** When the transfer from the parent was last seen running, and its offset. */
   watchedMs: number
   passedBytes: number
@@ -102,6 +104,7 @@ export function beginRole(
     unanswered: 0,
     askedMs: nowMs,
     parentStatus: undefined,
+    parentAncestors: [],
     watchedMs: nowMs,
     passedBytes: offset,
     passedMs: Number.NEGATIVE_INFINITY,
@@ -149,15 +152,22 @@ export function hasStarted(role: OwnRole): boolean {
   return role.progress.state === 'done' || reachedBytes(role) > role.startOffset
 }
 
+/** The peers that an unfinished download waits for, nearest first. */
+export function ancestorsOf({ parent, parentAncestors, progress }: OwnRole): readonly PeerId[] {
+  if (parent === undefined || progress.state === 'done') return []
+  return [parent, ...parentAncestors].slice(0, maxAncestors)
+}
+
 /** The parent sent its status. */
 export function noteStatus(
   role: OwnRole,
-  { state, offset, quietMs }: Extract<FlightMessage, { type: 'word' }>,
+  { state, offset, quietMs, ancestors = [] }: Extract<FlightMessage, { type: 'word' }>,
   nowMs: number,
 ): void {
   role.parentHeardMs = nowMs
   role.unanswered = 0
   role.parentStatus = { state, offset, quietMs }
+  role.parentAncestors = ancestors
   noteLag(role, false, nowMs)
 }
 
@@ -170,6 +180,7 @@ export function notePassed(role: OwnRole, passedBytes: number, nowMs: number): v
   if (took) {
     role.passedBytes = passedBytes
     role.passedMs = role.parentHeardMs = nowMs
+    role.parentAncestors = []
     role.unanswered = 0
   }
   noteLag(role, took, nowMs)

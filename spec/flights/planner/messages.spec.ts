@@ -7,6 +7,7 @@ import {
   encodeFlightMessage,
   type FlightMessage,
   flightsVersion,
+  maxAncestors,
   maxNamedPeers,
 } from '../../../lib/flights/planner/messages.ts'
 import { claim, digestOf, peer } from './support.ts'
@@ -52,6 +53,13 @@ const messages: fc.Arbitrary<FlightMessage> = fc.oneof(
   }),
   fc.record({ type: fc.constant('ask' as const), ...blob }),
   fc.record({ type: fc.constant('word' as const), quietMs: fc.nat(), ...blob, ...progress }),
+  fc.record({
+    type: fc.constant('word' as const),
+    quietMs: fc.nat(),
+    ancestors: fc.array(someone, { minLength: 1, maxLength: maxAncestors, size: 'max' }),
+    ...blob,
+    ...progress,
+  }),
 )
 
 test('every message fits in a datagram and survives a round trip', () => {
@@ -62,6 +70,17 @@ test('every message fits in a datagram and survives a round trip', () => {
       assert.deepEqual({ ...decodeFlightMessage(body) }, { ...message })
     }),
   )
+})
+
+test('the largest status fits in a datagram', () => {
+  const ancestors = Array.from({ length: maxAncestors + 1 }, (_, index) => peer(index))
+  const large = Number.MAX_SAFE_INTEGER
+  const blob = { registry: 'r'.repeat(255), digest: digestOf('layer'), offset: large, sizeBytes: large }
+  const word = { type: 'word', ...blob, state: 'open', quietMs: large } as const
+  assert.deepEqual(decodeFlightMessage(encodeFlightMessage({ ...word, ancestors })), {
+    ...word,
+    ancestors: ancestors.slice(0, maxAncestors),
+  })
 })
 
 test('a damaged message is decoded, ignored or rejected with a coded error', () => {

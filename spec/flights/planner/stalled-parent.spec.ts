@@ -87,3 +87,16 @@ test('a follower leaves a parent whose data never arrives, although its other do
   })
   assert.deepEqual(states, ['alive', 'alive', 'alive', 'alive', 'lost'])
 })
+
+test('a follower sends away a child that is its own ancestor, until data shows that there is no cycle', () => {
+  const own = claimant()
+  own.step(want(1), 0)
+  own.step(verdict(1, 'follow'), 1)
+  assert.equal(statusIn(own.step({ ...childAsks, from: parent }, 10)), 'gone')
+  assert.equal(statusIn(own.step(childAsks, 10)), 'open')
+  const message = { ...holderStatus.message, state: 'open', ancestors: [peer(7), childAsks.from] } as const
+  own.step({ ...holderStatus, message }, 500)
+  assert.equal(statusIn(own.step(childAsks, 510)), 'gone')
+  own.watch(key, parent, 20, 600)
+  assert.equal(statusIn(own.step(childAsks, 610)), 'open')
+})

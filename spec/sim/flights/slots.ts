@@ -56,6 +56,8 @@ export interface SlotNode {
   readonly running: Set<Download>
   /** `paused`: containerd is stopped. `isolated`: TCP to peers is dropped, while UDP and the registry work. `slow`: its link has 2 Mbit/s. */
   fault: 'killed' | 'paused' | 'isolated' | 'slow' | undefined
+  /** When its peers learn that it is dead. */
+  knownDeadAtMs: number
 }
 
 const isDone = ({ offset, sizeBytes }: Download) => offset >= sizeBytes
@@ -74,7 +76,10 @@ export class SlotCluster {
   upstreamBytes = 0
   /** How long some download was blocked by a cycle of waits. */
   deadlockedMs = 0
+  /** The longest time for which followers were continuously each other's parents. */
+  longestFollowCycleMs = 0
   mostEmptyResponses = 0
+  #followCycleMs = 0
   readonly #options: SlotOptions
   readonly #events = new EventQueue<never>()
   readonly #rng
@@ -90,7 +95,9 @@ export class SlotCluster {
       ]),
     )
     const stewardsOf = ({ digest }: FlightKey) =>
-      (stewards.get(digest) ?? []).filter((peerId) => this.#node(peerId).fault !== 'killed').slice(0, 2)
+      (stewards.get(digest) ?? [])
+        .filter((peerId) => this.nowMs < this.#node(peerId).knownDeadAtMs)
+        .slice(0, 2)
     this.nodes = options.pulls.map((layers, index) => {
       const downloads = new Map<string, Download>()
       const isHeld = ({ digest }: FlightKey) => isDone(downloads.get(digest) as Download)
@@ -104,6 +111,7 @@ export class SlotCluster {
         queue: [],
         running: new Set(),
         fault: undefined,
+        knownDeadAtMs: Number.POSITIVE_INFINITY,
       }
       const fresh = {
         node,
@@ -147,6 +155,8 @@ export class SlotCluster {
       }
       this.#transfer()
       if (this.#isDeadlocked()) this.deadlockedMs += tickMs
+      this.#followCycleMs = this.#hasFollowCycle() ? this.#followCycleMs + tickMs : 0
+      this.longestFollowCycleMs = Math.max(this.longestFollowCycleMs, this.#followCycleMs)
     }
   }
 
@@ -263,6 +273,16 @@ export class SlotCluster {
       if (from === undefined) this.upstreamBytes += bytes
       if (isDone(download)) this.#release(download)
     }
+  }
+
+  #hasFollowCycle(): boolean {
+    return this.nodes.some(({ running }) =>
+      running.values().some((download) => {
+        let at: Download | undefined = download
+        for (let hops = 0; at !== undefined && hops < this.nodes.length; hops++) at = at.parent
+        return at !== undefined
+      }),
+    )
   }
 
   /** Whether some nodes have every slot waiting for a registry request that is queued on one of those same nodes. */
