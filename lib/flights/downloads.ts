@@ -20,6 +20,7 @@ export class Downloads {
   readonly #open = new Map<string, GrowingBlob>()
   readonly #judged = new Map<string, Promise<Progress | undefined>>()
   #reader: { readonly of: string; readonly reader: BlobReader } | undefined
+  #isClosed = false
 
   constructor(store: DownloadStore) {
     this.#store = store
@@ -34,15 +35,8 @@ export class Downloads {
     const judged = this.#judged.get(text)
     if (judged !== undefined) return await judged
     try {
-      let blob = this.#open.get(text)
-      if (blob === undefined) {
-        blob = await this.#current().openGrowing?.(key.digest)
-        if (blob === undefined) return undefined
-        const raced = this.#open.get(text)
-        if (raced === undefined) this.#open.set(text, blob)
-        else await blob.close()
-        blob = raced ?? blob
-      }
+      const blob = this.#open.get(text) ?? (await this.#openDownload(key))
+      if (blob === undefined) return undefined
       const { state, reachedBytes, sizeBytes } = await blob.look()
       // A containerd that dies leaves its downloads in place, so only the lost connection shows that they have ended.
       const isRunning = state === 'open' && this.#store.status().problem === undefined
@@ -55,6 +49,16 @@ export class Downloads {
     }
     this.forget(key)
     return undefined
+  }
+
+  /** Keeps nothing open after `close`: Node.js ends the process if it collects an open file handle. */
+  async #openDownload(key: FlightKey): Promise<GrowingBlob | undefined> {
+    const blob = this.#isClosed ? undefined : await this.#current().openGrowing?.(key.digest)
+    if (blob === undefined) return undefined
+    const text = keyText(key)
+    if (this.#isClosed || this.#open.has(text)) await blob.close()
+    else this.#open.set(text, blob)
+    return this.#open.get(text)
   }
 
   /** Like `look`, but treats a download that is being hashed as gone instead of waiting. */
@@ -93,6 +97,7 @@ export class Downloads {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true
     for (const blob of this.#open.values()) await blob.close().catch(() => {})
     this.#open.clear()
     await this.#reader?.reader.close()

@@ -98,3 +98,11 @@ test('a download that vanishes before its last byte is not hashed', async () => 
   download.state = 'gone'
   assert.equal(await downloads.look(key), undefined)
 })
+
+test('no file stays open if a lookup is in progress during close, or begins after it', async () => {
+  const { download, downloads } = storeOf(bytes)
+  const [during] = await Promise.all([downloads.look(key), downloads.close()])
+  const after = await downloads.look(key)
+  assert.equal(download.closed, download.opened)
+  assert.deepEqual([during, after], [undefined, undefined])
+})

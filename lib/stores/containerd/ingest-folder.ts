@@ -112,7 +112,12 @@ export class IngestFolder {
       sizeBytes: Number.isSafeInteger(total) && total > 0 ? total : undefined,
       onClose,
     })
-    await ingest.look()
+    try {
+      await ingest.look()
+    } catch (error) {
+      await file.close()
+      throw error
+    }
     return ingest
   }
 
@@ -188,12 +193,14 @@ class IngestFile implements GrowingBlob {
 }
 
 async function openIfThere(path: string): Promise<FileHandle | undefined> {
+  let file: FileHandle | undefined
   try {
-    const file = await open(path, openFlags)
+    file = await open(path, openFlags)
     if ((await file.stat()).isFile()) return file
     await file.close()
     return undefined
   } catch (error) {
+    await file?.close()
     if (isAbsent(error)) return undefined
     throw error
   }
