@@ -91,6 +91,8 @@ export function containerdSettings(options: {
     `address = "${socket}.ttrpc"`,
     table('io.containerd.internal.v1.opt'),
     `path = "${join(dir, 'opt')}"`,
+    // From 2.0, NRI listens on one path for the whole machine, so concurrent daemons would race for it.
+    ...(major < 2 ? [] : [table('io.containerd.nri.v1.nri'), 'disable = true']),
     // The transfer service unpacks only into snapshotters that are named here.
     `[${table('io.containerd.transfer.v1.local', 'unpack_config')}]`,
     `platform = "linux/${process.arch === 'x64' ? 'amd64' : process.arch}"`,
