@@ -6,7 +6,8 @@ import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { ImageView, StatusView } from '../core/ops-view.ts'
 import { withoutPassword } from '../core/secret-text.ts'
-import { type AskedHost, pingRegistry, probeAnonymously } from '../upstream/ask-openly.ts'
+import type { AskedHost } from '../upstream/anonymous-request.ts'
+import { pingRegistry, probeAnyAnonymously } from '../upstream/ask-openly.ts'
 import { ignoredProxyProblem } from '../upstream/proxy-for.ts'
 import type { NodeQuestions } from './node-facts.ts'
 
@@ -117,7 +118,7 @@ async function probe(registry: string, hosts: readonly AskedHost[], image: Image
 }
 
 async function anonymousStatus(host: AskedHost, image: ImageView | undefined): Promise<number | string> {
-  const answer = image && (await probeAnonymously(host, image.repository, image.tag))
+  const answer = image && (await probeAnyAnonymously([host], image.repository, image.tag))
   if (answer === 'given') return 200
   return answer === 'refused' ? 401 : pingRegistry(host)
 }

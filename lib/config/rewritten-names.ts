@@ -31,18 +31,23 @@ export function originalNames(
   asked: string,
   known: readonly string[],
 ): readonly string[] {
+  const rewritten = rewriterOf(rewrites)
+  return known.filter((name) => rewritten(name) === asked)
+}
+
+/** Returns a function that applies the first rewrite that changes a repository name. */
+export function rewriterOf(rewrites: readonly Rewrite[]): (repository: string) => string {
   const rules = rewrites
     // These patterns run on repository names from other nodes, so they must be safe.
     .filter(({ pattern }) => patternProblem(pattern) === undefined)
     .map(({ pattern, replacement }) => ({ pattern: new RegExp(pattern, 'g'), replacement }))
-  const rewritten = (name: string): string => {
+  return (name) => {
     for (const { pattern, replacement } of rules) {
       const changed = name.replaceAll(pattern, (...match: unknown[]) => expanded(replacement, match))
       if (changed !== name) return changed
     }
     return name
   }
-  return known.filter((name) => rewritten(name) === asked)
 }
 
 /** Expands a replacement as Go's `regexp.Expand` does: `$1x` refers to a group named `1x`, which is empty. */

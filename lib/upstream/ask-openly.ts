@@ -1,92 +1,150 @@
-import { readFile } from 'node:fs/promises'
-import type { Agent, IncomingMessage, OutgoingHttpHeaders } from 'node:http'
-import { request as httpsRequest } from 'node:https'
+import { hash } from 'node:crypto'
+import { type Digest, isDigest } from '../core/digest.ts'
 import { systemErrorCode } from '../core/errors.ts'
-import { mediaTypes } from '../core/media-types.ts'
-import { request as httpRequest } from '../system/http.ts'
-import { proxyFor } from './proxy-for.ts'
-import { agentFor, challengeParameter } from './upstream-probe.ts'
+import { parseManifest } from '../core/manifest.ts'
+import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../core/media-types.ts'
+import { type AskedHost, readBody, requestAnonymously } from './anonymous-request.ts'
 
 /** The timeout for all requests of one probe. */
 const timeoutMs = 3_000
-const maxRedirects = 4
-const maxTokenAnswerSizeBytes = 64 * 2 ** 10
+/** The most digests of a disputed tag that one probe verifies. */
+const maxHeld = 4
 const accept = Object.values(mediaTypes)
   .filter((type) => type !== mediaTypes.octetStream)
   .join(', ')
 
-/** An upstream host from containerd's configuration. */
-export interface AskedHost {
-  /** The root of its API, `https://registry.example.com/v2`. */
-  readonly url: string
-  /** The host's CA files. Defaults to the CAs of Node.js. */
-  readonly ca?: readonly string[] | undefined
-  readonly skipVerify?: boolean | undefined
-}
-
 /**
- * The result of an anonymous request: `given` (200), `refused` (401 or 403), `missing` (404), `unknown` (anything else, including no
- * response) or `no-upstream` (containerd has no host to query).
+ * The result of an anonymous request: `given` (the requested manifest), `refused` (401, 403, or something else in place of the
+ * manifest, such as a login page), `missing` (404), `unknown` (another error, or no response) or `no-upstream` (containerd has no host
+ * to query).
  */
 export type AnonymousProbeResult = 'given' | 'refused' | 'missing' | 'unknown' | 'no-upstream'
 
-/** Probes every upstream host. An image is public if any of them serves it anonymously. */
+/** `replaced`: the tag is public, but the host lacks the manifest that the cluster holds for it. */
+type HostResult = AnonymousProbeResult | 'replaced'
+
+interface ManifestResponse {
+  /** The HTTP status, or the reason why there was no response. Anything in place of the requested manifest counts as 401. */
+  readonly status: number | string
+  /** Set if the status is 200. */
+  readonly digest?: Digest
+  /** Whether a redirect led to another repository or reference. */
+  readonly isRenamed?: boolean
+}
+
+/**
+ * Probes every upstream host. An image is public if any of them serves it anonymously.
+ * @param held the digests that the cluster would serve for the reference
+ */
 export async function probeAnyAnonymously(
   hosts: readonly AskedHost[],
   repository: string,
   reference: string,
+  held: readonly Digest[] = [],
 ): Promise<AnonymousProbeResult> {
-  const answers = await Promise.all(hosts.map((host) => probeAnonymously(host, repository, reference)))
-  return (
-    (['given', 'refused', 'unknown', 'missing'] as const).find((answer) => answers.includes(answer)) ??
-    'no-upstream'
-  )
+  const results = await Promise.all(hosts.map((host) => probeHost(host, repository, reference, held)))
+  // A replaced manifest may have come from another host, which has a private repository of the same name.
+  const order = ['given', 'refused', 'unknown', 'replaced', 'missing'] as const
+  const result = order.find((candidate) => results.includes(candidate)) ?? 'no-upstream'
+  return result === 'replaced' ? 'given' : result
 }
 
-/**
- * Requests a manifest as containerd does without credentials: a HEAD, with an anonymous token if the registry requires
- * one (RFC 6750 §3).
- */
-export async function probeAnonymously(
+async function probeHost(
   host: AskedHost,
   repository: string,
   reference: string,
-): Promise<AnonymousProbeResult> {
-  return verdictOf(await manifestStatus(host, repository, reference))
+  held: readonly Digest[],
+): Promise<HostResult> {
+  const signal = AbortSignal.timeout(timeoutMs)
+  const { status, digest, isRenamed } = await requestManifest(host, repository, reference, 'HEAD', signal)
+  if (status !== 200) return resultOf(status)
+  // A tag is only a name. If it leads to another manifest than the cluster holds, it proves nothing about the cluster's.
+  const others = held.filter((other) => other !== digest)
+  if (others.length > maxHeld) return 'refused'
+  const results = await Promise.all(
+    others.map(async (other) =>
+      resultOf((await requestManifest(host, repository, other, 'HEAD', signal)).status),
+    ),
+  )
+  const worst = (['refused', 'unknown', 'missing'] as const).find((result) => results.includes(result))
+  return worst === 'missing' && !isRenamed ? 'replaced' : (worst ?? 'given')
 }
 
-/** The HTTP status of an anonymous manifest request, or the reason why there was no response. */
+/**
+ * The HTTP status of an anonymous manifest request, or the reason why there was no response. It is 200 only for the requested
+ * manifest, and 401 for a login page or anything else in its place.
+ */
 export async function manifestStatus(
   host: AskedHost,
   repository: string,
   reference: string,
   method: 'GET' | 'HEAD' = 'HEAD',
 ): Promise<number | string> {
-  const signal = AbortSignal.timeout(timeoutMs)
-  const { open, close } = await clientOf(host, signal)
+  return (await requestManifest(host, repository, reference, method, AbortSignal.timeout(timeoutMs))).status
+}
+
+/** Prefers the headers of a HEAD response, because registries such as Docker Hub count only GET requests as pulls. */
+async function requestManifest(
+  host: AskedHost,
+  repository: string,
+  reference: string,
+  method: 'GET' | 'HEAD',
+  signal: AbortSignal,
+): Promise<ManifestResponse> {
+  const path = `manifests/${reference}`
+  let finalPath = path
+  const onRequest = (url: URL) => {
+    finalPath = url.pathname.replaceAll(/%3a/gi, ':')
+  }
+  // After a redirect to a login service, even its failure means that the registry requires credentials.
+  const failed = (status: number | string) => ({
+    status: /manifests\/|[0-9a-f]{64}/.test(finalPath) ? status : 401,
+  })
   try {
-    const url = new URL(`${host.url.replace(/\/*$/, '')}/${repository}/manifests/${reference}`)
-    const first = await open(url, method, { accept })
-    if (first.statusCode !== 401) return first.statusCode ?? 0
-    const token = await tokenFor(first.headers['www-authenticate'] ?? '', url, open)
-    if (typeof token !== 'string') return token ?? 401
-    return (await open(url, method, { accept, authorization: `Bearer ${token}` })).statusCode ?? 0
+    const request = { repository, method, path, headers: { accept }, signal, onRequest }
+    const response = await requestAnonymously(host, request)
+    using _connection = { [Symbol.dispose]: () => void response.destroy() }
+    const { statusCode = 0, headers } = response
+    const type = headers['content-type']?.replace(/\s*;.*/, '').toLowerCase() ?? ''
+    const declared = String(headers['docker-content-digest'])
+    if (method === 'HEAD' && statusCode === 405)
+      return await requestManifest(host, repository, reference, 'GET', signal)
+    if (statusCode >= 400) return failed(statusCode)
+    if (statusCode !== 200 || type === 'text/html') return { status: 401 }
+    if (method === 'HEAD' && !(isManifestMediaType(type) && isDigest(declared)))
+      return await requestManifest(host, repository, reference, 'GET', signal)
+    const digest = method === 'HEAD' ? declared : digestOf(await readBody(response, maxManifestSizeBytes))
+    if (!isDigest(digest) || (isDigest(reference) && digest !== reference)) return { status: 401 }
+    const isRenamed = !finalPath.endsWith(`/${host.rewrite?.(repository) ?? repository}/${path}`)
+    return { status: 200, digest, isRenamed }
   } catch (error) {
-    return failureOf(error)
-  } finally {
-    close()
+    return failed(failureOf(error))
   }
 }
 
-/** The status of an anonymous request for the API root, or the reason why it failed. The certificate is verified. */
+/** Returns an empty string unless the body is a manifest or an index. */
+function digestOf(body: Buffer | undefined): string {
+  if (body === undefined) return ''
+  // JSON may start with white space, which `parseManifest` does not expect.
+  const isManifest = parseManifest(body.subarray(body.findIndex((byte) => byte > 0x20))) !== undefined
+  return isManifest ? `sha256:${hash('sha256', body, 'hex')}` : ''
+}
+
+/**
+ * The status of an anonymous request for the API root, or the reason why it failed. The certificate is verified. A login page counts
+ * as 401.
+ */
 export async function pingRegistry(host: AskedHost): Promise<number | string> {
-  const { open, close } = await clientOf(host, AbortSignal.timeout(timeoutMs))
   try {
-    return (await open(new URL(`${host.url.replace(/\/*$/, '')}/`), 'GET', {})).statusCode ?? 0
+    const signal = AbortSignal.timeout(timeoutMs)
+    const response = await requestAnonymously(host, { method: 'GET', path: '', signal })
+    response.destroy()
+    const { statusCode = 0, headers } = response
+    const isPage =
+      /^text\/html/i.test(headers['content-type'] ?? '') && !('docker-distribution-api-version' in headers)
+    return statusCode === 200 && isPage ? 401 : statusCode
   } catch (error) {
     return failureOf(error)
-  } finally {
-    close()
   }
 }
 
@@ -95,83 +153,8 @@ function failureOf(error: unknown): string {
   return code === 'ABORT_ERR' ? 'timeout' : code
 }
 
-function verdictOf(statusCode: number | string): AnonymousProbeResult {
-  if (statusCode === 200) return 'given'
-  if (statusCode === 404) return 'missing'
-  return statusCode === 401 || statusCode === 403 ? 'refused' : 'unknown'
-}
-
-type Open = (url: URL, method: 'GET' | 'HEAD', headers: OutgoingHttpHeaders) => Promise<IncomingMessage>
-
-/** Uses the proxy from the environment, as containerd does. */
-async function clientOf(host: AskedHost, signal: AbortSignal): Promise<{ open: Open; close: () => void }> {
-  const agents: Agent[] = []
-  const ca = await Promise.all((host.ca ?? []).map((file) => readFile(file, 'utf8').catch(() => '')))
-  // Loading the system's CAs would block the event loop, so a registry that needs them counts as unresponsive.
-  const tls = { rejectUnauthorized: host.skipVerify !== true, ...(ca.length > 0 ? { ca } : {}) }
-
-  async function send(url: URL, method: 'GET' | 'HEAD', headers: OutgoingHttpHeaders) {
-    const agent = await agentFor(url, proxyFor(url, process.env))
-    agents.push(agent)
-    return new Promise<IncomingMessage>((resolve, reject) => {
-      const options = { ...tls, method, headers, signal, agent }
-      const outgoing = (url.protocol === 'http:' ? httpRequest : httpsRequest)(url, options)
-      outgoing.once('response', resolve)
-      outgoing.once('error', reject)
-      outgoing.end()
-    })
-  }
-
-  async function open(
-    url: URL,
-    method: 'GET' | 'HEAD',
-    headers: OutgoingHttpHeaders,
-  ): Promise<IncomingMessage> {
-    let at = url
-    for (let redirects = 0; ; redirects++) {
-      const { authorization: _, ...others } = headers
-      const response = await send(at, method, at.origin === url.origin ? headers : others)
-      const { statusCode = 0, headers: told } = response
-      if (statusCode < 300 || statusCode > 399 || told.location === undefined) return response
-      response.resume()
-      const next = new URL(told.location, at)
-      // Never follow a downgrade from HTTPS to HTTP.
-      if (redirects === maxRedirects || (at.protocol === 'https:' && next.protocol !== 'https:'))
-        return response
-      at = next
-    }
-  }
-
-  const close = () => {
-    for (const agent of agents) agent.destroy()
-  }
-  return { open, close }
-}
-
-/** An anonymous token, or the status of a failing token server. Undefined if the registry requires credentials. */
-async function tokenFor(challenge: string, asked: URL, open: Open): Promise<string | number | undefined> {
-  const realm = URL.parse(challengeParameter(challenge, 'realm'))
-  if (!/^bearer /i.test(challenge) || realm === null) return undefined
-  if (realm.protocol !== 'https:' && realm.protocol !== asked.protocol) return undefined
-  for (const name of ['service', 'scope']) {
-    const value = challengeParameter(challenge, name)
-    if (value !== '') realm.searchParams.set(name, value)
-  }
-  const response = await open(realm, 'GET', { accept: 'application/json' })
-  const { statusCode = 0 } = response
-  if (statusCode === 429 || statusCode >= 500) return statusCode
-  if (statusCode !== 200) return undefined
-  const parts: Buffer[] = []
-  let sizeBytes = 0
-  for await (const part of response as AsyncIterable<Buffer>) {
-    sizeBytes += part.length
-    if (sizeBytes > maxTokenAnswerSizeBytes) return undefined
-    parts.push(part)
-  }
-  const { token, access_token: other } = JSON.parse(Buffer.concat(parts).toString()) as Record<
-    string,
-    unknown
-  >
-  const given = token ?? other
-  return typeof given === 'string' && /^[\x21-\x7e]+$/.test(given) ? given : undefined
+function resultOf(status: number | string): AnonymousProbeResult {
+  if (status === 200) return 'given'
+  if (status === 404) return 'missing'
+  return status === 401 || status === 403 ? 'refused' : 'unknown'
 }

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { NodeConfig } from '../../core/config.ts'
 import { formatEndpoint } from '../../core/peer.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
+import { rewriterOf } from '../rewritten-names.ts'
 import { mirrorAccess } from './configure.ts'
 import { addressOf, type HostEntry } from './host-entry.ts'
 import { foldersOf } from './hosts-lookup.ts'
@@ -47,6 +48,15 @@ export function ownMirror({ registry }: NodeConfig): (host: Pick<HostEntry, 'url
   return (host) => own.some((url) => isMirrorHost(host, url))
 }
 
+/** A host from which containerd pulls, with everything that shapes its requests. */
+export interface UpstreamHost extends HostEntry {
+  /** The root of its API. */
+  readonly url: string
+  /** The `ns` query parameter, which containerd sends to every host except the registry itself. */
+  readonly namespace: string | undefined
+  readonly rewrite: (repository: string) => string
+}
+
 /** The distinct URLs of `tagHosts`. */
 export async function tagSources(
   config: NodeConfig,
@@ -64,7 +74,7 @@ export async function tagHosts(
   config: NodeConfig,
   plan: RegistriesPlan,
   registry: string,
-): Promise<(HostEntry & { readonly url: string })[]> {
+): Promise<UpstreamHost[]> {
   const mirror = mirrorAccess(config)
   const options = { mirror, disableDefaultEndpoint: config.disableDefaultRegistryEndpoint ?? false }
   const isMirror = ownMirror(config)
@@ -78,5 +88,11 @@ export async function tagHosts(
   }
   return all
     .filter((host) => !isMirror(host) && host.capabilities?.includes('resolve') !== false)
-    .map((host) => ({ ...host, url: addressOf({ ...host, url: host.url ?? registryUrl(registry) }) }))
+    .map((host) => {
+      const url = addressOf({ ...host, url: host.url ?? registryUrl(registry) })
+      const isItself = [registry, URL.parse(registryUrl(registry))?.host].includes(URL.parse(url)?.host)
+      const rewrites = Object.entries(host.rewrites ?? {})
+      const rewrite = rewriterOf(rewrites.map(([pattern, replacement]) => ({ pattern, replacement })))
+      return { ...host, url, namespace: isItself ? undefined : registry, rewrite }
+    })
 }

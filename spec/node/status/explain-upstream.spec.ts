@@ -16,7 +16,10 @@ describe('explain after a pull that fell back to the registry', () => {
     const challenge = { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }
     if (url.startsWith('/token')) response.end('{"token":"anonymous"}')
     else if (headers.authorization !== 'Bearer anonymous') response.writeHead(401, challenge).end()
-    else response.writeHead(method === 'HEAD' ? 200 : Number(/status-(\d+)/.exec(url)?.[1] ?? 200)).end()
+    else {
+      response.writeHead(method === 'HEAD' ? 200 : Number(/status-(\d+)/.exec(url)?.[1] ?? 200))
+      response.end('{"schemaVersion":2,"manifests":[]}')
+    }
   })
   let cluster: Cluster
   const explain = (repository: string) => cluster.node(0).ops<ExplainView>(`explain/up.test/${repository}:1`)
