@@ -3,10 +3,22 @@
  * download slot, and can fetch one blob as parallel ranges.
  */
 export function isContainerd21OrLater(userAgent: string | undefined): boolean {
-  const match = /^containerd\/v?(\d{1,4})\.(\d{1,4})\b/.exec(userAgent ?? '')
+  return isAtLeast(userAgent, [2, 1, 0])
+}
+
+/**
+ * Whether the client reads a response without `Content-Length` as one stream, instead of as parallel ranges. With
+ * `concurrent_layer_fetch_buffer`, containerd 2.1.0 to 2.1.2 read such a response as empty.
+ */
+export function streamsWithoutLength(userAgent: string | undefined): boolean {
+  return isAtLeast(userAgent, [2, 1, 3])
+}
+
+function isAtLeast(userAgent: string | undefined, version: readonly [number, number, number]): boolean {
+  const match = /^containerd\/v?(\d{1,4})\.(\d{1,4})\b(?:\.(\d{1,4}))?/.exec(userAgent ?? '')
   if (match === null) return false
-  const [major, minor] = [Number(match[1]), Number(match[2])]
-  return major > 2 || (major === 2 && minor >= 1)
+  const differences = version.map((part, index) => Number(match[index + 1] ?? 0) - part)
+  return (differences.find((difference) => difference !== 0) ?? 0) >= 0
 }
 
 export function isContainerd(userAgent: string | undefined): boolean {

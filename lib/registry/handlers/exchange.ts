@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
 import { parseRange, wholeBody } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { LookupAnswer, LookupTarget, PeerShare, RequestSource } from '../../core/lookup.ts'
-import { isContainerd, isContainerd21OrLater } from '../../core/user-agent.ts'
+import { isContainerd, isContainerd21OrLater, streamsWithoutLength } from '../../core/user-agent.ts'
 import type { ClientResponse } from '../http/client-response.ts'
 import { etagOf } from '../http/conditional.ts'
 import {
@@ -95,9 +95,12 @@ export class Exchange {
     this.reason =
       'requeued: the peer that downloads this blob has not started yet, so other downloads go first'
     const range = parseRange(this.headers.range)
+    // The announced byte never arrives, so the body counts as truncated with or without a length.
+    const length = streamsWithoutLength(this.headers['user-agent']) ? {} : { 'content-length': 1 }
+    const headers = { ...commonHeaders, ...length }
     if (range === wholeBody || range === 'unsatisfiable' || range.kind !== 'span')
-      this.out.head(200, commonHeaders, 0)
-    else this.out.head(206, { ...commonHeaders, 'content-range': `bytes ${range.start}-${range.start}/*` }, 0)
+      this.out.head(200, headers, 0)
+    else this.out.head(206, { ...headers, 'content-range': `bytes ${range.start}-${range.start}/*` }, 0)
     this.out.truncate()
   }
 
@@ -125,7 +128,7 @@ export class Exchange {
     const isRange = more['content-range'] !== undefined
     // Given a length, containerd may request the rest as parallel ranges. It sends those to this host only, and fails
     // the pull on any error. Without a length it reads one stream, which it can resume at the registry.
-    const isChunked = isRange && isContainerd21OrLater(this.headers['user-agent'])
+    const isChunked = isRange && streamsWithoutLength(this.headers['user-agent'])
     this.out.head(
       isRange ? 206 : 200,
       {
