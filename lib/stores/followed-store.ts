@@ -53,8 +53,9 @@ export abstract class FollowedStore {
   async stop(): Promise<void> {
     this.#stopping.abort()
     await this.#running
-    await Promise.all([...this.#readers].map((reader) => reader.close()))
+    const readers = [...this.#readers]
     this.#readers.clear()
+    await Promise.all(readers.map((reader) => reader.close()))
     this.setStatus('stopped', this.#status.version, undefined)
   }
 
@@ -62,9 +63,10 @@ export abstract class FollowedStore {
     return this.#status
   }
 
-  /** Closes the reader when the store stops. */
+  /** Closes the reader when the store stops, or immediately if it has stopped already. */
   protected own(reader: BlobReader): BlobReader {
-    this.#readers.add(reader)
+    if (this.#stopping.signal.aborted) void reader.close()
+    else this.#readers.add(reader)
     return reader
   }
 

@@ -286,6 +286,31 @@ export function contentStoreContract(
       )
     })
 
+    withStore('a closed reader refuses to open blobs, and closes those that it was opening', async () => {
+      const image = await buildImage({ seed: 'closed', layers: [{ sizeBytes: 10 }] })
+      await backend.put('registry.test/closed:1', image)
+      const { store } = await open()
+      const { digest } = image.root
+      const reader = store.reader()
+      const descriptors = openDescriptors()
+      const opens = () => [reader.open(digest), ...(reader.openGrowing ? [reader.openGrowing(digest)] : [])]
+      const early = opens().map((opening) => assert.rejects(opening, { code: 'STORE_UNAVAILABLE' }))
+      await reader.close()
+      await Promise.all(early)
+      await Promise.all(opens().map((opening) => assert.rejects(opening, { code: 'STORE_UNAVAILABLE' })))
+      await eventually(() => openDescriptors() <= descriptors, { what: 'descriptors are as before' })
+    })
+
+    withStore('a stopped store refuses to open blobs, with an old reader or a new one', async () => {
+      const image = await buildImage({ seed: 'refused', layers: [{ sizeBytes: 10 }] })
+      await backend.put('registry.test/refused:1', image)
+      const { store } = await open()
+      const old = store.reader()
+      await store.stop()
+      for (const reader of [old, store.reader()])
+        await assert.rejects(reader.open(image.root.digest), { code: 'STORE_UNAVAILABLE' })
+    })
+
     it('a store whose listener never returns can be stopped', async () => {
       const store = backend.store()
       const heard = Promise.withResolvers<void>()

@@ -88,6 +88,11 @@ async function makeFile(folder: string, sizeBytes: number): Promise<FileHandle |
   if (bavail * bsize - sizeBytes < blocks * bsize * freeShare) return undefined
   const path = join(folder, `copy.${randomUUID()}`)
   const file = await open(path, 'wx+', 0o600)
-  await rm(path)
-  return file
+  try {
+    await rm(path)
+    return file
+  } catch (error) {
+    await file.close()
+    throw error
+  }
 }

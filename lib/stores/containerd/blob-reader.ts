@@ -3,6 +3,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import type { BlobHandle, BlobReader, BlobSource, GrowingBlob } from '../../core/content-store.ts'
 import { type Digest, parseDigest } from '../../core/digest.ts'
 import { StarlingError, systemErrorCode } from '../../core/errors.ts'
+import { closedError, trackHandles } from '../tracked-reader.ts'
 import { blobPath, folderProblem } from './content-folder.ts'
 import type { GrpcBlobs } from './grpc-blobs.ts'
 import { IngestFolder } from './ingest-folder.ts'
@@ -15,14 +16,14 @@ const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLO
  * API instead.
  */
 export function createContainerdReader(source: BlobSource & { kind: 'containerd' }): BlobReader {
-  return new ContainerdReader(source)
+  return trackHandles(new ContainerdReader(source))
 }
 
 class ContainerdReader implements BlobReader {
   readonly #source: BlobSource & { kind: 'containerd' }
-  readonly #open = new Set<{ close(): Promise<void> }>()
   readonly #ingests: IngestFolder | undefined
   #remote: Promise<GrpcBlobs> | undefined
+  #isClosed = false
 
   constructor(source: BlobSource & { kind: 'containerd' }) {
     this.#source = source
@@ -32,37 +33,19 @@ class ContainerdReader implements BlobReader {
   async open(digest: Digest): Promise<BlobHandle | undefined> {
     parseDigest(digest)
     const local = await this.#openFile(digest)
-    const handle = local === 'no-folder' ? await (await this.#grpc()).open(digest) : local
-    if (handle === undefined) return undefined
-    const tracked: BlobHandle = {
-      sizeBytes: handle.sizeBytes,
-      ...(handle.stamp === undefined ? {} : { stamp: handle.stamp }),
-      ...(handle.isModified === undefined ? {} : { isModified: handle.isModified }),
-      read: (target, offset) => handle.read(target, offset),
-      close: () => {
-        this.#open.delete(tracked)
-        return handle.close()
-      },
-    }
-    this.#open.add(tracked)
-    return tracked
+    return local === 'no-folder' ? (await this.#grpc()).open(digest) : local
   }
 
   async openGrowing(digest: Digest): Promise<GrowingBlob | undefined> {
     try {
-      const blob = await this.#ingests?.open(parseDigest(digest), () =>
-        this.#open.delete(blob as GrowingBlob),
-      )
-      if (blob !== undefined) this.#open.add(blob)
-      return blob
+      return await this.#ingests?.open(parseDigest(digest))
     } catch (error) {
       throw unreadable(digest, error)
     }
   }
 
-  /** Also closes the handles that are still open. */
   async close(): Promise<void> {
-    await Promise.all([...this.#open].map((handle) => handle.close()))
+    this.#isClosed = true
     const remote = await this.#remote
     remote?.close()
     this.#remote = undefined
@@ -87,6 +70,7 @@ class ContainerdReader implements BlobReader {
   }
 
   #grpc(): Promise<GrpcBlobs> {
+    if (this.#isClosed) throw closedError()
     this.#remote ??= import('./grpc-blobs.ts').then(({ GrpcBlobs: Blobs }) => new Blobs(this.#source))
     return this.#remote
   }

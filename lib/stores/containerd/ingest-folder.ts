@@ -31,16 +31,16 @@ export class IngestFolder {
    * Opens the in-progress download of a blob, or else the committed blob.
    * @throws a system error if the directory is unreadable
    */
-  async open(digest: Digest, onClose: () => void): Promise<GrowingBlob | undefined> {
+  async open(digest: Digest): Promise<GrowingBlob | undefined> {
     const wanted = await this.#named(digest)
-    const opened = await Promise.allSettled(wanted.map((id) => this.#openIngest(id, digest, onClose)))
+    const opened = await Promise.allSettled(wanted.map((id) => this.#openIngest(id, digest)))
     const files = opened.flatMap((one) => (one.status === 'fulfilled' ? (one.value ?? []) : []))
     const failed = opened.find((one) => one.status === 'rejected')
     // Several namespaces may be downloading the same blob. Use the most advanced download.
     const [best, ...others] = files.sort((a, b) => b.seenBytes - a.seenBytes)
-    for (const other of failed === undefined ? others : files) await other.discard()
+    for (const other of failed === undefined ? others : files) await other.close()
     if (failed !== undefined) throw failed.reason
-    return best ?? this.#openBlob(digest, onClose)
+    return best ?? this.#openBlob(digest)
   }
 
   /** Finds the ingests for a digest. Reads run in parallel, because each incurs a scheduling delay on a busy host. */
@@ -90,7 +90,7 @@ export class IngestFolder {
     }
   }
 
-  async #openIngest(id: string, digest: Digest, onClose: () => void): Promise<IngestFile | undefined> {
+  async #openIngest(id: string, digest: Digest): Promise<IngestFile | undefined> {
     const path = join(this.#contentPath, 'ingest', id, 'data')
     const [opened, text, attempt] = await Promise.allSettled([
       openIfThere(path),
@@ -110,7 +110,6 @@ export class IngestFolder {
       attemptMs: attempt.status === 'fulfilled' ? attempt.value : undefined,
       blobPath: blobPath(this.#contentPath, digest),
       sizeBytes: Number.isSafeInteger(total) && total > 0 ? total : undefined,
-      onClose,
     })
     try {
       await ingest.look()
@@ -121,11 +120,11 @@ export class IngestFolder {
     return ingest
   }
 
-  async #openBlob(digest: Digest, onClose: () => void): Promise<GrowingBlob | undefined> {
+  async #openBlob(digest: Digest): Promise<GrowingBlob | undefined> {
     const path = blobPath(this.#contentPath, digest)
     const file = await openIfThere(path)
     if (file === undefined) return undefined
-    return new IngestFile(file, { path: undefined, blobPath: path, sizeBytes: undefined, onClose })
+    return new IngestFile(file, { path: undefined, blobPath: path, sizeBytes: undefined })
   }
 }
 
@@ -135,7 +134,6 @@ interface IngestParts {
   readonly attemptMs?: number | undefined
   readonly blobPath: string
   readonly sizeBytes: number | undefined
-  readonly onClose: () => void
 }
 
 class IngestFile implements GrowingBlob {
@@ -182,12 +180,6 @@ class IngestFile implements GrowingBlob {
   }
 
   async close(): Promise<void> {
-    this.#parts.onClose()
-    await this.#file.close()
-  }
-
-  /** Closes a handle that was never returned to a caller, without invoking `onClose`. */
-  async discard(): Promise<void> {
     await this.#file.close()
   }
 }

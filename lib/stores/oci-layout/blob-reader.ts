@@ -3,16 +3,16 @@ import { type FileHandle, open } from 'node:fs/promises'
 import type { BlobHandle, BlobReader, BlobSource } from '../../core/content-store.ts'
 import { type Digest, parseDigest } from '../../core/digest.ts'
 import { StarlingError, systemErrorCode } from '../../core/errors.ts'
+import { trackHandles } from '../tracked-reader.ts'
 import { blobPath, openFlags } from './layout.ts'
 
 /** Reads blobs directly from the files of an OCI image layout. */
 export function createOciLayoutReader(source: BlobSource & { kind: 'oci-layout' }): BlobReader {
-  return new OciLayoutReader(source.path)
+  return trackHandles(new OciLayoutReader(source.path))
 }
 
 class OciLayoutReader implements BlobReader {
   readonly #path: string
-  readonly #open = new Set<FileBlob>()
 
   constructor(path: string) {
     this.#path = path
@@ -24,11 +24,7 @@ class OciLayoutReader implements BlobReader {
     try {
       file = await open(blobPath(this.#path, digest), openFlags)
       const stats = await file.stat({ bigint: true })
-      if (stats.isFile()) {
-        const blob = new FileBlob(file, stats, digest, () => this.#open.delete(blob))
-        this.#open.add(blob)
-        return blob
-      }
+      if (stats.isFile()) return new FileBlob(file, stats, digest)
       await file.close()
       return undefined
     } catch (error) {
@@ -41,10 +37,7 @@ class OciLayoutReader implements BlobReader {
     }
   }
 
-  /** Also closes the handles that are still open. */
-  async close(): Promise<void> {
-    await Promise.all([...this.#open].map((blob) => blob.close()))
-  }
+  async close(): Promise<void> {}
 }
 
 class FileBlob implements BlobHandle {
@@ -52,14 +45,12 @@ class FileBlob implements BlobHandle {
   readonly stamp: string
   readonly #file: FileHandle
   readonly #digest: Digest
-  readonly #closed: () => void
 
-  constructor(file: FileHandle, stats: BigIntStats, digest: Digest, closed: () => void) {
+  constructor(file: FileHandle, stats: BigIntStats, digest: Digest) {
     this.#file = file
     this.sizeBytes = Number(stats.size)
     this.stamp = String(stats.mtimeNs)
     this.#digest = digest
-    this.#closed = closed
   }
 
   async read(target: Uint8Array, offset: number): Promise<number> {
@@ -72,7 +63,6 @@ class FileBlob implements BlobHandle {
   }
 
   async close(): Promise<void> {
-    this.#closed()
     await this.#file.close()
   }
 }
