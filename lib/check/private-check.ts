@@ -4,11 +4,13 @@ import { forEachBounded } from '../core/bounded.ts'
 import { type CheckLine, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
+import { isDigest } from '../core/digest.ts'
 import type { ImageView, StatusView } from '../core/ops-view.ts'
 import { withoutPassword } from '../core/secret-text.ts'
 import type { AskedHost } from '../upstream/anonymous-request.ts'
 import { pingRegistry, probeAnyAnonymously } from '../upstream/ask-openly.ts'
 import { ignoredProxyProblem } from '../upstream/proxy-for.ts'
+import { exposedImagesVerdict } from './exposed-images.ts'
 import type { NodeQuestions } from './node-facts.ts'
 
 const concurrency = 32
@@ -41,6 +43,8 @@ export async function privateLines(
       isAuto ? await autoVerdict(registry, hosts) : await entryVerdict(name, registry, hosts, ops),
     )
   })
+  const exposed = await exposedImagesVerdict(config, registries, ops)
+  if (exposed !== undefined) verdicts.push(exposed)
   if (isAuto && names.size === 0)
     verdicts.push(warning('private is auto, but no registry is in use yet; check again after the first pull'))
   if (names.size > 0 && config.registry.plainListen !== undefined)
@@ -118,7 +122,8 @@ async function probe(registry: string, hosts: readonly AskedHost[], image: Image
 }
 
 async function anonymousStatus(host: AskedHost, image: ImageView | undefined): Promise<number | string> {
-  const answer = image && (await probeAnyAnonymously([host], image.repository, image.tag))
+  const answer =
+    image && (await probeAnyAnonymously([host], image.repository, image.tag, [image.digest].filter(isDigest)))
   if (answer === 'given') return 200
   return answer === 'refused' ? 401 : pingRegistry(host)
 }

@@ -22,6 +22,7 @@ import { lockDataDir } from '../system/data-dir.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { loadCredentials } from '../trust/files.ts'
 import { probeAnyAnonymously } from '../upstream/ask-openly.ts'
+import type { OpenRepositoriesOptions } from '../upstream/open-repositories.ts'
 import { createUpstreamReach } from '../upstream/upstream-reach.ts'
 import { createActivity } from './activity.ts'
 import { createCopyGuard } from './copy-guard.ts'
@@ -145,10 +146,10 @@ export async function startNode(
         return tagSources(now.config, now.registries, registry)
       },
     })
-    const probeAnonymously = async (registry: string, repository: string, reference: string) => {
+    const probeAnonymously: OpenRepositoriesOptions['ask'] = async (registry, ...image) => {
       const now = settings.current()
       const hosts = await tagHosts(now.config, now.registries, registry)
-      return probeAnyAnonymously(hosts, repository, reference)
+      return probeAnyAnonymously(hosts, ...image)
     }
     const hosts = createHostsTomlSync({
       ...common,

@@ -13,6 +13,8 @@ export interface Verdict {
   readonly isPublic: boolean
   /** Wall clock time of the response. */
   readonly atMs: number
+  /** False for a verdict of an earlier release, which took any HTTP 200 for a manifest and lost tokens at redirects. */
+  readonly isVerified: boolean
 }
 
 type Document = Readonly<Record<string, unknown>>
@@ -36,9 +38,9 @@ export class Evidence {
       if (typeof name === 'string' && isRegistryHost(name)) this.#reached.add(name)
     const saved = await this.#imagesFile.load()
     for (const key of listOf(saved?.imported)) if (typeof key === 'string') this.#imported.add(key)
-    for (const [name, isPublic, atMs] of listOf(saved?.verdicts).map(listOf))
+    for (const [name, isPublic, atMs, isVerified] of listOf(saved?.verdicts).map(listOf))
       if (typeof name === 'string' && typeof atMs === 'number')
-        this.#verdicts.set(name, { isPublic: isPublic === true, atMs })
+        this.#verdicts.set(name, { isPublic: isPublic === true, atMs, isVerified: isVerified === true })
   }
 
   /** Has the registry ever responded? Once the list is full, any registry may have. */
@@ -61,6 +63,18 @@ export class Evidence {
     this.#changed(this.#verdicts.set(`${registry}/${repository}`, verdict))
   }
 
+  deleteVerdict(registry: string, repository: string): void {
+    if (this.#verdicts.delete(`${registry}/${repository}`)) this.#changed(this.#verdicts)
+  }
+
+  /** The repositories that only an earlier release found to be public. */
+  *unverifiedPublic(): Iterable<{ registry: string; repository: string }> {
+    for (const [name, { isPublic, isVerified }] of this.#verdicts) {
+      const slash = name.indexOf('/')
+      if (isPublic && !isVerified) yield { registry: name.slice(0, slash), repository: name.slice(slash + 1) }
+    }
+  }
+
   isImported(registry: string, digest: Digest): boolean {
     return this.#imported.has(`${registry}@${digest}`)
   }
@@ -76,7 +90,12 @@ export class Evidence {
     if (this.#isDirty) {
       this.#isDirty = false
       void this.#imagesFile.save(() => ({
-        verdicts: Array.from(this.#verdicts, ([name, { isPublic, atMs }]) => [name, isPublic, atMs]),
+        verdicts: Array.from(this.#verdicts, ([name, { isPublic, atMs, isVerified }]) => [
+          name,
+          isPublic,
+          atMs,
+          isVerified,
+        ]),
         imported: [...this.#imported],
       }))
     }

@@ -1,5 +1,6 @@
 import { type Digest, isDigest } from '../core/digest.ts'
 import { FieldWriter, readVersioned } from '../core/wire.ts'
+import type { Verdict } from './evidence.ts'
 
 /** Requests a peer's evidence about an image. Version 0.1 sends and reads only `registry`. */
 export interface EvidenceQuery {
@@ -13,11 +14,18 @@ export interface EvidenceReport {
   readonly wasReached: boolean
   readonly isImported: boolean
   /** Carries an age instead of a time, so that clock skew cannot reorder verdicts. */
-  readonly verdict: { readonly isPublic: boolean; readonly ageMs: number } | undefined
+  readonly verdict: (Omit<Verdict, 'atMs'> & { readonly ageMs: number }) | undefined
 }
 
 const queryField = { registry: 1, repository: 2, digest: 3 } as const
-const reportField = { wasReached: 1, isImported: 2, hasVerdict: 3, isPublic: 4, age: 5 } as const
+const reportField = {
+  wasReached: 1,
+  isImported: 2,
+  hasVerdict: 3,
+  isPublic: 4,
+  age: 5,
+  isVerified: 6,
+} as const
 
 export function encodeQuery({ registry, repository, digest }: EvidenceQuery): Uint8Array {
   return new FieldWriter()
@@ -45,18 +53,21 @@ export function encodeReport({ wasReached, isImported, verdict }: EvidenceReport
     .bool(reportField.hasVerdict, verdict !== undefined)
     .bool(reportField.isPublic, verdict?.isPublic === true)
     .uint(reportField.age, verdict?.ageMs)
+    .bool(reportField.isVerified, verdict?.isVerified === true)
     .finishVersioned()
 }
 
 /** @throws StarlingError WIRE_MALFORMED */
 export function decodeReport(frame: Uint8Array): EvidenceReport {
-  let [wasReached, isImported, hasVerdict, isPublic, ageMs] = [false, false, false, false, 0]
+  let [wasReached, isImported, hasVerdict, isPublic, isVerified] = [false, false, false, false, false]
+  let ageMs = 0
   readVersioned(frame, (field) => {
     if (field.number === reportField.wasReached) wasReached = field.bool()
     else if (field.number === reportField.isImported) isImported = field.bool()
     else if (field.number === reportField.hasVerdict) hasVerdict = field.bool()
     else if (field.number === reportField.isPublic) isPublic = field.bool()
     else if (field.number === reportField.age) ageMs = field.uint()
+    else if (field.number === reportField.isVerified) isVerified = field.bool()
   })
-  return { wasReached, isImported, verdict: hasVerdict ? { isPublic, ageMs } : undefined }
+  return { wasReached, isImported, verdict: hasVerdict ? { isPublic, isVerified, ageMs } : undefined }
 }

@@ -3,7 +3,7 @@ import type { CatalogService } from '../core/cluster.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import type { AnonymousProbeResult } from './ask-openly.ts'
-import type { Evidence } from './evidence.ts'
+import type { Evidence, Verdict } from './evidence.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 
 const maxProbes = 1_024
@@ -17,8 +17,13 @@ const maxBackgroundProbes = 16
 const reportMs = 3_600_000
 
 export interface OpenRepositoriesOptions {
-  /** Requests an image from its registry without credentials. */
-  readonly ask: (registry: string, repository: string, reference: string) => Promise<AnonymousProbeResult>
+  /** Requests an image from its registry without credentials. `held` are the digests that the cluster has for it. */
+  readonly ask: (
+    registry: string,
+    repository: string,
+    reference: string,
+    held: readonly Digest[],
+  ) => Promise<AnonymousProbeResult>
   readonly isReachable: (registry: string) => Promise<boolean>
   /** Returns the reports of the peers that responded. */
   readonly askPeers: (query: EvidenceQuery) => Promise<readonly EvidenceReport[]>
@@ -31,13 +36,15 @@ export interface OpenRepositoriesOptions {
 /**
  * Decides which images any pod may pull under `private: auto`. An image is private unless there is evidence to the contrary:
  *
- * - The registry's latest verdict, on this node or a peer, is that the repository is public.
+ * - The registry serves the requested manifest anonymously.
+ * - The registry gives no verdict now, and its latest one, on this node or a peer, is that the repository is public.
  * - The image was imported, and its registry has never responded. This holds per digest, because containerd may have pulled
  *   other images of the repository through a proxy that Starling lacks.
  * - Containerd has no upstream endpoint for the registry.
  */
 export class OpenRepositories {
   readonly #options: OpenRepositoriesOptions
+  /** Recent results. `given` applies only to the requested image; any other applies to a repository or a whole registry. */
   readonly #probes = new LRUCache<string, { answer: AnonymousProbeResult; untilMs: number }>({
     max: maxProbes,
   })
@@ -46,6 +53,8 @@ export class OpenRepositories {
   readonly #airGapped = new LRUCache<string, 'imports' | 'no-upstream'>({ max: maxProbes })
   /** When an image was last treated as private for lack of evidence, by registry. */
   readonly #unverified = new LRUCache<string, number>({ max: maxProbes })
+  /** Registries that gave a verdict at their latest probe. */
+  readonly #responsive = new LRUCache<string, true>({ max: maxProbes })
 
   constructor(options: OpenRepositoriesOptions) {
     this.#options = options
@@ -64,10 +73,12 @@ export class OpenRepositories {
 
   /** Is the whole repository known to be open? Never waits; a stale result is refreshed in the background. */
   isKnownOpen(registry: string, repository: string, reference: string | undefined): boolean {
-    const isStale = (this.#cached(`${registry}/${repository}`) ?? this.#cached(registry)) === undefined
-    if (isStale && reference !== undefined && this.#running.size < maxBackgroundProbes)
-      void this.isOpen(registry, repository, reference)
-    return this.#airGapped.get(registry) === 'no-upstream' || this.#isPublic(registry, repository)
+    const isStale = reference !== undefined && this.#cached(registry, repository, reference) === undefined
+    if (isStale && this.#running.size < maxBackgroundProbes) void this.isOpen(registry, repository, reference)
+    if (this.#airGapped.get(registry) === 'no-upstream') return true
+    const verdict = this.#options.evidence.verdict(registry, repository)
+    // A verdict of an earlier release counts only while it cannot be verified.
+    return verdict?.isPublic === true && (verdict.isVerified || !this.#responsive.has(registry))
   }
 
   /** Is the digest part of an imported image of an air-gapped registry? Never waits. */
@@ -96,45 +107,100 @@ export class OpenRepositories {
     const known = evidence.verdict(registry, repository)
     const verdict = known && {
       isPublic: known.isPublic,
+      isVerified: known.isVerified,
       ageMs: Math.max(0, Math.ceil(clock.wallMs() - known.atMs)),
     }
     return { wasReached, isImported, verdict }
   }
 
-  #cached(name: string): AnonymousProbeResult | undefined {
-    const probe = this.#probes.get(name)
-    return probe !== undefined && this.#options.clock.monotonicMs() < probe.untilMs ? probe.answer : undefined
+  /**
+   * Queries the registry regardless of cached results, and records its verdict. Never rejects.
+   * @param held the digests that the verdict must be about; by default, those that the cluster has for the reference
+   */
+  async verify(
+    registry: string,
+    repository: string,
+    reference: string,
+    held = this.#heldDigests(registry, repository, reference),
+  ): Promise<AnonymousProbeResult> {
+    const { ask, isReachable, evidence, clock } = this.#options
+    const reachable = isReachable(registry).catch(() => false)
+    const answer = await ask(registry, repository, reference, held).catch(() => undefined)
+    if (answer === undefined) return 'refused'
+    const hasVerdict = answer !== 'unknown' && answer !== 'no-upstream'
+    if (this.#airGapped.get(registry) === 'no-upstream') this.#airGapped.delete(registry)
+    if (answer === 'no-upstream') this.#airGapped.set(registry, answer)
+    else if (hasVerdict || (await reachable)) this.#noteReached(registry)
+    if (answer !== 'unknown') this.#unverified.delete(registry)
+    this.#responsive.set(registry, hasVerdict || undefined)
+    // Some registries hide private repositories behind 404, but a mistyped tag says nothing about its repository.
+    if (!hasVerdict || (answer === 'missing' && held.length === 0)) return answer
+    const isPublic = answer === 'given'
+    evidence.setVerdict(registry, repository, { isPublic, isVerified: true, atMs: clock.wallMs() })
+    this.#cache(
+      isPublic ? imageKey(registry, repository, reference, held) : `${registry}/${repository}`,
+      answer,
+    )
+    return answer
+  }
+
+  /** Adopts the evidence that peers reported in response to a query sent at `askedMs`, on the wall clock. */
+  adopt(
+    { registry, repository, digest }: EvidenceQuery,
+    reports: readonly EvidenceReport[],
+    askedMs: number,
+  ): void {
+    const { evidence } = this.#options
+    for (const { wasReached, isImported, verdict } of reports) {
+      if (wasReached) this.#noteReached(registry)
+      if (isImported && digest !== undefined) evidence.addImported(registry, digest)
+      if (verdict === undefined) continue
+      // Ages count from before the request, so that passing a verdict around never makes it newer.
+      const { ageMs, ...rest } = verdict
+      const reported = { ...rest, atMs: askedMs - ageMs }
+      const known = evidence.verdict(registry, repository)
+      if (known === undefined || supersedes(reported, known))
+        evidence.setVerdict(registry, repository, reported)
+    }
+  }
+
+  /** Is the digest part of an imported image of a registry that has never responded? */
+  isAirGappedImport(registry: string, digest: Digest): boolean {
+    return !this.#options.evidence.wasReached(registry) && this.#isImported(registry, digest)
+  }
+
+  #cache(key: string, answer: AnonymousProbeResult): void {
+    const forMs = answer === 'given' || answer === 'refused' ? validMs : retryMs
+    this.#probes.set(key, { answer, untilMs: this.#options.clock.monotonicMs() + forMs })
+  }
+
+  #cached(registry: string, repository: string, reference: string): AnonymousProbeResult | undefined {
+    const nowMs = this.#options.clock.monotonicMs()
+    const image = imageKey(
+      registry,
+      repository,
+      reference,
+      this.#heldDigests(registry, repository, reference),
+    )
+    return [`${registry}/${repository}`, image, registry]
+      .map((key) => this.#probes.get(key))
+      .find((probe) => probe !== undefined && nowMs < probe.untilMs)?.answer
   }
 
   async #probe(registry: string, repository: string, reference: string): Promise<AnonymousProbeResult> {
-    const name = `${registry}/${repository}`
-    const known = this.#cached(name) ?? this.#cached(registry) ?? this.#running.get(name)
+    const key = imageKey(registry, repository, reference, this.#heldDigests(registry, repository, reference))
+    const known = this.#cached(registry, repository, reference) ?? this.#running.get(key)
     if (known !== undefined) return known
-    const probe = this.#askRegistry(registry, repository, reference)
-      .catch(() => 'refused' as const)
-      .finally(() => this.#running.delete(name))
-    this.#running.set(name, probe)
-    return probe
-  }
-
-  async #askRegistry(registry: string, repository: string, reference: string): Promise<AnonymousProbeResult> {
-    const { ask, isReachable, evidence, clock } = this.#options
-    const reachable = isReachable(registry)
-    const answer = await ask(registry, repository, reference)
-    if (this.#airGapped.get(registry) === 'no-upstream') this.#airGapped.delete(registry)
-    if (answer === 'no-upstream') this.#airGapped.set(registry, answer)
-    else if (answer !== 'unknown' || (await reachable)) this.#noteReached(registry)
-    if (answer !== 'unknown') this.#unverified.delete(registry)
-    // Some registries hide private repositories behind 404, but a mistyped tag says nothing about its repository.
-    if (answer === 'missing' && this.#heldDigests(registry, repository, reference).length === 0) return answer
-    if (answer !== 'unknown' && answer !== 'no-upstream')
-      evidence.setVerdict(registry, repository, { isPublic: answer === 'given', atMs: clock.wallMs() })
-    const untilMs = clock.monotonicMs() + (answer === 'given' || answer === 'refused' ? validMs : retryMs)
+    const probe = this.verify(registry, repository, reference)
+    this.#running.set(key, probe)
+    const answer = await probe
+    this.#running.delete(key)
     // In an air gap that drops packets, one timeout covers all repositories.
-    this.#probes.set(evidence.wasReached(registry) ? `${registry}/${repository}` : registry, {
-      answer,
-      untilMs,
-    })
+    if (answer === 'unknown' || answer === 'no-upstream')
+      this.#cache(
+        this.#options.evidence.wasReached(registry) ? `${registry}/${repository}` : registry,
+        answer,
+      )
     return answer
   }
 
@@ -143,32 +209,20 @@ export class OpenRepositories {
     const held = this.#heldDigests(registry, repository, reference)
     const queried = held.length === 0 ? [undefined] : held.slice(0, maxBackgroundProbes)
     await Promise.all(queried.map((digest) => this.#learnFromPeers({ registry, repository, digest })))
-    if (evidence.verdict(registry, repository) !== undefined) return this.#isPublic(registry, repository)
+    const verdict = evidence.verdict(registry, repository)
+    if (verdict !== undefined) return verdict.isPublic
     // The tag may have moved while the peers were responding.
     const digests = this.#heldDigests(registry, repository, reference)
     if (digests.length === 0) return false
-    const isOpen =
-      !evidence.wasReached(registry) && digests.every((digest) => this.#isImported(registry, digest))
+    const isOpen = digests.every((digest) => this.isAirGappedImport(registry, digest))
     if (isOpen) this.#noteImports(registry)
     else this.#unverified.set(registry, clock.monotonicMs())
     return isOpen
   }
 
-  /** Adopts the peers' evidence. The newest verdict wins. */
   async #learnFromPeers(query: EvidenceQuery): Promise<void> {
-    const { askPeers, evidence, clock } = this.#options
-    const { registry, repository, digest } = query
-    // Ages count from before the request, so that passing a verdict around never makes it newer.
-    const askedMs = clock.wallMs()
-    for (const { wasReached, isImported, verdict } of await askPeers(query)) {
-      if (wasReached) this.#noteReached(registry)
-      if (isImported && digest !== undefined) evidence.addImported(registry, digest)
-      if (verdict === undefined) continue
-      const atMs = askedMs - verdict.ageMs
-      const known = evidence.verdict(registry, repository)
-      if (known === undefined || atMs > known.atMs)
-        evidence.setVerdict(registry, repository, { isPublic: verdict.isPublic, atMs })
-    }
+    const askedMs = this.#options.clock.wallMs()
+    this.adopt(query, await this.#options.askPeers(query), askedMs)
   }
 
   /** The digests that the cluster could serve for a reference; several if a tag is disputed. */
@@ -182,10 +236,6 @@ export class OpenRepositories {
     const found = catalog.findTag(registry, repository, reference)
     if (found.state === 'unknown') return []
     return found.state === 'agreed' ? [found.digest] : found.sides.map(({ digest }) => digest)
-  }
-
-  #isPublic(registry: string, repository: string): boolean {
-    return this.#options.evidence.verdict(registry, repository)?.isPublic === true
   }
 
   #isImported(registry: string, digest: Digest): boolean {
@@ -206,4 +256,15 @@ export class OpenRepositories {
     this.#airGapped.delete(registry)
     this.#options.evidence.addReached(registry)
   }
+}
+
+function imageKey(registry: string, repository: string, reference: string, held: readonly Digest[]): string {
+  return `${registry}/${repository} ${reference} ${held}`
+}
+
+/** The newer verdict wins, but an unverified "public" loses against any verified verdict. */
+function supersedes(verdict: Verdict, other: Verdict): boolean {
+  const isDoubtful = ({ isPublic, isVerified }: Verdict) => isPublic && !isVerified
+  if (isDoubtful(verdict) && other.isVerified) return false
+  return (isDoubtful(other) && verdict.isVerified) || verdict.atMs > other.atMs
 }

@@ -5,11 +5,15 @@ import { forEachBounded } from '../core/bounded.ts'
 import { type CatalogService, isMirrored, type MembershipService, type MirrorSet } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { StoreChange } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
 import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import { isReachable } from '../core/peer.ts'
+import type { PeerId } from '../core/peer-id.ts'
 import type { Rng, Service } from '../core/ports.ts'
 import { shuffled } from '../core/shuffled.ts'
+import { Poll } from '../system/poll.ts'
 import { Evidence } from './evidence.ts'
+import { HeldRepositories, stepIntervalMs } from './held-repositories.ts'
 import { importedImages } from './imported-images.ts'
 import {
   decodeQuery,
@@ -54,6 +58,13 @@ export function createOpenness(options: OpennessOptions): Openness {
     evidence,
     askPeers: (query) => askPeers(query, options),
   })
+  const held = new HeldRepositories({
+    ...{ ...options, evidence, repositories },
+    askLeader: (query) => askLeader(query, options),
+  })
+  const classifier = new Poll(stepIntervalMs, async () => {
+    if (setting === 'auto') await held.step()
+  })
   const probed = new Set<string>()
   let setting = options.config.private ?? []
   let timer: NodeJS.Timeout | undefined
@@ -82,6 +93,7 @@ export function createOpenness(options: OpennessOptions): Openness {
     neverResponded: (registry) => probed.has(registry) && !evidence.wasReached(registry),
     storeChanged(change) {
       for (const { registry, digest } of importedImages(change)) evidence.addImported(registry, digest)
+      held.storeChanged(change)
       if (setting === 'auto') void evidence.save()
     },
     setPrivate(next = []) {
@@ -95,10 +107,14 @@ export function createOpenness(options: OpennessOptions): Openness {
       ])
       timer = setInterval(refresh, listedProbeIntervalMs).unref()
       void refresh()
+      classifier.start()
     },
     stop() {
       clearInterval(timer)
       timer = undefined
+      // A running probe may take seconds, and its result is not worth a slower shutdown.
+      held.stop()
+      void classifier.stop()
       return setting === 'auto' ? evidence.save() : evidence.settled()
     },
   }
@@ -113,7 +129,25 @@ async function askPeers(
     query.digest === undefined ? [] : catalog.findHolders(query.registry, query.digest, maxAsked).peers
   const members = membership.members().filter(({ self, state }) => !self && isReachable(state))
   const sample = shuffled(members, rng).slice(0, maxAsked)
-  const peers = new Set([...holders, ...sample.map(({ record }) => record.peerId)])
+  return requestReports(new Set([...holders, ...sample.map(({ record }) => record.peerId)]), query, rpc)
+}
+
+/** Queries the holder with the lowest peer ID. Returns undefined if that is this node. */
+async function askLeader(
+  query: EvidenceQuery & { readonly digest: Digest },
+  { rpc, membership, catalog }: OpennessOptions,
+): Promise<EvidenceReport[] | undefined> {
+  const members = membership.members()
+  const own = members.find(({ self }) => self)?.record.peerId ?? ''
+  const [lowest] = catalog.findHolders(query.registry, query.digest, members.length).peers.toSorted()
+  return lowest === undefined || own < lowest ? undefined : requestReports([lowest], query, rpc)
+}
+
+async function requestReports(
+  peers: Iterable<PeerId>,
+  query: EvidenceQuery,
+  rpc: PeerRpc,
+): Promise<EvidenceReport[]> {
   const results = await Promise.allSettled(
     Array.from(peers, async (peerId) =>
       (await rpc.request(peerId, rpcProtocols.reached, encodeQuery(query), answerBounds)).map(decodeReport),

@@ -6,15 +6,22 @@ import { after, before, describe, it } from 'node:test'
 import { privateLines } from '../../lib/check/private-check.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
+import { mediaTypes } from '../../lib/core/media-types.ts'
+import { fakeDigest } from '../support/fake-cluster.ts'
 
 const address = `127.${10 + (process.pid % 200)}.246.1`
 
 describe('starling check for private images', () => {
-  /** Requires credentials, except under `/open`. */
-  const server = createServer(({ url }, response) => {
-    response.writeHead(url?.startsWith('/open/') === true ? 200 : 401, {
-      'www-authenticate': 'Basic realm="r"',
-    })
+  const digest = fakeDigest('image')
+  let requests = 0
+  /** Requires credentials, except for paths with `/open/`. Shows a login page for paths with `/sso/`. */
+  const server = createServer(({ url = '' }, response) => {
+    requests++
+    if (url.includes('/sso/')) response.writeHead(200, { 'content-type': 'text/html' })
+    else if (url.includes('/busy/')) response.writeHead(429)
+    else if (url.includes('/open/'))
+      response.writeHead(200, { 'content-type': mediaTypes.ociIndex, 'docker-content-digest': digest })
+    else response.writeHead(401, { 'www-authenticate': 'Basic realm="r"' })
     response.end()
   })
   let endpoint = ''
@@ -26,16 +33,48 @@ describe('starling check for private images', () => {
   // Keeps all requests on this machine.
   process.env.HTTPS_PROXY = `http://${address}:9`
 
-  const said = async (config: string, mirrors: string) => {
+  const said = async (config: string, mirrors: string, repositories: readonly string[] = []) => {
     const node = parseConfig(`${config}\ncertsDir: /nowhere\n`, 'c.yaml', { hostname: 'h' })
     const registries = parseRegistries(`mirrors: {a.test: ${mirrors}}`, 'r.yaml')
-    const nothing = { listImages: async () => ({ total: 0, items: [] }) }
-    const lines = await privateLines(node, registries, nothing)
+    const images = repositories.map((repository) => ({
+      ...{ reference: `a.test/${repository}:1`, registry: 'a.test', repository, tag: '1', digest },
+      ...{ local: true, holders: [], whole: null },
+    }))
+    const lines = await privateLines(node, registries, {
+      listImages: async ({ offset = 0, limit = 0 }) => ({
+        total: images.length,
+        items: images.slice(offset, offset + limit),
+      }),
+    })
     return lines.map(({ verdict, detail }) => `${verdict}: ${detail.replace(endpoint, 'E')}`).join('\n')
   }
   const off = 'disable-default-registry-endpoint: true'
 
   it('reports nothing without private images', async () => assert.equal(await said('', ''), ''))
+
+  it('advises private for held images that require credentials and that it does not cover', async () => {
+    const mirrors = `{endpoint: ["${endpoint}"]}`
+    const held = ['open/app', 'sso/app', 'team/app']
+    assert.match(
+      await said('', mirrors, held),
+      /^warning: any pod can pull a\.test\/sso\/app, a\.test\/team\/app from/,
+    )
+    assert.match(await said('private: [a.test/team]', mirrors, held), /pull a\.test\/sso\/app from/)
+    assert.doesNotMatch(await said('private: auto', mirrors, held), /any pod/)
+    assert.equal(await said('', mirrors, ['open/app']), '')
+  })
+
+  it('stops querying a registry that is rate-limiting', async () => {
+    requests = 0
+    const held = Array.from({ length: 600 }, (_, index) => `busy/app-${index}`)
+    assert.equal(await said('', `{endpoint: ["${endpoint}"]}`, held), '')
+    assert.equal(requests, 4)
+  })
+
+  it('does not take a login page for an open endpoint', async () => {
+    for (const held of [[], ['team/app']])
+      assert.match(await said('private: [a.test]', `{endpoint: ["${endpoint}/sso"]}`, held), /^ok: /)
+  })
 
   it('names the registry that authorizes pulls', async () =>
     assert.equal(

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/core/ops-view.ts'
@@ -15,6 +16,7 @@ import {
   setPrivate,
   startFailingRegistry,
   startHtpasswdRegistry,
+  startLoginProxy,
   startTokenRegistry,
 } from './private-lab.ts'
 
@@ -26,6 +28,14 @@ const problemsOf = async ({ starling }: LabNode) =>
   (await starling.ops<StatusView>('status')).problems.join('\n')
 const gauge = ({ starling }: LabNode, reason: string) =>
   starling.metric('starling_private_problems', `reason="${reason}"`)
+
+const evidenceFile = ({ starling }: LabNode) => join(starling.dir, 'data', 'public-images')
+
+/** Whether the node has stored a verified verdict with this value. */
+async function hasVerdict(node: LabNode, name: string, isPublic: boolean): Promise<boolean> {
+  const { verdicts } = JSON.parse(await readFile(evidenceFile(node), 'utf8')) as { verdicts: unknown[][] }
+  return verdicts.some((entry) => entry[0] === name && entry[1] === isPublic && entry[3] === true)
+}
 
 /** Runs a command with the node's configuration. Its proxy is a closed port, so it reaches no registry. */
 function run({ bin, configFile, address }: LabNode['starling'], ...args: string[]) {
@@ -143,6 +153,43 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await assert.rejects(pull(holder, name), denied)
     for (const user of users()) lab.proxy.refuse(user)
     await assert.rejects(pull(second, name), denied, 'the refusal replaces the verdict on peers')
+  })
+
+  it('keeps a public image available in an outage if it was pulled before the setting', async () => {
+    const [holder, other] = [lab.node(0), lab.node(1)]
+    const repository = `${registry}/open/earlier`
+    route(upstream.host)
+    await holder.starling.stop()
+    await lab.push('open/earlier:1', await imageOf(repository))
+    await pull(holder, `${repository}:1`)
+    upstream.forget()
+    await restart(holder)
+    await eventually(() => hasVerdict(holder, repository, true), { timeoutMs: 30_000 })
+    assert.ok(!upstream.requests().includes('GET manifests 200'), 'no request counts as a pull')
+    await sees(other, `${repository}:1`, holder)
+    for (const user of users()) lab.proxy.refuse(user)
+    await pull(other, `${repository}:1`)
+  })
+
+  it('refuses an image behind a login page, and corrects the verdict of an earlier release without a pull', async () => {
+    const [holder, other] = [lab.node(0), lab.node(2)]
+    const repository = `${registry}/team/behind-login`
+    route(upstream.host)
+    await holder.starling.stop()
+    await lab.push('team/behind-login:1', await imageOf(repository))
+    await pull(holder, `${repository}:1`, pullSecret)
+    await writeFile(
+      evidenceFile(holder),
+      JSON.stringify({ version: 1, verdicts: [[repository, true, Date.now()]] }),
+    )
+    route(cleanup.use(await startLoginProxy(lab)).host)
+    await restart(holder)
+    await eventually(() => hasVerdict(holder, repository, false), { timeoutMs: 30_000 })
+    await sees(other, `${repository}:1`, holder)
+    await assert.rejects(pull(other, `${repository}:1`))
+    await eventually(() => hasVerdict(other, repository, false))
+    for (const user of users()) lab.proxy.refuse(user)
+    await assert.rejects(pull(lab.node(1), `${repository}:1`), denied)
   })
 
   it('names a node without the setting on every node, until it is corrected', async () => {

@@ -181,3 +181,17 @@ export async function startFailingRegistry(lab: Lab, status: number) {
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   }
 }
+
+/** A single sign-on proxy that redirects every request to its login page. */
+export async function startLoginProxy(lab: Lab) {
+  const { certFile, keyFile } = tlsFiles(lab)
+  const tls = { cert: await readFile(certFile), key: await readFile(keyFile) }
+  const server = createTlsServer(tls, ({ url }, response) => {
+    if (url === '/login') response.writeHead(200, { 'content-type': 'text/html' }).end('<h1>Sign in</h1>')
+    else response.writeHead(302, { location: '/login' }).end()
+  })
+  return {
+    host: `${addressOf(lab)}:${await listening(server, 0, addressOf(lab))}`,
+    [Symbol.dispose]: () => server.close().closeAllConnections(),
+  }
+}

@@ -98,6 +98,43 @@ describe('private: auto', () => {
     })
   }
 
+  it('does not let one public tag vouch for another while the registry responds', async () => {
+    const { world, start } = setUp('given')
+    const { isOpen } = await start()
+    assert.equal(await isOpen('1'), true)
+    world.answer = 'refused'
+    assert.deepEqual([await isOpen('2'), await isOpen('1')], [false, false])
+  })
+
+  it('uses a stored verdict of an earlier release only until its registry responds', async () => {
+    const { start, later } = setUp('unknown')
+    const dir = cleanup.use(await tempFolder('open')).path
+    await writeFile(
+      join(dir, 'public-images'),
+      '{"version":1,"verdicts":[["a.io/app",true,0]],"imported":[]}',
+    )
+    const { node, isOpen } = await start({ dir })
+    assert.deepEqual([await isOpen(), node.isKnownOpen('a.io', 'app', undefined)], [true, true])
+    later('given')
+    await node.isOpen('a.io', 'another', '1')
+    assert.equal(node.isKnownOpen('a.io', 'app', undefined), false)
+    assert.deepEqual([await isOpen(), node.isKnownOpen('a.io', 'app', undefined)], [true, true])
+  })
+
+  it('prefers a verified refusal to a newer "public" from an earlier release', async () => {
+    const { world, start, later } = setUp('refused')
+    const [old, informed] = [await start(), await start()]
+    await informed.isOpen()
+    later('unknown')
+    old.evidence.setVerdict('a.io', 'app', { isPublic: true, isVerified: false, atMs: world.ms })
+    for (const { isOpen } of [informed, await start()]) assert.equal(await isOpen(), false)
+  })
+
+  it('reads a verdict that version 0.2 reports as unverified', () => {
+    const report = decodeReport(new FieldWriter().bool(3, true).bool(4, true).uint(5, 7).finishVersioned())
+    assert.deepEqual(report.verdict, { isPublic: true, isVerified: false, ageMs: 7 })
+  })
+
   it('keeps the verdict after a pull of a mistyped tag', async () => {
     const { start, later } = setUp('given')
     const { isOpen } = await start()

@@ -1,0 +1,70 @@
+import { tagHosts } from '../config/hosts/asked-hosts.ts'
+import { hasCredentials } from '../config/hosts/host-entry.ts'
+import { namedPrivate } from '../config/private-names.ts'
+import type { RegistriesPlan } from '../config/registries-file.ts'
+import { forEachBounded } from '../core/bounded.ts'
+import { type Verdict, warning } from '../core/check-line.ts'
+import type { NodeConfig } from '../core/config.ts'
+import { isDigest } from '../core/digest.ts'
+import type { ImageView } from '../core/ops-view.ts'
+import { someOf } from '../core/some-of.ts'
+import { probeAnyAnonymously } from '../upstream/ask-openly.ts'
+import type { NodeQuestions } from './node-facts.ts'
+
+const pageSize = 500
+const maxImages = 10_000
+/** No probe starts after this time. */
+const timeoutMs = 5_000
+const concurrentRegistries = 16
+const concurrentProbes = 4
+/** This many repositories of one registry are enough for the advice. */
+const maxExamples = 4
+
+/**
+ * Warns if the cluster holds images that their registry serves only with credentials, and that `private` does not cover. It requests
+ * one manifest per repository anonymously.
+ */
+export async function exposedImagesVerdict(
+  config: NodeConfig,
+  plan: RegistriesPlan,
+  ops: Pick<NodeQuestions, 'listImages'>,
+): Promise<Verdict | undefined> {
+  const { private: entries = [] } = config
+  if (entries === 'auto') return undefined
+  const images = (await oneImagePerRepository(ops)).filter(
+    ({ registry, repository }) => namedPrivate(entries, registry)?.(repository) !== true,
+  )
+  const deadline = AbortSignal.timeout(timeoutMs)
+  const exposed: string[] = []
+  const byRegistry = Map.groupBy(images, ({ registry }) => registry)
+  await forEachBounded(byRegistry, concurrentRegistries, async ([registry, own]) => {
+    const hosts = await tagHosts(config, plan, registry)
+    // Containerd uses the node's own credentials for every pod, so `private` would change nothing.
+    if (hosts.some(hasCredentials)) return
+    let examples = 0
+    let isAvailable = true
+    await forEachBounded(own, concurrentProbes, async ({ repository, tag, digest }) => {
+      if (!isAvailable || examples >= maxExamples || deadline.aborted) return
+      const result = await probeAnyAnonymously(hosts, repository, tag || digest, [digest].filter(isDigest))
+      if (result === 'unknown') isAvailable = false
+      if (result !== 'refused') return
+      examples++
+      exposed.push(`${registry}/${repository}`)
+    })
+  })
+  if (exposed.length === 0) return undefined
+  return warning(
+    `any pod can pull ${someOf(exposed.sort(), 3)} from the cluster, although the registry requires credentials; set private to auto, or list these images in it`,
+  )
+}
+
+/** Returns nothing if the node is not running. */
+async function oneImagePerRepository(ops: Pick<NodeQuestions, 'listImages'>): Promise<ImageView[]> {
+  const images = new Map<string, ImageView>()
+  for (let offset = 0; offset < maxImages; offset += pageSize) {
+    const page = await ops.listImages({ offset, limit: pageSize }).catch(() => undefined)
+    for (const image of page?.items ?? []) images.set(`${image.registry}/${image.repository}`, image)
+    if (page === undefined || offset + pageSize >= page.total) break
+  }
+  return [...images.values()]
+}

@@ -1,0 +1,181 @@
+import { LRUCache } from 'lru-cache'
+import { type CatalogService, isMirrored, type MirrorSet } from '../core/cluster.ts'
+import type { StoreChange, StoreImage } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
+import type { Clock } from '../core/ports.ts'
+import { parseStoredName } from '../core/reference.ts'
+import type { AnonymousProbeResult } from './ask-openly.ts'
+import type { Evidence } from './evidence.ts'
+import type { EvidenceQuery, EvidenceReport } from './messages.ts'
+import type { OpenRepositories } from './open-repositories.ts'
+
+/** One repository is classified per interval. */
+export const stepIntervalMs = 1_000
+/** The pause after a round that left work, and the first pause after a probe without a verdict. */
+const retryMs = 15_000
+/** The pause for a registry doubles up to the first limit, or up to the second if it is reachable and may be rate-limiting. */
+const maxOutagePauseMs = 60_000
+const maxLimitedPauseMs = 960_000
+/** A repository can become private without being pulled again. */
+const maxVerdictAgeMs = 86_400_000
+/** Old tags are often deleted from a registry, so a 404 is checked against further images. */
+const maxImagesPerRepository = 3
+const maxFailures = 1_024
+
+export interface HeldRepositoriesOptions {
+  readonly repositories: Pick<OpenRepositories, 'verify' | 'adopt' | 'isAirGappedImport'>
+  readonly evidence: Evidence
+  readonly catalog: Pick<CatalogService, 'hasLocal' | 'tags'>
+  readonly mirrors: () => MirrorSet
+  /** Requests the evidence of the one holder that queries the registry for all. Returns undefined if that is this node. */
+  readonly askLeader: (
+    query: EvidenceQuery & { readonly digest: Digest },
+  ) => Promise<readonly EvidenceReport[] | undefined>
+  readonly isReachable: (registry: string) => Promise<boolean>
+  readonly clock: Clock
+}
+
+interface Repository {
+  readonly registry: string
+  readonly repository: string
+  /** Local images of the repository. Empty if this node has only a verdict of an earlier release. */
+  readonly images: { readonly reference: string; readonly digest: Digest }[]
+}
+
+/**
+ * Obtains verdicts that no pull asks for, so that they exist before an outage: for the repositories that this node holds, and in place
+ * of the verdicts of earlier releases. To spare the registry's rate limit, one holder queries it and the others adopt its verdict.
+ */
+export class HeldRepositories {
+  readonly #options: HeldRepositoriesOptions
+  readonly #images = new Map<string, StoreImage>()
+  readonly #paused = new LRUCache<string, { forMs: number; untilMs: number }>({ max: maxFailures })
+  /** Repositories that were left to their leader in an earlier round. This node takes over if they still lack a verdict. */
+  readonly #deferred = new Set<string>()
+  /** Repositories whose probe gave no verdict, oldest first. They go last, so that one broken repository blocks no others. */
+  readonly #failed = new Set<string>()
+  #round: Repository[] = []
+  #nextRoundMs = Number.NEGATIVE_INFINITY
+  #isStopped = false
+
+  constructor(options: HeldRepositoriesOptions) {
+    this.#options = options
+  }
+
+  storeChanged(change: StoreChange): void {
+    if (change.type === 'blob-put' || change.type === 'blob-deleted') return
+    if (change.type === 'image-deleted') return void this.#images.delete(`${change.namespace} ${change.name}`)
+    if (change.type === 'snapshot') {
+      // The first inventory does not wait for the next round.
+      if (this.#images.size === 0) this.#nextRoundMs = Number.NEGATIVE_INFINITY
+      this.#images.clear()
+    }
+    for (const image of change.type === 'snapshot' ? change.images : [change.image])
+      this.#images.set(`${image.namespace} ${image.name}`, image)
+  }
+
+  /** Classifies the next repository, if any is due. Never rejects. Calls must not overlap. */
+  async step(): Promise<void> {
+    const { clock, evidence } = this.#options
+    if (this.#round.length === 0 && clock.monotonicMs() >= this.#nextRoundMs) {
+      this.#round = this.#plan()
+      this.#nextRoundMs = clock.monotonicMs() + retryMs
+    }
+    while (this.#round.length > 0) {
+      const next = this.#round.shift()
+      if (next === undefined || !this.#isDue(next)) continue
+      await this.#classify(next)
+      this.#nextRoundMs = clock.monotonicMs() + retryMs
+      if (!this.#isStopped) await evidence.save()
+      return
+    }
+  }
+
+  /** Keeps a running step from writing to the data directory. */
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  /** Lists the repositories that are due, in the same order on every node. */
+  #plan(): Repository[] {
+    const { catalog, evidence, repositories, mirrors } = this.#options
+    const found = new Map<string, Repository>()
+    const entryOf = (registry: string, repository: string) => {
+      const entry = found.get(`${registry}/${repository}`) ?? { registry, repository, images: [] }
+      found.set(`${registry}/${repository}`, entry)
+      return entry
+    }
+    for (const { name, target: digest } of this.#images.values()) {
+      const { registry, repository, tag } = parseStoredName(name) ?? {}
+      if (registry === undefined || repository === undefined || !this.#isDue({ registry, repository }))
+        continue
+      // Excluded images are not in the catalog. Contacting the registry of an air-gapped import would make it private.
+      if (!catalog.hasLocal(registry, digest) || repositories.isAirGappedImport(registry, digest)) continue
+      const { images } = entryOf(registry, repository)
+      // A tag also proves a repository from which the held manifest was deleted.
+      if (tag === undefined) images.push({ reference: digest, digest })
+      else images.unshift({ reference: tag, digest })
+    }
+    for (const name of this.#deferred) if (!found.has(name)) this.#deferred.delete(name)
+    const held = [...found.keys()].sort()
+    for (const { registry, repository } of evidence.unverifiedPublic())
+      if (isMirrored(mirrors(), registry)) entryOf(registry, repository)
+    const untried = [...new Set([...held, ...found.keys()])].filter((name) => !this.#failed.has(name))
+    return [...untried, ...this.#failed].flatMap((name) => found.get(name) ?? [])
+  }
+
+  #isDue({ registry, repository }: Omit<Repository, 'images'>): boolean {
+    const { evidence, clock } = this.#options
+    if (clock.monotonicMs() < (this.#paused.get(registry)?.untilMs ?? Number.NEGATIVE_INFINITY)) return false
+    const verdict = evidence.verdict(registry, repository)
+    return verdict?.isVerified !== true || Math.abs(clock.wallMs() - verdict.atMs) >= maxVerdictAgeMs
+  }
+
+  async #classify(entry: Repository): Promise<void> {
+    const { isReachable, clock } = this.#options
+    const { registry, repository } = entry
+    if (await this.#leaveToLeader(entry)) return
+    const result = await this.#query(entry)
+    this.#failed.delete(`${registry}/${repository}`)
+    if (result !== 'unknown' && result !== 'no-upstream') return void this.#paused.delete(registry)
+    if (this.#failed.size < maxFailures) this.#failed.add(`${registry}/${repository}`)
+    const limitMs = (await isReachable(registry)) ? maxLimitedPauseMs : maxOutagePauseMs
+    const forMs = Math.min(2 * (this.#paused.get(registry)?.forMs ?? retryMs / 2), limitMs)
+    this.#paused.set(registry, { forMs, untilMs: clock.monotonicMs() + forMs })
+  }
+
+  /** Returns true if the leader had a verdict, or gets until the next round to obtain one. */
+  async #leaveToLeader(entry: Repository): Promise<boolean> {
+    const { askLeader, repositories, evidence, clock } = this.#options
+    const { registry, repository, images } = entry
+    if (images[0] === undefined) return false
+    const query = { registry, repository, digest: images[0].digest }
+    const askedMs = clock.wallMs()
+    const reports = await askLeader(query)
+    if (reports === undefined) return false
+    repositories.adopt(query, reports, askedMs)
+    if (!this.#isDue(entry) || repositories.isAirGappedImport(registry, query.digest)) return true
+    const name = `${registry}/${repository}`
+    // A verdict of an earlier release may be opening a private image.
+    if (this.#deferred.has(name) || evidence.verdict(registry, repository)?.isVerified === false) return false
+    this.#deferred.add(name)
+    return true
+  }
+
+  async #query({ registry, repository, images }: Repository): Promise<AnonymousProbeResult> {
+    const { repositories, catalog, evidence } = this.#options
+    for (const { reference, digest } of images.slice(0, maxImagesPerRepository)) {
+      const result = await repositories.verify(registry, repository, reference, [digest])
+      if (result !== 'missing') return result
+    }
+    if (images.length > 0) return 'missing'
+    const result = await repositories.verify(
+      registry,
+      repository,
+      catalog.tags(registry, repository)[0] ?? 'latest',
+    )
+    if (result === 'missing' && evidence.verdict(registry, repository)?.isVerified === false)
+      evidence.deleteVerdict(registry, repository)
+    return result
+  }
+}
