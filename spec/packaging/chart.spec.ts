@@ -108,8 +108,9 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       shutdownGraceMs: 'shutdownGrace=1s',
       join: 'server=https://192.0.2.1:9345',
     }
-    // The role is set on the command line.
-    assert.deepEqual(Object.keys(atStart).concat('role').sort(), [...keysByEffect('next start')].sort())
+    // The role is set on the command line, and trustKubelet by a value that also changes the pod's volumes.
+    const all = Object.keys(atStart).concat('role', 'trustKubelet')
+    assert.deepEqual(all.sort(), [...keysByEffect('next start')].sort())
     const podWith = async (...args: string[]) =>
       parse((await render(...args)).stdout).find(({ kind }) => kind === 'DaemonSet')?.spec?.template
     const before = await podWith()
