@@ -114,11 +114,12 @@ function findConflicts(
     }
   }
   const others = Object.keys(typeof document.trust === 'object' ? document.trust : {})
-  if (config.trustAuthority !== undefined && others.length > 1) {
+  const origin = others.find((key) => key === 'authority' || key === 'kubelet')
+  if (origin !== undefined && others.length > 1) {
     report(
       '/trust',
-      'with trust.authority the node generates the other files itself',
-      'remove all but authority',
+      `with trust.${origin} the node generates the other files itself`,
+      `remove all but ${origin}`,
     )
   }
   const { plainListen } = config.registry

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { stringify } from 'yaml'
-import type { ResolveTags, TrustFiles } from '../core/config.ts'
+import type { KubeletFiles, ResolveTags, TrustFiles } from '../core/config.ts'
 import { formatEndpoint } from '../core/peer.ts'
 import { canonicalRegistry } from '../core/reference.ts'
 import { escapeLookalikes } from '../system/lookalikes.ts'
@@ -23,7 +23,7 @@ import { defaultTrustFolder, issuedTrustFolder, joinedTrustFolder, trustFilesIn 
 export type EffectiveDocument = Filled<
   Omit<ConfigDocument, 'token' | 'trust' | 'private' | 'resolveTags' | 'flights' | 'disable-default-endpoint'>
 > & {
-  readonly trust: Required<TrustFiles> & { readonly authority?: string }
+  readonly trust: Required<TrustFiles> & { readonly authority?: string; readonly kubelet?: KubeletFiles }
   readonly private: 'auto' | readonly string[]
   readonly resolveTags: Readonly<Record<string, ResolveTags>>
   readonly flights: Readonly<Record<string, boolean>>
@@ -102,7 +102,9 @@ function trustFiles(
 ): Partial<EffectiveDocument['trust']> {
   const { dir, ...given } = typeof document.trust === 'object' ? document.trust : {}
   const ownFolder =
-    given.authority === undefined ? defaultTrustFolder : posix.join(dataDir, issuedTrustFolder)
+    (given.authority ?? given.kubelet) === undefined
+      ? defaultTrustFolder
+      : posix.join(dataDir, issuedTrustFolder)
   const folder = isJoined(document, role) ? posix.join(dataDir, joinedTrustFolder) : ownFolder
   return { ...trustFilesIn(dir ?? folder), ...given }
 }
@@ -125,8 +127,9 @@ function byRegistry<T extends boolean | string>(
 export function shownDocument(
   document: EffectiveDocument,
 ): Omit<EffectiveDocument, 'trust'> & { trust: Partial<EffectiveDocument['trust']> } {
-  const { authority } = document.trust
-  // With an authority, the node generates the other files.
+  const { authority, kubelet } = document.trust
+  // With either key, the node generates the other files.
+  if (kubelet !== undefined) return { ...document, trust: { kubelet } }
   return authority === undefined ? document : { ...document, trust: { authority } }
 }
 

@@ -12,8 +12,10 @@ export type Filled<T> = T extends readonly unknown[]
 
 /** Applies a schema's defaults, makes paths absolute, and expands wildcard listen addresses. */
 export function fillDefaults(schema: Schema, value: unknown, folder = '/', ipv6 = false): unknown {
-  const { properties, format, type } = schema
+  const { properties, required = [], format, type } = schema
   if (properties !== undefined) {
+    // A section with required keys has no default.
+    if (value === undefined && (required as readonly string[]).length > 0) return undefined
     const given = (value ?? {}) as Readonly<Record<string, unknown>>
     const filled = Object.entries(properties as Readonly<Record<string, Schema>>).map(
       ([key, part]) => [key, fillDefaults(part, given[key] ?? part.default, folder, ipv6)] as const,

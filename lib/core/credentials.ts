@@ -43,6 +43,8 @@ export interface CredentialSet {
   readonly client: KeyPair
   readonly keyring: Keyring
   readonly revocations?: readonly Revocation[]
+  /** The CAs are those of Kubernetes, which also certify users and components. Only kubelets are accepted. */
+  readonly kubeletsOnly?: boolean
 }
 
 export type Credentials = Subscribable<CredentialSet>

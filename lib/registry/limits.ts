@@ -9,6 +9,8 @@ export interface RegistryCredentials {
   readonly serverCaPem: string
   readonly clientCaPem: string
   readonly revocations: readonly Revocation[]
+  /** See `CredentialSet`. */
+  readonly kubeletsOnly?: boolean
   readonly serving: KeyPair
   readonly client: KeyPair
   /**

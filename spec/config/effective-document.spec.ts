@@ -156,7 +156,7 @@ describe('the effective configuration', () => {
 
   it('contains only the paths of secrets', () => {
     const { trust } = shownDocument(read('{}').document)
-    for (const value of Object.values(trust)) assert.match(value, /^\//)
+    for (const value of Object.values(trust)) assert.match(String(value), /^\//)
   })
 })
 

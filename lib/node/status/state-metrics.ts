@@ -19,6 +19,7 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources): void 
   const isReady = sources.mirror.network() !== undefined && readyView(sources).ready
   metrics.set('starling_ready', isReady ? 1 : 0)
   metrics.set('starling_problems', problems.length)
+  metrics.set('starling_config_rejected', sources.settings.problem() === undefined ? 0 : 1)
   metrics.set('starling_silent_peers', sources.mirror.network()?.silence().peers.length ?? 0)
   metrics.set('starling_unreachable_registries', sources.upstream.unreachable().length)
   for (const reason of privateProblemReasons) {

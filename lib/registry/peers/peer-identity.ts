@@ -1,9 +1,10 @@
-import { createHash } from 'node:crypto'
+import { createHash, type X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import { type ConnectionOptions, createSecureContext, type SecureContext } from 'node:tls'
 import { LRUCache } from 'lru-cache'
 import type { CandidatePeer } from '../../core/lookup.ts'
 import type { Clock } from '../../core/ports.ts'
+import { kubeletOfServing } from '../../trust/kubelet-names.ts'
 import type { RegistryCredentials } from '../limits.ts'
 import type { PeerConnection } from './peer-connection.ts'
 
@@ -68,9 +69,8 @@ export class PeerIdentity {
       if (certificate.checkHost(peer.name, { subject: 'never', wildcards: false }) === undefined) {
         return `the certificate was not issued to the node ${peer.name}`
       }
-      const publicKey = certificate.publicKey.export({ type: 'spki', format: 'der' })
-      const keyHash = createHash('sha256').update(publicKey).digest('hex')
-      if (keyHash !== peer.certificateKeyHash) return 'the certificate key does not match the member record'
+      const mismatch = this.#mismatchOf(certificate, peer)
+      if (mismatch !== undefined) return mismatch
       const addresses = peer.addresses.filter((address) => certificate.checkIP(address) !== undefined)
       this.#known.set(key, {
         addresses,
@@ -84,6 +84,19 @@ export class PeerIdentity {
       if (known !== undefined) known.session = session
     })
     return this.expiryOf(connection)
+  }
+
+  #mismatchOf(certificate: X509Certificate, peer: CandidatePeer): string | undefined {
+    // Kubernetes vouches for the name, so a renewed key is accepted before the new member record arrives.
+    if (this.#credentials.kubeletsOnly === true) {
+      const isKubelet = kubeletOfServing(certificate) === peer.name
+      return isKubelet ? undefined : `the certificate was not issued to the kubelet of ${peer.name}`
+    }
+    const publicKey = certificate.publicKey.export({ type: 'spki', format: 'der' })
+    const keyHash = createHash('sha256').update(publicKey).digest('hex')
+    return keyHash === peer.certificateKeyHash
+      ? undefined
+      : 'the certificate key does not match the member record'
   }
 
   expiryOf({ validUntilMs }: PeerConnection): string | undefined {

@@ -211,12 +211,13 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
 
 /** A fresh ticket key for each set of credentials: a session of an older set is not resumed. */
 function registryPart(set: CredentialSet): RegistryCredentials {
-  const { nodeName, serverCaPem, clientCaPem, serving, client, revocations = [] } = set
+  const { nodeName, serverCaPem, clientCaPem, serving, client, revocations = [], kubeletsOnly = false } = set
   return {
     nodeName,
     serverCaPem,
     clientCaPem,
     revocations,
+    kubeletsOnly,
     serving,
     client,
     ticketKeys: randomBytes(48),
