@@ -17,6 +17,8 @@ export interface ContainerdPlace {
   readonly certsDir: string | undefined
   /** The path of config.toml, if it is not in a standard location. */
   readonly file?: string | undefined
+  /** The value of `transfer.lazyPulls`. */
+  readonly lazyPulls?: boolean | undefined
 }
 
 /** Returns `certsDir`, or undefined if the platform configures mirrors itself, as GKE and Bottlerocket do. */
@@ -28,7 +30,7 @@ export const hostsFolderOf = ({ certsDir, manageHosts, registry }: NodeConfig): 
  * @throws Error with a one-line message if a file cannot be read
  */
 export async function containerdCheck(
-  { socket, certsDir, file }: ContainerdPlace,
+  { socket, certsDir, file, lazyPulls }: ContainerdPlace,
   known?: RunningContainerd,
 ): Promise<CheckLine[]> {
   const running = known ?? (await askContainerd(socket).catch(() => undefined))
@@ -37,7 +39,7 @@ export async function containerdCheck(
     const verdict = wrong(`the CRI plugin failed to load: ${running.criProblem}`, 'passed-by')
     lines.push({ what: 'containerd', ...verdict })
   }
-  const facts = { certsDir, place: ownPlace() }
+  const facts = { certsDir, place: ownPlace(), lazyPulls, patch: running?.patch }
   const found = file ?? (await firstReadable(containerdConfigFiles(socket)))
   if (found === undefined) return [...lines, ...(await linesWithoutFile(socket, facts, running?.version))]
   const files = await readContainerdFiles(found)
@@ -52,7 +54,7 @@ export async function containerdCheck(
 /** Falls back to the settings that containerd reports over CRI, when no config.toml is visible. */
 async function linesWithoutFile(
   socket: string,
-  facts: Pick<ContainerdFacts, 'certsDir' | 'place'>,
+  facts: Pick<ContainerdFacts, 'certsDir' | 'place' | 'lazyPulls' | 'patch'>,
   version = likelyVersion(undefined),
 ): Promise<CheckLine[]> {
   const isInPod = facts.place === 'pod'

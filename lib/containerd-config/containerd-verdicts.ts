@@ -4,6 +4,7 @@ import { discardedIn, transferConfigPath } from './containerd-config.ts'
 import type { TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { registryVerdict, remedyOf } from './registry-advice.ts'
+import { unpackLines } from './unpack-advice.ts'
 
 export interface ContainerdFacts {
   /** The main file first. Empty if containerd has no configuration. */
@@ -15,6 +16,10 @@ export interface ContainerdFacts {
   readonly place: Place
   /** Containerd is running, and the files have not changed since it started. */
   readonly isLoaded?: boolean
+  /** The third number of the running containerd's version. */
+  readonly patch?: number | undefined
+  /** The value of `transfer.lazyPulls`. */
+  readonly lazyPulls?: boolean | undefined
 }
 
 /** Evaluates containerd's configuration for `check` and `status`. */
@@ -25,6 +30,8 @@ export function containerdLines({
   certsDir,
   place,
   isLoaded,
+  patch,
+  lazyPulls = false,
 }: ContainerdFacts): CheckLine[] {
   const { disabled, discardsLayers, lazySnapshotter } = criSettings(files, version)
   const file = discardedIn(files) ?? 'its config.toml'
@@ -40,7 +47,10 @@ export function containerdLines({
     ...(disabled ? [{ what: 'CRI', ...criIsOff(files, place) }] : []),
     ...(certsDir === undefined ? [] : folders(certsDir)),
     { what: 'unpacked layers', ...layers },
-    ...(lazySnapshotter === undefined ? [] : [{ what: 'snapshotter', ...lazyLayers(lazySnapshotter) }]),
+    ...(lazySnapshotter === undefined
+      ? []
+      : [{ what: 'snapshotter', ...lazyLayers(lazySnapshotter, lazyPulls) }]),
+    ...unpackLines(files, version, patch),
   ]
 }
 
@@ -53,11 +63,16 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
   )
 }
 
-const lazyLayers = (name: string): Verdict =>
-  warning(
-    `${name} mounts images without downloading their layers; only fully downloaded layers can be shared`,
+function lazyLayers(name: string, lazyPulls: boolean): Verdict {
+  const unshared = `${name} mounts images without downloading their layers, so this node cannot share them`
+  if (/^(?:nydus|overlaybd)/.test(name)) return warning(unshared, 'not-shared')
+  if (lazyPulls)
+    return ok(`${name} may mount layers from peers, and its containers then need Starling for their reads`)
+  return warning(
+    `${unshared}. Starling declines these mounts, so that no running container depends on it; the snapshotter uses the registry or an ordinary pull. To mount layers from peers, set transfer.lazyPulls`,
     'not-shared',
   )
+}
 
 function transferPath(configPath: string | undefined, certsDir: string): Verdict {
   if (configPath === undefined)

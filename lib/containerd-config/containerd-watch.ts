@@ -51,7 +51,8 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
       file === undefined && (await firstReadable(containerdConfigFiles(store.socket))) === undefined
     if (isQueried && told?.running === running && told.config === config) return
     told = isQueried ? { running, config } : undefined
-    const place = { socket: store.socket, certsDir: hostsFolderOf(config), file }
+    const lazyPulls = config.transfer?.lazyPulls
+    const place = { socket: store.socket, certsDir: hostsFolderOf(config), file, lazyPulls }
     lines = await containerdCheck(place, running).catch((error: Error) =>
       // An unreadable file proves nothing, but invalid TOML will prevent containerd from restarting.
       systemErrorCode(error.cause) === undefined

@@ -39,6 +39,9 @@ export interface CriSettings {
   readonly discardsLayers: boolean
   /** The snapshotter, where it is one that mounts images without downloading their layers (SOCI, stargz, Nydus, OverlayBD). */
   readonly lazySnapshotter: string | undefined
+  readonly snapshotter: string
+  /** CRI pulls through the transfer service. */
+  readonly usesTransferService: boolean
   /** The CRI plugin is disabled. */
   readonly disabled: boolean
 }
@@ -216,6 +219,8 @@ export function criSettings(files: readonly ConfigFile[], [major, minor]: Contai
     severalOnlyWith: against,
     discardsLayers: images.discard_unpacked_layers === true,
     lazySnapshotter: lazySnapshotterOf(images, files),
+    snapshotter: text(images.snapshotter) ?? 'overlayfs',
+    usesTransferService: isSince(1) && against === undefined,
     disabled: Object.values(criPlugins).some((name) => off.includes(name)),
   }
 }

@@ -5,6 +5,8 @@ import { type ContainerdVersion, criPlugins } from './cri-settings.ts'
 
 export interface RunningContainerd {
   readonly version: ContainerdVersion
+  /** The third number of the version, if it has one. */
+  readonly patch?: number | undefined
   /** The CRI plugin's initialization error. Undefined if the plugin loaded or is disabled. */
   readonly criProblem: string | undefined
 }
@@ -31,14 +33,16 @@ export async function askContainerd(socket: string): Promise<RunningContainerd> 
   await probeSocket(socket)
   const client = new ContainerdClient(socket)
   try {
-    const version = parseContainerdVersion(await probeVersion(client, socket))
+    const text = await probeVersion(client, socket)
+    const version = parseContainerdVersion(text)
+    const patch = /\d+\.\d+\.(\d+)/.exec(text)?.[1]
     const plugins = await client.plugins('io.containerd.cri.v1', 'io.containerd.grpc.v1')
     const ours = [criPlugins.images, criPlugins.old].flatMap(
       (name) => plugins.find(({ type, id }) => `${type}.${id}` === name) ?? [],
     )
     const criProblem = ours.map(({ initErr }) => initErr?.message ?? '').find((message) => message !== '')
     // A binary without a version is a custom build, and probably recent.
-    return { version: version ?? [2, 0], criProblem }
+    return { version: version ?? [2, 0], patch: patch === undefined ? undefined : Number(patch), criProblem }
   } finally {
     client.close()
   }

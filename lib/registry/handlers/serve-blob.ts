@@ -4,6 +4,7 @@ import type { Exchange } from './exchange.ts'
 import { fromPeers, type PeerDeps } from './from-peers.ts'
 import { fromStore, type StoreDeps } from './from-store.ts'
 import { type HeadDeps, headBlob } from './head-blob.ts'
+import { serveSnapshotter } from './lazy-read.ts'
 import { fromRedirect, type RedirectDeps } from './redirect-blob.ts'
 import { type DownloadDeps, fromOwnDownload } from './serve-partial-blob.ts'
 import type { BlobSource } from './sources.ts'
@@ -20,6 +21,7 @@ export async function serveBlob(
   name: string,
   digest: Digest,
 ): Promise<void> {
+  if (await serveSnapshotter(exchange, deps, name, digest)) return
   const { headers } = exchange
   const found = await exchange.lookup(deps, { kind: 'digest', repository: name, digest }, 'blob')
   if (found === undefined) return
