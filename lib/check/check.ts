@@ -107,7 +107,12 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   }
   const { store } = config
   if (store.type === 'containerd') {
-    const place = { socket: store.socket, certsDir: hostsFolderOf(config), file: options.containerdConfig }
+    const place = {
+      socket: store.socket,
+      certsDir: hostsFolderOf(config),
+      file: options.containerdConfig,
+      lazyPulls: config.transfer?.lazyPulls,
+    }
     const told = containerd?.filter(({ what }) => what !== 'content' && what !== 'hosts.toml')
     await look('containerd', async () => told ?? (await containerdCheck(place)))
   }

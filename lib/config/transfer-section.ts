@@ -21,6 +21,8 @@ export interface TransferDocument {
   readonly stallTimeout?: string | undefined
   readonly stripeThreshold?: string
   readonly stripeWidth?: number
+  readonly lazyPulls?: boolean
+  readonly lazyMaxDiskPercent?: number
   readonly upload?: FlowDocument
   readonly download?: FlowDocument
 }
@@ -60,6 +62,16 @@ export const transferSection = section('Transfers between nodes', {
     default: '8MiB',
   }),
   stripeWidth: integer('Maximum number of holders for one blob', 4, 1, 16),
+  lazyPulls: flag(
+    'Let a lazy snapshotter mount layers from peers; running containers then depend on this node',
+    false,
+  ),
+  lazyMaxDiskPercent: integer(
+    'Disk usage up to which lazily mounted layers are copied into the store',
+    80,
+    0,
+    100,
+  ),
   upload: flow('Upload limits; excess requests retry or use another holder', 96, 80),
   download: flow('Download limits', 256, 64),
 })
@@ -74,6 +86,8 @@ export function normaliseTransfer(given: TransferDocument = {}): TransferConfig 
     quarantineMs: milliseconds(document.quarantine),
     stripeThresholdBytes: parseSizeBytes(document.stripeThreshold) ?? 0,
     stripeWidth: document.stripeWidth,
+    lazyPulls: document.lazyPulls,
+    lazyMaxDiskPercent: document.lazyMaxDiskPercent,
     upload: normaliseFlow(document.upload),
     download: normaliseFlow(document.download),
   }

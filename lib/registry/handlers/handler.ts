@@ -7,6 +7,7 @@ import type { ClientVerdict } from '../../trust/client-check.ts'
 import { ClientResponse } from '../http/client-response.ts'
 import { askAgain, type OciFailure } from '../http/oci-error.ts'
 import { hopHeader, parseRequest, type RegistryRequest, requestIdOf } from '../http/request.ts'
+import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { formatUploadLoad, uploadLoadHeader } from '../transfer/plan/upload-load.ts'
 import { Exchange, sendFailure } from './exchange.ts'
 import { peerNames } from './reasons.ts'
@@ -116,6 +117,7 @@ export class RegistryHandler {
       incomplete: out.headSent && !response.writableFinished && !out.hasLeft,
       fromPeer: exchange?.request.fromPeer ?? false,
       ...(exchange?.local === undefined ? {} : { local: exchange.local }),
+      ...(exchange && snapshotterRequestOf(exchange.request, exchange.headers) && { lazy: true }),
       client: client.ok ? client.bearer.name : undefined,
       ...(id === undefined ? {} : { id, shares: exchange?.shares ?? [] }),
       ...(out.expectedBytes === 0 ? {} : { sizeBytes: out.expectedBytes }),
