@@ -1,4 +1,4 @@
-import type { Candidate } from './lookup.ts'
+import type { Candidate, CandidatePeer } from './lookup.ts'
 import type { Member } from './peer.ts'
 
 /** Extracts the fields of a member that the data plane needs. */
@@ -13,4 +13,12 @@ export function toCandidate(member: Member): Candidate {
       certificateKeyHash: Buffer.from(record.certificateKeyHash).toString('hex'),
     },
   }
+}
+
+/** Rewrites the path and query of a content request to the name under which the peer holds that content. */
+export function pathAt({ heldAs }: CandidatePeer, path: string): string {
+  if (heldAs === undefined) return path
+  return path
+    .replace(/^\/v2\/[^?]+(?=\/(?:manifests|blobs)\/[^/?]+\?)/, `/v2/${heldAs.repository}`)
+    .replace(/(?<=[?&]ns=)[^&]*/, encodeURIComponent(heldAs.registry))
 }

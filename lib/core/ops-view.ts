@@ -38,6 +38,8 @@ export interface ImportView {
   readonly files: readonly {
     readonly file: string
     readonly images: readonly string[]
+    /** Imported images that have been removed from the store since. They are not in `images`. Older nodes omit it. */
+    readonly missing?: readonly string[]
     readonly problem: string | undefined
     /** References of a list that no node has yet, and why each could not be pulled. */
     readonly waiting: readonly { readonly name: string; readonly reason: string }[]
@@ -202,6 +204,7 @@ export interface ImageView {
   readonly reference: string
   readonly registry: string
   readonly repository: string
+  /** Empty for an image that is named only by its digest. */
   readonly tag: string
   readonly digest: string
   readonly local: boolean
@@ -266,6 +269,8 @@ export interface DrainView {
   /** The images whose only complete copy or only manifest is on that node. */
   readonly imagesCount: number
   readonly images: readonly string[]
+  /** The references under which `images` are copied, each with its digest. Older nodes omit it. */
+  readonly copyAs?: readonly string[]
   readonly verdict: string
   /** The machine-readable verdict. */
   readonly code: 'nothing-lost' | 'something-lost'

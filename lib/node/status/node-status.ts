@@ -211,9 +211,13 @@ function problemsOf(
   add(sources.mirror.problem())
   const imports = sources.imports.view()
   if (imports.problem !== undefined) add(`the images directory ${imports.folder}: ${imports.problem}`)
-  for (const { file, problem, waiting } of imports.files) {
+  for (const { file, problem, waiting, missing = [] } of imports.files) {
     add(problem)
     if (waiting.length > 0) add(waitingLine(file, waiting))
+    if (missing.length > 0)
+      add(
+        `the store has lost ${someOf(missing, 3)} of ${file}; touch the file or restart Starling to import it again`,
+      )
   }
   const isJoined = sources.cluster !== undefined
   for (const line of certificateLines(certificates, config, isJoined, clock.wallMs())) add(line)

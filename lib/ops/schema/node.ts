@@ -102,6 +102,7 @@ const imports = object<ImportView>(
       object<ImportView['files'][number]>({
         file: text,
         images: list(text),
+        missing: optional(list(text)),
         problem: optional(text),
         waiting: list(
           object<{ readonly name: string; readonly reason: string }>({ name: text, reason: text }),
@@ -294,6 +295,7 @@ export const drain = object<DrainView>(
     onlyThere: list(object<DrainView['onlyThere'][number]>({ registry: text, digest: text })),
     imagesCount: number,
     images: list(text),
+    copyAs: optional(list(text)),
     verdict: text,
     code: choice('nothing-lost', 'something-lost'),
   },

@@ -1,3 +1,4 @@
+import { pathAt } from '../../core/candidate.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { Candidate } from '../../core/lookup.ts'
 import { formatEndpoint } from '../../core/peer.ts'
@@ -44,7 +45,7 @@ export async function fromRedirect(
   const host = formatEndpoint({ host: verdict.address, port: peer.registryPort })
   exchange.peers = [peer.name]
   exchange.reason = `sent to ${peer.name} (1 of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
-  exchange.redirect(found.digest, `https://${host}${path}&hop=1`)
+  exchange.redirect(found.digest, `https://${host}${pathAt(peer, path)}&hop=1`)
   return true
 }
 

@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { pathAt } from '../../core/candidate.ts'
 import { describeError, StarlingError, systemErrorCode } from '../../core/errors.ts'
 import type { CandidatePeer } from '../../core/lookup.ts'
 import { formatEndpoint } from '../../core/peer.ts'
@@ -166,7 +167,7 @@ export class PeerClient {
     const host = formatEndpoint({ host: address, port: peer.registryPort })
     const headers = { host, [hopHeader]: '1', ...(range === undefined ? {} : { range }) }
     try {
-      return { head: await within(firstByteTimeoutMs, connection.ask(method, path, headers)) }
+      return { head: await within(firstByteTimeoutMs, connection.ask(method, pathAt(peer, path), headers)) }
     } catch (error) {
       if (error instanceof TimeoutError)
         return failure('stalled', `no response within ${firstByteTimeoutMs} ms`)
