@@ -5,7 +5,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Lab } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
-import { builtBin } from '../support/built.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
 import { addLatency, zoneOf } from './pulls/latency.ts'
 import {
@@ -18,17 +17,12 @@ import {
 } from './pulls/round.ts'
 import { type Workload, workloads } from './pulls/workloads.ts'
 import { fastLinks, mib, slowLinks, withLab } from './support/bench-lab.ts'
+import { builds } from './support/builds.ts'
 import { residentBytes } from './support/process-usage.ts'
 import { median, round } from './support/statistics.ts'
 
 type Log = (line: string) => void
 type Row = Table['rows'][number]
-
-async function builds(): Promise<[name: string, bin: string][]> {
-  const baseline = process.env.STARLING_BASELINE
-  const current: [string, string] = ['Starling', await builtBin()]
-  return baseline === undefined ? [current] : [['Baseline', baseline], current]
-}
 
 async function measure(workload: Workload, log: Log, options: BenchmarkOptions): Promise<Table> {
   const { quick, rounds = quick ? 1 : workload.rounds } = options

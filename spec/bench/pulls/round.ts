@@ -41,7 +41,11 @@ export function mirrorCpuSeconds(lab: Lab): number {
 }
 
 /** Pulls through CRI on the last nodes concurrently, and removes the image from them again. */
-export async function runRound(lab: Lab, { pullers }: Workload, { name, sizeBytes }: Pushed): Promise<Round> {
+export async function runRound(
+  lab: Lab,
+  { pullers }: Pick<Workload, 'pullers'>,
+  { name, sizeBytes }: Pushed,
+): Promise<Round> {
   const nodes = lab.nodes.slice(-pullers)
   lab.upstream.forget()
   const cpuBefore = mirrorCpuSeconds(lab)

@@ -1,5 +1,9 @@
 import { type Lab, startLab } from '../../integration/containerd-lab.ts'
-import { namespaceNetwork } from '../../support/cluster/namespaces.ts'
+import {
+  type NamespaceNetwork,
+  type NamespaceOptions,
+  namespaceNetwork,
+} from '../../support/cluster/namespaces.ts'
 
 export const mib = 2 ** 20
 
@@ -24,12 +28,17 @@ export async function withLab<T>(
     readonly rates: Rates
     readonly bin?: string
     readonly zoneOf?: (index: number) => string
+    readonly site?: NonNullable<NamespaceOptions['site']>
+    readonly logLevel?: 'debug'
   },
-  work: (lab: Lab) => Promise<T>,
+  work: (lab: Lab, network: NamespaceNetwork) => Promise<T>,
 ): Promise<T> {
-  const { nodes, rates, ...rest } = options
+  const { nodes, rates, site, ...rest } = options
   const isLimited = Number.isFinite(rates.linkMbit)
-  await using network = await namespaceNetwork(nodes, isLimited ? { rate: `${rates.linkMbit}mbit` } : {})
+  await using network = await namespaceNetwork(nodes, {
+    ...(isLimited && { rate: `${rates.linkMbit}mbit` }),
+    ...(site && { site }),
+  })
   const bytesPerSecond = rates.upstreamMbit * 125_000
   const started = Math.min(nodes, startBatch)
   const containerd = { cri: true, snapshotter: 'overlayfs', pullTimeoutMs } as const
@@ -37,5 +46,5 @@ export async function withLab<T>(
   for (let first = started; first < nodes; first += startBatch)
     await Promise.all(lab.nodes.slice(first, first + startBatch).map(({ starling }) => starling.start()))
   await lab.cluster.waitWhole(undefined, 60_000)
-  return await work(lab)
+  return await work(lab, network)
 }

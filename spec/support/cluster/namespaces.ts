@@ -1,4 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { onEarlyExit, runOrFail } from '../processes.ts'
 import { skipWithout } from '../requirements.ts'
 import type { CuttableNetwork } from './network.ts'
@@ -50,6 +51,15 @@ export interface NamespaceOptions {
   readonly rate?: string
   /** The MTU of each link. Default: 1500. */
   readonly mtu?: number
+  /** A remote site. Its nodes reach all other nodes and `hostAddress` over one shared WAN link of this rate. */
+  readonly site?: { readonly nodes: readonly number[]; readonly rate: string }
+}
+
+export interface NamespaceNetwork extends CuttableNetwork {
+  /** The bytes that have entered the remote site, including packet headers. 0 if there is no such site. */
+  siteBytes(): number
+  /** Changes the rate of the remote site's WAN link in both directions. */
+  setSiteRate(rate: string): Promise<void>
 }
 
 const tbf = (device: string, rate: string) =>
@@ -106,6 +116,22 @@ async function limitRate({ namespace, device }: Link, rate: string): Promise<voi
   await runOrFail('tc', ['-n', namespace, ...tbf('eth0', rate)])
 }
 
+/** The bridge of a remote site, and the two ends of its WAN link. */
+type SiteDevices = Readonly<Record<'bridge' | 'centralEnd' | 'remoteEnd', string>>
+
+async function addSite(site: SiteDevices, centralBridge: string, rate: string): Promise<void> {
+  const link = (...args: string[]) => runOrFail('ip', ['link', ...args])
+  await link('add', site.bridge, 'up', 'type', 'bridge')
+  await link('add', site.centralEnd, 'type', 'veth', 'peer', 'name', site.remoteEnd)
+  await link('set', site.centralEnd, 'master', centralBridge, 'up')
+  await link('set', site.remoteEnd, 'master', site.bridge, 'up')
+  await limitSite(site, rate)
+}
+
+async function limitSite({ centralEnd, remoteEnd }: SiteDevices, rate: string): Promise<void> {
+  for (const end of [centralEnd, remoteEnd]) await runOrFail('tc', tbf(end, rate))
+}
+
 /**
  * Creates a bridge and one linked network namespace per node. Needs root, iproute2 and nftables. Everything is removed
  * on disposal, or if this process exits early.
@@ -113,10 +139,12 @@ async function limitRate({ namespace, device }: Link, rate: string): Promise<voi
 export async function namespaceNetwork(
   count: number,
   options: NamespaceOptions = {},
-): Promise<CuttableNetwork> {
+): Promise<NamespaceNetwork> {
   counter += 1
   const id = `${process.pid.toString(36)}${counter.toString(36)}`
   const bridge = `sb${id}`
+  const { site } = options
+  const siteDevices = { bridge: `sr${id}`, centralEnd: `sw${id}c`, remoteEnd: `sw${id}r` }
   const prefix = freeSubnet()
   const links: Link[] = Array.from({ length: count }, (_, index) => ({
     namespace: `starling-${id}-${index}`,
@@ -131,7 +159,8 @@ export async function namespaceNetwork(
   const removeAll = () => {
     for (const link of links) spawnSync('ip', ['link', 'delete', link.device])
     for (const link of links) spawnSync('ip', ['netns', 'delete', link.namespace])
-    spawnSync('ip', ['link', 'delete', bridge])
+    const shared = site === undefined ? [bridge] : [siteDevices.centralEnd, siteDevices.bridge, bridge]
+    for (const device of shared) spawnSync('ip', ['link', 'delete', device])
   }
   const forget = onEarlyExit(removeAll)
   const filter = (link: Link, input: string) =>
@@ -149,7 +178,9 @@ export async function namespaceNetwork(
     await runOrFail('ip', ['link', 'add', bridge, 'type', 'bridge'])
     await runOrFail('ip', ['address', 'add', `${prefix}.254/24`, 'dev', bridge])
     await runOrFail('ip', ['link', 'set', bridge, 'up'])
-    for (const link of links) await addLink(link, bridge, options)
+    if (site !== undefined) await addSite(siteDevices, bridge, site.rate)
+    for (const [index, link] of links.entries())
+      await addLink(link, site?.nodes.includes(index) ? siteDevices.bridge : bridge, options)
   } catch (error) {
     forget()
     removeAll()
@@ -199,6 +230,11 @@ export async function namespaceNetwork(
       )
     },
     setRate: (index, rate) => limitRate(linkOf(index), rate),
+    siteBytes: () =>
+      site === undefined
+        ? 0
+        : Number(readFileSync(`/sys/class/net/${siteDevices.centralEnd}/statistics/tx_bytes`, 'utf8')),
+    setSiteRate: (rate) => limitSite(siteDevices, rate),
     async heal() {
       await Promise.all(links.map((link) => filter(link, dropTable)))
     },

@@ -1,0 +1,79 @@
+import { fastLinks, type Rates } from '../support/bench-lab.ts'
+
+/** A network and the rollout on it. The first nodes are the holders, and the last nodes pull. */
+export interface Part {
+  readonly title: string
+  readonly nodes: number
+  readonly holders: number
+  readonly pullers: number
+  readonly imageMib: number
+  readonly rates: Rates
+  /** The rate of the link that the image must cross once. */
+  readonly bottleneckMbit: number
+  /**
+   * - `uplink`: all nodes share the link to the registry.
+   * - `wan`: the pullers form zone b, and share one link to zone a and the registry.
+   * - `satellite`: the link between the holder and the puller has a long round trip, and the registry is unreachable.
+   */
+  readonly bottleneck: 'uplink' | 'wan' | 'satellite'
+}
+
+export const satelliteRoundTripMs = 600
+const unlimited = Number.POSITIVE_INFINITY
+
+function rollout(nodes: number, linkMbit: number, upstreamMbit: number, imageMib: number): [string, Part] {
+  const links = linkMbit === unlimited ? 'unlimited links' : `links of ${linkMbit} Mbit/s`
+  const title = `${nodes} nodes with ${links} pull ${imageMib} MiB from a registry behind ${upstreamMbit} Mbit/s`
+  const rates = { linkMbit, upstreamMbit }
+  return [
+    `${nodes}-nodes-${upstreamMbit}mbit`,
+    {
+      title,
+      nodes,
+      holders: 0,
+      pullers: nodes,
+      imageMib,
+      rates,
+      bottleneck: 'uplink',
+      bottleneckMbit: upstreamMbit,
+    },
+  ]
+}
+
+function remoteSite(bottleneckMbit: number, holders: number): [string, Part] {
+  const title = `3 nodes pull 16 MiB over a WAN link of ${bottleneckMbit} Mbit/s; central holders: ${holders} of 4`
+  return [
+    `site-${bottleneckMbit}mbit-${holders}-holders`,
+    {
+      title,
+      nodes: 7,
+      holders,
+      pullers: 3,
+      imageMib: 16,
+      rates: fastLinks,
+      bottleneck: 'wan',
+      bottleneckMbit,
+    },
+  ]
+}
+
+export const parts: Readonly<Record<string, Part>> = {
+  ...Object.fromEntries([
+    rollout(8, 200, 100, 200),
+    rollout(6, unlimited, 10, 40),
+    rollout(6, unlimited, 4, 12),
+    rollout(8, 20, 10, 20),
+    rollout(24, unlimited, 20, 40),
+    ...[6, 30].flatMap((mbit) => [0, 1, 4].map((holders) => remoteSite(mbit, holders))),
+  ]),
+  satellite: {
+    title: `8 MiB from one holder behind 20 Mbit/s and a round trip of ${satelliteRoundTripMs} ms, without a registry`,
+    nodes: 2,
+    holders: 1,
+    pullers: 1,
+    imageMib: 8,
+    rates: fastLinks,
+    bottleneck: 'satellite',
+    bottleneckMbit: 20,
+  },
+}
