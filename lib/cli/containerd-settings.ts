@@ -66,7 +66,7 @@ export async function checkContainerdChange(
  */
 export async function configureContainerd(
   context: CliContext,
-  { store }: NodeConfig,
+  { store, transfer }: NodeConfig,
   certsDir: string,
   options: Options,
 ): Promise<ContainerdState> {
@@ -89,7 +89,7 @@ export async function configureContainerd(
   }
   const { file, change, foldersRead, warnings } = await openSettings(store.socket, certsDir, options)
   const planned = await change(true)
-  for (const line of await warnings()) context.note(`warning: ${line}`)
+  for (const line of await warnings(transfer?.lazyPulls)) context.note(`warning: ${line}`)
   if (planned.length === 0) {
     const { changedSince } = await import('../containerd-config/containerd-files.ts')
     const isRead = (await changedSince([{ path: file }], store.socket)) === undefined
@@ -128,9 +128,11 @@ async function openSettings(socket: string, certsDir: string, options: Options) 
     change: (dryRun: boolean) => setConfigPath({ file, version, certsDir, dryRun }),
     foldersRead: () => foldersRead(file, version),
     /** Returns the problems that Starling cannot fix by editing the configuration. */
-    async warnings(): Promise<string[]> {
-      const lines = await containerdCheck({ socket, certsDir, file }, running).catch(() => [])
-      return lines.filter(({ what }) => what === 'CRI' || what === 'snapshotter').map(({ detail }) => detail)
+    async warnings(lazyPulls: boolean | undefined): Promise<string[]> {
+      const lines = await containerdCheck({ socket, certsDir, file, lazyPulls }, running).catch(() => [])
+      return lines
+        .filter(({ what, verdict }) => verdict !== 'ok' && (what === 'CRI' || what === 'snapshotter'))
+        .map(({ detail }) => detail)
     },
   }
 }

@@ -67,6 +67,8 @@ export interface ImagePuller {
   pull(reference: Reference, signal: AbortSignal): Promise<Digest>
   /** Pulls by digest from peers, without the registry's authorization. Absent if `pull` already does that. */
   readonly copy?: ImagePuller['pull']
+  /** Downloads the layers that `pull` skipped, from peers or the registry. The reference has a digest and no tag. */
+  readonly fetchLayers?: (reference: Reference, signal: AbortSignal) => Promise<void>
   /** Points the tag, if any, at a stored image and pins that image. @throws StarlingError STORE_UNAVAILABLE */
   keep(reference: Reference, digest: Digest, untilMs: number): Promise<void>
   /**

@@ -23,6 +23,8 @@ export interface MirrorRequest {
   readonly id?: string | undefined
   /** The start offset of a Range request. */
   readonly fromByte?: number
+  /** Sends a lazy read up to this offset, which waits for slow holders instead of falling back to the registry. */
+  readonly lazyToByte?: number
   /** The platform to resolve a tag for. Defaults to the host platform. */
   readonly platform?: Platform
 }
@@ -60,12 +62,14 @@ export class MirrorClient {
   }
 
   /** Resolves when the response headers arrive. @throws StarlingError PEER_UNREACHABLE */
-  async ask({ path, method, id, fromByte = 0, platform }: MirrorRequest): Promise<MirrorAnswer> {
+  async ask({ path, method, id, fromByte = 0, lazyToByte, platform }: MirrorRequest): Promise<MirrorAnswer> {
+    const isRange = fromByte > 0 || lazyToByte !== undefined
     const headers = {
       'starling-exact': '1',
       ...(platform === undefined ? {} : { 'starling-platform': formatPlatform(platform) }),
       ...(id === undefined ? {} : { 'starling-request': id }),
-      ...(fromByte === 0 ? {} : { range: `bytes=${fromByte}-` }),
+      ...(isRange ? { range: `bytes=${fromByte}-${lazyToByte ?? ''}` } : {}),
+      ...(lazyToByte === undefined ? {} : { 'user-agent': 'starling-layer-copy' }),
     }
     const message = await new Promise<IncomingMessage>((resolve, reject) => {
       const outgoing = request(new URL(path, this.url), { method, headers, agent: this.#agent })
@@ -86,7 +90,7 @@ export class MirrorClient {
       )
     })
     const status = message.statusCode ?? 0
-    if (status === (fromByte === 0 ? 200 : 206)) return { ok: true, headers: message.headers, body: message }
+    if (status === (isRange ? 206 : 200)) return { ok: true, headers: message.headers, body: message }
     return { ok: false, status, reason: await reasonOf(message) }
   }
 

@@ -271,13 +271,22 @@ export class SpreadWorker {
     }
   }
 
-  /** Containerd does not download a layer whose snapshot exists, but a node needs every blob to serve the image. */
+  /**
+   * Containerd does not download a layer whose snapshot exists or is mounted lazily, but a node needs every blob to serve
+   * the image. The copy from peers comes first, because it needs no authorization by the registry.
+   */
   async #fetchSkippedLayers(task: Task, digest: Digest, puller: ImagePuller): Promise<void> {
     await this.#untilAnnounced(task, digest)
-    if (task.measured === undefined || task.measured.bytes >= task.measured.sizeBytes) return
-    // If no peer has the layers, the reported size shows that the copy is incomplete.
-    await puller.copy?.({ ...task.reference, tag: undefined, digest }, task.stop.signal).catch(() => {})
-    task.measured = (await this.#options.measure(task.reference, digest)) ?? task.measured
+    for (const fetch of [puller.copy, puller.fetchLayers]) {
+      if (task.measured === undefined || task.measured.bytes >= task.measured.sizeBytes) return
+      if (fetch === undefined) continue
+      // After a failure, the reported size shows that the copy is incomplete.
+      task.reason = await fetch({ ...task.reference, tag: undefined, digest }, task.stop.signal).then(
+        () => undefined,
+        describeError,
+      )
+      task.measured = (await this.#options.measure(task.reference, digest)) ?? task.measured
+    }
   }
 
   async #pull(task: Task, order: SpreadOrder, puller: ImagePuller): Promise<PulledImage> {

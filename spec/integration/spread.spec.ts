@@ -85,6 +85,7 @@ describe('starling spread with the newest and the oldest containerd that support
   it('counts only complete copies, and completes a copy from a peer', async () => {
     await pull(0, (await push('base:plain', 'base')).name)
     const { name, image } = await push('base:gzip', 'base', true)
+    // Node 1 has a containerd 1.x, which cannot download the layers of an unpacked image.
     const alone = await spread(name, { copies: 1, nodes: ['node-1'] })
     assert.equal(alone.state, 'failed')
     assert.match(alone.nodes[0]?.reason ?? '', /cannot serve/)

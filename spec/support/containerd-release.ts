@@ -1,4 +1,4 @@
-import { rmSync } from 'node:fs'
+import { existsSync, rmSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { onEarlyExit, type RunOptions, runOrFail, runToEnd } from './processes.ts'
@@ -49,10 +49,10 @@ async function repositoryUri(): Promise<string> {
 }
 
 /**
- * Unpacks a suite's containerd into the cache, using separate package lists so that the system is unchanged. Concurrent
+ * Unpacks the programs of a suite's package into `target`, using separate package lists so that the system is unchanged. Concurrent
  * runs are safe, because the directory appears atomically.
  */
-async function fetchSuite(suite: string, target: string): Promise<void> {
+export async function fetchPrograms(name: string, suite: string, target: string): Promise<void> {
   const uri = await repositoryUri()
   await mkdir(cacheDir, { recursive: true })
   const dir = await mkdtemp(join(cacheDir, '.fetch-'))
@@ -76,11 +76,11 @@ async function fetchSuite(suite: string, target: string): Promise<void> {
     const flags = Object.entries(settings).flatMap(([key, value]) => ['-o', `${key}=${value}`])
     const options: RunOptions = { cwd: dir, timeoutMs: 3 * 60_000 }
     await runOrFail('apt-get', ['-qq', ...flags, '--error-on=any', 'update'], options)
-    await runOrFail('apt-get', ['-qq', ...flags, 'download', 'containerd'], options)
-    const file = (await readdir(dir)).find((name) => name.endsWith('.deb')) ?? ''
+    await runOrFail('apt-get', ['-qq', ...flags, 'download', name], options)
+    const file = (await readdir(dir)).find((entry) => entry.endsWith('.deb')) ?? ''
     await runOrFail('dpkg-deb', ['--extract', file, 'root'], options)
     await rename(join(dir, 'root', 'usr', 'bin'), target).catch(async (error: unknown) => {
-      if ((await versionIn(target)) === undefined) throw error
+      if (!existsSync(target)) throw error
     })
   } finally {
     forget()
@@ -101,7 +101,7 @@ async function releaseOf(
   if (version === undefined) {
     if (!mayFetch()) return missing(`containerd ${series} was not fetched`)
     try {
-      await fetchSuite(suite, binDir)
+      await fetchPrograms('containerd', suite, binDir)
     } catch (error) {
       const why = /^E: .*/m.exec(String(error))?.[0] ?? String(error)
       return missing(installationFailed(`containerd ${series} can't be fetched: ${why}`))

@@ -5,7 +5,7 @@ import type { SpreadItem, SpreadReport, SpreadView } from '../../core/spread.ts'
 /** If this many extra nodes also end with incomplete copies, the cause is probably shared, and no further node is tried. */
 const spareIncompleteCopies = 3
 const incompleteReason =
-  'the node can run the image but cannot serve it to peers: containerd skipped or discarded layers that were already unpacked'
+  'the node can run the image but cannot serve it to peers: containerd skipped, discarded or lazily mounted some layers, and downloading them failed'
 
 /** A target node of an order. */
 export interface SpreadMember {
@@ -260,6 +260,9 @@ export class Conductor {
     const sizes = [...this.#images.keys()].map((name) => reports.get(name)?.sizeBytes)
     const lost = [...this.#images.values()].find((image) => this.#isUnresolvable(image, node))?.reason
     const reason = node.refusal ?? all.find(({ state }) => state === 'failed')?.reason ?? lost
+    const incomplete = [incompleteReason, ...all.flatMap((report) => report.reason ?? []).slice(0, 1)].join(
+      ': ',
+    )
     return {
       name: member.name,
       peerId: member.peerId,
@@ -269,7 +272,7 @@ export class Conductor {
       bytes: all.reduce((sum, report) => sum + report.bytes, 0),
       sizeBytes: sizes.includes(undefined) ? null : sizes.reduce<number>((sum, size = 0) => sum + size, 0),
       bytesPerSecond: state === 'pulling' ? bytesPerSecond : 0,
-      reason: (state === 'done' ? undefined : reason) ?? (lacksLayers(node) ? incompleteReason : null),
+      reason: (state === 'done' ? undefined : reason) ?? (lacksLayers(node) ? incomplete : null),
     }
   }
 }

@@ -10,6 +10,7 @@ import {
 } from '@grpc/grpc-js'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
+import type { Platform } from '../../core/platform.ts'
 import {
   type ContentInfoMessage,
   type EnvelopeMessage,
@@ -170,6 +171,32 @@ export class ContainerdClient {
   async criPull(image: string, lease: string, signal: AbortSignal): Promise<void> {
     const request = { image: { image } }
     await this.#unary(this.#protocol.criPull, request, undefined, Number.POSITIVE_INFINITY, lease, signal)
+  }
+
+  /**
+   * Downloads the missing blobs of a stored image without unpacking them, with no deadline. Containerd honours `hostDir`
+   * from 2.0.
+   * @throws StarlingError STORE_UNAVAILABLE
+   */
+  async fetchImage(
+    namespace: string,
+    { name, labels }: ImageMessage,
+    { platform, hostDir }: { readonly platform: Platform; readonly hostDir: string },
+    signal: AbortSignal,
+  ): Promise<void> {
+    const any = (type: string, value: object) => ({ typeUrl: `containerd.types.transfer.${type}`, value })
+    const request = {
+      source: any('OCIRegistry', { reference: name, resolver: { hostDir } }),
+      destination: any('ImageStore', { name, labels, platforms: [platform] }),
+    }
+    await this.#unary(
+      this.#protocol.transfer,
+      request,
+      namespace,
+      Number.POSITIVE_INFINITY,
+      undefined,
+      signal,
+    )
   }
 
   /** Ids of the leases that have a label. */

@@ -117,7 +117,8 @@ class ContainerdIntake implements ImageIntake {
   }
 }
 
-async function labelBlob(
+/** Adds labels to a blob, if it is present. */
+export async function labelBlob(
   client: ContainerdClient,
   namespace: string,
   digest: Digest,

@@ -73,6 +73,7 @@ export interface Protocol {
   >
   /** CRI's PullImage, which always uses the `k8s.io` namespace. */
   readonly criPull: Method<{ image: { image: string } }, { imageRef: string }>
+  readonly transfer: Method<Record<'source' | 'destination', { typeUrl: string; value: object }>, object>
   readonly subscribe: Method<{ filters: readonly string[] }, EnvelopeMessage>
   /** Decodes an event payload. Returns undefined for topics that Starling ignores. */
   decodeEvent(topic: string, payload: Uint8Array): { name?: string; digest?: string } | undefined
@@ -88,6 +89,7 @@ const protoFiles = [
   'version',
   'introspection',
   'cri-images',
+  'transfer',
 ]
 
 const eventTypes: Readonly<Record<string, string>> = {
@@ -137,6 +139,7 @@ function readProtocol(): Protocol {
     contentList: call('containerd.services.content.v1.Content', 'List'),
     contentRead: call('containerd.services.content.v1.Content', 'Read'),
     criPull: call('runtime.v1.ImageService', 'PullImage'),
+    transfer: call('containerd.services.transfer.v1.Transfer', 'Transfer'),
     subscribe: call('containerd.services.events.v1.Events', 'Subscribe'),
     decodeEvent(topic, payload) {
       const typeName = Object.hasOwn(eventTypes, topic) ? eventTypes[topic] : undefined

@@ -13,16 +13,23 @@ import { criNamespace as namespace, outdatedLabels, pinImage, savePins, syncPins
 const leaseLabel = 'starling.io/spread'
 const leaseMs = 86_400_000
 
+/** This machine's platform, and the directory of its hosts.toml files. */
+type PullHost = Parameters<ContainerdClient['fetchImage']>[2]
+
 /**
  * Opens a puller that uses CRI. Returns undefined if the CRI plugin is not loaded.
  * @throws StarlingError STORE_UNAVAILABLE
  */
-export async function openCriPuller({ socket }: ContainerdStoreConfig): Promise<ImagePuller | undefined> {
+export async function openCriPuller(
+  { socket }: ContainerdStoreConfig,
+  host?: PullHost,
+): Promise<ImagePuller | undefined> {
   await probeSocket(socket)
   const client = new ContainerdClient(socket)
   try {
     const plugins = await client.plugins('io.containerd.grpc.v1')
-    if (plugins.some(({ id, initErr }) => id === 'cri' && initErr === null)) return criPuller(client)
+    if (plugins.some(({ id, initErr }) => id === 'cri' && initErr === null))
+      return { ...criPuller(client), ...(host && { fetchLayers: layerFetcher(client, host) }) }
     client.close()
     return undefined
   } catch (error) {
@@ -74,6 +81,24 @@ function criPuller(client: ContainerdClient): ImagePuller {
     async close() {
       client.close()
     },
+  }
+}
+
+function layerFetcher(client: ContainerdClient, host: PullHost): NonNullable<ImagePuller['fetchLayers']> {
+  return async (reference, signal) => {
+    const version = await client.version()
+    // Earlier versions would ignore hosts.toml, and with it the operator's endpoints and credentials.
+    if (/^v?1\./.test(version))
+      throw new StarlingError(
+        'STORE_UNAVAILABLE',
+        `that needs containerd 2.0 or later, but this is ${version}`,
+      )
+    const name = formatReference(reference)
+    const image = await client.image(namespace, name)
+    if (image === undefined) throw gone(name)
+    await client.fetchImage(namespace, image, host, signal).catch((error: unknown) => {
+      throw pullError(error, reference)
+    })
   }
 }
 
