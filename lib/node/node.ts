@@ -29,6 +29,7 @@ import { createCopyGuard } from './copy-guard.ts'
 import { createDiskWatch, type WatchedDisk } from './disk-watch.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createNodeKeeper } from './keep.ts'
+import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
@@ -174,6 +175,11 @@ export async function startNode(
       server === undefined
         ? undefined
         : createNodeKeeper({ ...common, settings, network: () => network(), spread })
+    const lazyCopies = new LazyCopies({
+      ...common,
+      config: () => settings.current().config,
+      network: () => network(),
+    })
     const mirror = new Mirror({
       settings: settings.current(),
       updateHostsToml: (wanted) => hosts.write(wanted),
@@ -203,6 +209,7 @@ export async function startNode(
             activity.observer.requested(report)
             requests.add(report)
             requested(report)
+            lazyCopies.requested(report)
             const { fromPeer, status, registry, path } = report
             if (!fromPeer && status === 404 && registry !== undefined) upstream.missed(registry, path)
           },
@@ -270,7 +277,7 @@ export async function startNode(
       void containerd.look()
       keeper?.use(next.config.keep)
     })
-    await running.start(mirror, hosts, containerd, disks, imports, spread)
+    await running.start(mirror, hosts, containerd, disks, imports, spread, lazyCopies)
     if (keeper !== undefined) {
       running.add(keeper)
       keeper.use(settings.current().config.keep)

@@ -161,7 +161,7 @@ async function openPuller({ config }: NodeSettings): Promise<ImagePuller> {
   const own = createListPuller(config, mirrorAccess(config))
   if (config.store.type === 'containerd') {
     const { openCriPuller } = await import('../stores/containerd/puller.ts')
-    const puller = await openCriPuller(config.store)
+    const puller = await openCriPuller(config.store, { platform: hostPlatform(), hostDir: config.certsDir })
     if (puller !== undefined) return { ...puller, copy: own.pull }
   }
   return own

@@ -87,6 +87,7 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_hosts_rewrites_total: counter('Updates of hosts.toml files'),
   starling_reloads_total: counter('Successful reloads of changed files'),
   starling_imports_total: counter('Files processed in the images directory', 'outcome'),
+  starling_lazy_layers_pending: gauge('Lazily mounted layers that still depend on a holder'),
   starling_spread_images_total: counter('Images pre-pulled by starling spread', 'outcome'),
   starling_spread_refusals_total: counter('Pre-pull requests rejected'),
   starling_reload_failures_total: counter('Failed reloads of changed files'),
