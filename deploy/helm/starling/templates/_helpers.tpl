@@ -80,5 +80,5 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{- /* A shell command that removes Starling's hosts.toml files, restores the original ones and deletes the keys. */}}
 {{- define "starling.cleanup" -}}
-for f in $(grep -ls '^# Written by starling' {{ .Values.containerd.certsDir }}/*/hosts.toml); do mv "$f.kept-by-starling" "$f" 2>/dev/null || rm "$f"; done; rm -r {{ .Values.dataDir }}/issued*
+for f in $(grep -ls '^# Written by starling' {{ .Values.containerd.certsDir }}/*/hosts.toml); do mv "$f.kept-by-starling" "$f" 2>/dev/null || { rm "$f"; rmdir "${f%/*}" 2>/dev/null; }; done; rm -f {{ .Values.containerd.certsDir }}/.starling.*.pem; rm -r {{ .Values.dataDir }}/issued*
 {{- end }}
