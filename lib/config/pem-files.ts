@@ -1,38 +1,63 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { constants } from 'node:fs'
 import { open } from 'node:fs/promises'
+import type { TrustFiles } from '../core/config.ts'
 import { systemErrorCode } from '../core/errors.ts'
 import type { ClientFiles } from './hosts/host-entry.ts'
 
 const maxSizeBytes = 4 * 1024 * 1024
 const certificate = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g
 
+interface Problem {
+  readonly problem: string
+}
+
 /** Why containerd could not use a file of CA certificates, with its path; undefined where it can. */
 export async function caProblem(path: string): Promise<string | undefined> {
-  const file = await readPem(path)
-  if ('problem' in file) return file.problem
-  return certificatesOf(file.text).length === 0 ? `${path} holds no certificate` : undefined
+  const read = await readCa(path)
+  return 'problem' in read ? read.problem : undefined
 }
 
 /** Returns why Go's `tls.X509KeyPair` would reject a client certificate and key. */
-export async function clientProblem([certPath, keyPath = certPath]: ClientFiles): Promise<
-  string | undefined
+export async function clientProblem(files: ClientFiles): Promise<string | undefined> {
+  const read = await readClient(files)
+  return 'problem' in read ? read.problem : undefined
+}
+
+/** Reads the PEM files of a TLS client, or returns why containerd could not use them. */
+export async function readClientTls(
+  files: Pick<TrustFiles, 'serverCa' | 'clientCert' | 'clientKey'>,
+): Promise<{ readonly ca: string; readonly cert: string; readonly key: string } | Problem> {
+  const ca = await readCa(files.serverCa)
+  if ('problem' in ca) return ca
+  const client = await readClient([files.clientCert, files.clientKey])
+  return 'problem' in client ? client : { ca: ca.text, ...client }
+}
+
+async function readCa(path: string): Promise<{ readonly text: string } | Problem> {
+  const file = await readPem(path)
+  if ('problem' in file || certificatesOf(file.text).length > 0) return file
+  return { problem: `${path} holds no certificate` }
+}
+
+async function readClient([certPath, keyPath = certPath]: ClientFiles): Promise<
+  { readonly cert: string; readonly key: string } | Problem
 > {
   const [cert, key] = [await readPem(certPath), await readPem(keyPath)]
-  if ('problem' in cert) return cert.problem
-  if ('problem' in key) return key.problem
+  if ('problem' in cert) return cert
+  if ('problem' in key) return key
   const [first] = certificatesOf(cert.text)
-  if (first === undefined) return `${certPath} holds no certificate`
+  if (first === undefined) return { problem: `${certPath} holds no certificate` }
   try {
     return first.checkPrivateKey(createPrivateKey(key.text))
-      ? undefined
-      : `${keyPath} is not the key of ${certPath}`
+      ? { cert: cert.text, key: key.text }
+      : { problem: `${keyPath} is not the key of ${certPath}` }
   } catch {
-    return `${keyPath} contains no unencrypted private key`
+    return { problem: `${keyPath} contains no unencrypted private key` }
   }
 }
 
-async function readPem(path: string): Promise<{ readonly text: string } | { readonly problem: string }> {
+async function readPem(path: string): Promise<{ readonly text: string } | Problem> {
   try {
     // Opening a named pipe must not block.
     await using handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)

@@ -7,6 +7,7 @@ import { createHostsTomlSync } from '../config/hosts/hosts-toml-sync.ts'
 import { createSettingsWatcher } from '../config/settings-watcher.ts'
 import { createContainerdWatch } from '../containerd-config/containerd-watch.ts'
 import type { NodeConfig } from '../core/config.ts'
+import { StarlingError } from '../core/errors.ts'
 import type { NodeView } from '../core/ops-view.ts'
 import { isReachable } from '../core/peer.ts'
 import type { Logger } from '../core/ports.ts'
@@ -35,6 +36,7 @@ import type { PeerNetwork } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
+import { withdrawAfterFailedStart, withdrawIfBroken } from './withdraw.ts'
 
 const readyPollMs = 50
 
@@ -85,6 +87,7 @@ export async function startNode(
       log.warn({ error: error.format() }, 'the disk is full: the node starts, but cannot persist new state'),
     )
     running.add({ stop: () => lock.release() })
+    await withdrawIfBroken(config, log)
     const { metrics, familiar, requested, moved, text } = createMetrics({
       log,
       familiar: config.metrics?.spegelNames === false ? undefined : () => clock.wallMs(),
@@ -119,7 +122,8 @@ export async function startNode(
     if (issued !== undefined) running.add(issued)
 
     const copies = createCopyGuard(common)
-    const loadTrust = ({ trust, node }: NodeConfig) => loadCredentials(trust, node.name, clock.wallMs())
+    const loadTrust = async ({ trust, node }: NodeConfig) =>
+      issued?.unsaved?.() ?? loadCredentials(trust, node.name, clock.wallMs())
     const credentials = agent?.credentials ?? createValue(await loadTrust(config))
     const isSelfRevoked = () => {
       const { peerId, revocations = [] } = credentials.current()
@@ -311,6 +315,9 @@ export async function startNode(
     }
   } catch (error) {
     await running.stop()
+    // A locked data directory belongs to a running node, and so do the files.
+    const isDuplicate = error instanceof StarlingError && error.code === 'DATA_DIR_LOCKED'
+    if (!isDuplicate) await withdrawAfterFailedStart(config, log)
     throw error
   }
 }

@@ -8,7 +8,7 @@ import type { Clock, Logger, Metrics, Rng, Service, Subscribable } from '../core
 import { createValue, type Value } from '../core/value.ts'
 import { retryDelayMs } from '../system/retry-delay.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
-import { checkCredentials, isSameCredentials } from '../trust/files.ts'
+import { isSameCredentials } from '../trust/files.ts'
 import { isRevocation } from '../trust/join-refusal.ts'
 import { isClosed } from '../trust/revocation-list.ts'
 import { comparableHost, hostsOf } from './address-checks.ts'
@@ -20,6 +20,7 @@ import { createRemoteConnection, type ServerConnection } from './server-connecti
 import { retryWhileUnavailable } from './server-join.ts'
 import {
   belongsToAnotherNode,
+  checkTrustFolder,
   makeNodeKeys,
   ownIdentity,
   readTrustFolder,
@@ -126,15 +127,9 @@ export async function openClusterAgent(options: ClusterAgentOptions): Promise<Cl
     connection.close()
   })
 
-  function check(texts: TrustFolder): CredentialSet {
-    const files = Object.entries(texts).filter(([, text]) => text !== '')
-    const found = files.map(([key, text]) => [key, { text, file: config.trust[key as keyof TrustFolder] }])
-    return checkCredentials(Object.fromEntries(found), name, clock.wallMs())
-  }
-
   function usable(texts: TrustFolder): CredentialSet | undefined {
     try {
-      return check(texts)
+      return checkTrustFolder(texts, config, clock.wallMs())
     } catch (error) {
       const reason = describeError(error)
       log.warn({ reason }, "this node's certificates are unusable; rejoining the cluster")
@@ -171,7 +166,7 @@ export async function openClusterAgent(options: ClusterAgentOptions): Promise<Cl
     }
     let set: CredentialSet
     try {
-      set = check(next)
+      set = checkTrustFolder(next, config, clock.wallMs())
     } catch (cause) {
       const code = cause instanceof StarlingError ? cause.code : 'TRUST_FILE_INVALID'
       throw new StarlingError(code, `the server sent unusable credentials: ${describeError(cause)}`, {

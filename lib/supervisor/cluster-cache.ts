@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
-import { StarlingError, systemErrorCode } from '../core/errors.ts'
 import type { ClusterView } from '../trust/cluster-view.ts'
 import { readTrustText } from '../trust/text.ts'
 import { writePrivateFile } from './private-file.ts'
+import { readIfIntact } from './trust-folder.ts'
 
 /** Cluster settings cached on disk so that a node can start without a server. Contains no secrets. */
 export interface ClusterCache {
@@ -53,13 +53,9 @@ export async function writeClusterCache(dataDir: string, cache: ClusterCache): P
  */
 export async function ownPassword(dataDir: string): Promise<string> {
   const file = join(dataDir, passwordFile)
-  try {
-    const { text } = await readTrustText(file, { what: 'the node password', secret: true })
-    return text.trim()
-  } catch (error) {
-    // Never replace an unreadable password: with a new one, this machine could not claim its name.
-    if (!(error instanceof StarlingError) || systemErrorCode(error.cause) !== 'ENOENT') throw error
-  }
+  // Only a lost password is replaced: with a new one, this machine cannot claim its name.
+  const kept = (await readIfIntact(file, true))?.trim()
+  if (kept !== undefined && /^[\x20-\x7e]+$/.test(kept)) return kept
   const password = randomBytes(32).toString('hex')
   await writePrivateFile(file, `${password}\n`)
   return password

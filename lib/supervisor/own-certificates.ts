@@ -1,26 +1,19 @@
 import { X509Certificate } from 'node:crypto'
-import { isDeepStrictEqual } from 'node:util'
 import { readHosts } from '../config/hosts/hosts-folder.ts'
 import { issuedTrustFolder } from '../config/trust-files.ts'
 import type { NodeConfig } from '../core/config.ts'
+import type { CredentialSet } from '../core/credentials.ts'
 import { describeError } from '../core/errors.ts'
 import type { Clock, Logger, Rng } from '../core/ports.ts'
 import { Poll } from '../system/poll.ts'
 import { issueNodeCertificates, readAuthority } from '../trust/authority.ts'
-import { makeIdentityPem, readIdentity } from '../trust/identity.ts'
+import { readIdentity } from '../trust/identity.ts'
 import { formatKeyring, parseKeyring } from '../trust/keyring.ts'
 import { backdateMs } from '../trust/revocation-list.ts'
+import { IssuedFolder } from './issued-folder.ts'
 import { ownAddresses } from './key-request.ts'
 import { mustRenewNow, renewalDueMs } from './renewal.ts'
-import {
-  belongsToAnotherNode,
-  readTrustFolder,
-  removeKeys,
-  storedIdentity,
-  type TrustFolder,
-  withStoredRevocations,
-  writeTrustFolder,
-} from './trust-folder.ts'
+import { removeKeys, type TrustFolder, withStoredRevocations } from './trust-folder.ts'
 
 const lifeMs = 90 * 86_400_000
 /** Interval for rereading the CA, because the kubelet updates a mounted Secret at runtime. */
@@ -39,13 +32,15 @@ export interface OwnCertificatesOptions {
 export interface OwnCertificates {
   /** Returns the errors that currently prevent renewal. */
   problems(): readonly string[]
+  /** The credentials, while they cannot be written to the trust directory. */
+  unsaved?(): CredentialSet | undefined
   stop(): Promise<void>
 }
 
 /**
  * Creates this node's trust directory from `trust.authority` and keeps it current. Certificates are renewed after two
  * thirds of their lifetime and when the CA or an address changes. The identity key is preserved.
- * @throws StarlingError TRUST_FILE_INVALID, TRUST_FILE_UNSAFE, CERTIFICATE_EXPIRED, CERTIFICATE_MISMATCH, DISK_FULL
+ * @throws StarlingError TRUST_FILE_INVALID, TRUST_FILE_UNSAFE, CERTIFICATE_EXPIRED, CERTIFICATE_MISMATCH
  */
 export async function keepOwnCertificates(
   authorityDir: string,
@@ -53,7 +48,8 @@ export async function keepOwnCertificates(
 ): Promise<OwnCertificates> {
   const { log, changed } = options
   const jitter = options.rng.next()
-  const keep = () => renewOwnCertificates(authorityDir, options, jitter)
+  const folder = new IssuedFolder(options)
+  const keep = () => renewOwnCertificates(authorityDir, options, jitter, folder)
   await keep()
   let problem: string | undefined
   const poll = new Poll(pollIntervalMs, async () => {
@@ -71,7 +67,8 @@ export async function keepOwnCertificates(
   })
   poll.start()
   return {
-    problems: () => (problem === undefined ? [] : [problem]),
+    problems: () => [problem, folder.problem()].filter((line) => line !== undefined),
+    unsaved: () => folder.unsaved(),
     async stop() {
       await poll.stop()
       await removeUnusedKeys(options.config)
@@ -99,21 +96,21 @@ export async function removeUnusedKeys({
 }
 
 /**
- * Issues certificates if they are missing, due for renewal or from an old CA. Throws the same errors as
+ * Issues certificates if they are missing, damaged, due for renewal or from an old CA. Throws the same errors as
  * `keepOwnCertificates`.
- * @returns whether the trust directory changed
+ * @returns whether the node must reload its credentials
  */
 export async function renewOwnCertificates(
   authorityDir: string,
   { config, clock }: Pick<OwnCertificatesOptions, 'config' | 'clock'>,
   jitter: number,
+  folder = new IssuedFolder({ config, clock }),
 ): Promise<boolean> {
   const nowMs = clock.wallMs()
   const { dataDir, node } = config
   const authority = await readAuthority(authorityDir, nowMs)
   const { serverCa, clientCa } = authority
-  const found = await readTrustFolder(dataDir, issuedTrustFolder)
-  const before = found && belongsToAnotherNode(found, node.name) ? undefined : found
+  const before = await folder.current()
   const { addresses } = ownAddresses(config)
   const isGood =
     before !== undefined &&
@@ -121,8 +118,7 @@ export async function renewOwnCertificates(
     isFrom(clientCa.certPem, before.clientCert) &&
     !mustRenewNow(before.servingCert, addresses) &&
     isCurrent([before.servingCert, before.clientCert], nowMs, jitter)
-  const identity =
-    before?.identity ?? (await storedIdentity(dataDir, issuedTrustFolder, node.name)) ?? makeIdentityPem()
+  const identity = await folder.identity()
   const subject = { nodeName: node.name, addresses, peerId: readIdentity(identity).peerId }
   const validity = {
     notBeforeMs: nowMs - backdateMs,
@@ -136,9 +132,7 @@ export async function renewOwnCertificates(
     psk: formatKeyring(parseKeyring(authority.psk, authorityDir)),
     revocations: await withStoredRevocations([], serverCa.certPem, dataDir, issuedTrustFolder),
   }
-  if (isDeepStrictEqual(next, before)) return false
-  await writeTrustFolder(dataDir, next, issuedTrustFolder)
-  return true
+  return folder.set(next)
 }
 
 async function issueFiles(...terms: Parameters<typeof issueNodeCertificates>) {

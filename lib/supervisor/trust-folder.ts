@@ -1,13 +1,16 @@
-import { randomUUID } from 'node:crypto'
+import { createPrivateKey, randomUUID } from 'node:crypto'
 import { mkdir, readdir, readlink, rename, rm, symlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { joinedTrustFolder, trustFileNames } from '../config/trust-files.ts'
+import type { NodeConfig } from '../core/config.ts'
+import type { CredentialSet } from '../core/credentials.ts'
 import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts'
 import { readCertificates, subjectOf } from '../trust/certificate-chain.ts'
 import { makeCertificateKey } from '../trust/certificate-key.ts'
 import { commonNameOf } from '../trust/common-name.ts'
-import { writeFolder } from '../trust/folder.ts'
-import { makeIdentityPem } from '../trust/identity.ts'
+import { checkCredentials } from '../trust/files.ts'
+import { folderError, writeFolder } from '../trust/folder.ts'
+import { makeIdentityPem, readIdentity } from '../trust/identity.ts'
 import {
   formatRevocations,
   mergeRevocations,
@@ -67,7 +70,7 @@ export async function ownIdentity(dataDir: string, nodeName: string): Promise<st
 }
 
 /**
- * Returns the stored identity key for this node name, even if the trust directory is incomplete.
+ * Returns the stored identity key for this node name, even if the trust directory is incomplete. A damaged key counts as missing.
  * @throws StarlingError TRUST_FILE_UNSAFE, TRUST_FILE_INVALID
  */
 export async function storedIdentity(
@@ -75,27 +78,42 @@ export async function storedIdentity(
   folder: string,
   nodeName: string,
 ): Promise<string | undefined> {
-  const clientCert = await readIfExists(join(dataDir, folder, trustFileNames.clientCert), false)
+  const clientCert = await readIfIntact(join(dataDir, folder, trustFileNames.clientCert), false)
   if (clientCert === undefined || !belongsToAnotherNode({ clientCert }, nodeName)) {
-    const identity = await readIfExists(join(dataDir, folder, trustFileNames.identity), true)
-    if (identity !== undefined) return identity
+    const identity = await readIfIntact(join(dataDir, folder, trustFileNames.identity), true)
+    if (identity !== undefined && parses(readIdentity, identity)) return identity
   }
-  const fresh = await readIfExists(join(dataDir, newIdentityFile), true)
+  const fresh = await readIfIntact(join(dataDir, newIdentityFile), true)
   const [madeFor = ''] = fresh?.split(pemBegins, 1) ?? []
-  return madeFor === '' || madeFor === `${nodeName}\n` ? fresh?.slice(madeFor.length) : undefined
+  const identity = madeFor === '' || madeFor === `${nodeName}\n` ? fresh?.slice(madeFor.length) : undefined
+  return identity !== undefined && parses(readIdentity, identity) ? identity : undefined
 }
 
-async function readIfExists(file: string, secret: boolean): Promise<string | undefined> {
+function parses(parse: (pem: string) => unknown, pem: string): boolean {
+  try {
+    parse(pem)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/**
+ * Reads a file that the node generated. Returns undefined if it is missing, empty or not text, as after a power loss.
+ * @throws StarlingError TRUST_FILE_UNSAFE; TRUST_FILE_INVALID if the file may be intact but cannot be read
+ */
+export async function readIfIntact(file: string, secret: boolean): Promise<string | undefined> {
   try {
     return (await readTrustText(file, { what: 'a trust file', secret })).text
   } catch (error) {
-    if (error instanceof StarlingError && systemErrorCode(error.cause) === 'ENOENT') return undefined
+    const isInvalid = error instanceof StarlingError && error.code === 'TRUST_FILE_INVALID'
+    if (isInvalid && [undefined, 'ENOENT', 'ENOTDIR'].includes(systemErrorCode(error.cause))) return undefined
     throw error
   }
 }
 
 /**
- * Reads the trust directory without validating its contents. Returns undefined if a required file is missing.
+ * Reads the trust directory without validating its certificates. Returns undefined if a required file is missing or a key is damaged.
  * @throws StarlingError TRUST_FILE_UNSAFE
  */
 export async function readTrustFolder(
@@ -113,7 +131,24 @@ export async function readTrustFolder(
     if (read === undefined && key !== 'revocations') return undefined
     texts[key] = read?.text ?? ''
   }
-  return texts as TrustFolder
+  const found = texts as TrustFolder
+  const hasKeys = [found.servingKey, found.clientKey].every((key) => parses(createPrivateKey, key))
+  return hasKeys && parses(readIdentity, found.identity) ? found : undefined
+}
+
+/**
+ * Validates the contents of a trust directory.
+ * @throws StarlingError TRUST_FILE_INVALID, CERTIFICATE_EXPIRED, CERTIFICATE_MISMATCH
+ */
+export function checkTrustFolder(
+  texts: TrustFolder,
+  { trust, node }: NodeConfig,
+  nowMs: number,
+): CredentialSet {
+  const files = allFiles
+    .filter((key) => texts[key] !== '')
+    .map((key) => [key, { text: texts[key], file: trust[key] }])
+  return checkCredentials(Object.fromEntries(files), node.name, nowMs)
 }
 
 /**
@@ -164,6 +199,7 @@ export async function writeTrustFolder(
     })
   } catch (cause) {
     if (cause instanceof StarlingError) throw cause
+    if (['ENOSPC', 'EDQUOT'].includes(systemErrorCode(cause) ?? '')) throw folderError(link, cause)
     throw new StarlingError(
       'TRUST_FILE_INVALID',
       `cannot replace the trust directory: ${describeError(cause)}`,
@@ -187,10 +223,10 @@ export async function writeTrustFolder(
  */
 export async function removeKeys(dataDir: string, folder: string): Promise<void> {
   const versions = join(dataDir, `${folder}.d`)
-  const current = basename(await readlink(join(dataDir, folder)))
-  for (const version of await readdir(versions)) {
+  const current = basename(await readlink(join(dataDir, folder)).catch(() => ''))
+  for (const version of await readdir(versions).catch(() => [])) {
     if (version !== current) await rm(join(versions, version), { recursive: true, force: true })
   }
   for (const key of ['servingKey', 'clientKey', 'psk'] as const)
-    await rm(join(versions, current, trustFileNames[key]), { force: true })
+    await rm(join(dataDir, folder, trustFileNames[key]), { force: true })
 }

@@ -50,9 +50,11 @@ async function waitSharing(nodes: readonly ClusterNode[]): Promise<void> {
 }
 
 /** Returns the output of `starling check`, one line per item, and asserts that it succeeds. */
-async function checked({ configFile }: ClusterNode): Promise<string> {
+async function checked({ configFile, address }: ClusterNode): Promise<string> {
   const args = [starlingBin, 'check', '--config', configFile, '--output', 'json']
-  const { code, stdout } = await runToEnd(process.execPath, args, { timeoutMs: 60_000 })
+  // The check queries the registries of held images. A closed proxy port keeps those requests on this machine.
+  const env = { ...process.env, HTTPS_PROXY: `http://${address}:9` }
+  const { code, stdout } = await runToEnd(process.execPath, args, { env, timeoutMs: 60_000 })
   const lines = JSON.parse(stdout) as { what: string; verdict: string; detail: string }[]
   const text = lines.map(({ what, verdict, detail }) => `${what}: ${verdict}: ${detail}`).join('\n')
   assert.equal(code, 0, text)

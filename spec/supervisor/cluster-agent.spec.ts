@@ -101,6 +101,20 @@ describe('a node that has joined', () => {
     assert.equal(joins(), 3)
   })
 
+  it('rejoins if a key is damaged, and starts with its certificates if its password is', async () => {
+    await openAgent()
+    for (const file of [config.trust.identity, config.trust.clientKey]) {
+      for (const damaged of ['', '-----BEGIN PRIVATE']) {
+        await writeFile(file, damaged)
+        await openAgent()
+        await load()
+      }
+    }
+    await writeFile(join(config.dataDir, 'node-password'), '')
+    await openAgent()
+    assert.equal(joins(), 5)
+  })
+
   it('generates new keys and keeps its name if its data directory was cloned from another node', async () => {
     await openAgent()
     const original = await load()

@@ -2,7 +2,7 @@ import 'reflect-metadata'
 import assert from 'node:assert/strict'
 import { createHash, X509Certificate } from 'node:crypto'
 import { globSync } from 'node:fs'
-import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import * as x509 from '@peculiar/x509'
@@ -10,6 +10,7 @@ import { createConfig } from '../../lib/config/create-config.ts'
 import type { KeyPair } from '../../lib/core/credentials.ts'
 import { removeUnusedKeys, renewOwnCertificates } from '../../lib/supervisor/own-certificates.ts'
 import { systemClock } from '../../lib/system/clock.ts'
+import { makeCertificateKey } from '../../lib/trust/certificate-key.ts'
 import { crossSign } from '../../lib/trust/certificates.ts'
 import { loadCredentials } from '../../lib/trust/files.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
@@ -111,6 +112,27 @@ describe('a node that issues its own certificates from a mounted authority', () 
     assert.deepEqual(left, ['identity.key'])
     assert.equal(await renew(), true)
     assert.equal((await load()).peerId, peerId)
+  })
+
+  it('replaces any damaged file, and keeps its identity unless that is the file', async () => {
+    const { revocations: _, ...files } = config().trust
+    const otherKey = makeCertificateKey()
+    for (const file of Object.values(files)) {
+      const text = await readFile(file, 'utf8')
+      for (const damaged of ['', '\0'.repeat(text.length), text.slice(0, 33), otherKey]) {
+        const { peerId } = await load()
+        await writeFile(file, damaged)
+        assert.equal(await renew(), true)
+        assert.equal((await load()).peerId === peerId, file !== files.identity, file)
+      }
+    }
+  })
+
+  it('replaces a key that other users can read', async () => {
+    const { client } = await load()
+    await chmod(config().trust.clientKey, 0o644)
+    await renew()
+    assert.notEqual((await load()).client.keyPem, client.keyPem)
   })
 
   it('keeps revocations received from peers', async () => {

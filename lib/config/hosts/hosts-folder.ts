@@ -17,6 +17,9 @@ const keptName = 'hosts.toml.kept-by-starling'
 const changedName = 'hosts.toml.changed-by-hand'
 /** Marks a `certs.d` that Starling created. */
 const madeName = '.made-by-starling'
+/** Copies of the TLS files with which containerd connects to the mirror. */
+export const mirrorFileNames = { ca: '.starling.ca.pem', client: '.starling.client.pem' } as const
+const ownFileNames = [madeName, ...Object.values(mirrorFileNames)]
 const maxHostsSizeBytes = 1024 * 1024
 
 /**
@@ -28,7 +31,7 @@ export async function readHosts(certsDir: string): Promise<FoundFolder[]> {
   try {
     for (const entry of await readdir(certsDir, { withFileTypes: true })) {
       const path = join(certsDir, entry.name)
-      if (entry.name.startsWith(scratchPrefix) || entry.name === madeName) continue
+      if (entry.name.startsWith(scratchPrefix) || ownFileNames.includes(entry.name)) continue
       const isFolder = entry.isDirectory() || (await targetOf(path))?.isDirectory() === true
       if (!isFolder) {
         found.push({ folder: entry.name, hosts: 'unusable' })
@@ -154,6 +157,40 @@ export async function applyHosts(
     }
   } catch (error) {
     throw diskError(error, certsDir)
+  }
+}
+
+/**
+ * Atomically writes a file with mode 0600 to the top level of `certsDir`, unless it is already there.
+ * @throws StarlingError DISK_FULL, CONFIG_INVALID
+ */
+export async function writeToCertsDir(
+  certsDir: string,
+  name: string,
+  text: string,
+  disk: HostsDisk,
+): Promise<void> {
+  const path = join(certsDir, name)
+  try {
+    const current = await readHostsFile(path)
+    if (typeof current === 'object' && current.text === text && current.mode === 0o600) return
+    await makeCertsDir(certsDir, disk)
+    const scratch = scratchIn(certsDir)
+    await disk.writeNew(scratch, text, 0o600)
+    await disk.rename(scratch, path)
+    await disk.sync(certsDir)
+  } catch (error) {
+    throw diskError(error, certsDir)
+  }
+}
+
+/** @throws StarlingError CONFIG_INVALID */
+export async function removeFromCertsDir(certsDir: string, name: string, disk: HostsDisk): Promise<void> {
+  const path = join(certsDir, name)
+  try {
+    if ((await statOf(path)) !== undefined) await disk.removeFile(path)
+  } catch (error) {
+    if (systemErrorCode(error) !== 'ENOENT') throw diskError(error, certsDir)
   }
 }
 

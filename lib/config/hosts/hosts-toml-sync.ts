@@ -4,7 +4,14 @@ import { describeError } from '../../core/errors.ts'
 import type { Logger, Metrics, Service } from '../../core/ports.ts'
 import { Poll } from '../../system/poll.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
-import { cleanupHosts, configureHosts, planHostsChange } from './configure.ts'
+import {
+  type ConfigureOptions,
+  cleanupHosts,
+  configureHosts,
+  type HostsChange,
+  hasBrokenMirrorEntry,
+  planHostsChange,
+} from './configure.ts'
 import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-sight.ts'
 
 /** Limits how long the mirror is missing after K3s or RKE2 regenerates `certs.d`. */
@@ -73,8 +80,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     await attempt(async () => {
       if (keptDir !== undefined && keptDir !== config.certsDir) await cleanupHosts({ certsDir: keptDir })
       keptDir = config.certsDir
-      const { result, notes, apply } = await planHostsChange({ config, registries, knowsReferrers })
-      await apply()
+      const { result, notes } = await applyOrWithdraw({ config, registries, knowsReferrers })
       const { certsDir, written, removed, refused } = result
       if (written.length > 0 || removed.length > 0) {
         metrics.count('starling_hosts_rewrites_total')
@@ -114,5 +120,17 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     },
     problem: () => problem,
     unasked: () => unasked,
+  }
+}
+
+/** If the files cannot be updated, and those on disk make pulls fail, the mirror is removed from them before the error is thrown. */
+async function applyOrWithdraw(options: ConfigureOptions): Promise<HostsChange> {
+  try {
+    const change = await planHostsChange(options)
+    await change.apply()
+    return change
+  } catch (error) {
+    if (await hasBrokenMirrorEntry(options.config)) await configureHosts({ ...options, withoutMirror: true })
+    throw error
   }
 }

@@ -1,0 +1,40 @@
+// Keeps containerd working while this node does not: during a start that waits for a server, and after one that failed.
+
+import { configureHosts, hasBrokenMirrorEntry } from '../config/hosts/configure.ts'
+import type { NodeConfig } from '../core/config.ts'
+import { describeError } from '../core/errors.ts'
+import type { Logger } from '../core/ports.ts'
+import { readSharedRegistries } from '../supervisor/shared-registries.ts'
+
+/** Removes the mirror from the hosts.toml files that the node manages, if its entry makes pulls fail. Never rejects. */
+export async function withdrawIfBroken(config: NodeConfig, log: Logger): Promise<void> {
+  if (config.manageHosts !== true) return
+  if (await hasBrokenMirrorEntry(config).catch(() => false)) await withdraw(config, log)
+}
+
+/**
+ * Cleans up as a shutdown does. A pod that keeps failing is not running when the chart is uninstalled, so this is its last chance.
+ * Never rejects.
+ */
+export async function withdrawAfterFailedStart(config: NodeConfig, log: Logger): Promise<void> {
+  if (config.manageHosts !== true || config.removeHostsAtStop !== true) return withdrawIfBroken(config, log)
+  await withdraw(config, log)
+  const { removeUnusedKeys } = await import('../supervisor/own-certificates.ts')
+  await removeUnusedKeys(config).catch((error: unknown) =>
+    log.warn({ error: describeError(error) }, "cannot remove this node's keys"),
+  )
+}
+
+async function withdraw(config: NodeConfig, log: Logger): Promise<void> {
+  const { certsDir } = config
+  try {
+    const { changes } = await configureHosts({
+      ...{ config, registries: await readSharedRegistries(config), withoutMirror: true },
+      knowsReferrers: async () =>
+        (await import('../containerd-config/running-containerd.ts')).knowsReferrers(config),
+    })
+    if (changes.length > 0) log.info({ certsDir }, 'removed the mirror from hosts.toml')
+  } catch (error) {
+    log.warn({ certsDir, problem: describeError(error) }, 'cannot update hosts.toml')
+  }
+}
