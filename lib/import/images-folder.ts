@@ -1,3 +1,4 @@
+import { addAbortListener } from 'node:events'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { ImportProgress } from '../archive/import-archive.ts'
@@ -25,6 +26,7 @@ import {
 } from './plan.ts'
 import { runJob } from './run-job.ts'
 import { type FileRecord, readState, writeState } from './state-file.ts'
+import { missingImages } from './store-images.ts'
 import { openWriter } from './writer.ts'
 
 export interface ImagesFolderOptions {
@@ -43,6 +45,8 @@ export interface ImagesFolder extends Service {
 
 const pollIntervalMs = 1000
 const retryMs = 10_000
+/** The interval for comparing the imported images with the store. */
+const compareIntervalMs = 5000
 const maxLoggedWaiting = 20
 const maxShownSkipped = 100
 
@@ -51,6 +55,8 @@ type Waiting = NonNullable<FileRecord['waiting']>
 /**
  * Polls the images directory and reconciles the store with it. New and changed files are imported and pinned, and the
  * images of removed files are unpinned. A state file prevents repeated imports after a restart.
+ * An image that is removed from the store is reported, and imported again at the next start. Importing it immediately
+ * would work against an operator who is freeing disk space.
  */
 export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   const { clock, metrics } = options
@@ -64,7 +70,13 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   const triedMs = new Map<string, number>()
   const lister = new FolderLister()
   let leftAlone: readonly SkippedFile[] = []
-  let isStoreNew = false
+  /** Whether the store's missing images must still be imported again: after a start, or when another store is configured. */
+  let isStoreNew = true
+  /** In a newly configured store, even the images that are present are not pinned, so every file is processed again. */
+  let isOtherStore = false
+  /** Names of imported images that the store lacks. */
+  const missing = new Set<string>()
+  let comparedMs = Number.NEGATIVE_INFINITY
   let current: ImportView['current']
   let problem: string | undefined
   let timer: NodeJS.Timeout | undefined
@@ -72,28 +84,57 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
 
   async function poll(): Promise<void> {
     const next = options.config()
-    // A newly configured store may lack the imported images, so every file is processed again.
-    if (!isDeepStrictEqual(next.store, config.store)) isStoreNew = true
+    if (!isDeepStrictEqual(next.store, config.store)) {
+      isStoreNew = true
+      isOtherStore = true
+    }
     config = next
     const { files, leftAlone: others } = await lister.list(config.images.dir)
     leftAlone = others
+    const isRestoring = (await compareWithStore()) && isStoreNew
     const plan = planFolder(files, state, clock.wallMs())
-    const again = new Set(
-      isStoreNew ? state.keys() : listsToRetry(state, triedMs, options.offered, clock.monotonicMs()),
-    )
+    const again = new Set(listsToRetry(state, triedMs, options.offered, clock.monotonicMs()))
+    for (const [name, { images }] of state)
+      if (isOtherStore || (isRestoring && images.some((image) => missing.has(image.name)))) again.add(name)
     const due = [...new Set([...plan.due, ...files.filter(({ name }) => again.has(name))])]
-    if (due.length === 0 && plan.gone.length === 0) {
-      isStoreNew = false
-      return
-    }
+    if (due.length > 0 || plan.gone.length > 0) await reconcile(due, plan.gone)
+    isOtherStore = false
+    if (isRestoring) isStoreNew = false
+  }
+
+  /** Updates `missing` if that is due. Returns whether it did. The store's status reports why it is unavailable. */
+  async function compareWithStore(): Promise<boolean> {
+    if (!isStoreNew && clock.monotonicMs() - comparedMs < compareIntervalMs) return false
+    comparedMs = clock.monotonicMs()
+    const imported = [...state.values()].flatMap(({ images }) => images)
+    const platform = isStoreNew ? (parsePlatform(config.images.platform) ?? 'all') : undefined
+    const found =
+      imported.length === 0 ? [] : await untilStopped(missingImages(config.store, imported, platform))
+    if (found === undefined) return false
+    const lost = [...found].filter((name) => !missing.has(name))
+    if (lost.length > 0)
+      log.warn({ images: lost.slice(0, maxLoggedWaiting) }, 'imported images are missing from the store')
+    missing.clear()
+    for (const name of found) missing.add(name)
+    return true
+  }
+
+  /** Returns undefined after a failure or a stop, so that an unresponsive store cannot delay the shutdown. */
+  async function untilStopped<T>(work: Promise<T>): Promise<T | undefined> {
+    const { promise, resolve } = Promise.withResolvers<T | undefined>()
+    using _ = addAbortListener(stopping.signal, () => resolve(undefined))
+    work.then(resolve, () => resolve(undefined))
+    return await promise
+  }
+
+  async function reconcile(due: readonly FolderFile[], gone: readonly string[]): Promise<void> {
     const lock = await lockImports(config.dataDir, {
       signal: stopping.signal,
       onWait: () => log.info({}, 'waiting for another process to finish its import'),
     })
     try {
       for (const [index, file] of due.entries()) await importOne(file, due.length - index - 1)
-      if (plan.gone.length > 0) await releaseFiles(plan.gone)
-      isStoreNew = false
+      if (gone.length > 0) await releaseFiles(gone)
     } finally {
       await lock.release()
     }
@@ -113,6 +154,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       // Map order is import order. A changed file moves to the end, where it wins name conflicts.
       if (!isUnchanged(file, before)) state.delete(file.name)
       await saveRecord(file.name, record.next)
+      for (const { name } of record.next.images) missing.delete(name)
       metrics.count('starling_imports_total', { outcome: record.outcome })
       const durationMs = Math.round(clock.monotonicMs() - startedMs)
       const { problem, waiting = [] } = record.next
@@ -148,7 +190,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       store,
       platform,
       known: alike,
-      done: again ? before.images : [],
+      done: again && !isOtherStore ? before.images.filter(({ name }) => !missing.has(name)) : [],
       mirror: mirrorOf(config),
       others: othersOf(file.name, state, isUnchanged(file, before)),
     }
@@ -263,7 +305,8 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       current,
       files: [...state].map(([file, record]) => ({
         file,
-        images: record.images.map((image) => image.name),
+        images: record.images.flatMap(({ name }) => (missing.has(name) ? [] : [name])),
+        missing: record.images.flatMap(({ name }) => (missing.has(name) ? [name] : [])),
         problem: record.problem,
         waiting: record.waiting ?? [],
       })),

@@ -1,9 +1,11 @@
 import { imageContent } from '../archive/image-content.ts'
+import type { NamedDigest } from '../archive/plan-images.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import { imageLabels, sourceLabel } from '../core/image-labels.ts'
 import type { ImageWriter, LabelledImage } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
+import type { Platform } from '../core/platform.ts'
 import { parseStoredName } from '../core/reference.ts'
 import { hostPlatform } from './platform.ts'
 import { openWriter } from './writer.ts'
@@ -71,13 +73,40 @@ export async function fixLabels(store: NodeConfig['store']): Promise<readonly st
   })
 }
 
+/**
+ * Returns the names of the imported images that the store no longer has. A name that now points to another image is not
+ * missing.
+ * @param platform if given, an image also counts as missing if it lacks a blob for this platform
+ * @throws StarlingError STORE_UNAVAILABLE
+ */
+export async function missingImages(
+  store: NodeConfig['store'],
+  imported: readonly NamedDigest[],
+  platform?: Platform | 'all',
+): Promise<Set<string>> {
+  return withWriter(store, async (writer) => {
+    const stored = new Map((await writer.images()).map((image) => [image.name, image]))
+    const missing = new Set<string>()
+    for (const { name, digest } of imported) {
+      const image = stored.get(name)
+      const isChecked = platform !== undefined && image?.target === digest
+      if (
+        image === undefined ||
+        (isChecked && typeof (await contentOf(image, writer, platform)) === 'string')
+      )
+        missing.add(name)
+    }
+    return missing
+  })
+}
+
 /** Returns the image's content, or an error message if it is incomplete. */
-async function contentOf(image: LabelledImage, writer: ImageWriter) {
+async function contentOf(image: LabelledImage, writer: ImageWriter, platform: Platform | 'all' = 'all') {
   const sizeBytes = await writer.sizeOf(image.target)
   if (sizeBytes === undefined) return `${image.target} is missing`
   const target = { mediaType: mediaTypes.ociManifest, digest: image.target, sizeBytes }
   try {
-    return await imageContent(target, writer, 'all', hostPlatform())
+    return await imageContent(target, writer, platform, hostPlatform())
   } catch (error) {
     if (error instanceof StarlingError) throw error
     return describeError(error)

@@ -9,6 +9,7 @@ import { type Digest, digestHex } from '../../lib/core/digest.ts'
 import { imageLabels } from '../../lib/core/image-labels.ts'
 import { createImagesFolder } from '../../lib/import/images-folder.ts'
 import { openWriter } from '../../lib/import/writer.ts'
+import { LayoutWriter } from '../../lib/stores/oci-layout/writer.ts'
 import { systemClock } from '../registry/harness.ts'
 import { eventually } from '../support/eventually.ts'
 import { recordingLog, recordingMetrics } from '../support/fake-cluster.ts'
@@ -96,6 +97,41 @@ test('imports again after the configured store or images directory changes', asy
   } finally {
     await folder.stop()
   }
+})
+
+test('a start restores the images that lack a name or a blob, and reads no other archive', async () => {
+  await using temp = await tempFolder('restore')
+  const dir = temp.path
+  const config = parseConfig(
+    '{dataDir: data, store: {type: oci-layout, path: store}, images: {dir: images}}',
+    'c.yaml',
+    { hostname: 'h', folder: dir },
+  )
+  await mkdir(join(dir, 'data'))
+  for (const name of ['damaged', 'intact', 'removed']) await archive(join(dir, 'images'), name)
+  const run = async (imports: number) => {
+    const metrics = recordingMetrics()
+    const options = { config: () => config, clock: systemClock, log: recordingLog(), offered: () => false }
+    const folder = createImagesFolder({ ...options, metrics })
+    await folder.start()
+    const count = () => metrics.counts.get('starling_imports_total outcome=imported') ?? 0
+    await eventually(() => count() >= imports && folder.view().current === undefined, waits).finally(
+      folder.stop,
+    )
+    assert.deepEqual([...metrics.counts.values()], [imports])
+    assert.deepEqual(
+      folder.view().files.flatMap(({ missing }) => missing),
+      [],
+    )
+  }
+  await run(3)
+  const { layers } = await buildImage({ seed: 'damaged', layers: [{ sizeBytes: 1000 }] })
+  const layerFile = join(dir, 'store', 'blobs', 'sha256', digestHex(layers[0]!.digest))
+  await rm(layerFile)
+  await (await LayoutWriter.open(join(dir, 'store'))).removeImage('folder.test/removed:1')
+  await run(2)
+  await access(layerFile)
+  assert.equal((await imagesOf(config.store)).length, 3)
 })
 
 test('merges same-named images for different platforms, in any order of adding and removing archives', async () => {
