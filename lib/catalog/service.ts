@@ -11,6 +11,7 @@ import {
 } from '../core/cluster.ts'
 import { describeError } from '../core/errors.ts'
 import { rpcProtocols } from '../core/messaging.ts'
+import { memberFeatures } from '../core/peer.ts'
 import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../core/peer-id.ts'
 import { CatalogContext, type CatalogOptions, type MirroredRegistry } from './context.ts'
 import { createEpochFile } from './epoch.ts'
@@ -45,6 +46,8 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   let mirrors: MirrorSet = { names: [], wildcard: false }
   const leftOut = new Set<string>()
   let started = false
+  /** Members that do or do not understand reserved tags. An older version would list and replicate them as real tags. */
+  const readers = { current: new Set<PeerId>(), older: new Set<PeerId>() }
 
   function join(name: string): MirroredRegistry {
     const mirrored = context.open(name)
@@ -116,8 +119,22 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     for (const mirrored of context.registries.values()) publisher.schedule(mirrored)
   }
 
-  function setOriginState(origin: PeerId, state: OriginState, registries?: readonly string[]): void {
+  function noteFeatures(origin: PeerId, state: OriginState, features: number): void {
+    readers.current.delete(origin)
+    readers.older.delete(origin)
+    if (state !== 'removed') readers[features & memberFeatures.listedNames ? 'current' : 'older'].add(origin)
+    const touched = context.local.offerListings(readers.older.size === 0 && readers.current.size > 0)
+    if (touched.size > 0) announce(touched)
+  }
+
+  function setOriginState(
+    origin: PeerId,
+    state: OriginState,
+    registries?: readonly string[],
+    features = 0,
+  ): void {
     if (origin === options.peerId || context.stopped) return
+    noteFeatures(origin, state, features)
     setState(origin, state)
     if (registries === undefined || state !== 'live') return
     context.registriesOf.set(origin, registries)

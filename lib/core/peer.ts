@@ -64,7 +64,12 @@ export interface MemberRecord {
   readonly startedMs?: number
   /** Identifies its `private` setting in 16 hex digits; absent in records of version 0.1. */
   readonly privateHash?: string
+  /** A bit set of `memberFeatures`; absent in records of older versions. */
+  readonly features?: number
 }
+
+/** Capabilities that peers must know of. `listedNames`: the node understands the catalog's reserved tags. */
+export const memberFeatures = { listedNames: 1 } as const
 
 /**
  * `alive`, `suspect` and `dead` are SWIM's states. `left` announced its departure, and `stalled` accepts connections

@@ -1,5 +1,6 @@
 import type { KeyObject } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
+import { memberFeatures } from '../core/peer.ts'
 import { hashRegistries, type SignedRecord, signRecord } from './machine/record.ts'
 import type { ChangeableFacts, OwnFacts } from './options.ts'
 
@@ -54,6 +55,7 @@ export class OwnRecord {
     const record = {
       ...this.#facts,
       sequence: this.#sequence,
+      features: memberFeatures.listedNames,
       registriesCount: this.#registries.length,
       registriesHash: hashRegistries(this.#registries),
     }

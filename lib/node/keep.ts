@@ -1,10 +1,11 @@
 import { LRUCache } from 'lru-cache'
 import { namedPrivate } from '../config/private-names.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
+import type { CatalogService } from '../core/cluster.ts'
 import type { KeepConfig } from '../core/config.ts'
 import type { Digest } from '../core/digest.ts'
 import type { Clock, Logger, Subscribable } from '../core/ports.ts'
-import { formatReference, parseReference } from '../core/reference.ts'
+import { formatReference, parseReference, type Reference } from '../core/reference.ts'
 import { hostPlatform } from '../import/platform.ts'
 import { Keeper } from '../spread/keeper.ts'
 import type { KeptImage } from '../spread/plan/keep-copies.ts'
@@ -59,7 +60,7 @@ export async function imageSize(
   return undefined
 }
 
-/** Lists the images that match the rules. Disputed tags are skipped, because replication must not decide a dispute. */
+/** Lists the images that match the rules. */
 export function keptImages(
   rules: KeepConfig['rules'],
   settings: NodeSettings,
@@ -68,22 +69,40 @@ export function keptImages(
   if (network === undefined) return []
   const { catalog } = network
   const isPrivate = privateImages(settings)
+  const held = Map.groupBy(heldImages(catalog), ({ reference }) => reference.registry)
   const found = new Map<string, KeptImage>()
   for (const { images, copies } of rules) {
-    for (const registry of catalog.registries()) {
+    for (const [registry, all] of held) {
       const isMeant = namedPrivate([images], registry)
       if (isMeant === undefined) continue
-      for (const repository of catalog.repositories(registry).filter(isMeant)) {
-        for (const tag of catalog.tags(registry, repository)) {
-          const reference = { registry, repository, tag, digest: undefined }
-          const name = formatReference(reference)
-          const meaning = catalog.findTag(registry, repository, tag)
-          if (meaning.state !== 'agreed' || found.has(name) || isPrivate(reference)) continue
-          const { digest } = meaning
-          found.set(name, { name, digest, copies, holders: new Set(holdersOf(catalog, registry, digest)) })
-        }
+      for (const { reference, digest } of all) {
+        const name = formatReference(reference)
+        if (!isMeant(reference.repository) || found.has(name) || isPrivate(reference)) continue
+        found.set(name, { name, digest, copies, holders: new Set(holdersOf(catalog, registry, digest)) })
       }
     }
   }
   return [...found.values()]
+}
+
+/**
+ * Replication must not decide a dispute, so disputed tags are skipped. Nodes usually differ on `latest`, whose images
+ * are then kept by digest.
+ */
+function* heldImages(catalog: CatalogService): Generator<{ reference: Reference; digest: Digest }> {
+  for (const registry of catalog.registries()) {
+    for (const repository of catalog.repositories(registry)) {
+      for (const tag of catalog.tags(registry, repository)) {
+        const found = catalog.findTag(registry, repository, tag)
+        if (found.state === 'agreed')
+          yield { reference: { registry, repository, tag, digest: undefined }, digest: found.digest }
+      }
+    }
+  }
+  for (const { registry, repository, tag, digest, listedOnly } of catalog.eachTag()) {
+    if (listedOnly !== true) continue
+    const keepsTag = tag !== '' && catalog.findLatest(registry, repository).state === 'agreed'
+    const name = keepsTag ? { tag, digest: undefined } : { tag: undefined, digest }
+    yield { reference: { registry, repository, ...name }, digest }
+  }
 }

@@ -160,7 +160,12 @@ export class Keeper {
     const signal = AbortSignal.any([stopped, AbortSignal.timeout(maxOrderMs)])
     log.info({ image: name, copies }, 'replicating an image to satisfy keep')
     const reason = await order(
-      { images: [`${name}@${digest}`], assignTags: true, copies, except },
+      {
+        images: [name.endsWith(`@${digest}`) ? name : `${name}@${digest}`],
+        assignTags: true,
+        copies,
+        except,
+      },
       signal,
     ).then(failureOf, describeError)
     const orders = (this.#shortfalls.get(name)?.orders ?? 0) + 1

@@ -49,6 +49,7 @@ export function catalogOf(members: readonly Member[], images: number): CatalogSe
     }
   }
   const local = {
+    listings: () => [],
     imageCount: () => 0,
     hasDigest: () => false,
     blob: () => undefined,

@@ -84,7 +84,7 @@ describe('tag resolution between nodes', () => {
     await eventually(async () => (await node.fetch(pathOf('1'))).status === 404, waits)
   })
 
-  it('only digests are served if resolveTags is off, and latest is never announced', async () => {
+  it('only digests are served if resolveTags is off, and latest is listed but never resolved', async () => {
     const node = cluster.node(1)
     await change(node, { disputedTags: 'majority' })
     await eventually(async () => (await node.fetch(pathOf('1'))).status === 200, waits)
@@ -96,7 +96,7 @@ describe('tag resolution between nodes', () => {
     )
     assert.equal((await node.fetch(pathOf(few.root.digest))).status, 200)
     assert.match(String((await node.fetch(pathOf('latest'))).body), /never resolved by peers/)
-    assert.ok(!JSON.stringify(await node.ops<object>('images')).includes(':latest'))
+    await eventually(async () => JSON.stringify(await node.ops<object>('images')).includes(':latest'), waits)
   })
 
   it('an excluded image is neither served by digest nor listed', async () => {

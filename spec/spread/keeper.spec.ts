@@ -7,7 +7,7 @@ import { recordingLog } from '../support/fake-cluster.ts'
 import { makeTestAuthority, type TestAuthority } from '../support/test-trust.ts'
 import { digest, type FakeNode, fakeNodes, setState } from './fake-nodes.ts'
 
-const name = 'registry.test/app:2'
+const tagged = 'registry.test/app:2'
 const minute = 60_000
 
 describe('a server with keep', () => {
@@ -17,7 +17,7 @@ describe('a server with keep', () => {
   })
 
   /** The first node is the server, and the third has the image. */
-  function start(count: number, copies: number) {
+  function start(count: number, copies: number, name = tagged) {
     const nodes = fakeNodes(count, authority)
     const [first, , third] = nodes as [FakeNode, FakeNode, FakeNode]
     makeServer(first)
@@ -69,6 +69,12 @@ describe('a server with keep', () => {
     await stop()
   })
 
+  it('replicates an image that is named only by its digest', async () => {
+    const { names, after, stop } = start(3, 2, `registry.test/app@${digest}`)
+    assert.deepEqual([await after(0), await after(5), names().length], [false, true, 2])
+    await stop()
+  })
+
   it('backs off and reports the reason when no node can pull the image', async () => {
     const { nodes, keeper, names, after, stop } = start(3, 2)
     for (const node of nodes.filter(({ images }) => images.size === 0)) {
@@ -80,7 +86,7 @@ describe('a server with keep', () => {
     for (const minutes of [0, 5, 9, 1, 19]) ordered.push(await after(minutes))
     assert.deepEqual(ordered, [false, true, false, true, false])
     assert.deepEqual(keeper.problems(), [
-      `${name} has 1 of the 2 copies that keep requires: no such platform`,
+      `${tagged} has 1 of the 2 copies that keep requires: no such platform`,
     ])
     for (const node of nodes) node.onPull = async () => {}
     await after(1)

@@ -100,6 +100,7 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
     }),
     findTag: (registry, repository, tag) =>
       state.tags?.[`${registry}/${repository}:${tag}`] ?? { state: 'unknown' },
+    findLatest: () => ({ state: 'unknown' }),
     expect: () => {},
     localAncestors: (digest) => [digest],
     localRepositories: () => [],

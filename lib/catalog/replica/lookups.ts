@@ -3,6 +3,7 @@ import type { Digest } from '../../core/digest.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Rng } from '../../core/ports.ts'
 import type { TagPair } from './elements.ts'
+import { isReserved, reservedTags } from './listed-names.ts'
 import type { ReplicaState } from './replica-state.ts'
 
 const keyBuffer = Buffer.alloc(32)
@@ -39,6 +40,15 @@ export function* liveHolders(state: ReplicaState, digest: Digest): Generator<Pee
 
 /** Resolves a tag from the announcements of all live nodes, including this one. */
 export function findTag(state: ReplicaState, repository: string, tag: string): TagLookup {
+  return isReserved(tag) ? { state: 'unknown' } : findPairs(state, repository, tag)
+}
+
+/** Finds the digests that live nodes hold as `latest` without sharing that tag. */
+export function findLatest(state: ReplicaState, repository: string): TagLookup {
+  return findPairs(state, repository, reservedTags.latest)
+}
+
+function findPairs(state: ReplicaState, repository: string, tag: string): TagLookup {
   const sides: { digest: Digest; holders: number }[] = []
   for (const id of state.tags.named(repository, tag)) {
     const holders = state.tags.postings.countIn(id, state.origins.liveMask)
@@ -72,18 +82,48 @@ export function liveRepositories(state: ReplicaState): string[] {
   return [...state.tags.repositories()].filter((repository) => hasLiveTag(state, repository)).sort()
 }
 
-/** Yields every tag-digest pair that a live node announces, sorted by `repository:tag@digest`. */
-export function* livePairs(state: ReplicaState): Generator<TagPair> {
+/**
+ * Yields every pair that a live node announces, sorted by `repository:tag@digest`. A repository's pairs with a reserved
+ * tag come last, and only if no other pair names the same image.
+ * @param own this node's pairs with a reserved tag, which it may not be announcing
+ */
+export function* livePairs(state: ReplicaState, own: readonly TagPair[] = []): Generator<TagPair> {
   const lost = lostIds(state, 'tags')
-  for (const repository of sortedBefore(state.tags.repositories(), ':')) {
+  const ownOf = Map.groupBy(own, ({ repository }) => repository)
+  const announced = (repository: string, tag: string): TagPair[] => {
+    const sides: TagPair[] = []
+    for (const id of state.tags.named(repository, tag)) {
+      if (state.tags.postings.count(id) > 0 && !lost.has(id)) sides.push(state.tags.pair(id))
+    }
+    return sides
+  }
+  for (const repository of sortedBefore(new Set([...state.tags.repositories(), ...ownOf.keys()]), ':')) {
+    const named = new Set<Digest>()
     for (const tag of sortedBefore(state.tags.tagsOf(repository), '@')) {
-      const sides: TagPair[] = []
-      for (const id of state.tags.named(repository, tag)) {
-        if (state.tags.postings.count(id) > 0 && !lost.has(id)) sides.push(state.tags.pair(id))
+      if (isReserved(tag)) continue
+      for (const pair of announced(repository, tag).sort(byDigest)) {
+        named.add(pair.digest)
+        yield pair
       }
-      yield* sides.length > 1 ? sides.sort((a, b) => (a.digest < b.digest ? -1 : 1)) : sides
+    }
+    const latest = new Set(announced(repository, 'latest').map(({ digest }) => digest))
+    for (const [tag, seen] of [
+      [reservedTags.latest, latest],
+      [reservedTags.digest, named],
+    ] as const) {
+      const pairs = [...announced(repository, tag), ...(ownOf.get(repository) ?? [])]
+      for (const pair of pairs.sort(byDigest)) {
+        if (pair.tag !== tag || seen.has(pair.digest)) continue
+        seen.add(pair.digest)
+        named.add(pair.digest)
+        yield pair
+      }
     }
   }
+}
+
+function byDigest(a: TagPair, b: TagPair): number {
+  return a.digest < b.digest ? -1 : 1
 }
 
 /** Sorts names as if each were followed by the separator `end`. */

@@ -61,13 +61,14 @@ const imagesPerOrder = 100
 
 /** Copies by digest, because the tag may have moved or been deleted in the registry. */
 async function copyAway(
-  { peerId, images }: DrainView,
+  { peerId, images, copyAs }: DrainView,
   { private: isPrivate, authority, ...options }: Options,
   context: CliContext,
 ): Promise<void> {
   const node = await findNode(options, spreadAnswerMs)
-  const named: string[] = []
-  for (const image of images) {
+  const named = [...(copyAs ?? [])]
+  // An older node reports only tags.
+  for (const image of copyAs === undefined ? images : []) {
     const { digest } = await node.where(image)
     if (digest !== null) named.push(`${image}@${digest}`)
   }

@@ -69,7 +69,7 @@ export function addImagesCommand(program: Command, context: CliContext): void {
 
 function imagesText(images: readonly ImageView[]): string {
   const rows = images.map((image) => [
-    image.reference,
+    image.reference.replace(image.digest, shortDigest),
     shortDigest(image.digest),
     image.local ? 'yes' : 'no',
     String(holdersOf(image)),

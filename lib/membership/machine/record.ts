@@ -45,6 +45,7 @@ const payloadField = {
   certificateKeyHash: 11,
   startedMs: 12,
   privateHash: 13,
+  features: 14,
 } as const
 const endpointField = { address: 1, port: 2 } as const
 
@@ -68,14 +69,17 @@ export function signRecord(record: MemberRecord, privateKey: KeyObject): SignedR
     .bytes(payloadField.certificateKeyHash, record.certificateKeyHash)
     .uint(payloadField.startedMs, record.startedMs)
     .bytes(payloadField.privateHash, privateHash === undefined ? undefined : Buffer.from(privateHash, 'hex'))
+    .uint(payloadField.features, record.features)
     .finish()
   const bytes = new FieldWriter()
     .bytes(field.payload, payload)
     .bytes(field.signature, sign(null, Buffer.concat([context, payload]), privateKey))
     .finishVersioned()
   if (bytes.length > maxRecordSizeBytes) {
-    // A diagnostic field must not keep a node with a long name from starting.
+    // An optional field must not keep a node with a long name from starting.
     if (privateHash !== undefined) return signRecord(essential, privateKey)
+    const { features, ...oldest } = essential
+    if (features !== undefined) return signRecord(oldest, privateKey)
     throw new StarlingError(
       'FRAME_TOO_LARGE',
       `the member record has ${bytes.length} bytes, but the limit is ${maxRecordSizeBytes}`,
@@ -141,7 +145,7 @@ function readPayload(payload: Uint8Array): { record: MemberRecord; publicKey: Ui
   const p2p: Endpoint[] = []
   const numbers = { sequence: 0, registryPort: 0, registriesCount: 0 }
   const texts = { name: '', zone: '', role: '', version: '' }
-  const optional: { startedMs?: number; privateHash?: string } = {}
+  const optional: { startedMs?: number; privateHash?: string; features?: number } = {}
   readFields(payload, (part) => {
     const { number } = part
     if (number === payloadField.publicKey) publicKey = part.fixedBytes(publicKeySizeBytes)
@@ -157,6 +161,7 @@ function readPayload(payload: Uint8Array): { record: MemberRecord; publicKey: Ui
     else if (number === payloadField.certificateKeyHash)
       certificateKeyHash = Uint8Array.from(part.fixedBytes(32))
     else if (number === payloadField.startedMs) optional.startedMs = part.uint()
+    else if (number === payloadField.features) optional.features = part.uint()
     else if (number === payloadField.privateHash)
       optional.privateHash = Buffer.from(part.fixedBytes(8)).toString('hex')
   })

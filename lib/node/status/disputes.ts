@@ -27,7 +27,8 @@ export function disputeLines(
     .reduce((sum, summary) => sum + summary.disputedTags, 0)
   if (disputed === 0) return []
   const nameOf = (peerId: CatalogTag['holders'][number]) => membership.get(peerId)?.record.name ?? peerId
-  const byName = Map.groupBy(catalog.allTags(), (tag) => `${tag.registry}/${tag.repository}:${tag.tag}`)
+  const tags = catalog.allTags().filter(({ listedOnly }) => listedOnly !== true)
+  const byName = Map.groupBy(tags, (tag) => `${tag.registry}/${tag.repository}:${tag.tag}`)
   const lines: string[] = []
   for (const [name, sides] of byName) {
     const [first] = sides

@@ -1,3 +1,4 @@
+import { type CatalogTag, nameOfImage } from '../../core/cluster.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { DrainView } from '../../core/ops-view.ts'
 import type { Member } from '../../core/peer.ts'
@@ -23,7 +24,8 @@ export function drainView(node: string, sources: ViewSources | undefined): Drain
     onlyThereCount += 1
     if (onlyThere.length < maxListed) onlyThere.push(sole)
   }
-  const images = onlyThereCount === 0 ? [] : imagesOnlyOn(record.peerId, sources)
+  const sole = onlyThereCount === 0 ? [] : imagesOnlyOn(record.peerId, sources)
+  const images = [...new Set(sole.map(nameOfImage))]
   const lost = `${onlyThereCount} ${onlyThereCount === 1 ? 'digest' : 'digests'} and ${images.length} ${images.length === 1 ? 'image' : 'images'}`
   return {
     name: record.name,
@@ -34,6 +36,7 @@ export function drainView(node: string, sources: ViewSources | undefined): Drain
     onlyThere,
     imagesCount: images.length,
     images: images.slice(0, maxListed),
+    copyAs: [...new Set(sole.slice(0, maxListed).map((image) => copyName(image, sources)))],
     code: onlyThereCount === 0 ? 'nothing-lost' : 'something-lost',
     verdict:
       onlyThereCount === 0
@@ -64,12 +67,22 @@ function findMember(node: string, { membership }: ViewSources): Member {
  * Lists the images whose only complete copy or only manifest is on this peer. An image may have no complete copy,
  * because containerd skips layers that it has already unpacked.
  */
-function imagesOnlyOn(peerId: string, { catalog }: ViewSources): string[] {
+function imagesOnlyOn(peerId: string, { catalog }: ViewSources): CatalogTag[] {
   const isAlone = (peers: readonly string[] = []) => peers.length === 1 && peers[0] === peerId
-  const images = new Set<string>()
-  for (const { registry, repository, tag, digest, holders } of catalog.allTags()) {
-    if (isAlone(holders) || isAlone(catalog.wholeHolders(registry, digest)))
-      images.add(`${registry}/${repository}:${tag}`)
-  }
-  return [...images]
+  return catalog
+    .allTags()
+    .filter(
+      ({ registry, digest, holders }) => isAlone(holders) || isAlone(catalog.wholeHolders(registry, digest)),
+    )
+}
+
+/** A copy keeps its tag unless nodes disagree on it, because the copy would overwrite the tag on the target node. */
+function copyName(image: CatalogTag, { catalog, machineTags }: ViewSources): string {
+  const { registry, repository, tag, digest, listedOnly } = image
+  const byDigest = `${registry}/${repository}@${digest}`
+  if (tag === '') return byDigest
+  const { state } = listedOnly
+    ? catalog.findLatest(registry, repository)
+    : (machineTags?.known(image) ?? catalog.findTag(registry, repository, tag))
+  return state === 'disputed' ? byDigest : `${nameOfImage(image)}@${digest}`
 }

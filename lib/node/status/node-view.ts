@@ -4,6 +4,7 @@ import {
   isMirrored,
   type MembershipService,
   type MirrorSet,
+  nameOfImage,
   type PeerConnector,
 } from '../../core/cluster.ts'
 import { type Digest, isDigest, parseDigest } from '../../core/digest.ts'
@@ -95,7 +96,7 @@ export function imageView(
   const { registry, repository, tag, digest, holders } = entry
   const whole = catalog.wholeHolders(registry, digest)
   return {
-    reference: `${registry}/${repository}:${tag}`,
+    reference: nameOfImage(entry),
     registry,
     repository,
     tag,
@@ -167,6 +168,8 @@ function whereReference(query: string, reference: Reference, sources: ViewSource
     sources.catalog.findTag(registry, repository, tag)
   if (found.state === 'agreed') return whereDigest(query, registry, found.digest, sources)
   const name = formatReference({ ...reference, tag })
+  const latest = tag === 'latest' && found.state === 'unknown' && whereLatest(query, reference, sources)
+  if (latest) return latest
   if (found.state === 'unknown') {
     const nobody = {
       code: 'nobody',
@@ -181,6 +184,19 @@ function whereReference(query: string, reference: Reference, sources: ViewSource
     })
   const verdict = `live nodes disagree on ${name}: containerd falls back to the registry`
   return unresolved(query, { code: 'disputed', verdict }, found.sides)
+}
+
+/** Returns undefined if no node holds the repository's `latest`. Peers serve its content, but do not resolve it. */
+function whereLatest(query: string, { registry, repository }: Reference, sources: ViewSources) {
+  const found = sources.catalog.findLatest(registry, repository)
+  if (found.state === 'unknown') return undefined
+  const resolved = `the registry resolves ${registry}/${repository}:latest`
+  if (found.state === 'disputed') {
+    const verdict = `${resolved}; nodes hold ${found.sides.length} different images under that name`
+    return unresolved(query, { code: 'disputed', verdict }, found.sides)
+  }
+  const where = whereDigest(query, registry, found.digest, sources)
+  return { ...where, verdict: `${resolved}; unless the tag has moved: ${where.verdict}` }
 }
 
 interface Verdict {

@@ -1,5 +1,5 @@
 import { setImmediate as turn } from 'node:timers/promises'
-import type { CatalogService, CatalogTag } from '../../core/cluster.ts'
+import { type CatalogService, type CatalogTag, nameOfImage } from '../../core/cluster.ts'
 import type { Clock } from '../../core/ports.ts'
 import { inSlices } from './in-slices.ts'
 
@@ -36,9 +36,7 @@ export class TagList {
     const made = await this.#current()
     if (word === '') return made.tags
     const wanted = word.toLowerCase()
-    made.names ??= made.tags.map(({ registry, repository, tag }) =>
-      `${registry}/${repository}:${tag}`.toLowerCase(),
-    )
+    made.names ??= made.tags.map((tag) => nameOfImage(tag).toLowerCase())
     const { names } = made
     return made.tags.filter(({ digest }, index) => names[index]?.includes(wanted) || digest.includes(wanted))
   }

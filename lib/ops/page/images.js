@@ -1,5 +1,5 @@
 import { h, unbroken } from './dom.js'
-import { counted, someOf, withoutDomain } from './words.js'
+import { counted, shortDigests, someOf, withoutDomain } from './words.js'
 
 /** @import { ImageView } from '../../core/ops-view.ts' */
 
@@ -82,7 +82,7 @@ function row(image, domain) {
       h(
         'button.link',
         { type: 'button', 'data-find': reference, title: `Explain a pull of ${digest}` },
-        name,
+        shortDigests(name),
       ),
       ' ',
       h('span.quiet.small.beside', {}, registry),

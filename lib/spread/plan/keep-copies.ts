@@ -4,7 +4,7 @@ import type { PeerId } from '../../core/peer-id.ts'
 
 /** An image that matches a `keep` rule. */
 export interface KeptImage {
-  /** `registry/repository:tag` */
+  /** `registry/repository:tag` or `registry/repository@sha256:…` */
   readonly name: string
   readonly digest: Digest
   /** The required number of holders. */

@@ -1,0 +1,22 @@
+// Images that are named by digest or as `latest` have no tag that peers may resolve. Their names travel as tag pairs with
+// a reserved tag, so they are replicated, signed and withdrawn like tags. Lookups by tag never return these pairs.
+
+import type { Reference } from '../../core/reference.ts'
+
+export const reservedTags = { digest: '_starling.digest', latest: '_starling.latest' } as const
+
+export function isReserved(tag: string): boolean {
+  return tag === reservedTags.digest || tag === reservedTags.latest
+}
+
+/** The tag that users see: `latest`, or an empty string for a name by digest. */
+export function shownTag(tag: string): string {
+  if (!isReserved(tag)) return tag
+  return tag === reservedTags.latest ? 'latest' : ''
+}
+
+/** The reserved tag that lists an image name, or undefined for an ordinary tag. */
+export function reservedTagOf({ tag, digest }: Reference): string | undefined {
+  if (digest !== undefined || (tag !== undefined && isReserved(tag))) return reservedTags.digest
+  return tag === 'latest' ? reservedTags.latest : undefined
+}
