@@ -19,7 +19,7 @@ export async function headBlob({ exchange, name, found }: BlobRequest, services:
     exchange.out.finish()
   }
   const known = services.cache.descriptor(digest)?.sizeBytes ?? services.recentSizes.get(digest)
-  if (known !== undefined) {
+  if (known !== undefined && found.guarded !== true) {
     respond(known, 'memory', 'from the size cache')
     return
   }

@@ -39,7 +39,8 @@ export async function serveManifest(
     exchange.notModified(digest)
     return
   }
-  const known = services.cache.descriptor(digest)
+  // Containerd needs only this response to run an image that it has stored, so a holder must confirm the repository.
+  const known = found.guarded === true ? undefined : services.cache.descriptor(digest)
   if (exchange.request.head && known?.manifestType !== undefined) {
     exchange.source = 'memory'
     exchange.reason = 'from the manifest cache'
