@@ -14,7 +14,7 @@ interface MachineImage {
 /** The resolution of a tag for one platform. `foreign` means that nodes hold it only for other platforms. */
 export type MachineTag = TagLookup | { readonly state: 'foreign'; readonly detail: string }
 
-interface TagName {
+export interface TagName {
   readonly registry: string
   readonly repository: string
   readonly tag: string
@@ -23,7 +23,7 @@ interface TagName {
 export interface MachineTagOptions {
   /** Defaults to this node's platform. */
   readonly platform?: Platform | undefined
-  /** Disputes are settled by majority, so a digest that no live node holds for this platform does not count. */
+  /** Disputes are settled by majority, so an image that the cluster cannot serve completely does not count. */
   readonly majority?: boolean
 }
 
@@ -43,6 +43,8 @@ export interface MachineTagsOptions {
 /** Limits on the images in the cache and in one index. */
 const maxKnownImages = 32_768
 const maxImages = 1024
+/** The limit on the configs and layers in the cache. */
+const maxKnownBlobs = 16_384
 /** The limit on digests examined for one tag, because each can cost a request. */
 const maxSides = 8
 /** Limits the reads for index entries without a platform and for nested indexes. */
@@ -56,6 +58,8 @@ const maxDepth = 3
 export class MachineTags {
   readonly #options: MachineTagsOptions
   readonly #known: LRUCache<Digest, readonly MachineImage[], Pick<TagName, 'registry' | 'repository'>>
+  /** The config and layers of each manifest. */
+  readonly #blobs: LRUCache<Digest, readonly Digest[], Pick<TagName, 'registry' | 'repository'>>
 
   constructor(options: MachineTagsOptions) {
     this.#options = options
@@ -64,6 +68,14 @@ export class MachineTags {
       sizeCalculation: (images) => images.length + 1,
       fetchMethod: (digest, _, { context }) => this.#imagesOf(digest, context, 0),
     })
+    this.#blobs = new LRUCache({
+      maxSize: maxKnownBlobs,
+      sizeCalculation: (blobs) => blobs.length + 1,
+      async fetchMethod(digest, _, { context: { registry, repository } }) {
+        const bytes = await options.read({ registry, repository, digest, kind: 'manifests' })
+        return bytes && blobsOf(parseJson(bytes))
+      },
+    })
   }
 
   /** Resolves a tag, first reading any manifests that are not cached. */
@@ -71,7 +83,21 @@ export class MachineTags {
     const found = this.#options.catalog.findTag(name.registry, name.repository, name.tag)
     const reading = this.#readUnknown(name, found)
     if (reading.length > 0) await Promise.all(reading)
+    if (options.majority === true && found.state === 'disputed')
+      await Promise.all(sidesOf(found).map(({ digest }) => this.partsOf(name, digest, options.platform)))
     return this.#narrow(name, found, options)
+  }
+
+  /**
+   * Lists the digests that a pull of a resolved tag needs: its target, the platform's manifest, the config and the layers.
+   * The list ends at a manifest that no holder serves.
+   */
+  async partsOf(name: TagName, digest: Digest, platform = this.#options.machine): Promise<Digest[]> {
+    const images = this.#known.get(digest) ?? []
+    const manifest = (bestFor(images, platform) ?? images.find(isPortable))?.digest
+    if (manifest === undefined) return [digest]
+    const blobs = await this.#blobs.fetch(manifest, { context: name }).catch(() => undefined)
+    return [...new Set([digest, manifest, ...(blobs ?? [])])]
   }
 
   /**
@@ -111,7 +137,9 @@ export class MachineTags {
       const isHeld = (digest: Digest) =>
         catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
       const held = [...meanings].filter(([manifest]) => isHeld(manifest))
-      if (held.length > 0) return lookupOf(held.map(([, side]) => side))
+      const complete = held.filter(([manifest]) => this.#blobs.get(manifest)?.every(isHeld))
+      const best = complete.length > 0 ? complete : held
+      if (best.length > 0) return lookupOf(best.map(([, side]) => side))
     }
     if (meanings.size > 0) return lookupOf([...meanings.values()])
     const name = `${registry}/${repository}:${tag}`
@@ -143,6 +171,7 @@ export class MachineTags {
     if (bytes === undefined) return undefined
     const document = (parseJson(bytes) ?? {}) as Record<string, unknown>
     if (!Array.isArray(document.manifests)) {
+      this.#blobs.set(digest, blobsOf(document))
       const config = parseDescriptor(document.config)
       const told = config && (await read({ registry, repository, digest: config.digest, kind: 'blobs' }))
       const isSomewhere = (of: Digest) =>
@@ -167,6 +196,12 @@ export class MachineTags {
 /** WebAssembly runs on any node with a suitable runtime, and artifacts declare `unknown`. A native image takes precedence over both. */
 function isPortable({ platform }: MachineImage): boolean {
   return /^(?:wasm(?:32|64)?|unknown)$/.test(platform?.architecture ?? '')
+}
+
+function blobsOf(manifest: unknown): Digest[] {
+  const { config, layers } = (manifest ?? {}) as Record<string, unknown>
+  const descriptors = [config, ...(Array.isArray(layers) ? layers.slice(0, maxImages) : [])]
+  return descriptors.flatMap((descriptor) => parseDescriptor(descriptor)?.digest ?? [])
 }
 
 function sidesOf(found: TagLookup): readonly { readonly digest: Digest; readonly holders: number }[] {

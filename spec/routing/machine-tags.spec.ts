@@ -168,6 +168,33 @@ describe('tag resolution by platform', () => {
     assert.deepEqual(found, { state: 'agreed', digest: mine.root.digest, holders: 1 })
   })
 
+  it('under the majority rule, prefers a complete image to one that lacks a layer', async () => {
+    const [broken, complete] = [await imageFor(amd64, 'broken'), await imageFor(amd64)]
+    const index = await buildIndex([{ image: broken, platform: amd64 }])
+    const { tagsFor } = setUp([
+      { image: index, nodes: ['node-2', 'node-3'], lacks: broken.layers.map(({ digest }) => digest) },
+      { image: complete, nodes: ['node-1'] },
+    ])
+    const found = await tagsFor(amd64).find(name, { majority: true })
+    assert.deepEqual(found, { state: 'agreed', digest: complete.root.digest, holders: 1 })
+  })
+
+  it("lists the parts of the platform's image, up to a manifest that no node serves", async () => {
+    const [mine, other] = [await imageFor(amd64), await imageFor(arm64, 'other')]
+    const index = await buildIndex([
+      { image: mine, platform: amd64 },
+      { image: other, platform: arm64 },
+    ])
+    const tags = setUp([{ image: index, nodes: ['a'], lacks: [...other.blobs.keys()] }]).tagsFor(amd64)
+    const { digest } = index.root
+    await tags.find(name)
+    assert.deepEqual(new Set(await tags.partsOf(name, digest)), new Set([digest, ...mine.blobs.keys()]))
+    assert.deepEqual(await tags.partsOf(name, digest, { ...arm64, variant: undefined }), [
+      digest,
+      other.root.digest,
+    ])
+  })
+
   it('resolves content without a platform or an available config on every platform', async () => {
     const artifact = await buildArtifact({ seed: 'chart', sizes: [10] })
     assert.equal(

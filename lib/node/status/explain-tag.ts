@@ -50,6 +50,7 @@ export function explainTag(
   reference: Reference,
   found: WhereView,
   { settings, mirror, upstream }: StatusSources,
+  isComplete = true,
 ): Step | undefined {
   const { registry, repository, tag = 'latest' } = reference
   const network = mirror.network()
@@ -73,6 +74,10 @@ export function explainTag(
   if (resolve === 'fresh') {
     const else_ = known.state === 'agreed' ? `; during an outage, peers resolve it to ${known.digest}` : ''
     return told('good', `the registry resolves ${name} while it is reachable: resolveTags is fresh${else_}`)
+  }
+  if (known.state === 'agreed' && !isComplete) {
+    const text = `the cluster lacks parts of ${name}, so peers resolve it to ${known.digest} only if the registry cannot`
+    return told('warning', text)
   }
   if (known.state === 'agreed')
     return told('good', `${name} is ${known.digest}: the nodes that have it agree`)

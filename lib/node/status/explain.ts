@@ -7,6 +7,7 @@ import { formatReference, type Reference, tryParseReference } from '../../core/r
 import { someOf } from '../../core/some-of.ts'
 import type { SpreadsView } from '../../core/spread.ts'
 import { hostPlatform } from '../../import/platform.ts'
+import { enforcesRules } from '../../routing/other-registries.ts'
 import { type ImagePart, imageParts } from '../image-parts.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
@@ -51,11 +52,6 @@ export async function explainView(query: string, sources: ExplainSources): Promi
       ? await explainPrivate(reference, hosts?.next.length === 0, sources)
       : undefined
   if (rule !== undefined) steps.push(privateStep ?? rule)
-  const tag =
-    reference?.digest === undefined && reference !== undefined && privateStep === undefined
-      ? explainTag(reference, found, sources)
-      : undefined
-  if (tag !== undefined) steps.push(tag)
   const { digest } = found
   const parts =
     network === undefined || registry === undefined || digest === null
@@ -67,7 +63,14 @@ export async function explainView(query: string, sources: ExplainSources): Promi
             digest: part,
           }),
         )
-  const content = network === undefined || registry === undefined ? [] : contentOf(parts, registry, network)
+  const content =
+    network === undefined || registry === undefined ? [] : contentOf(parts, registry, network, sources)
+  const isComplete = content.every((part) => part.here || part.holdersCount > 0)
+  const tag =
+    reference?.digest === undefined && reference !== undefined && privateStep === undefined
+      ? explainTag(reference, found, sources, isComplete)
+      : undefined
+  if (tag !== undefined) steps.push(tag)
   if (content.length > 0) steps.push(contentStep(content))
   steps.push(...orderedSteps(reference, digest, sources.fetching()))
   if (network !== undefined && registry !== undefined && digest !== null) {
@@ -76,15 +79,15 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   }
   if (hosts !== undefined && registry !== undefined) steps.push(fallbackStep(hosts, registry, sources))
   const fallback = steps.at(-1)
-  const isWhole =
-    (found.code === 'here' || found.code === 'peers') &&
-    content.every((part) => part.here || part.holdersCount > 0)
+  const isHeld = (found.code === 'here' || found.code === 'peers') && isComplete
+  // Peers serve the content of `latest`, but only the registry resolves it.
+  const isWhole = isHeld && (reference === undefined || !needsRegistryForTag(reference, network))
   const verdict =
     privateStep?.state === 'bad'
       ? `a pull here fails: ${privateStep.text}`
       : isWhole || fallback?.step !== 'fallback' || fallback.state === 'good'
         ? verdictOf(found, hosts, tag)
-        : `a pull here fails: the cluster lacks parts of the image, and ${fallback.text}`
+        : `a pull here fails: ${isHeld ? 'peers do not resolve the tag' : 'the cluster lacks parts of the image'}, and ${fallback.text}`
   const upstreamProblem =
     reference === undefined || isWhole || fallback?.state !== 'good' || hosts?.asksMirror !== true
       ? undefined
@@ -101,6 +104,13 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   }
 }
 
+function needsRegistryForTag(
+  { registry, repository, tag = 'latest', digest }: Reference,
+  network: PeerNetwork | undefined,
+) {
+  return digest === undefined && network?.catalog.findTag(registry, repository, tag).state === 'unknown'
+}
+
 /** A step that bypasses the mirror takes precedence over the list of holders. */
 function verdictOf(found: WhereView, hosts: ExplainedHosts | undefined, tag: Step | undefined): string {
   if (hosts !== undefined && !hosts.asksMirror)
@@ -113,10 +123,21 @@ function contentOf(
   parts: readonly ImagePart[],
   registry: string,
   network: PeerNetwork,
+  { settings }: ExplainSources,
 ): ExplainView['content'] {
   const { catalog, membership } = network
+  // Only a holder knows whether it shares content of a registry that has private images.
+  const others = catalog
+    .registries()
+    .filter((name) => name !== registry && !settings.current().privateRule?.(name))
+  const elsewhere = (digest: Digest) => {
+    const all = others.flatMap((name) => catalog.findHolders(name, digest, maxHolders).peers)
+    const peers = [...new Set(all)].filter((peerId) => enforcesRules(peerId, false, membership))
+    return { peers, holders: peers.length }
+  }
   return parts.map((part) => {
-    const { peers, holders } = catalog.findHolders(registry, part.digest, maxHolders)
+    const own = catalog.findHolders(registry, part.digest, maxHolders)
+    const { peers, holders } = own.holders > 0 ? own : elsewhere(part.digest)
     return {
       ...part,
       here: catalog.hasLocal(registry, part.digest),

@@ -1,0 +1,78 @@
+import type { CatalogService, MembershipService } from '../core/cluster.ts'
+import { type Digest, digestHex } from '../core/digest.ts'
+import type { Candidate, LookupAnswer, LookupQuery } from '../core/lookup.ts'
+import type { PeerId } from '../core/peer-id.ts'
+import type { PrivateImages } from './private-images.ts'
+
+const maxCandidates = 8
+
+export interface OtherRegistriesOptions {
+  readonly catalog: Pick<CatalogService, 'registries' | 'hasLocal'>
+  readonly membership: Pick<MembershipService, 'get' | 'self'>
+  readonly privates: Pick<PrivateImages, 'guards' | 'canServe'>
+  /** The ranked holders of a digest in one registry. */
+  readonly candidatesFor: (registry: string, digest: Digest) => readonly Candidate[]
+}
+
+/**
+ * Finds content that the cluster holds only under another mirrored registry, such as a common base layer. These holders
+ * replace the upstream registry and nothing else. A node first joins the shared download, and only its leader tries them, so a
+ * holder that refuses never causes a second download from the registry.
+ * @param miss the result of the lookup in the requested registry
+ * @returns undefined if no other registry has the content
+ */
+export function findInOtherRegistries(
+  { target, fromPeer }: LookupQuery,
+  miss: LookupAnswer,
+  options: OtherRegistriesOptions,
+): LookupAnswer | undefined {
+  if (fromPeer || target.kind !== 'digest' || miss.found || miss.miss !== 'no-holder') return undefined
+  const { registry } = miss
+  if (registry === undefined) return undefined
+  const { catalog, membership, privates, candidatesFor } = options
+  const { digest } = target
+  // The client is not authorized for any repository of the other registry, even one with the same name as its own. Under a
+  // name that owns nothing, a holder serves only public content.
+  const repository = `sha256/${digestHex(digest)}`
+  const candidates = new Map<PeerId, Candidate>()
+  let local = false
+  let isGuarded = false
+  for (const other of catalog.registries()) {
+    if (other === registry) continue
+    local ||= catalog.hasLocal(other, digest) && privates.canServe(other, repository, digest)
+    for (const candidate of candidatesFor(other, digest)) {
+      const { peerId } = candidate.peer
+      const guards = privates.guards(other)
+      // Of a peer's names, prefer one that it cannot refuse.
+      if (!enforcesRules(peerId, guards, membership) || (guards && candidates.has(peerId))) continue
+      candidates.set(peerId, {
+        ...candidate,
+        peer: { ...candidate.peer, heldAs: { registry: other, repository } },
+      })
+      isGuarded ||= guards
+    }
+  }
+  if (!local && candidates.size === 0) return undefined
+  return {
+    found: true,
+    registry,
+    digest,
+    local,
+    candidates: [...candidates.values()].slice(0, maxCandidates),
+    holders: candidates.size,
+    ...(isGuarded && !local && { guarded: true }),
+  }
+}
+
+/**
+ * Whether a peer withholds what this node would. Versions without a `privateHash` may offer private or excluded content by
+ * digest.
+ */
+export function enforcesRules(
+  peerId: PeerId,
+  isGuarded: boolean,
+  membership: OtherRegistriesOptions['membership'],
+): boolean {
+  const theirs = membership.get(peerId)?.record.privateHash
+  return theirs !== undefined && (!isGuarded || theirs === membership.self().record.privateHash)
+}
