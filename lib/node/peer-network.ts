@@ -31,6 +31,7 @@ import { MachineTags } from '../routing/machine-tags.ts'
 import { createQuarantine } from '../routing/quarantine/service.ts'
 import { CandidateOrder } from '../routing/ranking/candidate-order.ts'
 import { RegistryFallback } from '../routing/registry-fallback.ts'
+import { TagSource } from '../routing/tag-source.ts'
 import { createStore } from '../stores/create-store.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { version } from '../system/version.ts'
@@ -183,6 +184,10 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     order: (members) => candidates.order(members),
   })
   const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
+  const tagSource = new TagSource({
+    ...{ catalog, machineTags, quarantine, clock },
+    probe: ({ registry, repository, tag }) => options.probeAnonymously(registry, repository, tag, []),
+  })
   const openness = createOpenness({
     ...{ config, rpc: host, membership, catalog, clock, rng },
     mirrors: () => settings.current().mirrors,
@@ -205,6 +210,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     openness,
     privateRule: (registry) => settings.current().privateRule?.(registry),
     machineTags,
+    tagSource,
     filter,
     order: candidates,
     fallback,
@@ -213,7 +219,10 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     metrics,
     // After a restart, peers still list this node's blobs and request them immediately.
     isListing: () => !hasInventory && clock.monotonicMs() - createdMs < maxListingMs,
-    requested: options.observer?.requested,
+    requested(report) {
+      tagSource.requested(report)
+      options.observer?.requested(report)
+    },
     answering: options.observer?.answering,
     onMissing: () => audit(),
     onDamaged: (digest) => integrity.damaged(digest),
@@ -244,7 +253,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     const { peerId } = record
     // A suspected member remains a holder until it is found stalled or dead.
     const origin = isReachable(state) ? 'live' : 'down'
-    if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId))
+    if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId), record.features)
     if (state === 'dead') gone.closeConnections(peerId)
     if (state === 'alive') {
       candidates.reconsider(peerId)
@@ -267,6 +276,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     await catalog.applyStoreChange(change)
     integrity.storeChanged(change)
     fallback.storeChanged(change)
+    tagSource.storeChanged(change)
     options.observer?.stored(change)
     if (change.type !== 'snapshot') return
     hasInventory = true

@@ -27,9 +27,11 @@ import { ExcludedPulls } from './excluded-pulls.ts'
 import type { LastSeen } from './last-seen.ts'
 import type { MachineTags } from './machine-tags.ts'
 import { majorityDigest } from './majority.ts'
+import { findInOtherRegistries } from './other-registries.ts'
 import { PrivateImages } from './private-images.ts'
 import type { QuarantineService } from './quarantine/service.ts'
 import type { RegistryFallback } from './registry-fallback.ts'
+import type { TagSource } from './tag-source.ts'
 
 /** How many holders one request may try, at most. */
 const maxCandidates = 8
@@ -58,6 +60,8 @@ export interface LookupOptions {
   readonly upstream?: Pick<UpstreamReach, 'isReachable'>
   /** If absent, tags are resolved without regard to the platform. */
   readonly machineTags?: Pick<MachineTags, 'find'>
+  /** If absent, peers resolve a tag even if they cannot serve its image. */
+  readonly tagSource?: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */
   readonly bypassedTags?: ReadonlySet<Reference>
   readonly filter: OfferFilter
@@ -102,9 +106,22 @@ export function createLookups(
       flights === undefined || !mayShareDownload(registry, query)
         ? known
         : withSharedDownload(query, known, flights, memberToFollow)
-    const all = await (options.fallback?.route(query, answer, share) ?? share(answer))
+    const all = await withOtherRegistries(
+      query,
+      await (options.fallback?.route(query, answer, share) ?? share(answer)),
+    )
     if (!all.found || all.local || query.fromPeer) return all
     return privates.guards(registry) ? { ...all, guarded: true } : all
+  }
+
+  /** Replaces a miss with the holders under other registries, unless the registry is the better source. */
+  async function withOtherRegistries(query: LookupQuery, answer: LookupAnswer): Promise<LookupAnswer> {
+    const other = findInOtherRegistries(query, answer, {
+      ...{ catalog, membership, privates },
+      candidatesFor: (registry, digest) => candidatesFor(registry, digest).candidates,
+    })
+    if (other === undefined) return answer
+    return options.fallback?.route(query, other, async (routed) => routed) ?? other
   }
 
   /** Whether exclusions and private rules allow this download to be shared. */
@@ -230,11 +247,25 @@ export function createLookups(
       return miss(registry, 'excluded', `tags of ${registry} are not resolved by peers: resolveTags is off`)
     }
     const majority = rules?.disputed === 'majority'
+    const startedMs = clock.monotonicMs()
+    const ifServable = async (digest: Digest) => {
+      // With `fresh`, the registry has had its turn already.
+      if (fromPeer || exact || rules?.resolve === 'fresh') return digest
+      const why = await options.tagSource?.whyRegistry({
+        registry,
+        repository,
+        tag,
+        digest,
+        platform,
+        startedMs,
+      })
+      return why === undefined ? digest : miss(registry, 'upstream-decides', why)
+    }
     const found =
       options.machineTags === undefined || fromPeer
         ? catalog.findTag(registry, repository, tag)
         : await options.machineTags.find({ registry, repository, tag }, { platform, majority })
-    if (found.state === 'agreed') return found.digest
+    if (found.state === 'agreed') return ifServable(found.digest)
     if (found.state === 'foreign') return miss(registry, 'other-platform', found.detail)
     if (found.state === 'unknown') {
       return miss(registry, 'unknown-tag', `no live node of the cluster announces ${name}`)
@@ -247,7 +278,7 @@ export function createLookups(
         { reference: name, sides, digest: chosen },
         'the nodes disagree on a tag; the majority is served',
       )
-      return chosen
+      return ifServable(chosen)
     }
     return miss(registry, 'tag-disputed', `the nodes disagree on ${name} (${sides}), so upstream decides`)
   }
