@@ -1,3 +1,5 @@
+import { lstat, rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { issuedTrustFolder } from '../config/trust-files.ts'
 import type { NodeConfig } from '../core/config.ts'
@@ -61,7 +63,7 @@ export class IssuedFolder {
     const isSaved = isDeepStrictEqual(next, await this.#read())
     this.#texts = next
     try {
-      if (!isSaved) await writeTrustFolder(this.#config.dataDir, next, issuedTrustFolder)
+      if (!isSaved) await this.#write(next)
       this.#problem = undefined
       return !isSaved
     } catch (error) {
@@ -81,6 +83,14 @@ export class IssuedFolder {
   unsaved(): CredentialSet | undefined {
     if (this.#problem === undefined || this.#texts === undefined) return undefined
     return checkTrustFolder(this.#texts, this.#config, this.#clock.wallMs())
+  }
+
+  async #write(texts: TrustFolder): Promise<void> {
+    const { dataDir } = this.#config
+    const link = join(dataDir, issuedTrustFolder)
+    // A copy or restore of the data directory may have turned the symbolic link into a directory.
+    if ((await lstat(link).catch(() => undefined))?.isDirectory()) await rm(link, { recursive: true })
+    await writeTrustFolder(dataDir, texts, issuedTrustFolder)
   }
 
   #read(): Promise<TrustFolder | undefined> {

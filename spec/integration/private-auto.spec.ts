@@ -176,7 +176,8 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     const repository = `${registry}/team/behind-login`
     route(upstream.host)
     await holder.starling.stop()
-    await lab.push('team/behind-login:1', await imageOf(repository))
+    const image = await imageOf(repository)
+    await lab.push('team/behind-login:1', image)
     await pull(holder, `${repository}:1`, pullSecret)
     await writeFile(
       evidenceFile(holder),
@@ -186,10 +187,11 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await restart(holder)
     await eventually(() => hasVerdict(holder, repository, false), { timeoutMs: 30_000 })
     await sees(other, `${repository}:1`, holder)
+    await assert.rejects(pull(other, `${repository}@${image.root.digest}`))
     await assert.rejects(pull(other, `${repository}:1`))
     await eventually(() => hasVerdict(other, repository, false))
     for (const user of users()) lab.proxy.refuse(user)
-    await assert.rejects(pull(lab.node(1), `${repository}:1`), denied)
+    await assert.rejects(pull(lab.node(1), `${repository}@${image.root.digest}`), denied)
   })
 
   it('names a node without the setting on every node, until it is corrected', async () => {

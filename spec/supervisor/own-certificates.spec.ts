@@ -128,6 +128,15 @@ describe('a node that issues its own certificates from a mounted authority', () 
     }
   })
 
+  it('replaces a directory that stands in place of its symbolic link', async () => {
+    const issued = join(config().dataDir, 'issued')
+    await rm(issued)
+    await mkdir(issued)
+    await writeFile(config().trust.clientKey, '', { mode: 0o600 })
+    await renew()
+    assert.equal((await load()).nodeName, 'node-1')
+  })
+
   it('replaces a key that other users can read', async () => {
     const { client } = await load()
     await chmod(config().trust.clientKey, 0o644)
