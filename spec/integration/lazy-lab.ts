@@ -1,5 +1,6 @@
+import type { ChildProcess } from 'node:child_process'
 import { closeSync, existsSync, openSync } from 'node:fs'
-import { readFile, writeFile } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse, stringify } from 'smol-toml'
 import { parse as parseYaml, stringify as stringifyYaml } from 'yaml'
@@ -35,7 +36,7 @@ export interface LazyLab extends AsyncDisposable {
   publish(target: string, image: TestImage): Promise<string>
   /** Restarts the reader's containerd with these settings of CRI and of the transfer service. */
   useSettings(images: object, transfer?: object): Promise<void>
-  /** Starts SOCI on the reader with the manual's settings, and makes CRI use it. Returns its process ID. */
+  /** Starts SOCI on the reader with the manual's settings and an empty cache, and makes CRI use it. Returns its process ID. */
   useSoci(): Promise<number>
   /** Restarts the reader's Starling with this `transfer` section. */
   useTransfer(transfer: object): Promise<void>
@@ -75,6 +76,8 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
   const env = { ...process.env, HTTPS_PROXY: lab.proxy.url, SSL_CERT_FILE: join(lab.cluster.dir, 'ca.crt') }
   const original = await readFile(reader.containerd.configFile, 'utf8')
   const socket = join(reader.starling.dir, 'soci.sock')
+  let daemon: ChildProcess | undefined
+  undo.defer(() => daemon && endBy(daemon, 'SIGKILL'))
   const cleanup = undo.move()
 
   async function soci(...args: readonly string[]): Promise<void> {
@@ -112,6 +115,8 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
     },
     async useSoci() {
       const { dir } = reader.starling
+      if (daemon !== undefined) await endBy(daemon, 'SIGKILL')
+      await rm(socket, { force: true })
       const retries = { max_retries: 30, max_wait_msec: 1000 }
       const settings = {
         blob: retries,
@@ -119,12 +124,18 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
         resolver: { host: { [registry]: { mirrors: [{ host: plainMirror, insecure: true }] } } },
       }
       await writeFile(join(dir, 'soci.toml'), stringify(settings))
-      const flags = ['--address', socket, '--root', join(dir, 'soci'), '--config', join(dir, 'soci.toml')]
+      const flags = [
+        '--address',
+        socket,
+        '--root',
+        await mkdtemp(join(dir, 'soci-')),
+        '--config',
+        join(dir, 'soci.toml'),
+      ]
       const [file, ...words] = network.commandFor(1, join(sociDir, 'soci-snapshotter-grpc'), flags)
       const log = openSync(join(dir, 'soci.log'), 'a')
-      const daemon = startOwned(file, words, { env, stdio: ['ignore', log, log] })
+      daemon = startOwned(file, words, { env, stdio: ['ignore', log, log] })
       closeSync(log)
-      cleanup.defer(() => endBy(daemon, 'SIGKILL'))
       await eventually(() => existsSync(socket), { timeoutMs: 30_000, what: 'SOCI listens' })
       await useSettings({ snapshotter: 'soci', disable_snapshot_annotations: false })
       return daemon.pid ?? 0

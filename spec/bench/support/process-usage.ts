@@ -15,9 +15,9 @@ export function cpuSeconds(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond
 }
 
-/** The CPU time of this process's exited children, in seconds. */
-export function endedChildrenCpuSeconds(): number {
-  const fields = statFields('self')
+/** The CPU time of a process's exited children, in seconds. */
+export function endedChildrenCpuSeconds(pid: number | 'self' = 'self'): number {
+  const fields = statFields(pid)
   return (Number(fields[13]) + Number(fields[14])) / ticksPerSecond
 }
 
