@@ -12,7 +12,7 @@ import { readConfig, readRegistries } from './config-files.ts'
 import { emptyRegistries, type RegistriesPlan } from './registries-file.ts'
 import { flightRules, privateRules, tagRules } from './tag-policy.ts'
 
-/** The polling interval. Polling also detects a mounted ConfigMap, which is updated by swapping symbolic links. */
+/** Changes are applied at this interval, so that files which belong together are usually read together. */
 const pollIntervalMs = 2_000
 
 /** The node's current settings: config.yaml, registries.yaml and the values derived from them. */
@@ -52,7 +52,7 @@ export interface SettingsWatcher extends Service, Subscribable<NodeSettings> {
 const fixedKeys = keysByEffect('next start')
 
 /**
- * Polls the files and checks each change before it applies. Without a registries.yaml nothing is mirrored. `start` throws
+ * Watches the files and checks each change before it applies. Without a registries.yaml nothing is mirrored. `start` throws
  * StarlingError REGISTRIES_INVALID.
  */
 export function createSettingsWatcher(options: SettingsWatcherOptions): SettingsWatcher {
@@ -63,14 +63,17 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
   let pending: readonly string[] = []
   let seen = ''
   let unsubscribe: (() => void) | undefined
-  const poll = new Poll(pollIntervalMs, look)
+  const poll = new Poll(pollIntervalMs, look, files)
+
+  function files(): string[] {
+    const { config } = current
+    const trust = options.loadCredentials === undefined ? [] : Object.values(config.trust)
+    return [configFile, config.registries, ...trust].filter((file) => file !== undefined)
+  }
 
   /** Changes whenever the content of a file may have changed. */
   async function fingerprint(): Promise<string> {
-    const { config } = current
-    const trust = options.loadCredentials === undefined ? [] : Object.values(config.trust)
-    const files = [configFile, config.registries, ...trust].filter((file) => file !== undefined)
-    const states = files.map(async (file) => {
+    const states = files().map(async (file) => {
       try {
         const found = await stat(file)
         return `${file} ${found.ino} ${found.size} ${found.mtimeMs} ${found.mode}`

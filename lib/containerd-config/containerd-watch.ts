@@ -1,4 +1,5 @@
 import { stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
 import { type CheckLine, wrong } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { systemErrorCode } from '../core/errors.ts'
@@ -24,6 +25,7 @@ export interface ContainerdWatch extends Service {
  */
 export function createContainerdWatch(configNow: () => NodeConfig, file?: string): ContainerdWatch {
   let lines: readonly CheckLine[] = []
+  let isResponding = false
   /** Cached daemon information, keyed by the socket's identity so that a restart invalidates it. */
   let known: { readonly socket: string; readonly running: RunningContainerd } | undefined
   /** The inputs of the last check, if it had to query CRI instead of reading files. */
@@ -36,7 +38,18 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     return known.running
   }
 
-  const poll = new Poll(intervalMs, async () => {
+  /** A containerd that does not respond is queried on every poll. */
+  function inputs(): string[] | undefined {
+    const { store } = configNow()
+    if (store.type !== 'containerd' || (file === undefined && !isKnownSocket(store.socket))) return []
+    const files = file === undefined ? containerdConfigFiles(store.socket) : [file]
+    // The directory also holds the usual imports and the templates of K3s.
+    return isResponding ? [store.socket, ...files.map((path) => dirname(path))] : undefined
+  }
+
+  const poll = new Poll(intervalMs, look, inputs)
+
+  async function look(): Promise<void> {
     const config = configNow()
     const { store } = config
     if (store.type !== 'containerd' || (file === undefined && !isKnownSocket(store.socket))) {
@@ -44,6 +57,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
       return
     }
     const running = await runningAt(store.socket).catch(() => undefined)
+    isResponding = running !== undefined
     // The files cannot be interpreted without the version. The store reports the outage.
     if (running === undefined) return
     // Settings queried over CRI cannot change until containerd restarts.
@@ -59,7 +73,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
         ? [{ what: 'containerd', ...wrong(error.message, 'passed-by') }]
         : [],
     )
-  })
+  }
 
   return {
     lines: () => lines,

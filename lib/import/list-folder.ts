@@ -3,6 +3,7 @@ import { lstat, mkdir, open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { compressionOf, compressionOfName, headBytes } from '../archive/compression.ts'
 import { systemErrorCode } from '../core/errors.ts'
+import { FileChanges } from '../system/file-changes.ts'
 import type { FolderFile } from './plan.ts'
 import { isReferenceList } from './reference-list.ts'
 
@@ -27,6 +28,20 @@ const unfinished = /\.(?:part|partial|filepart|crdownload|download|opdownload|ar
 export class FolderLister {
   /** Cached results of content sniffing by file name, valid while size and mtime are unchanged. */
   readonly #seen = new Map<string, { readonly state: string; readonly isArchive: boolean }>()
+  readonly #changes = new FileChanges()
+  #listing: FolderListing | undefined
+
+  /** Like `list`, but returns the previous listing while the directory is unchanged. */
+  async current(dir: string): Promise<FolderListing> {
+    if (await this.#changes.take([dir])) this.#listing = undefined
+    this.#listing ??= await this.list(dir)
+    return this.#listing
+  }
+
+  /** Releases the watches of `current`. */
+  close(): void {
+    this.#changes.reset()
+  }
 
   /**
    * Creates the directory if it is missing. Dangling links, pipes and devices with an archive extension are included,

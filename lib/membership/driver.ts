@@ -28,6 +28,8 @@ export interface DriverParts {
 export class MembershipDriver {
   readonly #parts: DriverParts
   readonly #timers = new Set<NodeJS.Timeout>()
+  /** The timers among them that wait for an ack, by probe token. */
+  readonly #pings = new Map<number, NodeJS.Timeout>()
   #tcpProbes = 0
   #probeDials = 0
   #running = false
@@ -55,12 +57,20 @@ export class MembershipDriver {
     this.#running = false
     for (const timer of this.#timers) clearTimeout(timer)
     this.#timers.clear()
+    this.#pings.clear()
   }
 
   step(event: MembershipEvent): void {
     if (!this.#running) return
     for (const effect of this.#parts.machine.step(event, this.#parts.clock.monotonicMs()))
       this.#perform(effect)
+    // The machine would ignore the timeout of an acknowledged ping, but it would wake an idle node once more per second.
+    for (const [token, timer] of this.#pings) {
+      if (this.#parts.machine.isProbing(token)) continue
+      clearTimeout(timer)
+      this.#timers.delete(timer)
+      this.#pings.delete(token)
+    }
   }
 
   #perform(effect: Effect): void {
@@ -79,6 +89,7 @@ export class MembershipDriver {
       Math.max(0, data.atMs - this.#parts.clock.monotonicMs()),
     )
     this.#timers.add(timer)
+    if (data.kind === 'ping') this.#pings.set(data.token, timer)
   }
 
   async #probe(effect: Effect & { type: 'tcp-probe' }): Promise<void> {

@@ -6,6 +6,7 @@ import type { PeerHint } from '../core/cluster.ts'
 import { describeError } from '../core/errors.ts'
 import { type Endpoint, isReachable, type Member, type MemberChange } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
+import { every } from '../system/ticker.ts'
 import { Bootstrap } from './bootstrap.ts'
 import { Connections } from './connections.ts'
 import { MembershipDriver, type ServiceEffect } from './driver.ts'
@@ -54,7 +55,7 @@ class Membership implements RunningMembership {
   readonly #neighbours: Connections
   readonly #bootstrap: Bootstrap
   readonly #listeners = new Set<(change: MemberChange) => void>()
-  #periodicTimer: NodeJS.Timeout | undefined
+  #stopUpkeep: (() => void) | undefined
   #isRecordAnnounced = true
   #clockOffsetMs: number
   #usesDatagrams = true
@@ -159,7 +160,7 @@ class Membership implements RunningMembership {
     this.#driver.start()
     if (!this.#isRecordAnnounced) this.#announceOwnRecord()
     this.#checkTransport()
-    this.#periodicTimer = setInterval(() => this.#maintain(), upkeepIntervalMs)
+    this.#stopUpkeep = every(upkeepIntervalMs, () => this.#maintain())
     this.#bootstrap.start()
   }
 
@@ -167,7 +168,7 @@ class Membership implements RunningMembership {
     if (!this.#driver.running) return
     this.#driver.stop()
     this.#stopListening()
-    clearInterval(this.#periodicTimer)
+    this.#stopUpkeep?.()
     this.#bootstrap.stop()
     this.#fetcher.stop()
     await this.#memory.save()

@@ -88,6 +88,8 @@ export class Bus implements BroadcastBus {
         appSpecificWeight: 10,
         appSpecificScore: (peer) => this.#scoring.score(peer),
         retainScore: 60_000,
+        // No counter has a weight, so this timer only removes expired scores.
+        decayInterval: 30_000,
       },
     })
   }

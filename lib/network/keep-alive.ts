@@ -1,9 +1,10 @@
 import type { MessageStream } from '@libp2p/interface'
+import { every } from '../system/ticker.ts'
 
-const checkIntervalMs = 1_200
+const checkIntervalMs = 1_000
 /** A connection closes after this many checks without a message: 6 s after it sent data, and 18 s if it is idle. */
-const checksAfterSend = 5
-const checksWhileIdle = 15
+const checksAfterSend = 6
+const checksWhileIdle = 18
 /** The peer is pinged on each of the last checks. */
 const pingChecks = 3
 
@@ -16,19 +17,18 @@ interface Watched {
 /**
  * Closes connections whose peer stops responding to pings. TCP alone retries for about 15 minutes, although a new
  * connection may work sooner, for example after an address change or the loss of firewall state. Counting checks rather
- * than elapsed time lets a stalled process read pending data before it declares a timeout. All connections share one
- * timer, because wake-ups are most of an idle node's CPU use.
+ * than elapsed time lets a stalled process read pending data before it declares a timeout.
  */
 export class KeepAlive {
   readonly #watched = new Set<Watched>()
-  #timer: NodeJS.Timeout | undefined
+  #stopChecks: (() => void) | undefined
 
   /** Watches a connection until it closes. Call the returned function whenever it sends data. */
   watch(muxer: { ping(): Promise<number> }, connection: Watched['connection']): () => void {
     const ping = () => void muxer.ping().catch(() => undefined)
     const watched = { connection, ping, checksLeft: checksAfterSend }
     this.#watched.add(watched)
-    this.#timer ??= setInterval(() => this.#check(), checkIntervalMs).unref()
+    this.#stopChecks ??= every(checkIntervalMs, () => this.#check())
     connection.addEventListener('message', () => {
       watched.checksLeft = checksWhileIdle
     })
@@ -52,7 +52,7 @@ export class KeepAlive {
   #remove(watched: Watched): void {
     this.#watched.delete(watched)
     if (this.#watched.size > 0) return
-    clearInterval(this.#timer)
-    this.#timer = undefined
+    this.#stopChecks?.()
+    this.#stopChecks = undefined
   }
 }

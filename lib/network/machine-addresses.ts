@@ -17,12 +17,14 @@ const temporaryFlags = 0x21
 
 /** Returns the local addresses in system order, excluding loopback, link-local and temporary ones. */
 export function machineAddresses(): MachineAddress[] {
-  const temporary = temporaryAddresses()
-  return Object.entries(networkInterfaces()).flatMap(([device, list = []]) =>
+  const all = Object.entries(networkInterfaces()).flatMap(([device, list = []]) =>
     list
-      .filter(({ internal, address }) => !internal && !linkLocal.test(address) && !temporary.has(address))
+      .filter(({ internal, address }) => !internal && !linkLocal.test(address))
       .map((entry) => ({ host: entry.address, prefixBits: prefixOf(entry), device })),
   )
+  if (!all.some(({ host }) => host.includes(':'))) return all
+  const temporary = temporaryAddresses()
+  return all.filter(({ host }) => !temporary.has(host))
 }
 
 function prefixOf({ cidr, family }: NetworkInterfaceInfo): number {

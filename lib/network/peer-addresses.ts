@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { PeerConnector } from '../core/cluster.ts'
 import type { DatagramTransport } from '../core/messaging.ts'
 import type { Endpoint, MemberRecord } from '../core/peer.ts'
@@ -23,6 +24,7 @@ export interface PeerAddressesOptions {
 export class PeerAddresses {
   readonly #options: PeerAddressesOptions
   readonly #machine: () => readonly MachineAddress[]
+  #seen: readonly MachineAddress[] | undefined
   #own: readonly Endpoint[] = []
   #isOwn: (endpoint: Endpoint) => boolean = () => false
   /** IP addresses of open connections. */
@@ -47,6 +49,8 @@ export class PeerAddresses {
 
   /** Rereads the local addresses, which can appear or change after startup. */
   look(machine = this.#machine()): void {
+    if (isDeepStrictEqual(machine, this.#seen)) return
+    this.#seen = structuredClone(machine)
     const { listen, advertise, hints } = this.#options
     this.#own = advertisedEndpoints(listen, advertise, hints, machine)
     this.#isOwn = ownEndpoints(listen, machine)

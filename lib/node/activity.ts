@@ -12,6 +12,7 @@ import { UploadRate } from '../activity/upload-rate.ts'
 import { WarningEvents } from '../activity/warning-events.ts'
 import type { TrafficView } from '../core/activity-view.ts'
 import type { Clock, Service } from '../core/ports.ts'
+import { every } from '../system/ticker.ts'
 import type { NetworkObserver } from './peer-network-parts.ts'
 
 const sweepIntervalMs = 1000
@@ -59,7 +60,7 @@ export function createActivity({ clock, problems, moved }: ActivityOptions): Act
   const pulls = new PullEvents(clock, tell)
   const images = new ImageEvents(tell)
   const warnings = new WarningEvents(tell)
-  let timer: NodeJS.Timeout | undefined
+  let stopSweeps: (() => void) | undefined
   let nextLookMs = clock.monotonicMs() + problemsIntervalMs
 
   function sweep(): void {
@@ -104,10 +105,10 @@ export function createActivity({ clock, problems, moved }: ActivityOptions): Act
       connected: (network) => cluster.use(network),
     },
     async start() {
-      timer = setInterval(sweep, sweepIntervalMs).unref()
+      stopSweeps = every(sweepIntervalMs, sweep)
     },
     async stop() {
-      clearInterval(timer)
+      stopSweeps?.()
     },
   }
 }

@@ -1,8 +1,8 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import type { Metrics } from '../core/ports.ts'
 
-/** Sampling at this interval costs about 0.5% of a core. */
-const resolutionMs = 5
+/** Each sample wakes the thread. A stall is reported up to this much shorter than it was. */
+const resolutionMs = 100
 /** Sampling stops after this time without a scrape. */
 const idleMs = 120_000
 const quantiles = [0.5, 0.99, 1] as const

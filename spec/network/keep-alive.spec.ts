@@ -16,6 +16,7 @@ function setUp(context: TestContext) {
     return 1
   }
   const sent = new KeepAlive().watch({ ping }, connection)
+  context.after(() => connection.dispatchEvent(new Event('close')))
   return { state, sent, wait: (durationMs: number) => context.mock.timers.tick(durationMs) }
 }
 

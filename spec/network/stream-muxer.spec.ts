@@ -29,7 +29,10 @@ async function connect(t: TestContext) {
   const wires = { there: new Wire(inbound), back: new Wire(outbound) }
   const factory = streamMuxer({})()
   const [dialer, listener] = [factory.createStreamMuxer(outbound), factory.createStreamMuxer(inbound)]
-  t.after(() => Promise.all([dialer.close(), listener.close()]))
+  // An open connection would keep the shared timer running, which a later test replaces with a mock.
+  t.after(() => {
+    for (const connection of [outbound, inbound]) connection.abort(new Error('the test has ended'))
+  })
   const accepted = Promise.withResolvers<Stream>()
   listener.addEventListener('stream', ({ detail }) => accepted.resolve(detail))
   const stream = await dialer.createStream()

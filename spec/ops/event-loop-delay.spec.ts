@@ -5,6 +5,9 @@ import { eventually } from '../support/eventually.ts'
 
 const metric = /^starling_event_loop_delay_seconds\{quantile="max"\} (\S+)$/m
 
+/** Leaves time for two samples between scrapes. */
+const sampled = { intervalMs: 250, timeoutMs: 20_000 }
+
 function block(durationMs: number): void {
   const endMs = performance.now() + durationMs
   while (performance.now() < endMs);
@@ -15,19 +18,19 @@ describe('the delay of the event loop', () => {
     const { text } = createMetrics({ strict: true })
     const read = async () => Number(metric.exec(await text())?.[1] ?? Number.NaN)
     assert(Number.isNaN(await read()), 'nothing was measured before anybody asked')
-    await eventually(async () => (await read()) >= 0)
+    await eventually(async () => (await read()) >= 0, sampled)
     // After a scrape, measurement resumes only at the next sample, so alternate scraping and blocking.
     let reads = false
     const delay = await eventually(async () => {
       reads = !reads
       if (!reads) {
-        block(150)
+        block(250)
         return undefined
       }
       const seconds = await read()
       return seconds > 0.1 ? seconds : undefined
-    })
+    }, sampled)
     assert(delay < 60, String(delay))
-    await eventually(async () => (await read()) < 0.1)
+    await eventually(async () => (await read()) < 0.1, sampled)
   })
 })

@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { write } from 'node:fs'
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
+import { every } from '../ticker.ts'
 import { isDebugged, ownThreadId, readThreads, threadName, threadStartTicks } from './own-threads.ts'
 import { hangTimeMs, type Threads } from './silence.ts'
 
@@ -61,7 +62,7 @@ class Watchdog {
   }
 
   start(): void {
-    setInterval(() => this.#tick(), this.#watch.intervalMs).unref()
+    every(this.#watch.intervalMs, () => this.#tick())
   }
 
   #join(): number {
