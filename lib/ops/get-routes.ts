@@ -136,9 +136,14 @@ export const getRoutes: readonly GetRoute[] = [
   route('/api/v1/activity', 'Cluster-wide traffic in the last hour', clusterActivity, async (view) => ({
     body: await view.activity(),
   })),
-  route('/api/v1/drain-check/{node}', 'Content that only the given node holds', drain, (view, { name }) => ({
-    body: view.drainCheck(name),
-  })),
+  route(
+    '/api/v1/drain-check/{node}',
+    'Content that only the given node holds',
+    drain,
+    async (view, { name }) => ({
+      body: (await view.thoroughDrainCheck?.(name)) ?? view.drainCheck(name),
+    }),
+  ),
   route(
     '/api/v1/requests/{id}',
     'Outcome of the request that had this ID in its Starling-Request header',

@@ -38,6 +38,11 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     return image
   }
 
+  function copyAway() {
+    const options = ['--authority', join(lab.cluster.trustDir, 'ca'), '--max-disk', '100']
+    return lab.node(1).starling.cli('drain-check', 'node-1', '--copy', ...options)
+  }
+
   function outage(): Disposable {
     for (const { starling } of lab.nodes) lab.proxy.refuse(starling.name)
     return { [Symbol.dispose]: () => lab.nodes.map(lab.admit) }
@@ -154,10 +159,34 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
       return true
     }, waits)
     using _ = outage()
-    await starling.cli('drain-check', 'node-1', '--copy', '--authority', join(lab.cluster.trustDir, 'ca'))
+    await copyAway()
     await expectListed(['node-1', 'node-2'])
     for (const image of [pinned, latest]) assert.deepEqual(await wrongBlobs(containerd, image), [])
     assert.ok((await containerd.ctr('images', 'ls', '-q')).split('\n').includes(names[1] ?? ''))
+  })
+
+  it('a platform that only one node holds is copied before a drain, although other nodes hold the index', async () => {
+    const own = await buildImage({ seed: 'drained', layers })
+    const other = await buildImage({ seed: 'stays', layers, platform: foreign })
+    const index = await buildIndex([
+      { image: own, platform: hostPlatform() },
+      { image: other, platform: foreign },
+    ])
+    const name = `${registry}/mixed:1`
+    await lab.upstream.store('mixed', '1', index)
+    const { starling, containerd } = lab.node(1)
+    const hosts = ['--hosts-dir', join(starling.dir, 'certs.d')]
+    await containerd.ctr('content', 'fetch', ...hosts, '--platform', `linux/${foreign.architecture}`, name)
+    await containerd.ctr('content', 'rm', own.root.digest).catch(() => {})
+    await pull(0, name)
+    await waitUntilKnown(name, ['node-1', 'node-2'])
+    await waitUntilKnown(own.root.digest)
+    const lost = async () => (await starling.ops<DrainView>('drain-check/node-1')).images
+    await eventually(async () => (await lost()).includes(name), waits)
+    using _ = outage()
+    await copyAway()
+    assert.deepEqual(await wrongBlobs(containerd, own), [])
+    await eventually(async () => !(await lost()).includes(name), waits)
   })
 
   it('an imported image that is removed is reported, and imported again at the next start', async () => {

@@ -4,7 +4,7 @@ import type { DrainView } from '../../core/ops-view.ts'
 import { type CliContext, examples, exitCodes } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
 import { formatFacts, type OutputFormat, outputOption, print, printable } from '../output.ts'
-import { runOrder, spreadAnswerMs } from './spread.ts'
+import { number, runOrder, spreadAnswerMs } from './spread.ts'
 
 const lookMs = 500
 const maxLooks = 6
@@ -13,6 +13,7 @@ interface Options extends NodeOptions {
   readonly copy?: boolean
   readonly private?: boolean
   readonly authority?: string
+  readonly maxDisk?: number
   readonly output: OutputFormat
 }
 
@@ -32,6 +33,7 @@ export function addDrainCheckCommand(program: Command, context: CliContext): voi
       '--authority <dir>',
       'with --copy, the cluster CA directory; needed if the local node is not a server',
     )
+    .option('--max-disk <percent>', 'with --copy, maximum disk usage of a target node (default: 80)', number)
     .addOption(outputOption())
     .addHelpText(
       'after',
@@ -62,7 +64,7 @@ const imagesPerOrder = 100
 /** Copies by digest, because the tag may have moved or been deleted in the registry. */
 async function copyAway(
   { peerId, images, copyAs }: DrainView,
-  { private: isPrivate, authority, ...options }: Options,
+  { private: isPrivate, authority, maxDisk, ...options }: Options,
   context: CliContext,
 ): Promise<void> {
   const node = await findNode(options, spreadAnswerMs)
@@ -81,6 +83,7 @@ async function copyAway(
       except: [peerId],
       private: isPrivate,
       authority,
+      maxDiskPercent: maxDisk,
     }
     const view = await runOrder(node, order, context)
     for (const { name, reason } of view.images)

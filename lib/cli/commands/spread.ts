@@ -160,7 +160,7 @@ export async function runOrder(
 
 const append = (value: string, before: readonly string[] = []): readonly string[] => [...before, value]
 
-function number(text: string): number {
+export function number(text: string): number {
   const value = Number(text)
   if (/^\d+$/.test(text) && value > 0) return value
   throw new InvalidArgumentError('expected a positive integer')

@@ -6,10 +6,10 @@ import type { RecentRequests } from '../../routing/recent-requests.ts'
 import type { SpreadService } from '../../spread/service.ts'
 import type { Activity } from '../activity.ts'
 import { activityViews } from './activity-views.ts'
-import { drainView } from './drain-view.ts'
+import { drainView, thoroughDrainView } from './drain-view.ts'
 import { listViews } from './list-views.ts'
 import { readyView, type StatusSources, statusView } from './node-status.ts'
-import { imageViews, peerViews, type ViewSources, whereView } from './node-view.ts'
+import { imageViews, peerViews, whereView } from './node-view.ts'
 import { setStateMetrics } from './state-metrics.ts'
 
 export interface NodeViewSources extends StatusSources {
@@ -23,7 +23,7 @@ export interface NodeViewSources extends StatusSources {
 
 export function createNodeView(sources: NodeViewSources): NodeView {
   const { mirror, settings, clock } = sources
-  const shared = (): ViewSources | undefined => {
+  const shared = () => {
     const network = mirror.network()
     return network && { ...network, connector: network.host }
   }
@@ -48,6 +48,7 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     where,
     ...listViews(shared, clock),
     drainCheck: (node) => drainView(node, shared()),
+    thoroughDrainCheck: (node) => thoroughDrainView(node, shared()),
     spread: () => sources.spread.view(),
     request: (id) => sources.requests.get(id),
     ...activityViews(sources.activity, sources, where, () => sources.spread.view().fetching),

@@ -2,6 +2,8 @@ import { type CatalogTag, nameOfImage } from '../../core/cluster.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { DrainView } from '../../core/ops-view.ts'
 import type { Member } from '../../core/peer.ts'
+import type { ManifestReader } from '../manifest-reader.ts'
+import { type PartialLoss, partialLosses } from './drain-parts.ts'
 import type { ViewSources } from './node-view.ts'
 
 const maxListed = 1000
@@ -10,7 +12,11 @@ const maxListed = 1000
  * Lists the content that only the given node holds.
  * @throws StarlingError NOT_FOUND, or USAGE if the name is ambiguous or nothing is shared
  */
-export function drainView(node: string, sources: ViewSources | undefined): DrainView {
+export function drainView(
+  node: string,
+  sources: ViewSources | undefined,
+  partial: readonly PartialLoss[] = [],
+): DrainView {
   if (sources === undefined) {
     throw new StarlingError('USAGE', 'this node shares nothing, so it has no catalog', {
       hint: 'run the command on a node that mirrors a registry',
@@ -25,7 +31,18 @@ export function drainView(node: string, sources: ViewSources | undefined): Drain
     if (onlyThere.length < maxListed) onlyThere.push(sole)
   }
   const sole = onlyThereCount === 0 ? [] : imagesOnlyOn(record.peerId, sources)
-  const images = [...new Set(sole.map(nameOfImage))]
+  const images = [...new Set([...sole, ...partial.map(({ image }) => image)].map(nameOfImage))]
+  const idOf = (image: CatalogTag) => `${nameOfImage(image)} ${image.digest}`
+  const inParts = new Set(partial.map(({ image }) => idOf(image)))
+  // A node of another platform would count as a copy of the index, so the platform's manifest is copied instead.
+  const copyAs = [
+    ...sole
+      .slice(0, maxListed)
+      .flatMap((image) => (inParts.has(idOf(image)) ? [] : [copyName(image, sources)])),
+    ...partial.flatMap(({ image, manifests }) =>
+      manifests.map((digest) => nameOfImage({ ...image, tag: '', digest })),
+    ),
+  ]
   const lost = `${onlyThereCount} ${onlyThereCount === 1 ? 'digest' : 'digests'} and ${images.length} ${images.length === 1 ? 'image' : 'images'}`
   return {
     name: record.name,
@@ -36,13 +53,24 @@ export function drainView(node: string, sources: ViewSources | undefined): Drain
     onlyThere,
     imagesCount: images.length,
     images: images.slice(0, maxListed),
-    copyAs: [...new Set(sole.slice(0, maxListed).map((image) => copyName(image, sources)))],
+    copyAs: [...new Set(copyAs)].slice(0, maxListed),
     code: onlyThereCount === 0 ? 'nothing-lost' : 'something-lost',
     verdict:
       onlyThereCount === 0
         ? 'all of its content is also on another live node'
         : `${lost} would be lost from the cluster`,
   }
+}
+
+/** Like `drainView`, but also finds the images of which other nodes hold only some parts. */
+export async function thoroughDrainView(
+  node: string,
+  sources: (ViewSources & { readonly manifests: Pick<ManifestReader, 'read'> }) | undefined,
+): Promise<DrainView> {
+  const view = drainView(node, sources)
+  if (sources === undefined || view.onlyThereCount === 0) return view
+  const { peerId } = findMember(node, sources).record
+  return drainView(node, sources, await partialLosses(peerId, sources.catalog, sources.manifests))
 }
 
 function findMember(node: string, { membership }: ViewSources): Member {

@@ -1,0 +1,70 @@
+import { parseDescriptor, parseEntries, parseJson } from '../../archive/documents.ts'
+import { forEachBounded } from '../../core/bounded.ts'
+import type { CatalogService, CatalogTag } from '../../core/cluster.ts'
+import type { Digest } from '../../core/digest.ts'
+import { treeBounds } from '../../core/image-tree.ts'
+import type { PeerId } from '../../core/peer-id.ts'
+import type { ManifestReader } from '../manifest-reader.ts'
+
+/** No further manifest is requested after this time. The digests that would be lost are reported regardless. */
+const budgetMs = 2500
+const concurrency = 16
+
+/** An image whose target other nodes hold too, and its manifests that would no longer be complete. */
+export interface PartialLoss {
+  readonly image: CatalogTag
+  readonly manifests: readonly Digest[]
+}
+
+/**
+ * Finds the images of which only this peer holds some part, such as one platform of an index. The catalog does not record
+ * references between blobs, so this reads the manifests.
+ */
+export async function partialLosses(
+  peerId: PeerId,
+  catalog: Pick<CatalogService, 'allTags' | 'soleDigests' | 'hasLocal' | 'findHolders'>,
+  { read }: Pick<ManifestReader, 'read'>,
+): Promise<PartialLoss[]> {
+  const sole = Map.groupBy(catalog.soleDigests(peerId), ({ registry }) => registry)
+  const soleIn = new Map(
+    [...sole].map(([registry, all]) => [registry, new Set(all.map(({ digest }) => digest))]),
+  )
+  const deadline = AbortSignal.timeout(budgetMs)
+
+  async function affected(image: CatalogTag, digest: Digest, depth: number): Promise<Digest[]> {
+    const { registry, repository } = image
+    if (deadline.aborted || depth === treeBounds.maxDepth) return []
+    const bytes = await read({ registry, repository, digest })
+    const { manifests, config, layers } = ((bytes && parseJson(bytes)) ?? {}) as Record<string, unknown>
+    if (Array.isArray(manifests)) {
+      const found: Digest[] = []
+      for (const entry of parseEntries(manifests)) {
+        // Attestations are not needed to run an image.
+        if (entry.platform?.os !== 'unknown') found.push(...(await affected(image, entry.digest, depth + 1)))
+      }
+      return found
+    }
+    const blobs = [config, ...(Array.isArray(layers) ? layers : [])].flatMap(
+      (blob) => parseDescriptor(blob)?.digest ?? [],
+    )
+    const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
+    const isHeld = (part: Digest) =>
+      catalog.hasLocal(registry, part) || catalog.findHolders(registry, part, 1).holders > 0
+    // Containerd stores the manifests of other platforms without their layers. Nothing runs from those.
+    return blobs.length > 0 && blobs.every(isHeld) && [digest, ...blobs].some(isSole) ? [digest] : []
+  }
+
+  const shared = catalog
+    .allTags()
+    .filter(({ registry, holders }) => soleIn.has(registry) && holders.length > 1 && holders.includes(peerId))
+  const found = new Map<CatalogTag, Digest[]>()
+  await forEachBounded(
+    shared,
+    concurrency,
+    async (image) => void found.set(image, await affected(image, image.digest, 0)),
+  )
+  return shared.flatMap((image) => {
+    const manifests = found.get(image) ?? []
+    return manifests.length === 0 ? [] : [{ image, manifests }]
+  })
+}
