@@ -322,6 +322,8 @@ export interface NodeView {
   request(id: string): RequestView
   /** `node` is a name or a PeerId. @throws StarlingError NOT_FOUND, USAGE where several nodes have the name */
   drainCheck(node: string): DrainView
+  /** Like `drainCheck`, but reads manifests to find the images of which other nodes hold only some parts. */
+  thoroughDrainCheck?(node: string): Promise<DrainView>
   transfers(): TransfersView
   spread(): SpreadsView
   history(): HistoryView
