@@ -9,6 +9,7 @@ import { describeError } from '../core/errors.ts'
 import type { ImportView } from '../core/ops-view.ts'
 import { parsePlatform } from '../core/platform.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
+import { every } from '../system/ticker.ts'
 import { nameStored } from './import-file.ts'
 import type { FileOutcome } from './import-known.ts'
 import { FolderLister, type SkippedFile } from './list-folder.ts'
@@ -79,7 +80,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   let comparedMs = Number.NEGATIVE_INFINITY
   let current: ImportView['current']
   let problem: string | undefined
-  let timer: NodeJS.Timeout | undefined
+  let stopTimer: (() => void) | undefined
   let running: Promise<void> = Promise.resolve()
 
   async function poll(): Promise<void> {
@@ -89,7 +90,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       isOtherStore = true
     }
     config = next
-    const { files, leftAlone: others } = await lister.list(config.images.dir)
+    const { files, leftAlone: others } = await lister.current(config.images.dir)
     leftAlone = others
     const isRestoring = (await compareWithStore()) && isStoreNew
     const plan = planFolder(files, state, clock.wallMs())
@@ -269,7 +270,8 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   /** Schedules the next poll. Polls never overlap, and a failed poll is retried after a longer delay. */
   function schedule(delayMs: number): void {
     if (stopping.signal.aborted) return
-    timer = setTimeout(() => {
+    const run = () => {
+      stopTimer?.()
       running = poll().then(
         () => {
           problem = undefined
@@ -283,7 +285,9 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
           schedule(retryMs)
         },
       )
-    }, delayMs)
+    }
+    if (delayMs === 0) run()
+    else stopTimer = every(delayMs, run)
   }
 
   return {
@@ -296,8 +300,9 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     },
     async stop() {
       stopping.abort()
-      clearTimeout(timer)
+      stopTimer?.()
       await running
+      lister.close()
     },
     view: () => ({
       folder: options.config().images.dir,

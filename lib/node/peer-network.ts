@@ -34,6 +34,7 @@ import { RegistryFallback } from '../routing/registry-fallback.ts'
 import { TagSource } from '../routing/tag-source.ts'
 import { createStore } from '../stores/create-store.ts'
 import { ServiceStack } from '../system/service-stack.ts'
+import { every } from '../system/ticker.ts'
 import { version } from '../system/version.ts'
 import { AttestationStore } from '../trust/attestation-store.ts'
 import { certificateKeyHashOf } from '../trust/certificate-chain.ts'
@@ -233,7 +234,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   let servingPem = set.serving.certPem
   let hasInventory = false
   let auditedMs = Number.NEGATIVE_INFINITY
-  const timers: NodeJS.Timeout[] = []
+  const timers: (() => void)[] = []
   const gone = new GoneMembers({ membership, catalog, host, clock, log })
   const unsubscribers = [
     addresses.follow(host),
@@ -339,9 +340,9 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       })
       expelRevoked(credentials.current())
       timers.push(
-        setInterval(audit, config.auditIntervalMs).unref(),
-        setInterval(() => gone.sweep(), sweepIntervalMs).unref(),
-        setInterval(refreshAddresses, addressesIntervalMs).unref(),
+        every(config.auditIntervalMs, audit),
+        every(sweepIntervalMs, () => gone.sweep()),
+        every(addressesIntervalMs, refreshAddresses),
       )
     },
     async leave() {
@@ -351,7 +352,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     },
     async stop() {
       for (const unsubscribe of unsubscribers) unsubscribe()
-      for (const timer of timers.splice(0)) clearInterval(timer)
+      for (const stopTimer of timers.splice(0)) stopTimer()
       await services.stop()
       manifests.close()
     },

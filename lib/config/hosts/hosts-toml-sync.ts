@@ -23,9 +23,6 @@ export interface WantedHosts {
   readonly registries: RegistriesPlan
 }
 
-/** Read-only checks run on every fifth poll. */
-const pollsPerCheck = 5
-
 /** Updates containerd's `hosts.toml` files while the node runs, if `manageHosts` is on; otherwise it only checks them. */
 export interface HostsTomlSync extends Service {
   /** Updates the files now, and keeps them that way. Never throws. */
@@ -48,9 +45,26 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   let problem: string | undefined
   let unasked: Verdict | undefined
   let keptDir: string | undefined
-  let looks = 0
   let referrers: Promise<boolean> | undefined
-  const poll = new Poll(pollIntervalMs, keep)
+  const poll = new Poll(pollIntervalMs, keep, () => {
+    if (wanted === undefined) return []
+    const { manageHosts, certsDir, trust } = wanted.config
+    // A failed update is retried, because its cause may be elsewhere, such as a full disk.
+    if (manageHosts === true && problem !== undefined) return undefined
+    const named = Object.values(wanted.registries.hosts).flatMap(({ tls }) => [
+      tls.caFile,
+      tls.certFile,
+      tls.keyFile,
+    ])
+    return [
+      certsDir,
+      '/etc/docker/certs.d',
+      trust.serverCa,
+      trust.clientCert,
+      trust.clientKey,
+      ...named.filter((file) => file !== undefined),
+    ]
+  })
 
   const knowsReferrers = async () => {
     referrers ??= wanted && options.knowsReferrers?.(wanted.config)
@@ -60,11 +74,10 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   async function keep(): Promise<void> {
     if (wanted === undefined) return
     const { config, registries } = wanted
-    const isDue = looks++ % pollsPerCheck === 0
-    if (isDue) referrers = undefined
+    referrers = undefined
     if (config.manageHosts === true) await update(config, registries)
-    else if (isDue) problem = (await refusedPulls(config.certsDir, registries))?.reason
-    if (isDue) unasked = await checkMirrorBypass(config, registries).catch(() => undefined)
+    else problem = (await refusedPulls(config.certsDir, registries))?.reason
+    unasked = await checkMirrorBypass(config, registries).catch(() => undefined)
   }
 
   async function checkMirrorBypass(
@@ -102,7 +115,6 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   return {
     write(next) {
       wanted = next
-      looks = 0
       return poll.now()
     },
     async start() {

@@ -5,6 +5,7 @@ import type { RegistryControl } from '../../core/lookup.ts'
 import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import { systemClock } from '../../system/clock.ts'
 import { collectGarbage } from '../../system/garbage.ts'
+import { every } from '../../system/ticker.ts'
 import { watchOthers } from '../../system/watchdog/watchdog.ts'
 import { RecentBytes } from '../transfer/recent-bytes.ts'
 import { SharedFlow } from '../transfer/shared-flow.ts'
@@ -64,7 +65,7 @@ function followInFlight(plane: DataPlane, worker: string, control: RegistryContr
     metrics.set('starling_registry_requests_in_flight', now, { worker })
   }
   tell()
-  setInterval(tell, inFlightIntervalMs).unref()
+  every(inFlightIntervalMs, tell)
 }
 
 /** Shared rate limits need one clock across threads, which `performance.now` does not guarantee. */
