@@ -61,6 +61,16 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     })
   }
 
+  it('enables lazy pulls with one value, beside other transfer settings', async () => {
+    const { stdout } = await render('--set', 'lazyPulls=true,config.transfer.stripeWidth=2')
+    const text = parse(stdout).find(({ stringData }) => stringData?.['config.yaml'])?.stringData?.[
+      'config.yaml'
+    ]
+    const options = { hostname: 'pod', folder: '/etc/starling', variables, role: 'agent' as const }
+    const { transfer } = parseConfig(text ?? '', 'config.yaml', options)
+    assert.deepEqual([transfer?.lazyPulls, transfer?.stripeWidth], [true, 2])
+  })
+
   it('rejects a misspelt key, and reports a missing value', async () => {
     const misspelt = await render('--set', 'podMonitorr.enabled=true')
     assert.match(misspelt.stderr, /podMonitorr/)

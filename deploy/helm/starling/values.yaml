@@ -21,6 +21,8 @@ excludeReferences: []
 private: []
 # Whether tags are resolved from peers: true, false, fresh (only while the registry is unavailable), or a map by registry.
 resolveTags: true
+# Let a lazy snapshotter (SOCI or stargz) mount layers from peers. Its running containers then depend on Starling.
+lazyPulls: false
 # Additional config.yaml keys, such as transfer or log. They override the chart's settings. Pods reload changes within
 # two minutes, and restart for keys that are read only at startup.
 config: {}

@@ -60,6 +60,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- with .Values.ports.plain }}
 {{- $_ := set $own.registry "plainListen" (printf "127.0.0.1:%v" .) }}
 {{- end }}
+{{- if .Values.lazyPulls }}
+{{- $_ := set $own "transfer" (dict "lazyPulls" true) }}
+{{- end }}
 {{- toYaml (mergeOverwrite $own (deepCopy .Values.config)) }}
 {{- end }}
 
