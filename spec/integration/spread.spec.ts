@@ -83,17 +83,24 @@ describe('starling spread with the newest and the oldest containerd that support
   })
 
   it('counts only complete copies, and completes a copy from a peer', async () => {
-    await pull(0, (await push('base:plain', 'base')).name)
+    await pull(1, (await push('base:plain', 'base')).name)
     const { name, image } = await push('base:gzip', 'base', true)
-    // Node 1 has a containerd 1.x, which cannot download the layers of an unpacked image.
-    const alone = await spread(name, { copies: 1, nodes: ['node-1'] })
+    // Node 2 has a containerd 1.x, which cannot download the layers of an unpacked image.
+    const alone = await spread(name, { copies: 1, nodes: ['node-2'] })
     assert.equal(alone.state, 'failed')
     assert.match(alone.nodes[0]?.reason ?? '', /cannot serve/)
     assert.equal((await spread(name, { copies: 1 })).state, 'done')
-    assert.deepEqual(await wrongBlobs(lab.node(1).containerd, image), [])
-    await eventually(async () => (await spread(name, { copies: 2 })).state === 'done', { timeoutMs: 30_000 })
     assert.deepEqual(await wrongBlobs(lab.node(0).containerd, image), [])
-    assert.ok((await records(0)).every(({ labels }) => !(imageLabels.importedFrom in labels)))
+    await eventually(async () => (await spread(name, { copies: 2 })).state === 'done', { timeoutMs: 30_000 })
+    assert.deepEqual(await wrongBlobs(lab.node(1).containerd, image), [])
+    assert.ok((await records(1)).every(({ labels }) => !(imageLabels.importedFrom in labels)))
+  })
+
+  it('completes a copy from the registry if no peer has the layers', async () => {
+    await pull(0, (await push('lone:plain', 'lone')).name)
+    const { name, image } = await push('lone:gzip', 'lone', true)
+    assert.equal((await spread(name, { copies: 1, nodes: ['node-1'] })).state, 'done')
+    assert.deepEqual(await wrongBlobs(lab.node(0).containerd, image), [])
   })
 
   it("removes its own pin on expiry and leaves an operator's pin", async () => {
