@@ -1,4 +1,5 @@
 import { access } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { createOpsClient, type OpsClient } from '../ops/client.ts'
 import { defaultConfigFile } from './context.ts'
@@ -32,17 +33,39 @@ export async function findNode(options: NodeOptions, timeoutMs?: number): Promis
 }
 
 /**
- * Resolves the socket path from `--socket`, then the configuration, then the default.
+ * Resolves the socket path from `--socket`, then the configuration, then the default. A node keeps running when its
+ * file becomes invalid, so such a file is an error only if it leads to no socket.
  * @throws StarlingErrors CONFIG_INVALID
  */
 export async function findSocket(options: NodeOptions): Promise<string> {
   if (options.socket !== undefined) return options.socket
-  const readable = await access(defaultConfigFile).then(
+  const file = options.config ?? ((await exists(defaultConfigFile)) ? defaultConfigFile : undefined)
+  if (file === undefined) return defaultSocket
+  const { readConfig } = await import('../config/config-files.ts')
+  try {
+    return (await readConfig(file)).ops.socket
+  } catch (error) {
+    const socket = await socketIn(file).catch(() => undefined)
+    if (socket === undefined || !(await exists(socket))) throw error
+    return socket
+  }
+}
+
+/** Reads only `ops.socket`, as far as the YAML can be parsed. */
+async function socketIn(file: string): Promise<string> {
+  const { parseDocument } = await import('yaml')
+  const { readSmallFile } = await import('../config/config-files.ts')
+  const { parseConfig } = await import('../config/config-file.ts')
+  const { decodeText } = await import('../system/decode-text.ts')
+  const { content } = await readSmallFile(file, 'CONFIG_INVALID')
+  const socket = parseDocument(decodeText(content, file, 'CONFIG_INVALID')).getIn(['ops', 'socket'])
+  const surroundings = { hostname: 'node', folder: dirname(resolve(file)), variables: process.env }
+  return parseConfig(JSON.stringify({ ops: { socket } }), file, surroundings).ops.socket
+}
+
+function exists(path: string): Promise<boolean> {
+  return access(path).then(
     () => true,
     () => false,
   )
-  const file = options.config ?? (readable ? defaultConfigFile : undefined)
-  if (file === undefined) return defaultSocket
-  const { readConfig } = await import('../config/config-files.ts')
-  return (await readConfig(file)).ops.socket
 }

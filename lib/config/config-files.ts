@@ -23,7 +23,10 @@ const reasons: Readonly<Record<string, readonly [message: string, hint: string]>
  * Reads a user's file up to the 1 MiB limit. The parser rejects a larger file.
  * @throws StarlingError with `code`
  */
-async function readSmallFile(file: string, code: ErrorCode): Promise<{ content: Uint8Array; mode: number }> {
+export async function readSmallFile(
+  file: string,
+  code: ErrorCode,
+): Promise<{ content: Uint8Array; mode: number }> {
   try {
     // Without O_NONBLOCK the open of a named pipe would wait for a writer.
     await using handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
