@@ -2,13 +2,18 @@ import type { HostsTomlSync } from '../../config/hosts/hosts-toml-sync.ts'
 import type { SettingsWatcher } from '../../config/settings-watcher.ts'
 import type { ContainerdWatch } from '../../containerd-config/containerd-watch.ts'
 import { type CheckLine, type Cost, type Verdict, warning } from '../../core/check-line.ts'
+import type { Credentials } from '../../core/credentials.ts'
+import type { Clock } from '../../core/ports.ts'
 import type { Mirror } from '../mirror.ts'
+import { mirrorCertificateFault } from './mirror-certificate.ts'
 
 export interface ContainerdSources {
   readonly settings: Pick<SettingsWatcher, 'current'>
   readonly hosts: Pick<HostsTomlSync, 'unasked'>
   readonly containerd: Pick<ContainerdWatch, 'lines' | 'look'>
   readonly mirror: Pick<Mirror, 'network'>
+  readonly credentials: Credentials
+  readonly clock: Clock
 }
 
 /**
@@ -20,13 +25,18 @@ export function containerdView({
   hosts,
   containerd,
   mirror,
+  credentials,
+  clock,
 }: ContainerdSources): readonly CheckLine[] | undefined {
   const network = mirror.network()
-  if (settings.current().config.store.type !== 'containerd' || network === undefined) return undefined
+  const { config } = settings.current()
+  if (config.store.type !== 'containerd' || network === undefined) return undefined
   const unasked = hosts.unasked()
+  const rejected = mirrorCertificateFault(config, credentials.current(), clock.wallMs())
   const { contentProblem } = network.store.status()
   return [
     ...(unasked === undefined ? [] : [{ what: 'hosts.toml', ...unasked }]),
+    ...(rejected === undefined ? [] : [{ what: 'certificates', ...rejected }]),
     ...containerd.lines(),
     ...(contentProblem === undefined ? [] : [{ what: 'content', ...slowContent(contentProblem) }]),
   ]

@@ -7,10 +7,16 @@ import {
   costLines,
   passedBy,
 } from '../../../lib/node/status/containerd-view.ts'
+import { makeTestCredentials } from '../../support/test-trust.ts'
 
-const sources = (type: string, contentProblem?: string) =>
+const credentials = await makeTestCredentials()
+const registry = { listen: [{ host: '0.0.0.0', port: 6443 }] }
+
+const sources = (type: string, contentProblem?: string, more: object = {}, nowMs = Date.now()) =>
   ({
-    settings: { current: () => ({ config: { store: { type } } }) },
+    settings: { current: () => ({ config: { store: { type }, registry, ...more } }) },
+    credentials: { current: () => credentials },
+    clock: { wallMs: () => nowMs },
     hosts: { unasked: () => undefined },
     containerd: {
       lines: () => [
@@ -31,4 +37,19 @@ it('derives mirror bypass and content access problems from a single list', () =>
   assert.equal(passedBy(lines), told[0])
   assert.equal(passedBy(lines?.slice(1)), undefined)
   assert.equal(containerdView(sources('oci-layout')), undefined)
+})
+
+it('reports a certificate that has expired or lacks the address in hosts.toml, unless containerd uses plain HTTP', () => {
+  const costOf = (config: object, nowMs?: number) =>
+    containerdView(sources('containerd', undefined, config, nowMs))?.find(
+      ({ what }) => what === 'certificates',
+    )?.cost
+  const listen = [{ host: '192.0.2.7', port: 6443 }]
+  const plain = { registry: { listen, plainListen: { host: '127.0.0.1', port: 5004 } } }
+  assert.equal(costOf({}), undefined)
+  assert.equal(costOf({ registry: { listen: [{ host: '::1', port: 6443 }] } }), undefined)
+  assert.equal(costOf({}, Date.UTC(2999)), 'passed-by')
+  assert.equal(costOf({ registry: { listen } }), 'passed-by')
+  assert.equal(costOf(plain), undefined)
+  assert.equal(costOf({ ...plain, manageHosts: true }), 'passed-by')
 })

@@ -1,0 +1,53 @@
+import type { X509Certificate } from 'node:crypto'
+import { mirrorUrl } from '../../config/hosts/hosts-toml.ts'
+import { type Verdict, wrong } from '../../core/check-line.ts'
+import type { NodeConfig } from '../../core/config.ts'
+import type { CredentialSet } from '../../core/credentials.ts'
+import {
+  clientAuthUsage,
+  findChainFault,
+  readCertificates,
+  serverAuthUsage,
+  subjectOf,
+} from '../../trust/certificate-chain.ts'
+
+const maxShownNamesLength = 200
+
+/**
+ * Reports a certificate with which containerd's TLS handshake with this mirror fails. Containerd would then use the
+ * registry without an error. Undefined if the handshake succeeds, or if containerd uses the plain listener.
+ * @param nowMs Unix time
+ */
+export function mirrorCertificateFault(
+  config: NodeConfig,
+  { serving, client, serverCaPem, clientCaPem }: CredentialSet,
+  nowMs: number,
+): Verdict | undefined {
+  const { listen, plainListen } = config.registry
+  const url = mirrorUrl(listen)
+  const isPlain = plainListen !== undefined && config.manageHosts !== true
+  if (config.store.type !== 'containerd' || url === undefined || isPlain) return undefined
+  const problem =
+    chainProblem(serving.certPem, serverCaPem, serverAuthUsage, nowMs) ??
+    chainProblem(client.certPem, clientCaPem, clientAuthUsage, nowMs) ??
+    addressProblem(serving.certPem, new URL(url).hostname.replace(/^\[|\]$/g, ''))
+  return problem === undefined ? undefined : wrong(problem, 'passed-by')
+}
+
+/** Loaded credentials always contain a certificate. */
+const chainOf = (pem: string) => readCertificates(pem) as [X509Certificate, ...X509Certificate[]]
+
+function chainProblem(certPem: string, caPem: string, usage: string, nowMs: number): string | undefined {
+  const [leaf, ...rest] = chainOf(certPem)
+  const fault = findChainFault(leaf, rest, readCertificates(caPem), { nowMs, skewToleranceMs: 0, usage })
+  if (fault === undefined) return undefined
+  const name = JSON.stringify(subjectOf(fault.certificate))
+  return `the certificate ${name} ${fault.message}; renew it, or correct the system clock`
+}
+
+function addressProblem(certPem: string, address: string): string | undefined {
+  const [leaf] = chainOf(certPem)
+  if (leaf.checkIP(address) !== undefined) return undefined
+  const names = (leaf.subjectAltName ?? 'no address').slice(0, maxShownNamesLength)
+  return `hosts.toml names this mirror as ${address}, but the serving certificate is valid only for ${names}; issue a certificate with that address, or set registry.listen to one that it has`
+}
