@@ -3,8 +3,19 @@ import { StarlingError } from '../core/errors.ts'
 import type { AuthorityFiles } from './authority.ts'
 import { readCertificates } from './certificate-chain.ts'
 
-/** Data of the Kubernetes Secret that holds the CAs and the PSK. The `next-…` keys exist only during a rotation. */
+/**
+ * Data of the Kubernetes Secret that holds the CAs and the PSK, or only the PSK if nodes use the kubelets'
+ * certificates. The `next-…` keys exist only during a rotation.
+ */
 export type AuthorityData = Readonly<Record<string, string>>
+
+export interface AuthoritySecret {
+  readonly data: AuthorityData
+  readonly name: string
+  readonly namespace?: string
+  /** The Helm release whose revisions may contain keys, because an earlier chart rendered the Secret. */
+  readonly release?: string
+}
 
 export interface RotationStep {
   readonly data: AuthorityData
@@ -14,8 +25,13 @@ export interface RotationStep {
 }
 
 const kinds = ['server', 'client'] as const
+const caFiles = kinds.flatMap((kind) => [`${kind}-ca.crt`, `${kind}-ca.key`])
+const hasCas = (data: AuthorityData) => caFiles.some((file) => file in data)
 
-/** Renders the Secret manifest. Base64 protects the values from tools that change line endings. */
+/**
+ * Renders the Secret manifest. Base64 protects the values from tools that change line endings. The annotation stops
+ * Helm from deleting a Secret that an earlier chart created.
+ */
 export function renderAuthoritySecret(
   data: AuthorityData,
   name: string,
@@ -25,7 +41,11 @@ export function renderAuthoritySecret(
   const manifest = {
     apiVersion: 'v1',
     kind: 'Secret',
-    metadata: { name, ...(namespace === undefined ? {} : { namespace }) },
+    metadata: {
+      name,
+      ...(namespace === undefined ? {} : { namespace }),
+      annotations: { 'helm.sh/resource-policy': 'keep' },
+    },
     type: 'Opaque',
     data: Object.fromEntries(encoded),
   }
@@ -36,17 +56,22 @@ export function renderAuthoritySecret(
  * Parses the output of `kubectl get secret -o json`.
  * @throws StarlingError USAGE for any other input; the error never quotes the input
  */
-export function readAuthoritySecret(text: string): { data: AuthorityData; name: string; namespace?: string } {
+export function readAuthoritySecret(text: string): AuthoritySecret {
   const problem = new StarlingError('USAGE', 'standard input is not the authority Secret in JSON format', {
     hint: 'kubectl get secret starling-authority -o json | starling trust secret --rotate | kubectl apply -f -',
   })
-  let secret: { kind?: unknown; data?: unknown; metadata?: { name?: unknown; namespace?: unknown } } | null
+  let secret: {
+    kind?: unknown
+    data?: unknown
+    metadata?: { name?: unknown; namespace?: unknown; annotations?: Record<string, unknown> }
+  } | null
   try {
     secret = JSON.parse(text)
   } catch {
     throw problem
   }
-  const { name, namespace } = secret?.metadata ?? {}
+  const { name, namespace, annotations } = secret?.metadata ?? {}
+  const release = annotations?.['meta.helm.sh/release-name']
   if (secret?.kind !== 'Secret' || typeof secret.data !== 'object' || typeof name !== 'string') throw problem
   const data = Object.fromEntries(
     Object.entries(secret.data ?? {}).map(([key, value]) => [
@@ -54,9 +79,14 @@ export function readAuthoritySecret(text: string): { data: AuthorityData; name: 
       Buffer.from(String(value), 'base64').toString(),
     ]),
   )
-  const needed = [...kinds.flatMap((kind) => [`${kind}-ca.crt`, `${kind}-ca.key`]), 'psk']
+  const needed = hasCas(data) ? [...caFiles, 'psk'] : ['psk']
   if (needed.some((key) => (data[key] ?? '') === '')) throw problem
-  return { data, name, ...(typeof namespace === 'string' ? { namespace } : {}) }
+  return {
+    data,
+    name,
+    ...(typeof namespace === 'string' ? { namespace } : {}),
+    ...(typeof release === 'string' ? { release } : {}),
+  }
 }
 
 /**
@@ -68,6 +98,7 @@ export async function rotateAuthority(
   data: AuthorityData,
   fresh: () => Promise<AuthorityFiles>,
 ): Promise<RotationStep> {
+  if (!hasCas(data)) return rotatePsk(data, fresh)
   const keys = lines(data.psk)
   if (data['next-server-ca.key'] !== undefined) {
     const next: Record<string, string> = { ...data, psk: joined(keys.toReversed()) }
@@ -95,6 +126,25 @@ export async function rotateAuthority(
     step: 1,
     meaning: 'the nodes trust the new CAs and PSK, and still use the old ones',
   }
+}
+
+/** The same three steps for a Secret without CAs. */
+async function rotatePsk(
+  { 'next-psk': announced, ...data }: AuthorityData,
+  fresh: () => Promise<AuthorityFiles>,
+): Promise<RotationStep> {
+  const keys = lines(data.psk)
+  if (announced !== undefined) {
+    const meaning = 'the nodes use the new PSK, and still trust the old one'
+    return { data: { ...data, psk: joined(keys.toReversed()) }, step: 2, meaning }
+  }
+  if (keys.length > 1) {
+    const meaning = 'the nodes stop trusting the old PSK'
+    return { data: { ...data, psk: joined(keys.slice(0, 1)) }, step: 3, meaning }
+  }
+  const { psk } = await fresh()
+  const meaning = 'the nodes trust the new PSK, and still use the old one'
+  return { data: { ...data, psk: joined([...keys, ...lines(psk)]), 'next-psk': psk }, step: 1, meaning }
 }
 
 const lines = (text = '') => text.split('\n').filter((line) => line.trim() !== '')

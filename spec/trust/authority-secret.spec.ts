@@ -40,6 +40,22 @@ describe('the authority Secret', () => {
     assert.deepEqual(trimmed(three.data), trimmed(next))
   })
 
+  it('without CAs rotates only the PSK, in the same three steps', async () => {
+    const [{ psk: old }, next] = [await fresh(), await fresh()]
+    let data: AuthorityData = { psk: old }
+    for (const [step, psk] of [
+      [1, old + next.psk],
+      [2, next.psk + old],
+      [3, next.psk],
+    ]) {
+      const read = readAuthoritySecret(renderAuthoritySecret(data, 'mine', undefined))
+      const rotated = await rotateAuthority(read.data, async () => next)
+      assert.deepEqual([rotated.step, rotated.data.psk], [step, psk])
+      data = rotated.data
+    }
+    assert.deepEqual(data, { psk: next.psk })
+  })
+
   it('never quotes invalid input in an error', () => {
     for (const text of [
       'hunter2',

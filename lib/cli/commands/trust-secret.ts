@@ -1,10 +1,14 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
+import { StarlingError } from '../../core/errors.ts'
+import type { AuthorityFiles } from '../../trust/authority.ts'
 import { type CliContext, examples } from '../context.ts'
 
 interface Options {
   readonly name: string
   readonly namespace?: string
   readonly rotate?: boolean
+  readonly pskOnly?: boolean
+  readonly create?: boolean
 }
 
 const backdateMs = 300_000
@@ -24,6 +28,17 @@ export function addTrustSecretCommand(trust: Command, context: CliContext): void
       '--rotate',
       'read the Secret as JSON from standard input and apply the next of three rotation steps',
     )
+    .addOption(
+      new Option('--psk-only', "omit the CAs, for nodes that use their kubelets' certificates").conflicts(
+        'rotate',
+      ),
+    )
+    .addOption(
+      new Option(
+        '--create',
+        'in a pod: create the Secret unless it exists, instead of printing it',
+      ).conflicts('rotate'),
+    )
     .addHelpText(
       'after',
       examples(
@@ -37,28 +52,48 @@ export function addTrustSecretCommand(trust: Command, context: CliContext): void
         ],
       ),
     )
-    .action(async ({ name, namespace, rotate = false }: Options) => {
-      const { authorityDays } = await import('../../trust/init.ts')
-      const { makeAuthorityFiles } = await import('../../trust/authority.ts')
-      const { readAuthoritySecret, renderAuthoritySecret, rotateAuthority } = await import(
-        '../../trust/authority-secret.ts'
-      )
-      const nowMs = Date.now()
-      const fresh = () =>
-        makeAuthorityFiles({ notBeforeMs: nowMs - backdateMs, notAfterMs: nowMs + authorityDays * dayMs })
-      if (!rotate) {
-        context.write(renderAuthoritySecret(await fresh(), name, namespace))
-        return
-      }
-      const { text } = await import('node:stream/consumers')
-      const before = readAuthoritySecret(await text(process.stdin))
-      const { data, step, meaning } = await rotateAuthority(before.data, fresh)
-      context.write(renderAuthoritySecret(data, before.name, namespace ?? before.namespace))
-      context.note(`Step ${step} of 3: ${meaning}.`)
-      context.note(
-        step === 3
-          ? 'The rotation is complete once all nodes have the updated Secret.'
-          : 'Wait until all nodes have the updated Secret (up to two minutes), check that starling peers shows all nodes alive, then repeat this command.',
-      )
-    })
+    .action((options: Options) =>
+      options.rotate === true ? rotate(options, context) : generate(options, context),
+    )
+}
+
+async function freshKeys(): Promise<AuthorityFiles> {
+  const { authorityDays } = await import('../../trust/init.ts')
+  const { makeAuthorityFiles } = await import('../../trust/authority.ts')
+  const nowMs = Date.now()
+  return makeAuthorityFiles({ notBeforeMs: nowMs - backdateMs, notAfterMs: nowMs + authorityDays * dayMs })
+}
+
+async function generate({ name, namespace, pskOnly, create }: Options, context: CliContext): Promise<void> {
+  const { renderAuthoritySecret } = await import('../../trust/authority-secret.ts')
+  const keys = await freshKeys()
+  const manifest = renderAuthoritySecret(pskOnly === true ? { psk: keys.psk } : keys, name, namespace)
+  if (create !== true) return context.write(manifest)
+  if (namespace === undefined)
+    throw new StarlingError('USAGE', '--create needs a namespace', { hint: 'add --namespace' })
+  const { createSecret } = await import('../../kubernetes/create-secret.ts')
+  const isNew = (await createSecret(manifest, namespace, process.env)) === 'created'
+  context.note(
+    `The Secret ${namespace}/${name} ${isNew ? 'was created' : 'already exists and is unchanged'}.`,
+  )
+}
+
+async function rotate({ namespace }: Options, context: CliContext): Promise<void> {
+  const { readAuthoritySecret, renderAuthoritySecret, rotateAuthority } = await import(
+    '../../trust/authority-secret.ts'
+  )
+  const { text } = await import('node:stream/consumers')
+  const before = readAuthoritySecret(await text(process.stdin))
+  const { data, step, meaning } = await rotateAuthority(before.data, freshKeys)
+  context.write(renderAuthoritySecret(data, before.name, namespace ?? before.namespace))
+  context.note(`Step ${step} of 3: ${meaning}.`)
+  context.note(
+    step === 3
+      ? 'The rotation is complete once all nodes have the updated Secret.'
+      : 'Wait until all nodes have the updated Secret (up to two minutes), check that starling peers shows all nodes alive, then repeat this command.',
+  )
+  if (before.release === undefined) return
+  context.note(
+    `An earlier chart stored keys in Helm's history, from which helm rollback could restore them. If you have not done so, upgrade the chart and run: kubectl delete secret -n ${before.namespace} -l 'owner=helm,name=${before.release},status!=deployed'`,
+  )
 }

@@ -1,0 +1,76 @@
+import { readFile } from 'node:fs/promises'
+import type { IncomingMessage } from 'node:http'
+import { request } from 'node:https'
+import { join } from 'node:path'
+
+const requestTimeoutMs = 5_000
+/** Well above the largest object that etcd stores by default. */
+const maxResponseBytes = 4 * 2 ** 20
+const maxMessageLength = 500
+
+export const serviceAccountDir = '/var/run/secrets/kubernetes.io/serviceaccount'
+
+export interface ApiResponse {
+  readonly status: number | undefined
+  readonly text: string
+}
+
+/** Sends one request to the Kubernetes API server. Throws if no response arrives. */
+export type ApiClient = (
+  method: 'GET' | 'PATCH' | 'POST',
+  path: string,
+  signal: AbortSignal,
+  body?: string,
+) => Promise<ApiResponse>
+
+/** Creates a client that authenticates with the pod's service account. It never uses a proxy. */
+export function createApiClient(
+  host: string,
+  port: string | number = 443,
+  accountDir = serviceAccountDir,
+): ApiClient {
+  return async (method, path, cancel, body) => {
+    // The kubelet rotates both files.
+    const token = await readFile(join(accountDir, 'token'), 'utf8')
+    const ca = await readFile(join(accountDir, 'ca.crt'))
+    const headers = {
+      authorization: `Bearer ${token.trim()}`,
+      accept: 'application/json',
+      'user-agent': 'starling',
+      ...(body !== undefined && {
+        'content-type': method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
+      }),
+    }
+    const timeout = AbortSignal.timeout(requestTimeoutMs)
+    const signal = AbortSignal.any([cancel, timeout])
+    try {
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        request({ host, port, path, method, headers, ca, signal, agent: false }, resolve)
+          .on('error', reject)
+          .end(body)
+      })
+      return { status: response.statusCode, text: await readBody(response) }
+    } catch (cause) {
+      if (!timeout.aborted) throw cause
+      throw new Error(`the API server at ${host} did not respond within ${requestTimeoutMs} ms`, { cause })
+    }
+  }
+}
+
+async function readBody(response: AsyncIterable<Buffer>): Promise<string> {
+  const chunks: Buffer[] = []
+  let sizeBytes = 0
+  for await (const chunk of response) {
+    sizeBytes += chunk.length
+    if (sizeBytes > maxResponseBytes)
+      throw new Error(`the API server's response exceeds ${maxResponseBytes} bytes`)
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks).toString()
+}
+
+export function responseError({ status, text }: ApiResponse): Error {
+  return new Error(
+    `the API server responded with status ${status}: ${text.slice(0, maxMessageLength).trim()}`,
+  )
+}
