@@ -17,9 +17,11 @@ import { describeError } from '../core/errors.ts'
 import { ownEndpoints } from '../network/addresses.ts'
 import { machineAddresses } from '../network/machine-addresses.ts'
 import { diskLines, diskSpaceOf } from '../node/disk-watch.ts'
+import { mirrorCertificateFault } from '../node/status/mirror-certificate.ts'
 import { certificatesOf } from '../node/status/node-status.ts'
 import { isJoinedConfig, readSharedRegistries } from '../supervisor/shared-registries.ts'
 import { loadCredentials } from '../trust/files.ts'
+import { readKubeletFiles } from '../trust/kubelet-files.ts'
 import { challengeOf } from '../upstream/upstream-probe.ts'
 import { contentFacts } from './content-facts.ts'
 import { exclusionLines } from './exclusion-check.ts'
@@ -68,8 +70,12 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   await look('certificates', async () => {
     if (isJoinedConfig(config) && (await isAbsent(config.trust.psk)))
       return warning('no certificates yet: the node generates them or gets them from a server when it starts')
+    // The node keeps using its last valid copy, so only the kubelet's own files show a failed renewal.
+    if (config.trustKubelet !== undefined)
+      await readKubeletFiles(config.trustKubelet, config.node.name, options.nowMs)
     credentials = await loadCredentials(config.trust, config.node.name, options.nowMs)
-    return certificatesVerdict(certificatesOf(credentials), options.nowMs)
+    const rejected = mirrorCertificateFault(config, credentials, options.nowMs)
+    return rejected ?? certificatesVerdict(certificatesOf(credentials), options.nowMs)
   })
   let node: NodeAnswers | undefined
   await look('node', async () => {
@@ -113,7 +119,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
       file: options.containerdConfig,
       lazyPulls: config.transfer?.lazyPulls,
     }
-    const told = containerd?.filter(({ what }) => what !== 'content' && what !== 'hosts.toml')
+    const told = containerd?.filter(({ what }) => !['certificates', 'content', 'hosts.toml'].includes(what))
     await look('containerd', async () => told ?? (await containerdCheck(place)))
   }
   return lines

@@ -122,6 +122,10 @@ function findConflicts(
       `remove all but ${origin}`,
     )
   }
+  if (config.trustKubelet !== undefined && (document.transfer?.mode ?? 'proxy') !== 'proxy') {
+    const message = "a peer could redirect containerd, with the kubelet's certificate, to the Kubernetes API"
+    report('/transfer/mode', `transfer.mode must be proxy with trust.kubelet: ${message}`, 'remove it')
+  }
   const { plainListen } = config.registry
   if (plainListen !== undefined && !isLoopback(plainListen.host)) {
     const message = 'registry.plainListen has no authentication and must be a loopback address'

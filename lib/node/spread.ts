@@ -94,7 +94,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
       return path === undefined ? undefined : diskSpaceOf({ disk: 'content', path })
     },
     async authority(folder) {
-      const own = settings.current().config.trustAuthority
+      const { trustAuthority: own, trustKubelet } = settings.current().config
       if (folder !== undefined) return (await readAuthority(folder, clock.wallMs())).serverCa
       if (options.serverCa !== undefined) return options.serverCa()
       if (own !== undefined) return (await readAuthority(own, clock.wallMs())).serverCa
@@ -102,7 +102,10 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
         'USAGE',
         "this node does not have the cluster's CA key, which signs pre-pull orders",
         {
-          hint: 'run the command on a server, or pass the ca directory from starling trust init with --authority DIR',
+          hint:
+            trustKubelet !== undefined
+              ? 'with kubelet certificates, use starling spread --as-pods'
+              : 'run the command on a server, or pass the ca directory from starling trust init with --authority DIR',
         },
       )
     },

@@ -61,6 +61,7 @@ export class AttestationStore implements AttestationRegistry, Service {
   readonly #checked = new LRUCache<string, Attestation>({ max: checkedCacheEntries })
   readonly #listeners = new Set<(attestation: Attestation) => void>()
   readonly #unsubscribe: () => void
+  readonly #kubeletsOnly: boolean
   #isLive: (peerId: PeerId) => boolean = () => true
   #own: Attestation
   #serverCaPem: string
@@ -80,6 +81,7 @@ export class AttestationStore implements AttestationRegistry, Service {
     this.#file = new StateFile(join(options.dataDir, 'attestations'), format, options.logger)
     this.#log = new ThrottledLog(options.logger, options.clock)
     const set = options.credentials.current()
+    this.#kubeletsOnly = set.kubeletsOnly === true
     this.#own = makeAttestation(set)
     this.#serverCaPem = set.serverCaPem
     this.#revoked = revokedIn(set)
@@ -165,7 +167,8 @@ export class AttestationStore implements AttestationRegistry, Service {
   }
 
   isNamed(attestation: Attestation, name: string): boolean {
-    return isNamedIn(attestation, name)
+    // A kubelet chooses its own alternative names.
+    return this.#kubeletsOnly ? attestation.subject === name : isNamedIn(attestation, name)
   }
 
   onAttested(listener: (attestation: Attestation) => void): () => void {
@@ -178,7 +181,12 @@ export class AttestationStore implements AttestationRegistry, Service {
     const id = hash('sha256', bytes, 'base64')
     const known = this.#checked.get(id)
     if (known !== undefined && !this.#isExpired(known)) return known
-    const attestation = checkAttestation(bytes, this.#serverCaPem, this.#options.clock.wallMs())
+    const attestation = checkAttestation(
+      bytes,
+      this.#serverCaPem,
+      this.#options.clock.wallMs(),
+      this.#kubeletsOnly,
+    )
     this.#checked.set(id, attestation)
     return attestation
   }
@@ -188,8 +196,8 @@ export class AttestationStore implements AttestationRegistry, Service {
     if (isRevoked(attestation, this.#revoked)) {
       return this.#refuse('revoked', { peerId, subject: attestation.subject, detail: 'the node was revoked' })
     }
-    const key = keyOf(attestation)
-    const owner = key === keyOf(this.#own) ? this.#own.peerId : this.#ownerOfKey.get(key)
+    const key = this.#keyOf(attestation)
+    const owner = key === this.#keyOf(this.#own) ? this.#own.peerId : this.#ownerOfKey.get(key)
     if (owner !== undefined && owner !== peerId) {
       if (this.#isHeld(owner)) {
         const fields = { peerId, owner, subject: attestation.subject }
@@ -217,6 +225,12 @@ export class AttestationStore implements AttestationRegistry, Service {
     return true
   }
 
+  /** Older K3s and RKE2 versions give all kubelets one key, so a kubelet's key is reserved only under its name. */
+  #keyOf({ certificateKeyHash, subject }: Attestation): string {
+    const key = Buffer.from(certificateKeyHash).toString('base64')
+    return this.#kubeletsOnly ? `${key} ${subject}` : key
+  }
+
   #isHeld(owner: PeerId): boolean {
     return owner === this.#own.peerId || (this.isAttested(owner) && this.#isLive(owner))
   }
@@ -225,7 +239,7 @@ export class AttestationStore implements AttestationRegistry, Service {
     const entry = this.#entries.get(peerId)
     if (entry === undefined) return
     this.#entries.delete(peerId)
-    this.#ownerOfKey.delete(keyOf(entry.attestation))
+    this.#ownerOfKey.delete(this.#keyOf(entry.attestation))
     this.#changed()
   }
 
@@ -302,10 +316,6 @@ function isRevoked(attestation: Attestation, { names, peerIds, list }: Revoked):
   const { subject } = attestation
   if (!names.has(subject) && !names.has(commonNameOf(subject))) return false
   return isRevokedBearer(list, bearerOf(certificateOf(attestation)))
-}
-
-function keyOf(attestation: Attestation): string {
-  return Buffer.from(attestation.certificateKeyHash).toString('base64')
 }
 
 /**

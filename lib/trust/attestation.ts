@@ -18,6 +18,7 @@ import {
 } from './certificate-chain.ts'
 import { bearerNameOf } from './common-name.ts'
 import { ed25519PublicKey, ed25519SignatureSizeBytes, signWithKey, verifyWithKey } from './key-signature.ts'
+import { kubeletOfServing } from './kubelet-names.ts'
 
 /** Maximum attestation size, large enough for a chain of RSA certificates. */
 export const maxAttestationSizeBytes = 16_384
@@ -90,9 +91,15 @@ export function makeAttestation(credentials: CredentialSet): Attestation {
  * Verifies an attestation that a peer presented or forwarded, running the cheapest checks first.
  * @param serverCaPem the cluster's server CA bundle
  * @param nowMs Unix time; skew of up to `attestationSkewToleranceMs` is tolerated
+ * @param kubeletsOnly see `CredentialSet`
  * @throws AttestationRefusedError (StarlingError ATTESTATION_REFUSED) with the reason
  */
-export function checkAttestation(bytes: Uint8Array, serverCaPem: string, nowMs: number): Attestation {
+export function checkAttestation(
+  bytes: Uint8Array,
+  serverCaPem: string,
+  nowMs: number,
+  kubeletsOnly = false,
+): Attestation {
   const { publicKey, chain, certificateSignature, identitySignature } = decode(bytes)
   const peerId = peerIdFromPublicKey(publicKey)
   const leaf = chain[0] as X509Certificate
@@ -103,6 +110,10 @@ export function checkAttestation(bytes: Uint8Array, serverCaPem: string, nowMs: 
       fault.reason,
       `the certificate ${JSON.stringify(subjectOf(fault.certificate))} of ${peerId} ${fault.message}`,
     )
+  }
+  if (kubeletsOnly && kubeletOfServing(leaf) === undefined) {
+    const message = `the certificate ${JSON.stringify(subjectOf(leaf))} of ${peerId} was not issued to a kubelet`
+    throw new AttestationRefusedError('usage', message)
   }
   const named = peerIdsNamedBy(leaf)
   if (named.length > 0 && !named.includes(peerId)) {

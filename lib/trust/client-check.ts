@@ -3,6 +3,7 @@ import type { TLSSocket } from 'node:tls'
 import type { Revocation } from '../core/credentials.ts'
 import { clientAuthUsage, readCertificates } from './certificate-chain.ts'
 import { isServerCertificate } from './certificate-role.ts'
+import { kubeletOf } from './kubelet-names.ts'
 import { type Bearer, bearerOf, isRevokedBearer } from './revocation-list.ts'
 
 const maxChainLength = 5
@@ -20,6 +21,8 @@ export type ClientVerdict =
 /** The CA and revocations that client certificates are checked against. */
 export interface ClientTrust {
   readonly clientCaPem: string
+  /** See `CredentialSet`. It never changes while a node runs. */
+  readonly kubeletsOnly?: boolean
   /** Revocations as a list, or as a record whose keys are ignored. Defaults to none. */
   readonly revocations?: readonly Revocation[] | Readonly<Record<string, Revocation>> | undefined
 }
@@ -90,6 +93,9 @@ export class ClientCheck {
       return refuse('the certificate lacks the extended key usage clientAuth')
     }
     if (!this.#isTrusted(certificate)) return refuse('the client CA did not sign the client certificate')
+    if (this.#trust().kubeletsOnly === true && kubeletOf(certificate) === undefined) {
+      return refuse('the client certificate was not issued to a kubelet')
+    }
     const bearer = readBearer(certificate)
     if (bearer === undefined) return refuse('the names in the client certificate cannot be read')
     if (isRevokedBearer(Object.values(this.#revocations ?? []), bearer)) {

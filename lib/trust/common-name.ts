@@ -1,5 +1,6 @@
 import { hash, type X509Certificate } from 'node:crypto'
 import { extensionsOf, subjectOf } from './certificate-chain.ts'
+import { kubeletOf } from './kubelet-names.ts'
 
 /** Maximum length of a common name (RFC 5280 appendix A, ub-common-name). */
 const maxCommonNameLength = 64
@@ -21,7 +22,7 @@ export function commonNameOf(nodeName: string): string {
 /** Returns the full node name that a certificate was issued for, even if its common name is shortened. */
 export function bearerNameOf(certificate: X509Certificate): string {
   const subject = subjectOf(certificate)
-  if (!shortened.test(subject)) return subject
+  if (!shortened.test(subject)) return kubeletOf(certificate) ?? subject
   return extensionsOf(certificate).dnsNames.find((name) => commonNameOf(name) === subject) ?? subject
 }
 

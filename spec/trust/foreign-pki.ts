@@ -14,12 +14,16 @@ import type { KeyPair } from '../../lib/core/credentials.ts'
 /** Certificates as other tools generate them: RSA and EC keys, chains and unusual extensions. */
 export interface ForeignTerms {
   readonly name: string
+  readonly organization?: string
   readonly issuer?: KeyPair
+  /** An existing private key in PEM, instead of a new one of the type `key`. */
+  readonly keyPem?: string
   readonly key?: 'p256' | 'p384' | 'p521' | 'rsa2048' | 'rsaPss2048' | 'rsa1024' | 'secp256k1' | 'ed25519'
   /** Makes it a CA, with this path length. */
   readonly ca?: { pathLength?: number }
   readonly usages?: readonly string[]
   readonly dns?: readonly string[]
+  readonly ips?: readonly string[]
   readonly uris?: readonly string[]
   readonly extensions?: readonly x509.Extension[]
   readonly notBeforeMs?: number
@@ -38,11 +42,11 @@ const makers: Record<NonNullable<ForeignTerms['key']>, () => KeyObject> = {
 }
 
 export async function makeForeignCertificate(terms: ForeignTerms): Promise<KeyPair> {
-  const key = makers[terms.key ?? 'p256']()
+  const key = terms.keyPem === undefined ? makers[terms.key ?? 'p256']() : createPrivateKey(terms.keyPem)
   const publicDer = createPublicKey(key).export({ type: 'spki', format: 'der' })
   const signer = terms.issuer === undefined ? key : createPrivateKey(terms.issuer.keyPem)
   const algorithm = algorithmOf(signer)
-  const subject = `CN=${terms.name}`
+  const subject = `${terms.organization === undefined ? '' : `O=${terms.organization}, `}CN=${terms.name}`
   const extensions: x509.Extension[] = [...(terms.extensions ?? [])]
   if (terms.ca !== undefined) {
     extensions.push(new x509.BasicConstraintsExtension(true, terms.ca.pathLength, true))
@@ -50,6 +54,7 @@ export async function makeForeignCertificate(terms: ForeignTerms): Promise<KeyPa
   if (terms.usages !== undefined) extensions.push(new x509.ExtendedKeyUsageExtension([...terms.usages]))
   const names: x509.JsonGeneralName[] = [
     ...(terms.dns ?? []).map((value): x509.JsonGeneralName => ({ type: 'dns', value })),
+    ...(terms.ips ?? []).map((value): x509.JsonGeneralName => ({ type: 'ip', value })),
     ...(terms.uris ?? []).map((value): x509.JsonGeneralName => ({ type: 'url', value })),
   ]
   if (names.length > 0) extensions.push(new x509.SubjectAlternativeNameExtension(names))

@@ -1,4 +1,5 @@
 import type { NodeConfig } from '../../core/config.ts'
+import { kubeletRenewalHint } from '../../trust/kubelet-files.ts'
 
 const dayMs = 86_400_000
 const soonMs = 14 * dayMs
@@ -6,7 +7,7 @@ const soonMs = 14 * dayMs
 /** Returns a warning, with the renewal procedure, for each certificate that has expired or expires soon. */
 export function certificateLines(
   certificates: readonly { readonly name: string; readonly notAfterMs: number }[],
-  config: Pick<NodeConfig, 'node' | 'trustAuthority'>,
+  config: Pick<NodeConfig, 'node' | 'trustAuthority' | 'trustKubelet'>,
   isJoined: boolean,
   nowMs: number,
 ): string[] {
@@ -27,13 +28,15 @@ export function certificateLines(
 
 function remedy(
   isAuthority: boolean,
-  { node, trustAuthority }: Pick<NodeConfig, 'node' | 'trustAuthority'>,
+  { node, trustAuthority, trustKubelet }: Pick<NodeConfig, 'node' | 'trustAuthority' | 'trustKubelet'>,
   isJoined: boolean,
 ): string {
   if (isJoined)
     return isAuthority
       ? 'run starling trust rotate-ca on a server'
       : 'this node renews it as soon as a server responds'
+  if (trustKubelet !== undefined)
+    return isAuthority ? 'rotate the CA of the Kubernetes cluster' : kubeletRenewalHint
   if (trustAuthority !== undefined)
     return isAuthority
       ? `rotate the CA in ${trustAuthority} with starling trust secret --rotate`

@@ -3,10 +3,9 @@ import type { HostsTomlSync } from '../../config/hosts/hosts-toml-sync.ts'
 import type { SettingsWatcher } from '../../config/settings-watcher.ts'
 import { resolveTagsOf } from '../../config/tag-policy.ts'
 import type { NodeConfig } from '../../core/config.ts'
-import type { CredentialSet, Credentials } from '../../core/credentials.ts'
+import type { CredentialSet } from '../../core/credentials.ts'
 import type { ReadyView, StatusView } from '../../core/ops-view.ts'
 import { formatEndpoint, type Member } from '../../core/peer.ts'
-import type { Clock } from '../../core/ports.ts'
 import { someOf } from '../../core/some-of.ts'
 import type { ImagesFolder } from '../../import/images-folder.ts'
 import { accusationView, quarantineLines, quarantineView } from '../../routing/quarantine/view.ts'
@@ -24,11 +23,10 @@ import { contactLines } from './contact-lines.ts'
 import { type ContainerdSources, containerdView, costLines, passedBy } from './containerd-view.ts'
 import { disputeLines } from './disputes.ts'
 import { privateProblems } from './private-problems.ts'
+import { sharedKeyLine } from './shared-keys.ts'
 import { silenceLine } from './silence-line.ts'
 
 export interface StatusSources extends ContainerdSources {
-  readonly credentials: Credentials
-  readonly clock: Clock
   readonly startedMs: number
   readonly imports: ImagesFolder
   readonly settings: SettingsWatcher
@@ -237,6 +235,7 @@ function problemsOf(
   for (const [name, count] of countNames(network.membership.members())) {
     if (count > 1) add(`${count} live nodes have the name ${name}: set a unique node.name on each`)
   }
+  if (config.trustKubelet !== undefined) add(sharedKeyLine(network.membership.members(), config.node.name))
   add(silenceLine(network.silence(), network.membership))
   for (const line of disputeLines(network, settings.current())) add(line)
   const leftOut = network.catalog.leftOut()

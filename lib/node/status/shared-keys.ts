@@ -1,0 +1,14 @@
+import { isReachable, type Member } from '../../core/peer.ts'
+import { someOf } from '../../core/some-of.ts'
+
+/** Reports live peers whose serving certificate has this node's key, as older K3s and RKE2 versions arrange. */
+export function sharedKeyLine(members: readonly Member[], ownName: string): string | undefined {
+  const live = members.filter(({ state }) => isReachable(state)).map(({ record }) => record)
+  const ownKey = live.find(({ name }) => name === ownName)?.certificateKeyHash
+  if (ownKey === undefined) return undefined
+  const others = live.flatMap(({ name, certificateKeyHash }) =>
+    name !== ownName && Buffer.compare(certificateKeyHash, ownKey) === 0 ? [name] : [],
+  )
+  if (others.length === 0) return undefined
+  return `this kubelet shares its private key with ${someOf(others.sort(), 3)}, so these nodes can impersonate one another: upgrade K3s or RKE2, delete serving-kubelet.key and client-kubelet.key from its agent directory, and restart it`
+}

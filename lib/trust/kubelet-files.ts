@@ -1,0 +1,101 @@
+import { createPrivateKey } from 'node:crypto'
+import type { KubeletFiles } from '../core/config.ts'
+import { StarlingError, systemErrorCode } from '../core/errors.ts'
+import { readCertificates, subjectOf } from './certificate-chain.ts'
+import { checkKeyPair, type TrustText } from './credential-checks.ts'
+import { formatKeyring, parseKeyring } from './keyring.ts'
+import { kubeletOf, kubeletOfServing } from './kubelet-names.ts'
+import { readTrustText } from './text.ts'
+
+type Kind = 'serving' | 'client'
+
+/** The contents of the files. A certificate never includes its key, although the kubelet stores both in one file. */
+export type KubeletTexts = Readonly<Record<keyof KubeletFiles, string>>
+
+const pathsHint = 'check the paths under trust.kubelet'
+const issuingHint = `set serverTLSBootstrap: true in the kubelet's configuration and approve its request (kubectl get csr), or ${pathsHint}`
+export const kubeletRenewalHint =
+  'the kubelet renews it once its request is approved (kubectl get csr); on K3s and RKE2, restart the service'
+
+/** TRUST_FILE_INVALID for a certificate that the kubelet may not have received yet. */
+export class KubeletCertificateMissingError extends StarlingError {
+  constructor(kind: Kind, file: string) {
+    super('TRUST_FILE_INVALID', `the kubelet's ${kind} certificate does not exist`, {
+      hint: kind === 'serving' ? issuingHint : pathsHint,
+      position: { file },
+    })
+  }
+}
+
+/**
+ * Reads the kubelet's certificates and the PSK, and checks that other nodes will accept them under this node's name.
+ * @param nowMs Unix time
+ * @throws StarlingError TRUST_FILE_INVALID, TRUST_FILE_UNSAFE, CERTIFICATE_EXPIRED, CERTIFICATE_MISMATCH
+ */
+export async function readKubeletFiles(
+  files: KubeletFiles,
+  nodeName: string,
+  nowMs: number,
+): Promise<KubeletTexts> {
+  const readPair = async (kind: Kind, caFile: string) => {
+    const { cert, key } = await readCertificateAndKey(kind, files[`${kind}Cert`], files[`${kind}Key`])
+    const ca = await readTrustText(caFile, { what: `the CA of the ${kind} certificates`, secret: false })
+    checkKubeletPair({ kind, cert, key, ca }, nodeName, nowMs)
+    const keyPem = createPrivateKey(key.text).export({ type: 'pkcs8', format: 'pem' }).toString()
+    return { ca: certificatesIn(ca), cert: certificatesIn(cert), key: keyPem }
+  }
+  const serving = await readPair('serving', files.serverCa)
+  const client = await readPair('client', files.clientCa)
+  const psk = await readTrustText(files.psk, { what: 'the cluster PSK', secret: true })
+  return {
+    serverCa: serving.ca,
+    servingCert: serving.cert,
+    servingKey: serving.key,
+    clientCa: client.ca,
+    clientCert: client.cert,
+    clientKey: client.key,
+    psk: formatKeyring(parseKeyring(psk.text, psk.file)),
+  }
+}
+
+/** A combined file is read once, so that a renewal cannot come between the certificate and its key. */
+async function readCertificateAndKey(kind: Kind, certFile: string, keyFile: string) {
+  const isCombined = certFile === keyFile
+  const what = `the kubelet's ${kind} certificate`
+  const cert = await readTrustText(certFile, { what, secret: isCombined }).catch((error: unknown) => {
+    const isMissing = error instanceof StarlingError && systemErrorCode(error.cause) === 'ENOENT'
+    throw isMissing ? new KubeletCertificateMissingError(kind, certFile) : error
+  })
+  if (isCombined) return { cert, key: cert }
+  return { cert, key: await readTrustText(keyFile, { what: `the kubelet's ${kind} key`, secret: true }) }
+}
+
+function checkKubeletPair(pair: Parameters<typeof checkKeyPair>[0], nodeName: string, nowMs: number): void {
+  const { kind, cert } = pair
+  const leaf = withKubeletHint(() => checkKeyPair(pair, nowMs))
+  const mismatch = (problem: string, hint: string) => {
+    const message = `the ${kind} certificate ${JSON.stringify(subjectOf(leaf))} ${problem}`
+    return new StarlingError('CERTIFICATE_MISMATCH', message, { hint, position: { file: cert.file } })
+  }
+  const name = kind === 'serving' ? kubeletOfServing(leaf) : kubeletOf(leaf)
+  if (name === undefined) throw mismatch('was not issued to a kubelet', pathsHint)
+  if (name !== nodeName)
+    throw mismatch(`belongs to the node ${name}, but node.name is ${nodeName}`, `set node.name to ${name}`)
+  if (kind === 'serving' && leaf.checkHost(name, { subject: 'never', wildcards: false }) === undefined)
+    throw mismatch(`lacks the DNS name ${name}`, "make the Node's name one of its addresses")
+}
+
+/** Replaces the advice for an expired certificate, which otherwise names a Starling command. */
+function withKubeletHint<T>(check: () => T): T {
+  try {
+    return check()
+  } catch (error) {
+    if (!(error instanceof StarlingError) || error.code !== 'CERTIFICATE_EXPIRED') throw error
+    const hint = `check the system clock; ${kubeletRenewalHint}`
+    throw new StarlingError(error.code, error.message, { hint, position: error.position })
+  }
+}
+
+function certificatesIn({ text }: TrustText): string {
+  return readCertificates(text).join('')
+}

@@ -1,0 +1,155 @@
+import assert from 'node:assert/strict'
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import type { CheckLine } from '../../lib/core/check-line.ts'
+import type { KeyPair } from '../../lib/core/credentials.ts'
+import type { StatusView } from '../../lib/core/ops-view.ts'
+import { editConfig } from '../support/cluster/joined-nodes.ts'
+import type { ClusterNode } from '../support/cluster/node-process.ts'
+import { fetchRegistry } from '../support/cluster/registry-client.ts'
+import { waitHolders } from '../support/cluster/views.ts'
+import { openCri } from '../support/cri/client.ts'
+import { eventually } from '../support/eventually.ts'
+import { buildImage } from '../support/oci-image.ts'
+import { runToEnd } from '../support/processes.ts'
+import { starlingBin } from '../support/starling-program.ts'
+import type { ForeignTerms } from '../trust/foreign-pki.ts'
+import { k3sFilesIn, makeK3sPki } from '../trust/kubelet-pki.ts'
+import { type Lab, madeUp, skipLab, startLab } from './containerd-lab.ts'
+
+const pki = await makeK3sPki()
+const waits = { timeoutMs: 30_000, intervalMs: 50 }
+const healthPort = 5003
+
+describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => {
+  let lab: Lab
+  let holder: ClusterNode
+  let puller: ClusterNode
+  let serial = 0
+
+  const agentDir = (node: ClusterNode) => join(node.dir, 'agent')
+  const problemsOf = async (node: ClusterNode) => (await node.ops<StatusView>('status')).problems.join('\n')
+  const readiness = async (node: ClusterNode) =>
+    (await fetch(`http://${node.address}:${healthPort}/readyz`)).status
+  const starling = async (node: ClusterNode, command: string) => {
+    const words = [starlingBin, command, '--config', node.configFile, '--output', 'json']
+    return JSON.parse((await runToEnd(process.execPath, words)).stdout)
+  }
+
+  /** Writes new certificates, and returns a function that waits until the node serves with them. */
+  async function issue(
+    node: ClusterNode,
+    terms: Partial<ForeignTerms> = {},
+  ): Promise<() => Promise<unknown>> {
+    // The expiry time identifies the certificate.
+    serial += 1
+    const notAfterMs = Math.floor(Date.now() / 1000 + 365 * 86_400 + serial) * 1000
+    const serving = await pki.serving(node.name, { ips: ['127.0.0.1', node.address], notAfterMs, ...terms })
+    await pki.write(agentDir(node), serving, await pki.client(node.name))
+    const isServed = async () =>
+      (await node.metric('starling_certificate_expiry_timestamp_seconds', '"serving"')) === notAfterMs / 1000
+    return () => eventually(isServed, { ...waits, what: `${node.name} has the new certificate` })
+  }
+
+  /** Pulls, through CRI, a new image that only the holder has. */
+  async function pullFromPeer(): Promise<void> {
+    serial += 1
+    const name = `${madeUp}/team/app:${serial}`
+    await lab.import(0, name, await buildImage({ seed: name, layers: [{ sizeBytes: 50_000 }] }))
+    await waitHolders([puller], name, [holder], waits.timeoutMs)
+    using cri = openCri(lab.node(1).containerd.socket)
+    await cri.pull(name)
+  }
+
+  async function statusFor({ certPem: cert, keyPem: key }: KeyPair): Promise<number> {
+    return (await fetchRegistry(new URL('/v2/', holder.registryUrl), { ca: pki.serverCa.certPem, cert, key }))
+      .status
+  }
+
+  before(async () => {
+    lab = await startLab({ nodes: 2, started: 0, cri: true })
+    ;[holder, puller] = [lab.node(0).starling, lab.node(1).starling]
+    for (const node of [holder, puller]) {
+      const trust = { kubelet: k3sFilesIn(agentDir(node)) }
+      const health = { listen: `${node.address}:${healthPort}` }
+      await editConfig(node, (config) => ({ ...config, trust, health, manageHosts: true }))
+      node.launch()
+    }
+  })
+  after(() => lab?.[Symbol.asyncDispose]())
+
+  it('wait for their certificates, and share images although old versions give them one key', async () => {
+    for (const node of [holder, puller])
+      await eventually(() => node.logs().some(({ level }) => level === 'warn'), waits)
+    const { keyPem } = await pki.serving('any')
+    for (const node of [holder, puller]) await issue(node, { keyPem })
+    await lab.cluster.waitWhole([0, 1])
+    await eventually(async () => (await readiness(puller)) === 200, waits)
+    await pullFromPeer()
+    assert.match(await problemsOf(holder), new RegExp(`private key with ${puller.name}`))
+  })
+
+  it('renew their certificates while pulls continue', async () => {
+    const pids = [holder.pid, puller.pid]
+    let isDone = false
+    const renewals = await Promise.all([issue(holder), issue(puller)])
+    const renewed = Promise.all(renewals.map((isServed) => isServed())).finally(() => (isDone = true))
+    while (!isDone) await pullFromPeer()
+    await renewed
+    await pullFromPeer()
+    await eventually(async () => !/private key/.test(await problemsOf(holder)), waits)
+    assert.deepEqual([holder.pid, puller.pid], pids)
+  })
+
+  it('keep the last valid certificates while the files do not match, and report it', async () => {
+    const { clientKey } = k3sFilesIn(agentDir(puller))
+    const good = await readFile(clientKey)
+    await writeFile(clientKey, (await pki.client('other')).keyPem)
+    await eventually(async () => (await problemsOf(puller)).includes(clientKey), waits)
+    await pullFromPeer()
+    await writeFile(clientKey, good)
+  })
+
+  it('refuse every other certificate of the CA, even after trust.kubelet is removed from the file', async () => {
+    const others = [
+      await pki.client('', { name: 'system:kube-proxy' }),
+      await pki.client('', { name: 'system:admin', organization: 'system:masters' }),
+      await pki.client(puller.name, { organization: 'developers' }),
+    ]
+    const statuses = async () => Promise.all([await pki.client('node-9'), ...others].map(statusFor))
+    assert.deepEqual(await statuses(), [200, 403, 403, 403])
+    await editConfig(holder, (config) => ({ ...config, trust: { authority: '/etc/starling-authority' } }))
+    await eventually(async () => /trustKubelet.* need a restart/.test(await problemsOf(holder)), waits)
+    assert.deepEqual(await statuses(), [200, 403, 403, 403])
+  })
+
+  it('report a certificate that containerd rejects in readiness, status and check', async () => {
+    await (await issue(puller, { ips: ['192.0.2.1'] }))()
+    await eventually(
+      () =>
+        pullFromPeer().then(
+          () => false,
+          (error) => /x509/.test(String(error)),
+        ),
+      waits,
+    )
+    assert.equal(await readiness(puller), 503)
+    assert.match(await problemsOf(puller), /192\.0\.2\.1/)
+    const lines: CheckLine[] = await starling(puller, 'check')
+    const found = lines
+      .filter(({ what }) => what === 'certificates')
+      .map(({ verdict, cost }) => [verdict, cost])
+    assert.deepEqual(found, [['wrong', 'passed-by']])
+    await (await issue(puller))()
+    assert.equal(await readiness(puller), 200)
+  })
+
+  it('report a rejected configuration in a metric, and in starling status', async () => {
+    assert.equal(await puller.metric('starling_config_rejected'), 0)
+    await editConfig(puller, (config) => ({ ...config, private: 'Auto' }))
+    await eventually(async () => (await puller.metric('starling_config_rejected')) === 1, waits)
+    const { problems }: StatusView = await starling(puller, 'status')
+    assert.match(problems.join('\n'), /config\.yaml:\d+:\d+: private/)
+  })
+})
