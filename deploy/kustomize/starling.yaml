@@ -109,6 +109,7 @@ metadata:
     app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+  annotations: {starling/keys-outside-release: "true"}
 spec:
   selector:
     matchLabels:

@@ -3,7 +3,6 @@ import { readdirSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { CheckLine } from '../../lib/core/check-line.ts'
 import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
@@ -13,7 +12,9 @@ import {
   inStarling,
   installChart,
   provideStarling,
+  starlingOn,
   starlingPodOn,
+  whilePulling,
 } from '../support/kube/chart.ts'
 import { type KubeCluster, refusePod, runPod, startKubernetes } from '../support/kube/cluster.ts'
 import { importImage, pushImage, sleepingImage } from '../support/kube/images.ts'
@@ -23,6 +24,8 @@ import { endBy, runOrFail } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { htpasswd, pullSecret as secret } from '../support/upstream-registry.ts'
+import { helmKeysTests } from './kubernetes/helm-keys.ts'
+import { kubeletModeTests } from './kubernetes/kubelet-mode.ts'
 import { newNodeTests } from './kubernetes/new-node.ts'
 import { prePullTests } from './kubernetes/pre-pull.ts'
 
@@ -59,35 +62,13 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   const kubectl = (...args: readonly string[]) => cluster.control.kubectl(...args)
   const authority = () => kubectl('get', 'secret', 'starling-authority', ...inStarling, '-o', 'json')
   const podOn = (node: KubeMachine) => starlingPodOn(cluster, node)
-  const starling = async (node: KubeMachine, ...command: readonly string[]) => {
-    const words = ['exec', ...inStarling, await podOn(node), '--', 'starling', ...command, '--output', 'json']
-    return JSON.parse((await cluster.control.run('kubectl', words)).stdout)
-  }
+  const starling = (node: KubeMachine, ...command: readonly string[]) =>
+    starlingOn<unknown>(cluster, node, ...command)
   /** Names and checksums of the files that containerd reads. */
   const hostsFiles = (node: KubeMachine) =>
     node.type('sh', '-c', `find ${certsDir} -type f -exec sha256sum {} + | sort`)
   const keysOn = (node: KubeMachine) =>
     node.type('sh', '-c', "find /var/lib/starling -name '*.key' -o -name 'psk*' | sed 's#.*/##' | sort")
-  /** Pulls an image repeatedly through CRI while `act` runs. Every pull must succeed. */
-  const whilePulling = async (node: KubeMachine, act: () => Promise<void>) => {
-    let pulls = 0
-    let isDone = false
-    const pulling = (async () => {
-      for (; !isDone; pulls += 1) {
-        const id = await node.pull(registryImage)
-        const names = `$(ctr -n k8s.io images ls -q | grep -e registry.test/team/app -e ${id})`
-        await node.type('sh', '-c', `ctr -n k8s.io images rm --sync ${names}`)
-        await delay(200)
-      }
-    })()
-    try {
-      await Promise.race([act(), pulling])
-    } finally {
-      isDone = true
-      await pulling
-    }
-    assert.ok(pulls > 3, `only ${pulls} pulls`)
-  }
 
   before(async () => {
     if ('missing' in programs) return
@@ -129,6 +110,8 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await runPod(cluster, 'app', { image: localImage, on: second })
     await allShare(cluster)
   })
+
+  helmKeysTests(() => cluster)
 
   it('pre-pulls an image onto every node with starling spread in a pod', async () => {
     const image = 'registry.test/team/next:1'
@@ -244,7 +227,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   it('restarts its pods for a startup-only key, keeps node identities, and fails no pull', async () => {
     const [pod, keys] = [await podOn(second), JSON.parse(await authority()).data]
     const { peerId } = (await starling(second, 'status')) as StatusView
-    await whilePulling(second, async () => {
+    await whilePulling(second, registryImage, async () => {
       await installChart(cluster, '--set', 'config.log.level=debug')
       await kubectl('rollout', 'status', ...inStarling, 'daemonset/starling')
       await allShare(cluster)
@@ -255,7 +238,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   })
 
   it('rotates the PSK and the CAs through the Secret without a failed pull', async () => {
-    await whilePulling(second, async () => {
+    await whilePulling(second, registryImage, async () => {
       for (let step = 1; step <= 3; step += 1) {
         const rotate = [starlingBin, 'trust', 'secret', '--rotate']
         const next = await runOrFail(process.execPath, rotate, { input: await authority() })
@@ -289,17 +272,13 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await allShare(cluster)
   })
 
+  describe("with the kubelets' certificates", () => kubeletModeTests(() => cluster, registryImage))
+
   describe('with a startup taint, zones and a private registry', () => {
     const privatePort = 5444
     const values = () => [
       ...['--set', `startupTaint=true,zoneFromNode=true,private={registry.test:${privatePort}}`],
       ...['--set', 'updateStrategy.rollingUpdate.maxUnavailable=100%'],
-      // The cluster has no kube-proxy to route the API server's service address.
-      '--set-json',
-      `extraEnv=${JSON.stringify([
-        { name: 'KUBERNETES_SERVICE_HOST', value: cluster.registry.host.split(':')[0] },
-        { name: 'KUBERNETES_SERVICE_PORT', value: '6443' },
-      ])}`,
     ]
     before(async () => {
       await installChart(cluster, ...values())

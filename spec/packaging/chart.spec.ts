@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parseAllDocuments } from 'yaml'
 import { keysByEffect } from '../../lib/config/change-effects.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import { mirrorUrl } from '../../lib/config/hosts/hosts-toml.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { runToEnd } from '../support/processes.ts'
@@ -24,7 +25,11 @@ interface Manifest {
 }
 
 interface PodSpec {
-  readonly volumes: readonly { readonly name: string }[]
+  readonly volumes: readonly {
+    readonly name: string
+    readonly hostPath?: { readonly path: string }
+    readonly secret?: { readonly items?: unknown }
+  }[]
   readonly initContainers?: readonly { readonly name: string }[]
   readonly containers: readonly { readonly volumeMounts: readonly { readonly name: string }[] }[]
 }
@@ -78,10 +83,75 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.match(bare.stderr, /image\.repository is required/)
   })
 
-  it('generates no CA when rendered without a cluster, and names the command that does', async () => {
-    const { code, stderr } = await run('template', 'starling', chart, '--set', 'image.repository=starling')
-    assert.notEqual(code, 0)
-    assert.match(stderr, /starling trust secret/)
+  it('rejects values that the nodes would reject, with Helm 3 and 4', async () => {
+    const helm3 = await findOrFetch('helm3')
+    const mistakes = {
+      'private=Auto': /private/,
+      'config.log.level=verbose': /level/,
+      'config.flightPatience=1h': /flightPatience/,
+      'excludeReferences={(?!a)b}': /excludeReferences/,
+      'trust.certificates=kubelet,config.transfer.mode=auto': /transfer\.mode/,
+      'ports.health=5002': /ports/,
+      'config.trust.dir=/srv': /config\.trust/,
+      'config.embedded-registry=true': /embedded-registry/,
+      'config.transfer.stallTimeout=1s,config.registry.stallTimeout=1s': /stallTimeout/,
+    }
+    for (const program of [helm, helm3].flatMap((found) => ('path' in found ? [found.path] : []))) {
+      for (const [value, named] of Object.entries(mistakes)) {
+        const { code, stderr } = await runToEnd(program, ['template', chart, ...given, '--set', value])
+        assert.equal(code, 1, value)
+        assert.match(stderr, named)
+      }
+    }
+  })
+
+  it('renders no keys, but a Job that may only create their Secret', async () => {
+    const { stdout } = await render('--set', 'trust.existingSecret=')
+    const secrets = parse(stdout).filter(({ kind }) => kind === 'Secret')
+    assert.deepEqual(
+      secrets.map(({ metadata }) => metadata.name),
+      ['starling'],
+    )
+    assert.deepEqual(stdout.match(/kind: Job|verbs: .*\]/g), ['verbs: [create]', 'kind: Job'])
+  })
+
+  const kubeletMounts = {
+    kubeadm: ['/etc/kubernetes/pki/ca.crt', '/var/lib/kubelet/pki'],
+    k3s: ['/var/lib/rancher/k3s/agent'],
+    rke2: ['/var/lib/rancher/rke2/agent'],
+  }
+  for (const [name, paths] of Object.entries(kubeletMounts)) {
+    it(`with the kubelet certificates of ${name}, mounts them and the PSK, but no CA key`, async () => {
+      const preset = name === 'kubeadm' ? [] : ['--values', join(chart, 'presets', `${name}.yaml`)]
+      const manifests = parse((await render('--set', 'trust.certificates=kubelet', ...preset)).stdout)
+      const text =
+        manifests.find(({ stringData }) => stringData !== undefined)?.stringData?.['config.yaml'] ?? ''
+      const config = parseConfig(text, '/config.yaml', { hostname: 'pod', variables, role: 'agent' })
+      assert.equal(
+        mirrorUrl(config.registry.listen),
+        `https://${name === 'kubeadm' ? '[2001:db8::7]' : '127.0.0.1'}:5002`,
+      )
+      const { psk, ...files } = config.trustKubelet ?? assert.fail()
+      for (const file of Object.values(files))
+        assert.ok(paths.includes(file) || paths.includes(dirname(file)), file)
+      const volumes = manifests.find(({ kind }) => kind === 'DaemonSet')?.spec?.template?.spec.volumes ?? []
+      const mounted = volumes.flatMap(({ name, hostPath }) =>
+        name.startsWith('kubelet') ? [hostPath?.path] : [],
+      )
+      assert.deepEqual(mounted, paths)
+      assert.deepEqual(volumes.find(({ name }) => name === 'authority')?.secret?.items, [
+        { key: 'psk', path: basename(psk) },
+      ])
+    })
+  }
+
+  it('advises private in its notes until it is set', async () => {
+    const words = ['install', 'starling', chart, '--dry-run=client', ...given]
+    const advises = async (...args: string[]) =>
+      (await run(...words, ...args)).stdout.includes('--set private=auto')
+    assert.equal(await advises(), true)
+    assert.equal(await advises('--set', 'private={a.test}'), false)
+    assert.equal(await advises('--set', 'config.private=auto'), false)
   })
 
   it('prints notes on checking the rollout, building the image and cleaning up', async () => {
@@ -116,10 +186,9 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       log: 'log.level=debug',
       metrics: 'metrics.spegelNames=true',
       shutdownGraceMs: 'shutdownGrace=1s',
-      join: 'server=https://192.0.2.1:9345',
     }
-    // The role is set on the command line, and trustKubelet by a value that also changes the pod's volumes.
-    const all = Object.keys(atStart).concat('role', 'trustKubelet')
+    // The role is set on the command line, trustKubelet also changes the pod's volumes, and the chart rejects server.
+    const all = Object.keys(atStart).concat('role', 'trustKubelet', 'join')
     assert.deepEqual(all.sort(), [...keysByEffect('next start')].sort())
     const podWith = async (...args: string[]) =>
       parse((await render(...args)).stdout).find(({ kind }) => kind === 'DaemonSet')?.spec?.template
@@ -127,7 +196,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     for (const change of Object.values(atStart))
       assert.notDeepEqual(await podWith('--set', `config.${change}`), before, change)
     const followed =
-      'config.transfer.maxUploads=3,config.p2p.tcpOnly=true,resolveTags=false,mirrors.a\\.test.endpoint={}'
+      'config.transfer.upload.atOnce=3,config.p2p.udp=false,resolveTags=false,mirrors.a\\.test.endpoint={}'
     assert.deepEqual(await podWith('--set', followed), before)
   })
 

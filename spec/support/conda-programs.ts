@@ -10,11 +10,15 @@ const packages = {
   coredns: 'coredns=1',
   etcd: 'etcd=3',
   helm: 'kubernetes-helm=4',
+  helm3: 'kubernetes-helm=3',
   'kube-apiserver': 'kubernetes-server=1.34',
   'kube-controller-manager': 'kubernetes-server=1.34',
   'kube-scheduler': 'kubernetes-server=1.34',
   kubelet: 'kubernetes-node=1.34',
 } as const
+
+/** Programs that are cached under another name than in their package. */
+const packagedNames: Readonly<Record<string, string>> = { helm3: 'helm' }
 
 export type CondaProgram = keyof typeof packages
 
@@ -31,7 +35,8 @@ async function fetchPackage(manager: string, wanted: string): Promise<void> {
     const words = ['create', '--yes', '--prefix', join(dir, 'root'), ...channel, '--no-deps', wanted]
     await runOrFail(manager, words, { env, timeoutMs: 3 * 60_000 })
     for (const [name, of] of Object.entries(packages))
-      if (of === wanted) await rename(join(dir, 'root', 'bin', name), join(cacheDir, name))
+      if (of === wanted)
+        await rename(join(dir, 'root', 'bin', packagedNames[name] ?? name), join(cacheDir, name))
   } finally {
     forget()
     await rm(dir, { recursive: true, force: true })

@@ -54,8 +54,13 @@ ports:
 dataDir: /var/lib/starling
 
 trust:
-  # A Secret with server-ca.crt, server-ca.key, client-ca.crt, client-ca.key and psk, as printed by `starling trust secret`.
-  # Required for `helm template` and Argo CD. If empty, the chart generates a Secret and keeps it.
+  # self-issued: every node has the keys of Starling's CAs, and issues its own certificates.
+  # kubelet: every node uses its kubelet's certificates, and the Secret holds only the pre-shared key.
+  certificates: self-issued
+  # The kubelet's files on the nodes: serverCa, clientCa, servingCert, servingKey, clientCert and clientKey. They default to
+  # kubeadm's paths. Set loopback to true if the serving certificate is valid for 127.0.0.1.
+  kubelet: {}
+  # A Secret as printed by `starling trust secret`. If empty, a Job creates one, which Helm never changes or deletes.
   existingSecret: ""
 
 # The key of a taint that each pod removes from its own Node once it can pull from peers. Your node pools must set it.

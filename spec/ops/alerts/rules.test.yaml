@@ -138,3 +138,12 @@ tests:
       - { series: 'starling_unreachable_registries{job="s", instance="b"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: [{ labels: 'ALERTS{alertname="StarlingRegistryUnreachable", alertstate="firing", job="s", severity="warning"}', value: 1 }] }
+
+  - name: a node rejects a changed file, and another one only briefly
+    interval: 1m
+    input_series:
+      - { series: 'starling_ready{job="s", instance="a"}', values: '1x60' }
+      - { series: 'starling_config_rejected{job="s", instance="a"}', values: '0x9 1x50' }
+      - { series: 'starling_config_rejected{job="s", instance="b"}', values: '0x27 1x32' }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: [{ labels: 'ALERTS{alertname="StarlingConfigRejected", alertstate="firing", instance="a", job="s", severity="critical"}', value: 1 }] }

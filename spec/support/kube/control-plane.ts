@@ -3,6 +3,8 @@ import { generateKeyPairSync, randomBytes } from 'node:crypto'
 import { closeSync, openSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { KeyPair } from '../../../lib/core/credentials.ts'
+import { makeForeignCertificate } from '../../trust/foreign-pki.ts'
 import { eventually } from '../eventually.ts'
 import { endBy, type Outcome, runToEnd, startOwned } from '../processes.ts'
 import type { KubePrograms } from './programs.ts'
@@ -11,8 +13,10 @@ import type { KubePrograms } from './programs.ts'
 export interface ControlPlane extends AsyncDisposable {
   /** A kubeconfig with all rights. */
   readonly kubeconfig: string
+  /** The CA that signs approved certificate requests. */
+  readonly ca: KeyPair
   /** Never throws for the exit code. */
-  run(program: 'kubectl' | 'helm', args: readonly string[], input?: string): Promise<Outcome>
+  run(program: 'kubectl' | 'helm' | 'helm3', args: readonly string[], input?: string): Promise<Outcome>
   /** Returns the output. @throws Error if the command fails */
   kubectl(...args: readonly string[]): Promise<string>
   /** Starts a long-running kubectl command with its standard output piped. It ends with the cluster at the latest. */
@@ -35,7 +39,8 @@ function apiServerFlags(dir: string, address: string): string[] {
     `--service-account-key-file=${join(dir, 'accounts.key')}`,
     '--service-cluster-ip-range=10.250.0.0/16',
     '--kubelet-preferred-address-types=InternalIP',
-    '--authorization-mode=RBAC',
+    '--authorization-mode=Node,RBAC',
+    `--client-ca-file=${join(dir, 'ca.crt')}`,
     '--allow-privileged',
     `--admission-control-config-file=${join(dir, 'admission.json')}`,
     `--token-auth-file=${join(dir, 'tokens.csv')}`,
@@ -116,6 +121,14 @@ export async function startControlPlane(
   const secret = { mode: 0o600 }
   await writeFile(accounts, privateKey.export({ type: 'pkcs1', format: 'pem' }).toString(), secret)
   await writeFile(join(dir, 'tokens.csv'), `${token},admin,admin,system:masters\n`, secret)
+  const ca = await makeForeignCertificate({
+    name: 'kubernetes',
+    ca: {},
+    key: 'rsa2048',
+    notAfterMs: Date.now() + 3650 * 86_400_000,
+  })
+  await writeFile(join(dir, 'ca.crt'), ca.certPem)
+  await writeFile(join(dir, 'ca.key'), ca.keyPem, secret)
   await writeFile(config, kubeconfig(address, token), secret)
   await writeFile(join(dir, 'admission.json'), JSON.stringify(admission))
   await writeFile(join(dir, 'Corefile'), corefile(address, config, hosts))
@@ -140,6 +153,7 @@ export async function startControlPlane(
     }
   const controlPlane: ControlPlane = {
     kubeconfig: config,
+    ca,
     run,
     kubectl: orFail('kubectl'),
     startKubectl(...args) {
@@ -170,6 +184,8 @@ export async function startControlPlane(
   const common = [`--kubeconfig=${config}`, '--leader-elect=false', `--bind-address=${address}`]
   const keys = [
     `--service-account-private-key-file=${accounts}`,
+    `--cluster-signing-cert-file=${join(dir, 'ca.crt')}`,
+    `--cluster-signing-key-file=${join(dir, 'ca.key')}`,
     `--root-ca-file=${join(dir, 'certs', 'apiserver.crt')}`,
   ]
   start('kube-controller-manager', ...common, ...keys)

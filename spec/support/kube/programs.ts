@@ -6,6 +6,7 @@ const fetched = [
   'coredns',
   'etcd',
   'helm',
+  'helm3',
   'kube-apiserver',
   'kube-controller-manager',
   'kube-scheduler',

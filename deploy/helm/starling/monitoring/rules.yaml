@@ -104,6 +104,16 @@ groups:
             Reason: {{ $labels.reason }}. Pods may get private images without credentials, or public images may be unavailable
             during a registry outage. Run `starling check` on that node for the details and the fix.
 
+      - alert: StarlingConfigRejected
+        expr: starling_config_rejected > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejected a changed configuration or trust file"
+          description: >-
+            The node keeps its previous settings, so a change such as `private` has no effect, and its next restart will fail. Run
+            `starling status` on the node for the file, the line and the fix.
+
       - alert: StarlingRegistryUnreachable
         expr: max by (job) (starling_unreachable_registries) > 0
         for: 10m

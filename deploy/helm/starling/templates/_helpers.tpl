@@ -26,13 +26,57 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if $image.digest }}{{ $repository }}@{{ $image.digest }}{{ else }}{{ $repository }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
+{{- /* Not empty if the nodes use their kubelets' certificates. */}}
+{{- define "starling.usesKubelet" -}}
+{{- if eq (.Values.trust.certificates | default "") "kubelet" }}true{{ end }}
+{{- end }}
+
+{{- /* The name of the Secret with the cluster's keys. */}}
 {{- define "starling.authority" -}}
-{{- .Values.trust.existingSecret | default "starling-authority" -}}
+{{- .Values.trust.existingSecret | default (include "starling.usesKubelet" . | empty | ternary "starling-authority" "starling-psk") -}}
+{{- end }}
+
+{{- /* The kubelet's files. The defaults are here because `helm upgrade --reuse-values` ignores new ones in values.yaml. */}}
+{{- define "starling.kubeletFiles" -}}
+{{- $ca := "/etc/kubernetes/pki/ca.crt" }}
+{{- $serving := "/var/lib/kubelet/pki/kubelet-server-current.pem" }}
+{{- $client := "/var/lib/kubelet/pki/kubelet-client-current.pem" }}
+{{- $files := dict "serverCa" $ca "clientCa" $ca "servingCert" $serving "servingKey" $serving "clientCert" $client "clientKey" $client }}
+{{- toYaml (mergeOverwrite $files (omit (.Values.trust.kubelet | default dict) "loopback")) }}
+{{- end }}
+
+{{- /*
+The host paths that contain the kubelet's files, with their types. Certificates are mounted by directory, because a renewal
+replaces the file. A CA elsewhere is mounted alone, because on a control plane node its key is next to it.
+*/}}
+{{- define "starling.kubeletMounts" -}}
+{{- $mounts := dict }}
+{{- if include "starling.usesKubelet" . }}
+{{- $files := include "starling.kubeletFiles" . | fromYaml }}
+{{- range omit $files "serverCa" "clientCa" }}{{ $_ := set $mounts (dir .) "Directory" }}{{ end }}
+{{- range pick $files "serverCa" "clientCa" }}{{ if not (hasKey $mounts (dir .)) }}{{ $_ := set $mounts . "File" }}{{ end }}{{ end }}
+{{- end }}
+{{- toYaml $mounts }}
+{{- end }}
+
+{{- /* Not empty if this upgrade replaces an earlier chart, which stored the keys in every revision and did not annotate the DaemonSet. */}}
+{{- define "starling.replacesEarlierChart" -}}
+{{- if .Release.IsUpgrade }}
+{{- with lookup "apps/v1" "DaemonSet" (include "starling.namespace" .) (include "starling.name" .) }}
+{{- if not (dig "metadata" "annotations" "starling/keys-outside-release" "" .) }}true{{ end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- /* The key of the startup taint, or nothing if the feature is disabled. */}}
 {{- define "starling.startupTaint" -}}
 {{- with .Values.startupTaint }}{{ kindIs "string" . | ternary . "startup-taint.cluster-autoscaler.kubernetes.io/starling" }}{{ end }}
+{{- end }}
+
+{{- define "starling.tolerations" -}}
+{{- $tolerations := .Values.tolerations | default list }}
+{{- with include "starling.startupTaint" . }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}
+{{- toYaml $tolerations }}
 {{- end }}
 
 {{- /* The config.yaml of every node. Keys in .Values.config take precedence. */}}
@@ -54,6 +98,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   "excludeReferences" .Values.excludeReferences
   "resolveTags" .Values.resolveTags
 }}
+{{- if include "starling.usesKubelet" . }}
+{{- $files := set (include "starling.kubeletFiles" . | fromYaml) "psk" "/etc/starling-authority/psk" }}
+{{- $_ := set $own "trust" (dict "kubelet" $files) }}
+{{- /* Containerd connects to the listen address, which must be in the certificate. Brackets suit both IP versions. */}}
+{{- if not (.Values.trust.kubelet | default dict).loopback }}
+{{- $_ := set $own.registry "listen" (printf "[${NODE_IP}]:%v" .Values.ports.registry) }}
+{{- end }}
+{{- end }}
 {{- with .Values.private }}
 {{- $_ := set $own "private" . }}
 {{- end }}
@@ -78,6 +130,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "starling.startChecksum" -}}
 {{- $config := include "starling.config" . | fromYaml }}
 {{- $keys := pick $config "node" "dataDir" "ops" "health" "log" "metrics" "shutdownGrace" "server" "token" "tokenFile" }}
+{{- with $config.trust.kubelet }}{{ $_ := set $keys "kubelet" . }}{{ end }}
 {{- dict "keys" $keys "authority" $config.trust.authority | toJson | sha256sum }}
 {{- end }}
 

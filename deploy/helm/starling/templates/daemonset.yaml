@@ -1,7 +1,6 @@
 {{- $containerd := .Values.containerd }}
 {{- $startupTaint := include "starling.startupTaint" . }}
-{{- $tolerations := .Values.tolerations | default list }}
-{{- if $startupTaint }}{{ $tolerations = append $tolerations (dict "key" $startupTaint "operator" "Exists") }}{{ end }}
+{{- $kubeletMounts := include "starling.kubeletMounts" . | fromYaml }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -45,6 +44,7 @@ metadata:
   name: {{ include "starling.name" . }}
   namespace: {{ include "starling.namespace" . }}
   labels: {{- include "starling.labels" . | nindent 4 }}
+  annotations: {starling/keys-outside-release: "true"}
 spec:
   selector:
     matchLabels: {{- include "starling.selector" . | nindent 6 }}
@@ -63,7 +63,7 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       priorityClassName: {{ .Values.priorityClassName | quote }}
-      tolerations: {{- toYaml $tolerations | nindent 8 }}
+      tolerations: {{- include "starling.tolerations" . | nindent 8 }}
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
@@ -148,10 +148,13 @@ spec:
             {{- if $containerd.dockerCerts }}
             - {name: docker-certs, mountPath: /etc/docker/certs.d, readOnly: true}
             {{- end }}
+            {{- range $index, $path := keys $kubeletMounts | sortAlpha }}
+            - {name: kubelet-{{ $index }}, mountPath: {{ quote $path }}, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: config, secret: {secretName: {{ include "starling.name" . }}, defaultMode: 0400}}
-        - {name: authority, secret: {secretName: {{ include "starling.authority" . }}, defaultMode: 0400}}
+        - {name: authority, secret: {secretName: {{ include "starling.authority" . }}, defaultMode: 0400{{ if $kubeletMounts }}, items: [{key: psk, path: psk}]{{ end }}}}
         - {name: run, emptyDir: {medium: Memory}}
         - {name: data, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
         - {name: socket, hostPath: {path: {{ dir $containerd.socket }}, type: Directory}}
@@ -162,5 +165,8 @@ spec:
         {{- end }}
         {{- if $containerd.dockerCerts }}
         - {name: docker-certs, hostPath: {path: /etc/docker/certs.d, type: DirectoryOrCreate}}
+        {{- end }}
+        {{- range $index, $path := keys $kubeletMounts | sortAlpha }}
+        - {name: kubelet-{{ $index }}, hostPath: {path: {{ quote $path }}, type: {{ get $kubeletMounts $path }}}}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
