@@ -18,6 +18,7 @@ import { createProbeServer } from '../ops/probe-server.ts'
 import { createOpsServer } from '../ops/server.ts'
 import { peerActions } from '../routing/quarantine/release.ts'
 import { RecentRequests } from '../routing/recent-requests.ts'
+import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
 import { createSystemRng, systemClock } from '../system/clock.ts'
 import { lockDataDir } from '../system/data-dir.ts'
 import { ServiceStack } from '../system/service-stack.ts'
@@ -112,18 +113,15 @@ export async function startNode(
           })
         : undefined
     if (agent !== undefined) running.add(agent)
-    const issued =
-      config.trustAuthority === undefined
-        ? undefined
-        : await (await import('../supervisor/own-certificates.ts')).keepOwnCertificates(
-            config.trustAuthority,
-            { ...common, changed: () => void settings.reload() },
-          )
+    const issued = await keepIssuedFiles({ ...common, signal, changed: () => void settings.reload() })
     if (issued !== undefined) running.add(issued)
 
     const copies = createCopyGuard(common)
-    const loadTrust = async ({ trust, node }: NodeConfig) =>
-      issued?.unsaved?.() ?? loadCredentials(trust, node.name, clock.wallMs())
+    const loadTrust = async ({ trust, node }: NodeConfig) => ({
+      ...(issued?.unsaved?.() ?? (await loadCredentials(trust, node.name, clock.wallMs()))),
+      // A reload that removes trust.kubelet leaves the Kubernetes CAs in place, so it must not lift this restriction.
+      ...(config.trustKubelet !== undefined && { kubeletsOnly: true }),
+    })
     const credentials = agent?.credentials ?? createValue(await loadTrust(config))
     const isSelfRevoked = () => {
       const { peerId, revocations = [] } = credentials.current()
@@ -320,6 +318,18 @@ export async function startNode(
     if (!isDuplicate) await withdrawAfterFailedStart(config, log)
     throw error
   }
+}
+
+/** Maintains the trust files of a node with `trust.authority` or `trust.kubelet`. */
+async function keepIssuedFiles(options: OwnCertificatesOptions & { readonly signal: AbortSignal }) {
+  const { trustAuthority, trustKubelet } = options.config
+  if (trustAuthority !== undefined)
+    return (await import('../supervisor/own-certificates.ts')).keepOwnCertificates(trustAuthority, options)
+  if (trustKubelet === undefined) return undefined
+  return (await import('../supervisor/kubelet-certificates.ts')).keepKubeletCertificates(
+    trustKubelet,
+    options,
+  )
 }
 
 /** The data directory, and the content directory if the node reads it directly. */

@@ -46,22 +46,36 @@ export async function keepOwnCertificates(
   authorityDir: string,
   options: OwnCertificatesOptions,
 ): Promise<OwnCertificates> {
-  const { log, changed } = options
   const jitter = options.rng.next()
   const folder = new IssuedFolder(options)
   const keep = () => renewOwnCertificates(authorityDir, options, jitter, folder)
   await keep()
+  return keepRenewing('trust.authority', keep, folder, options)
+}
+
+/**
+ * Calls `renew` periodically. A failure is reported, and the current certificates stay in use.
+ * @param source the configuration key that the files come from
+ * @param renew updates `folder`, and returns whether the node must reload its credentials
+ */
+export function keepRenewing(
+  source: string,
+  renew: () => Promise<boolean>,
+  folder: IssuedFolder,
+  options: Pick<OwnCertificatesOptions, 'config' | 'log' | 'changed'>,
+): OwnCertificates {
+  const { log, changed } = options
   let problem: string | undefined
   const poll = new Poll(pollIntervalMs, async () => {
     try {
-      if (await keep()) {
-        log.info({ authorityDir }, "updated this node's certificates from trust.authority")
+      if (await renew()) {
+        log.info({ source }, "updated this node's certificates")
         changed()
       }
       problem = undefined
     } catch (error) {
-      const message = `trust.authority cannot be used; keeping the current certificates: ${describeError(error)}`
-      if (message !== problem) log.error({ authorityDir }, message)
+      const message = `${source} cannot be used; keeping the current certificates: ${describeError(error)}`
+      if (message !== problem) log.error({ source }, message)
       problem = message
     }
   })

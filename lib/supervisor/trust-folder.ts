@@ -11,6 +11,7 @@ import { commonNameOf } from '../trust/common-name.ts'
 import { checkCredentials } from '../trust/files.ts'
 import { folderError, writeFolder } from '../trust/folder.ts'
 import { makeIdentityPem, readIdentity } from '../trust/identity.ts'
+import { kubeletOf } from '../trust/kubelet-names.ts'
 import {
   formatRevocations,
   mergeRevocations,
@@ -48,7 +49,9 @@ export function belongsToAnotherNode(
 ): boolean {
   try {
     const [leaf] = readCertificates(clientCert)
-    return leaf !== undefined && subjectOf(leaf).toLowerCase() !== commonNameOf(nodeName).toLowerCase()
+    if (leaf === undefined) return false
+    const owner = commonNameOf(kubeletOf(leaf) ?? subjectOf(leaf))
+    return owner.toLowerCase() !== commonNameOf(nodeName).toLowerCase()
   } catch {
     // An unreadable certificate is reissued for the existing keys.
     return false
