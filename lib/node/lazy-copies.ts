@@ -54,6 +54,8 @@ export class LazyCopies implements Service {
   readonly #file: StateFile<readonly Layer[]>
   readonly #stopped = new AbortController()
   #readMs = Number.NEGATIVE_INFINITY
+  /** Reads can arrive before `start`, and must not overwrite the saved queue. */
+  #isLoaded = false
   #working: Promise<void> | undefined
 
   constructor(options: LazyCopiesOptions) {
@@ -72,6 +74,8 @@ export class LazyCopies implements Service {
 
   async start(): Promise<void> {
     for (const layer of (await this.#file.load()) ?? []) this.#add(layer)
+    this.#isLoaded = true
+    if (this.#pending.size > 0) this.#changed()
   }
 
   async stop(): Promise<void> {
@@ -100,7 +104,7 @@ export class LazyCopies implements Service {
 
   #changed(): void {
     this.#options.metrics.set('starling_lazy_layers_pending', this.#pending.size)
-    void this.#file.save(() => [...this.#pending.values()].map(({ layer }) => layer))
+    if (this.#isLoaded) void this.#file.save(() => [...this.#pending.values()].map(({ layer }) => layer))
   }
 
   async #work(): Promise<void> {
