@@ -21,6 +21,7 @@ export interface TransferDocument {
   readonly stallTimeout?: string | undefined
   readonly stripeThreshold?: string
   readonly stripeWidth?: number
+  readonly metered?: boolean
   readonly lazyPulls?: boolean
   readonly lazyMaxDiskPercent?: number
   readonly upload?: FlowDocument
@@ -62,6 +63,10 @@ export const transferSection = section('Transfers between nodes', {
     default: '8MiB',
   }),
   stripeWidth: integer('Maximum number of holders for one blob', 4, 1, 16),
+  metered: flag(
+    'Stay with any peer that delivers data, however slowly, instead of using the registry',
+    false,
+  ),
   lazyPulls: flag(
     'Let a lazy snapshotter mount layers from peers; running containers then depend on this node',
     false,
@@ -86,6 +91,7 @@ export function normaliseTransfer(given: TransferDocument = {}): TransferConfig 
     quarantineMs: milliseconds(document.quarantine),
     stripeThresholdBytes: parseSizeBytes(document.stripeThreshold) ?? 0,
     stripeWidth: document.stripeWidth,
+    metered: document.metered,
     lazyPulls: document.lazyPulls,
     lazyMaxDiskPercent: document.lazyMaxDiskPercent,
     upload: normaliseFlow(document.upload),

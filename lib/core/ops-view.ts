@@ -9,7 +9,7 @@ import type { CheckLine } from './check-line.ts'
 import type { RegistrySummary } from './cluster.ts'
 import type { ResolveTags } from './config.ts'
 import type { StoreStatus } from './content-store.ts'
-import type { PeerShare, RequestSource, WhereCode } from './lookup.ts'
+import type { AvoidCause, PeerShare, RequestSource, WhereCode } from './lookup.ts'
 import type { MemberState } from './peer.ts'
 import type { PrivateProblem } from './private-problem.ts'
 import type { SpreadsView } from './spread.ts'
@@ -111,6 +111,15 @@ export interface PeerFlightView {
   readonly sizeBytes: number | null
 }
 
+/** A peer that is avoided as a source for a while. */
+export interface AvoidedView {
+  readonly cause: AvoidCause
+  /** The cause and its effect, in one sentence. */
+  readonly reason: string
+  readonly since: string
+  readonly until: string
+}
+
 /** A peer that is quarantined for sending corrupt data. */
 export interface QuarantineView {
   readonly name: string
@@ -196,6 +205,8 @@ export interface PeerView {
   readonly connected: boolean
   /** Present if this node has quarantined the peer. */
   readonly quarantine?: QuarantineView
+  /** Present while this node avoids the peer as a source. */
+  readonly avoided?: AvoidedView
   /** The peer's roles in shared downloads, if any are known. */
   readonly flights?: readonly PeerFlightView[]
 }

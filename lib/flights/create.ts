@@ -5,21 +5,10 @@ import type { Settings } from '../core/settings.ts'
 import { defaultFlightSettings } from './planner/settings.ts'
 import { createFlightsService, type FlightsOptions, type FlightsService } from './service.ts'
 
-const holderSample = 4
-
 export interface FlightsParts
   extends Pick<
     FlightsOptions,
-    | 'datagrams'
-    | 'rpc'
-    | 'store'
-    | 'maxConcurrentUploads'
-    | 'lowestBytesPerSecond'
-    | 'onBadParent'
-    | 'isDegraded'
-    | 'clock'
-    | 'log'
-    | 'metrics'
+    'datagrams' | 'rpc' | 'store' | 'maxConcurrentUploads' | 'sources' | 'clock' | 'log' | 'metrics'
   > {
   readonly peerId: PeerId
   readonly membership: MembershipService
@@ -41,7 +30,6 @@ export function createNodeFlights(parts: FlightsParts): FlightsService {
     isEnabled: (registry) =>
       isMirrored(settings.current().mirrors, registry) && settings.current().flights?.(registry) !== false,
     hasLocal: (registry, digest) => catalog.hasLocal(registry, digest),
-    holdersOf: ({ registry, digest }) => catalog.findHolders(registry, digest, holderSample).peers,
     settings: { patienceMs: config.flightPatienceMs ?? defaultFlightSettings.patienceMs },
     log: parts.log.child({ part: 'flights' }),
   })

@@ -1,11 +1,9 @@
-import { toCandidate } from '../core/candidate.ts'
-import type { LookupAnswer, LookupQuery } from '../core/lookup.ts'
-import { isReachable, type Member } from '../core/peer.ts'
+import type { Candidate, LookupAnswer, LookupQuery } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { maxNamedPeers } from './planner/messages.ts'
 import type { FlightsService } from './service.ts'
 
-/** With more holders than this, nodes download directly instead of forming a tree. */
+/** With more healthy holders than this in their zone, nodes download directly instead of forming a tree. */
 const maxArrangedHolders = 3
 
 /**
@@ -16,7 +14,7 @@ export async function withSharedDownload(
   query: LookupQuery,
   answer: LookupAnswer,
   flights: Pick<FlightsService, 'holdersFor' | 'serves'>,
-  memberOf: (peerId: PeerId) => Member | undefined,
+  peers: { parentOf(peerId: PeerId): Candidate | undefined; isHealthyAndNear(peerId: PeerId): boolean },
 ): Promise<LookupAnswer> {
   const { target, fromPeer, claim } = query
   const { registry } = answer
@@ -28,23 +26,23 @@ export async function withSharedDownload(
     return { found: true, registry, digest, local: false, candidates: [], holders: 0, flight: 'serve' }
   }
   if (claim === undefined) return answer
-  if (answer.found ? answer.local || answer.holders > maxArrangedHolders : answer.miss !== 'no-holder')
-    return answer
+  if (answer.found ? answer.local : answer.miss !== 'no-holder') return answer
   const { lost } = claim
   const known = answer.found ? answer.candidates.filter(({ peer }) => !lost.includes(peer.peerId)) : []
   const holders = known.map(({ peer }) => peer.peerId)
-  const chosen = await flights.holdersFor(key, { ...claim, holders })
+  const nearHolders = holders.filter((peerId) => peers.isHealthyAndNear(peerId)).length
+  if (nearHolders > maxArrangedHolders) return answer.found ? { ...answer, candidates: known } : answer
+  const chosen = await flights.holdersFor(key, { ...claim, holders, hasNearHolder: nearHolders > 0 })
   const shared = { found: true, registry, digest, local: false, holders: holders.length } as const
   if (chosen === 'requeue') return { ...shared, candidates: [], flight: 'requeue' }
   const [first] = chosen
   if (first !== undefined && !holders.includes(first)) {
-    const parent = memberOf(first)
-    if (parent !== undefined && isReachable(parent.state) && parent.record.registryPort !== 0)
-      return { ...shared, candidates: [toCandidate(parent)], flight: 'follow' }
+    const parent = peers.parentOf(first)
+    if (parent !== undefined) return { ...shared, candidates: [parent], flight: 'follow' }
     // This node cannot use the parent, so the steward must assign another one or make this node the leader.
     if (!lost.includes(first) && lost.length < maxNamedPeers) {
       const again = { ...query, claim: { ...claim, lost: [...lost, first] } }
-      return withSharedDownload(again, answer, flights, memberOf)
+      return withSharedDownload(again, answer, flights, peers)
     }
   }
   if (answer.found) {

@@ -2,7 +2,7 @@
 // and this service connects it to timers, the network and containerd's downloads.
 
 import type { Digest } from '../core/digest.ts'
-import type { FlightNote } from '../core/lookup.ts'
+import type { FlightNote, ParentView, TransferProgress, WaitingRequest } from '../core/lookup.ts'
 import type { DatagramTransport, PeerRpc } from '../core/messaging.ts'
 import type { FlightView } from '../core/ops-view.ts'
 import type { Member, MemberChange } from '../core/peer.ts'
@@ -10,7 +10,7 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
 import { type DownloadStore, Downloads } from './downloads.ts'
 import { Claimant } from './planner/claimant.ts'
-import type { ClaimantEffect, ClaimantEvent } from './planner/claimant-events.ts'
+import type { ClaimantEffect, ClaimantEvent, SourceModel } from './planner/claimant-events.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
@@ -19,10 +19,8 @@ import { Stewards } from './stewards.ts'
 import { FlightTransport } from './transport.ts'
 import { flightViews } from './views.ts'
 
-/** Where there are holders, smaller blobs are read from them without a claim, which would take as long as the blob. */
+/** Where this zone has holders, smaller blobs are read from them without a claim, which would take as long as the blob. */
 const arrangedFromBytes = 4 * 2 ** 20
-/** A lower rate limit, divided among a node's transfers, looks like a slow link. */
-const throttledBytesPerSecond = 4 * 2 ** 20
 const tickMs = 1000
 /** The maximum number of children, unless the upload limit is lower. */
 const maxSlots = 4
@@ -41,18 +39,11 @@ export interface FlightsOptions {
   /** Are flights on for this registry? */
   readonly isEnabled: (registry: string) => boolean
   readonly hasLocal: (registry: string, digest: Digest) => boolean
-  /** Some of the live peers that have the complete blob. */
-  readonly holdersOf?: (key: FlightKey) => readonly PeerId[]
-  /** Whether this peer has recently delayed a transfer. */
-  readonly isDegraded?: (peerId: PeerId) => boolean
+  readonly sources: SourceModel
   readonly datagrams: DatagramTransport
   readonly rpc: PeerRpc
   /** The limit on concurrent uploads. */
   readonly maxConcurrentUploads: () => number
-  /** The lowest configured rate limit. Peers are assumed to have the same limits. */
-  readonly lowestBytesPerSecond?: () => number
-  /** Called when a parent delays a download, so that the peer is also avoided as a holder and as a steward. */
-  readonly onBadParent?: (peerId: PeerId, cause: 'slow' | 'unresponsive') => void
   readonly store: DownloadStore
   readonly settings?: Partial<FlightSettings>
   readonly clock: Clock
@@ -63,6 +54,8 @@ export interface FlightsOptions {
 export interface KnownHolders {
   /** Nodes that have the whole blob. */
   readonly holders: readonly PeerId[]
+  /** One of them is healthy and in this node's zone. */
+  readonly hasNearHolder: boolean
   /** The parents that have already failed this request. */
   readonly lost: readonly PeerId[]
   /** The blob's size, if a manifest stated it. */
@@ -78,30 +71,26 @@ export interface FlightsService extends Service {
    * timeout and never rejects.
    */
   holdersFor(blob: FlightKey, known: KnownHolders): Promise<readonly PeerId[] | 'requeue'>
-  /** Counts data that containerd received for a blob, unless a flight already counts it. */
-  received(blob: FlightKey, bytes: number): void
+  /** See `Claimant.watch`. */
+  watch(progress: TransferProgress, uploadRate: number | undefined): ParentView | 'lost' | undefined
+  /** See `RegistryControl.commitEarly`. */
+  commitEarly(request: WaitingRequest): number | undefined
   /** Whether this node is downloading the blob, so that peers may read it here. */
   serves(key: FlightKey): boolean
-  note(note: FlightNote): Promise<'alive' | 'lost'>
+  note(note: FlightNote): Promise<void>
   memberChanged(change: MemberChange): void
   views(): FlightView[]
 }
 
 export function createFlightsService(options: FlightsOptions): FlightsService {
-  const { self, memberOf, isEnabled, isDegraded = () => false, clock, log, metrics } = options
+  const { self, memberOf, isEnabled, sources, clock, log, metrics } = options
   const settings = { ...defaultFlightSettings, ...options.settings }
   const stewards = new Stewards(options)
   const steward = new Steward(settings, zoneOf)
   const claimant = new Claimant(settings, {
     stewardsOf: (key) => stewards.of(key),
     isHeld: ({ registry, digest }) => options.hasLocal(registry, digest),
-    hasOtherHolder: (key, parent) =>
-      options
-        .holdersOf?.(key)
-        .some((peerId) => peerId !== parent && peerId !== self && !isDegraded(peerId)) === true,
-    isDegraded,
-    isThrottled: () =>
-      (options.lowestBytesPerSecond?.() ?? throttledBytesPerSecond) < throttledBytesPerSecond,
+    sources,
   })
   const downloads = new Downloads(options.store)
   /** Requests that wait for a verdict, by number. */
@@ -239,12 +228,12 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       waiting.clear()
       await downloads.close()
     },
-    async holdersFor(key, { lost, holders, sizeBytes, canRequeue }) {
-      const isSmall = (size: number) => holders.length > 0 && size < arrangedFromBytes
+    async holdersFor(key, { lost, holders, hasNearHolder, sizeBytes, canRequeue }) {
+      const isSmall = (size: number) => hasNearHolder && size < arrangedFromBytes
       // A size from the manifest avoids a file system lookup.
       const isKnownSmall = sizeBytes !== undefined && isSmall(sizeBytes)
       // After a lost parent, a complete copy is safer than another peer that may depend on the same source.
-      const prefersHolders = lost.length > 0 && holders.some((peerId) => !isDegraded(peerId))
+      const prefersHolders = lost.length > 0 && hasNearHolder
       if (!running || !isEnabled(key.registry) || isKnownSmall || prefersHolders) return holders
       const seen = await glance(key)
       // The service stopped during the lookup, so no verdict would arrive.
@@ -274,16 +263,11 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       if (parent === 'requeue') return 'requeue'
       return parent === undefined ? holders : [parent, ...holders.filter((holder) => holder !== parent)]
     },
-    received(key, bytes) {
-      if (!claimant.hasRole(key)) claimant.received(bytes, clock.monotonicMs())
-    },
+    watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, clock.monotonicMs()),
+    commitEarly: (request) => claimant.commitEarly(request),
     serves: (key) => isEnabled(key.registry) && claimant.serves(key),
     async note({ registry, digest, parent, what, bytes }) {
       const key = { registry, digest }
-      if (what === 'running') return claimant.watch(key, parent, bytes, clock.monotonicMs())
-      if (claimant.hasSilentParent(key, parent, clock.monotonicMs()))
-        options.onBadParent?.(parent, 'unresponsive')
-      else if (claimant.avoids(parent, clock.monotonicMs())) options.onBadParent?.(parent, 'slow')
       metrics.count('starling_flight_bytes_total', {}, bytes)
       if (what === 'wrong') {
         const node = memberOf(parent)?.record.name
@@ -292,7 +276,6 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
         await look(key)
         step({ type: 'wrong', key })
       }
-      return 'alive'
     },
     memberChanged({ member }) {
       stewards.changed()

@@ -97,8 +97,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
     if (candidates.length === 0) return undefined
     // Split the timeout, so that one unresponsive holder leaves time for the next.
     const shareMs = timeoutMs / candidates.length
-    const open: PeerClient['open'] = (request) =>
-      peers.open({ ...request, connectTimeoutMs: shareMs, firstByteTimeoutMs: shareMs })
+    const open: PeerClient['open'] = (request) => peers.open({ ...request, timeoutMs: shareMs })
     const chunks: Uint8Array[] = []
     const { outcome } = await runTransfer(
       {

@@ -17,6 +17,7 @@ import { createMetrics } from '../ops/metrics.ts'
 import { createProbeServer } from '../ops/probe-server.ts'
 import { createOpsServer } from '../ops/server.ts'
 import { peerActions } from '../routing/quarantine/release.ts'
+import { sourcePolicy } from '../routing/ranking/policy.ts'
 import { RecentRequests } from '../routing/recent-requests.ts'
 import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
 import { createSystemRng, systemClock } from '../system/clock.ts'
@@ -24,6 +25,7 @@ import { lockDataDir } from '../system/data-dir.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { loadCredentials } from '../trust/files.ts'
 import { probeAnyAnonymously } from '../upstream/ask-openly.ts'
+import { measureRegistry } from '../upstream/measure-registry.ts'
 import type { OpenRepositoriesOptions } from '../upstream/open-repositories.ts'
 import { createUpstreamReach } from '../upstream/upstream-reach.ts'
 import { createActivity } from './activity.ts'
@@ -33,7 +35,7 @@ import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createNodeKeeper } from './keep.ts'
 import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
-import type { PeerNetwork } from './peer-network-parts.ts'
+import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
@@ -154,6 +156,11 @@ export async function startNode(
       const hosts = await tagHosts(now.config, now.registries, registry)
       return probeAnyAnonymously(hosts, ...image)
     }
+    const measure: PeerNetworkOptions['measureRegistry'] = async (probe) => {
+      const now = settings.current()
+      const hosts = await tagHosts(now.config, now.registries, probe.registry).catch(() => [])
+      return measureRegistry(hosts, probe, { clock, margin: sourcePolicy.margin })
+    }
     const hosts = createHostsTomlSync({
       ...common,
       async knowsReferrers(config) {
@@ -193,6 +200,7 @@ export async function startNode(
         settings,
         upstream,
         probeAnonymously,
+        measureRegistry: measure,
         isSelfRevoked,
         copies,
         trustChanged: () => settings.reload(),

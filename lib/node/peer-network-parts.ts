@@ -18,12 +18,14 @@ import type { RegistryService } from '../registry/threads/registry-service.ts'
 import type { LastSeen } from '../routing/last-seen.ts'
 import type { MachineTags } from '../routing/machine-tags.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
-import type { SilenceView } from '../routing/ranking/silent-peers.ts'
+import type { SilenceView } from '../routing/ranking/peer-records.ts'
+import type { SourceJudgeOptions } from '../routing/source-judge.ts'
 import type { OpenRepositoriesOptions } from '../upstream/open-repositories.ts'
 import type { Openness } from '../upstream/service.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import type { CopyGuard } from './copy-guard.ts'
 import type { ManifestReader } from './manifest-reader.ts'
+import type { AvoidedOf } from './status/avoided-peers.ts'
 
 export interface PeerNetworkOptions {
   readonly config: NodeConfig
@@ -45,6 +47,7 @@ export interface PeerNetworkOptions {
   readonly upstream: UpstreamReach
   /** Tests whether a registry serves an image without credentials. */
   readonly probeAnonymously: OpenRepositoriesOptions['ask']
+  readonly measureRegistry: SourceJudgeOptions['measure']
   readonly observer?: NetworkObserver | undefined
   /** The registry API, which receives the content's location and requests to verify blobs. */
   readonly registry: Pick<RegistryService, 'setSource' | 'inspect'>
@@ -83,6 +86,8 @@ export interface PeerNetwork extends Service {
   readonly machineTags: MachineTags
   /** Ranks members as a blob request would. */
   order(members: readonly Member[]): readonly Member[]
+  /** Why and until when a peer is avoided as a source. */
+  readonly avoidedOf: AvoidedOf
   readonly heard: Pick<LastSeen, 'agoMs'>
   /** The peers whose registry port is unresponsive. */
   silence(): SilenceView

@@ -28,9 +28,9 @@ import { createIntegrityService } from '../registry/integrity/service.ts'
 import { createRegistryControl } from '../routing/control.ts'
 import { LastSeen } from '../routing/last-seen.ts'
 import { MachineTags } from '../routing/machine-tags.ts'
+import { watchOffline } from '../routing/offline.ts'
 import { createQuarantine } from '../routing/quarantine/service.ts'
-import { CandidateOrder } from '../routing/ranking/candidate-order.ts'
-import { RegistryFallback } from '../routing/registry-fallback.ts'
+import { SourceJudge } from '../routing/source-judge.ts'
 import { TagSource } from '../routing/tag-source.ts'
 import { createStore } from '../stores/create-store.ts'
 import { ServiceStack } from '../system/service-stack.ts'
@@ -44,6 +44,7 @@ import { createOpenness } from '../upstream/service.ts'
 import { GoneMembers } from './gone-members.ts'
 import { createManifestReader } from './manifest-reader.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
+import { avoidedView } from './status/avoided-peers.ts'
 
 const datagramVersions = { flights: flightsVersion, activity: loadVersion }
 const sweepIntervalMs = 30_000
@@ -151,24 +152,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     metrics,
   })
   let transfer = config.transfer ?? normaliseTransfer()
-  const flights = createNodeFlights({
-    ...{ peerId: set.peerId, membership, catalog, settings, config, store, clock, log, metrics },
-    datagrams: datagrams.flights,
-    rpc: host,
-    maxConcurrentUploads: () => transfer.upload.atOnce,
-    lowestBytesPerSecond: () =>
-      Math.min(
-        ...[transfer.upload, transfer.download].flatMap((flow) => [
-          flow.bytesPerSecond,
-          flow.bytesPerSecondPerPeer,
-        ]),
-      ),
-    onBadParent: (peerId, cause) => fallback.degrade(peerId, cause),
-    isDegraded: (peerId) => fallback.isDegraded(peerId),
-  })
-  const candidates = new CandidateOrder({ zone: config.node.zone, clock, rng })
+  let { stallTimeoutMs } = config.registry
   const link = new LinkWatch({ host: () => addresses.own[0]?.host, clock })
-  const fallback = new RegistryFallback(options.upstream, clock, () => link.downSinceMs())
   const quarantine = createQuarantine({
     ...{ dataDir: config.dataDir, rpc: host, connector: host, clock, metrics },
     lengthMs: () => transfer.quarantineMs,
@@ -176,13 +161,27 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     doubt: (digest) => integrity.doubt(digest),
     changed(peerId, state) {
       // A released peer starts without its earlier penalties.
-      if (state === 'out') candidates.forget(peerId)
+      if (state === 'out') judge.sources.peers.forget(peerId)
     },
     log: log.child({ part: 'quarantine' }),
   })
+  const judge: SourceJudge = new SourceJudge({
+    ...{ catalog, membership, quarantine, heard, clock, rng, metrics },
+    settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
+    isReachable: (registry) => options.upstream.isReachable(registry),
+    measure: options.measureRegistry,
+    log: log.child({ part: 'sources' }),
+  })
+  const flights = createNodeFlights({
+    ...{ peerId: set.peerId, membership, catalog, settings, config, store, clock, log, metrics },
+    datagrams: datagrams.flights,
+    rpc: host,
+    maxConcurrentUploads: () => transfer.upload.atOnce,
+    sources: judge,
+  })
   const manifests = createManifestReader({
     ...{ catalog, membership, store, quarantine, credentials, clock },
-    order: (members) => candidates.order(members),
+    order: (members) => judge.order(members),
   })
   const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
   const tagSource = new TagSource({
@@ -206,15 +205,14 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     catalog,
     membership,
     mirrors: () => settings.current().mirrors,
-    heard,
     tagRules: (registry) => settings.current().tagRules?.(registry) ?? { resolve: true, disputed: 'refuse' },
     openness,
     privateRule: (registry) => settings.current().privateRule?.(registry),
     machineTags,
     tagSource,
     filter,
-    order: candidates,
-    fallback,
+    judge,
+    isOffline: watchOffline(options.upstream, clock, () => link.downSinceMs()),
     clock,
     log: log.child({ part: 'registry' }),
     metrics,
@@ -256,11 +254,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     const origin = isReachable(state) ? 'live' : 'down'
     if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId), record.features)
     if (state === 'dead') gone.closeConnections(peerId)
-    if (state === 'alive') {
-      candidates.reconsider(peerId)
-      // A peer on a congested link refutes one suspicion after another without recovering.
-      if (change.from !== 'suspect' && change.from !== 'alive') fallback.reconsider(peerId)
-    }
+    // A peer on a congested link refutes one suspicion after another without recovering.
+    if (state === 'alive' && change.from !== 'suspect') judge.sources.peers.recovered(peerId)
     flights.memberChanged(change)
     options.observer?.memberChanged(change)
   })
@@ -276,7 +271,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     openness.storeChanged(change)
     await catalog.applyStoreChange(change)
     integrity.storeChanged(change)
-    fallback.storeChanged(change)
+    judge.storeChanged(change)
     tagSource.storeChanged(change)
     options.observer?.stored(change)
     if (change.type !== 'snapshot') return
@@ -325,12 +320,14 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     ...{ manifests, machineTags },
     applySettings(next) {
       transfer = next.config.transfer ?? normaliseTransfer()
+      stallTimeoutMs = next.config.registry.stallTimeoutMs
       catalog.setMirrors(next.mirrors)
       openness.setPrivate(next.config.private)
       membership.setFacts({ privateHash: hashPrivate(next.config.private) })
     },
-    order: (members) => candidates.order(members),
-    silence: () => candidates.silence(),
+    order: (members) => judge.order(members),
+    avoidedOf: (peerId) => avoidedView(judge.penaltyOf(peerId), clock),
+    silence: () => judge.sources.peers.silence(clock.monotonicMs()),
     hasInventory: () => hasInventory,
     async start() {
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)

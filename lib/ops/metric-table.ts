@@ -126,6 +126,15 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_request_reports_dropped_total: counter('Request log entries dropped under load'),
   starling_transfers_total: counter('Attempts to fetch content from a peer', 'outcome'),
   starling_redirects_total: counter('Decisions on redirecting a request to a peer', 'outcome'),
+  starling_avoided_peer_seconds: gauge(
+    'Remaining time for which a peer is avoided as a source',
+    'peer',
+    'cause',
+  ),
+  starling_registry_measurements_total: counter(
+    'Anonymous range requests that measured a registry',
+    'access',
+  ),
   starling_hedges_total: counter('Failovers from a slow peer to another peer', 'outcome'),
   starling_parked_slots_total: counter(
     'Transfer slot events caused by stalled clients',

@@ -2,6 +2,7 @@ import { normaliseTransfer } from '../config/transfer-section.ts'
 import type { TransferConfig } from '../core/config.ts'
 import { type ConnectionBounds, unauthenticatedLimits } from '../core/connection-limits.ts'
 import type { KeyPair, Revocation } from '../core/credentials.ts'
+import { defaultFlightSettings } from '../flights/planner/settings.ts'
 
 /** The credentials that workers need. They exclude the identity key and the PSK. */
 export interface RegistryCredentials {
@@ -21,7 +22,7 @@ export interface RegistryCredentials {
 
 /** Settings that can change while transfers run. */
 export interface RegistryTuning {
-  /** A transfer fails over to the next holder after this time without data. */
+  /** The timeout for a peer's handshake, response headers and data. A distant peer gets some round trips more. */
   readonly stallTimeoutMs: number
   /** These limits apply to all workers together. */
   readonly transfer: TransferConfig
@@ -29,16 +30,14 @@ export interface RegistryTuning {
 
 /** The limits of one worker. */
 export interface RegistryLimits extends ConnectionBounds, RegistryTuning {
-  /** The timeout for the TCP and TLS handshakes with one peer address. */
-  readonly connectTimeoutMs: number
-  /** The timeout for a peer's response headers. */
-  readonly firstByteTimeoutMs: number
   /** If no data is available after this time, the client gets a 404 and falls back. */
   readonly openBudgetMs: number
   /** The timeout for a lookup. It is generous, so that a CPU spike does not fail a pull that has no fallback. */
   readonly lookupTimeoutMs: number
   /** The timeout for any progress in a shared download, including its first byte. */
   readonly flightCeilingMs: number
+  /** A follower sends its response headers after this time, because containerd 2.3 waits only 30 s for them. */
+  readonly headersAfterMs: number
   /** The timeout for one read or open of the local store. */
   readonly storeTimeoutMs: number
   /** A client that reads nothing for this long is disconnected. */
@@ -59,11 +58,10 @@ export const defaultRegistryLimits: RegistryLimits = {
   ...unauthenticatedLimits,
   maxConnections: 1024,
   stallTimeoutMs: 2000,
-  connectTimeoutMs: 1000,
-  firstByteTimeoutMs: 2000,
   openBudgetMs: 10_000,
   lookupTimeoutMs: 5000,
-  flightCeilingMs: 20_000,
+  flightCeilingMs: defaultFlightSettings.ceilingMs,
+  headersAfterMs: 20_000,
   storeTimeoutMs: 10_000,
   clientTimeoutMs: 300_000,
   maxReads: 3,

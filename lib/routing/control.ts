@@ -1,6 +1,5 @@
-import { contentRequestOf } from '../activity/content-request.ts'
 import type { PeerHint } from '../core/cluster.ts'
-import { type Digest, isDigest } from '../core/digest.ts'
+import type { Digest } from '../core/digest.ts'
 import type { RegistryControl, RequestReport, TransferReport } from '../core/lookup.ts'
 import type { Logger } from '../core/ports.ts'
 import type { FlightsService } from '../flights/service.ts'
@@ -9,10 +8,10 @@ import type { QuarantineService } from './quarantine/service.ts'
 
 export interface RegistryControlOptions extends LookupOptions {
   /** If absent, no peer is quarantined. */
-  readonly quarantine?: Pick<QuarantineService, 'has' | 'size' | 'condemn'>
+  readonly quarantine?: Pick<QuarantineService, 'condemn'>
   /** If absent, downloads are not shared. */
-  readonly flights?: Pick<FlightsService, 'holdersFor' | 'note' | 'serves'> &
-    Partial<Pick<FlightsService, 'received'>>
+  readonly flights?: Pick<FlightsService, 'holdersFor' | 'note' | 'serves' | 'watch' | 'commitEarly'>
+  readonly isOffline?: (registry: string) => boolean
   /** Called for each finished request. */
   readonly requested?: ((report: RequestReport) => void) | undefined
   readonly answering?: RegistryControl['answering'] | undefined
@@ -40,28 +39,20 @@ const hints: Readonly<Record<TransferReport['outcome'], PeerHint | undefined>> =
  * hints for membership.
  */
 export function createRegistryControl(options: RegistryControlOptions): RegistryControl {
-  const { membership, order, quarantine, log, metrics } = options
-
-  /** Running requests are reported once a second, so each report counts one second at the request's average rate. */
-  function countReceived(report: RequestReport): void {
-    const { registry, bytes, durationMs, fromPeer } = report
-    const digest = contentRequestOf(report)?.target ?? ''
-    if (fromPeer || registry === undefined || !isDigest(digest)) return
-    options.flights?.received?.({ registry, digest }, bytes / Math.max(1, durationMs / 1000))
-  }
-
+  const { membership, judge, flights, quarantine, log, metrics } = options
   return {
     ...createLookups(options),
-    async flight(note) {
-      return (await options.flights?.note(note)) ?? 'lost'
+    flight: async (note) => flights?.note(note),
+    commitEarly: async (blob) => flights?.commitEarly(blob),
+    isOffline: async (registry) => options.isOffline?.(registry) ?? false,
+    async progressed(progress) {
+      const parent = flights?.watch(progress, judge.sources.uploadRate(progress.peerId))
+      if (parent === 'lost') return { action: 'leave', reason: 'the shared download made no progress' }
+      return await judge.progressed(progress, parent)
     },
-    transferStarted(peerId) {
-      order.started(peerId)
-    },
+    transferStarted: (peerId) => judge.started(peerId),
     transferred(report) {
-      order.learn(report)
-      options.fallback?.learn(report)
-      if (report.outcome === 'complete') options.heard?.heard(report.peerId)
+      judge.finished(report)
       const hint = hints[report.outcome]
       if (hint !== undefined) membership.hint(report.peerId, hint)
       metrics.count('starling_transfers_total', { outcome: report.outcome })
@@ -75,7 +66,6 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     },
     requested(report) {
       logRequest(report, log)
-      countReceived(report)
       metrics.count('starling_requests_total', {
         method: report.method === 'GET' || report.method === 'HEAD' ? report.method : 'other',
         status: String(report.status),
@@ -95,10 +85,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     },
     damaged: options.onDamaged,
     right: options.onRight,
-    answering(thread, requests) {
-      for (const report of requests) countReceived(report)
-      options.answering?.(thread, requests)
-    },
+    answering: (thread, requests) => options.answering?.(thread, requests),
   }
 }
 

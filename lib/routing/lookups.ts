@@ -1,21 +1,16 @@
 // Decides on the main thread where a request is served from: the local store, ranked peers, a shared download or the
 // upstream registry. Rules for tags and private images apply here.
 
-import { toCandidate } from '../core/candidate.ts'
 import { type CatalogService, isMirrored, type MembershipService, type MirrorSet } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
 import type {
-  Candidate,
   ListAnswer,
   ListQuery,
   LookupAnswer,
   LookupMiss,
   LookupQuery,
   RegistryControl,
-  TransferReport,
 } from '../core/lookup.ts'
-import { isReachable, type Member } from '../core/peer.ts'
-import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { canonicalRegistry, type OfferFilter, type Reference } from '../core/reference.ts'
 import type { PrivateRule, TagRules } from '../core/settings.ts'
@@ -24,32 +19,17 @@ import type { FlightsService } from '../flights/service.ts'
 import type { OpenRepositories } from '../upstream/open-repositories.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
-import type { LastSeen } from './last-seen.ts'
 import type { MachineTags } from './machine-tags.ts'
 import { majorityDigest } from './majority.ts'
 import { findInOtherRegistries } from './other-registries.ts'
 import { PrivateImages } from './private-images.ts'
-import type { QuarantineService } from './quarantine/service.ts'
-import type { RegistryFallback } from './registry-fallback.ts'
+import type { SourceJudge } from './source-judge.ts'
 import type { TagSource } from './tag-source.ts'
-
-/** How many holders one request may try, at most. */
-const maxCandidates = 8
-
-/** Ranks holders by the outcomes of earlier transfers (see `ranking/`). */
-export interface CandidateOrdering {
-  /** Sorts the members, and omits those in backoff. */
-  order(members: readonly Member[]): readonly Member[]
-  started(peerId: PeerId): void
-  learn(report: TransferReport): void
-}
 
 export interface LookupOptions {
   readonly catalog: CatalogService
   readonly membership: MembershipService
   readonly mirrors: () => MirrorSet
-  /** The time of each peer's last message or transfer. */
-  readonly heard?: LastSeen
   /** By default, a tag is resolved only if all holders agree. */
   readonly tagRules?: (registry: string) => TagRules
   /** If absent, no image is private. */
@@ -65,11 +45,7 @@ export interface LookupOptions {
   /** Tags that `starling spread` is resolving at the registry right now. */
   readonly bypassedTags?: ReadonlySet<Reference>
   readonly filter: OfferFilter
-  readonly order: CandidateOrdering
-  /** If absent, slow holders are never skipped in favour of the registry. */
-  readonly fallback?: RegistryFallback
-  /** If absent, no peer is quarantined. */
-  readonly quarantine?: Pick<QuarantineService, 'has' | 'size'>
+  readonly judge: SourceJudge
   /** If absent, downloads are not shared. */
   readonly flights?: Pick<FlightsService, 'holdersFor' | 'serves'>
   readonly clock: Clock
@@ -80,10 +56,8 @@ export interface LookupOptions {
 }
 
 /** Creates the lookups. They use the in-memory catalog, but resolving a tag may first read its manifest. */
-export function createLookups(
-  options: LookupOptions,
-): Pick<RegistryControl, 'lookup' | 'list' | 'shouldFallBack' | 'isOffline'> {
-  const { catalog, membership, mirrors, filter, order, quarantine, clock, log, metrics } = options
+export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lookup' | 'list'> {
+  const { catalog, membership, mirrors, filter, judge, clock, log, metrics } = options
   const pulls = new ExcludedPulls(filter, clock)
   const privates = new PrivateImages({
     catalog,
@@ -105,11 +79,8 @@ export function createLookups(
     const share = async (known: LookupAnswer) =>
       flights === undefined || !mayShareDownload(registry, query)
         ? known
-        : withSharedDownload(query, known, flights, memberToFollow)
-    const all = await withOtherRegistries(
-      query,
-      await (options.fallback?.route(query, answer, share) ?? share(answer)),
-    )
+        : withSharedDownload(query, known, flights, judge)
+    const all = await withOtherRegistries(query, await judge.route(query, answer, share))
     if (!all.found || all.local || query.fromPeer) return all
     return privates.guards(registry) ? { ...all, guarded: true } : all
   }
@@ -118,10 +89,10 @@ export function createLookups(
   async function withOtherRegistries(query: LookupQuery, answer: LookupAnswer): Promise<LookupAnswer> {
     const other = findInOtherRegistries(query, answer, {
       ...{ catalog, membership, privates },
-      candidatesFor: (registry, digest) => candidatesFor(registry, digest).candidates,
+      candidatesFor: (registry, digest) => judge.candidatesFor(registry, digest).candidates,
     })
     if (other === undefined) return answer
-    return options.fallback?.route(query, other, async (routed) => routed) ?? other
+    return judge.route(query, other, async (routed) => routed)
   }
 
   /** Whether exclusions and private rules allow this download to be shared. */
@@ -174,13 +145,8 @@ export function createLookups(
       const repository = isNamed ? target.repository : undefined
       catalog.expect(registry, digest, { isExcluded: isExcluded(registry, target.repository), repository })
     }
-    const { candidates, holders, silent } = candidatesFor(registry, digest)
+    const { candidates, holders } = judge.candidatesFor(registry, digest)
     if (local || candidates.length > 0) return { found: true, registry, digest, local, candidates, holders }
-    if (silent.length > 0) {
-      const names = silent.map(({ record }) => record.name).join(', ')
-      const detail = `${digest} of ${registry} is on ${names}, whose registry port does not respond; see starling status`
-      return miss(registry, 'no-holder', detail)
-    }
     if (holders > 0) {
       const detail = `${holders === 1 ? 'the node that holds' : `the ${holders} nodes that hold`} ${digest} of ${registry} cannot be used now: in quarantine for corrupt data (see starling peers), or not reachable`
       return miss(registry, 'no-holder', detail)
@@ -296,34 +262,6 @@ export function createLookups(
     return repository === undefined || others.length > 0 || pulls.has(registry, repository)
   }
 
-  function candidatesFor(
-    registry: string,
-    digest: Digest,
-  ): { candidates: Candidate[]; holders: number; silent: readonly Member[] } {
-    const limit = (quarantine?.size() ?? 0) === 0 ? maxCandidates : 4 * maxCandidates
-    const sample = catalog.findHolders(registry, digest, limit)
-    const members = sample.peers.flatMap((peerId) => {
-      const member = memberOf(peerId)
-      const usable = member !== undefined && isReachable(member.state) && member.record.registryPort !== 0
-      return usable && !member.self ? [member] : []
-    })
-    const candidates = order.order(members).map((member) => {
-      const lastSeenAgoMs = options.heard?.agoMs(member.record.peerId)
-      return { ...toCandidate(member), ...(lastSeenAgoMs === undefined ? {} : { lastSeenAgoMs }) }
-    })
-    return { candidates, holders: sample.holders, silent: candidates.length === 0 ? members : [] }
-  }
-
-  /** Returns the member unless it is quarantined. */
-  function memberOf(peerId: PeerId): Member | undefined {
-    return quarantine?.has(peerId) === true ? undefined : membership.get(peerId)
-  }
-
-  function memberToFollow(peerId: PeerId): Member | undefined {
-    const member = memberOf(peerId)
-    return member === undefined || options.fallback?.isDegraded(peerId) ? undefined : order.order([member])[0]
-  }
-
   async function list(query: ListQuery): Promise<ListAnswer> {
     const registry = findRegistry(query.registry, query.repository)
     if (typeof registry !== 'string') return registry
@@ -345,12 +283,7 @@ export function createLookups(
       : { found: true, registry, names: tags }
   }
 
-  return {
-    lookup,
-    list,
-    shouldFallBack: async (slow) => (await options.fallback?.shouldFallBack(slow)) ?? false,
-    isOffline: async (registry) => options.fallback?.isOffline(registry) ?? false,
-  }
+  return { lookup, list }
 }
 
 function miss(registry: string | undefined, why: LookupMiss, detail: string) {

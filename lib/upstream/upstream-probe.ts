@@ -69,10 +69,14 @@ async function ask(target: URL, name: string): Promise<Answer> {
   })
 }
 
+/** A TLS error, such as a demand for a client certificate, still proves that the registry is reachable. */
+export function isTlsRefusal(code = ''): boolean {
+  return /^(?:ERR_SSL_|EPROTO$|HPE_)/.test(code)
+}
+
 function answerOf(error: Error, name: string, proxy: URL | undefined): Answer {
   const code = systemErrorCode(error) ?? ''
-  // A TLS error, such as a demand for a client certificate, still proves that the registry is reachable.
-  if (/^(?:ERR_SSL_|EPROTO$|HPE_)/.test(code)) return {}
+  if (isTlsRefusal(code)) return {}
   if (proxy === undefined) {
     const advice = 'if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'
     return { problem: `${name} ${connectionProblem(error)}; ${advice}` }
@@ -82,13 +86,18 @@ function answerOf(error: Error, name: string, proxy: URL | undefined): Answer {
   return { problem: `the proxy ${proxy.host} ${answered ?? connectionProblem(error)}` }
 }
 
-/** Creates an agent for a single request. The caller must destroy it. */
-export async function agentFor(target: URL, proxy: URL | undefined): Promise<Agent> {
+/** Creates an agent for one target. The caller must destroy it. */
+export async function agentFor(
+  target: URL,
+  proxy: URL | undefined,
+  more: { keepAlive?: boolean } = {},
+): Promise<Agent> {
   if (proxy?.protocol.startsWith('socks')) {
     const { SocksProxyAgent } = await import('socks-proxy-agent')
     // The proxy resolves the host name, as it does for containerd.
-    return new SocksProxyAgent(proxy.href.replace(/^socks5:/, 'socks5h:'), { timeout: timeoutMs })
+    return new SocksProxyAgent(proxy.href.replace(/^socks5:/, 'socks5h:'), { timeout: timeoutMs, ...more })
   }
-  const options = proxy === undefined ? {} : { proxyEnv: { HTTP_PROXY: proxy.href, HTTPS_PROXY: proxy.href } }
+  const options =
+    proxy === undefined ? more : { ...more, proxyEnv: { HTTP_PROXY: proxy.href, HTTPS_PROXY: proxy.href } }
   return target.protocol === 'http:' ? new HttpAgent(options) : new HttpsAgent(options)
 }

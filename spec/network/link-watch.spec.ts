@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { LinkWatch } from '../../lib/network/link-watch.ts'
 import type { MachineAddress } from '../../lib/network/machine-addresses.ts'
-import { RegistryFallback } from '../../lib/routing/registry-fallback.ts'
+import { watchOffline } from '../../lib/routing/offline.ts'
 
 const uplink = { host: '192.0.2.1', prefixBits: 24, device: 'eth0' }
 const bridge = { host: '198.51.100.1', prefixBits: 24, device: 'cni0' }
@@ -12,10 +12,10 @@ function setUp(registry = { isReachable: false }) {
   const clock = { monotonicMs: () => state.nowMs, wallMs: () => 0 }
   const link = new LinkWatch({ host: () => state.machine[0]?.host, machine: () => state.machine, clock })
   const upstream = { isReachable: async () => registry.isReachable }
-  const fallback = new RegistryFallback(upstream, clock, () => link.downSinceMs())
+  const isOffline = watchOffline(upstream, clock, () => link.downSinceMs())
   return async function isOfflineAfter(delayMs: number, machine: MachineAddress[]) {
     Object.assign(state, { nowMs: state.nowMs + delayMs, machine })
-    return fallback.isOffline('registry.test')
+    return isOffline('registry.test')
   }
 }
 

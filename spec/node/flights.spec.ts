@@ -1,11 +1,19 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
+import { toCandidate } from '../../lib/core/candidate.ts'
 import type { LookupAnswer, LookupQuery } from '../../lib/core/lookup.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import { withSharedDownload } from '../../lib/flights/lookup.ts'
 import { createFlightsService, type FlightsService } from '../../lib/flights/service.ts'
 import { Stewards } from '../../lib/flights/stewards.ts'
-import { fakeDigest, fakeMember, recordingLog, recordingMetrics } from '../support/fake-cluster.ts'
+import {
+  fakeDigest,
+  fakeMember,
+  fakeMembership,
+  recordingLog,
+  recordingMetrics,
+} from '../support/fake-cluster.ts'
+import { testJudge } from '../support/source-judge.ts'
 
 const registry = 'docker.io'
 const digest = fakeDigest('layer')
@@ -15,6 +23,7 @@ const parent = fakeMember('parent')
 const dead = fakeMember('dead', { state: 'dead' })
 const members = [self, parent, dead]
 const memberOf = (peerId: PeerId) => members.find(({ record }) => record.peerId === peerId)
+const judge = testJudge({ membership: fakeMembership(members) })
 
 const query: LookupQuery = {
   registry,
@@ -39,42 +48,60 @@ function flying(named?: PeerId, serves = false) {
 
 describe('the result of a lookup with flights', () => {
   it('is the parent that the steward assigns, if it is alive', async () => {
-    const answer = await withSharedDownload(query, nobody, flying(parent.record.peerId), memberOf)
+    const answer = await withSharedDownload(query, nobody, flying(parent.record.peerId), judge)
     assert.ok(answer.found)
     assert.equal(answer.flight, 'follow')
     assert.deepEqual(
       answer.candidates.map(({ peer }) => peer.name),
       ['parent'],
     )
-    assert.equal(await withSharedDownload(query, nobody, flying(dead.record.peerId), memberOf), nobody)
+    assert.equal(await withSharedDownload(query, nobody, flying(dead.record.peerId), judge), nobody)
   })
 
   it('is a miss for a leader, with an explanation, and for a node that falls back to the registry', async () => {
-    const leads = await withSharedDownload(query, nobody, flying(undefined, true), memberOf)
+    const leads = await withSharedDownload(query, nobody, flying(undefined, true), judge)
     assert.match(leads.found ? '' : leads.detail, /nobody has it; this node downloads it from the registry/)
-    assert.equal(await withSharedDownload(query, nobody, flying(), memberOf), nobody)
+    assert.equal(await withSharedDownload(query, nobody, flying(), judge), nobody)
   })
 
   it('offers a download in progress to a peer, without claiming the blob', async () => {
     const here: LookupAnswer = { found: false, registry, miss: 'not-local', detail: '' }
     const fromPeer = { ...query, fromPeer: true }
     const flights = flying(undefined, true)
-    const answer = await withSharedDownload(fromPeer, here, flights, memberOf)
+    const answer = await withSharedDownload(fromPeer, here, flights, judge)
     assert.equal(answer.found && answer.flight, 'serve')
-    assert.equal(await withSharedDownload(fromPeer, here, flying(), memberOf), here)
+    assert.equal(await withSharedDownload(fromPeer, here, flying(), judge), here)
     assert.deepEqual(flights.claims, [])
   })
 
-  it('is unchanged for tags, size queries and blobs with more than three holders', async () => {
+  it('is unchanged for tags and size queries', async () => {
     const flights = flying(undefined, true)
     const { claim: _, ...size } = query
     const tag = { ...query, target: { kind: 'tag', repository: 'library/one', tag: '1' } } as const
     for (const asked of [size, tag])
-      assert.equal(await withSharedDownload(asked, nobody, flights, memberOf), nobody)
-    const many: LookupAnswer = { found: true, ...key, local: false, candidates: [], holders: 4 }
-    assert.equal(await withSharedDownload(query, many, flights, memberOf), many)
+      assert.equal(await withSharedDownload(asked, nobody, flights, judge), nobody)
     assert.deepEqual(flights.claims, [])
   })
+
+  for (const [zone, flight] of [
+    ['', undefined],
+    ['central', 'follow'],
+  ] as const) {
+    it(`is ${flight ? 'a local parent' : 'unchanged'} with four holders in ${zone ? 'another' : 'this'} zone`, async () => {
+      const holders = ['a', 'b', 'c', 'd'].map((name) => fakeMember(name, { zone }))
+      const peers = testJudge({ membership: fakeMembership([...members, ...holders]) })
+      const many = {
+        found: true,
+        ...key,
+        local: false,
+        candidates: holders.map(toCandidate),
+        holders: 4,
+      } as const
+      const answer = await withSharedDownload(query, many, flying(parent.record.peerId), peers)
+      assert.ok(answer.found)
+      assert.deepEqual([answer.flight, answer.candidates.length], [flight, flight ? 1 : 4])
+    })
+  }
 })
 
 describe('flights of a node', () => {
@@ -92,6 +119,7 @@ describe('flights of a node', () => {
       isNamed: () => true,
       isEnabled: () => enabled,
       hasLocal: () => false,
+      sources: judge,
       maxConcurrentUploads: () => 256,
       datagrams: { send: () => {}, onDatagram: () => {}, available: () => true },
       rpc: { request: async () => [], handle: () => {} },
@@ -117,7 +145,7 @@ describe('flights of a node', () => {
   afterEach(() => service.stop())
 
   it('make the first claimant the leader, and show the leader and the steward', async () => {
-    assert.deepEqual(await service.holdersFor(key, { lost: [], holders: [] }), [])
+    assert.deepEqual(await service.holdersFor(key, { lost: [], holders: [], hasNearHolder: false }), [])
     assert.equal(service.serves(key), true)
     assert.deepEqual(
       service.views().map(({ role, leader, steward, savedBytes }) => [role, leader, steward, savedBytes]),
@@ -129,13 +157,13 @@ describe('flights of a node', () => {
   })
 
   it('when disabled for a registry, use holders or upstream and serve no partial downloads', async () => {
-    await service.holdersFor(key, { lost: [], holders: [] })
+    await service.holdersFor(key, { lost: [], holders: [], hasNearHolder: false })
     enabled = false
     assert.equal(service.serves(key), false)
     const other = { registry, digest: fakeDigest('another') }
-    assert.deepEqual(await service.holdersFor(other, { lost: [], holders: [] }), [])
+    assert.deepEqual(await service.holdersFor(other, { lost: [], holders: [], hasNearHolder: false }), [])
     const holders = [parent.record.peerId]
-    assert.deepEqual(await service.holdersFor(other, { lost: [], holders }), holders)
+    assert.deepEqual(await service.holdersFor(other, { lost: [], holders, hasNearHolder: true }), holders)
     assert.equal(service.views().filter(({ digest: of }) => of === other.digest).length, 0)
   })
 })

@@ -6,7 +6,7 @@ import { makeTestCluster } from '../support/test-trust.ts'
 import { blobPath, candidateOf, digestOf, fetchFrom, startPlane } from './harness.ts'
 import { startHostilePeer } from './hostile-peer.ts'
 
-const limits = { stallTimeoutMs: 600, connectTimeoutMs: 600, firstByteTimeoutMs: 600 }
+const limits = { stallTimeoutMs: 600 }
 const large = randomBytes(6_000_000)
 
 test('resumes from the only holder after it stalls once', async () => {

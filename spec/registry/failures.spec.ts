@@ -18,7 +18,7 @@ import {
 } from './harness.ts'
 import { type MisbehaviourName, misbehaviours, startHostilePeer } from './hostile-peer.ts'
 
-const limits = { stallTimeoutMs: 1500, connectTimeoutMs: 1500, firstByteTimeoutMs: 1500 }
+const limits = { stallTimeoutMs: 1500 }
 const small = randomBytes(1_000_000)
 const large = randomBytes(6_000_000)
 

@@ -1,6 +1,12 @@
 import type { BlobReader, GrowingState } from '../../lib/core/content-store.ts'
 import type { Digest } from '../../lib/core/digest.ts'
-import type { Candidate, FlightNote, RegistryControl } from '../../lib/core/lookup.ts'
+import type {
+  Candidate,
+  FlightNote,
+  RegistryControl,
+  TransferProgress,
+  TransferVerdict,
+} from '../../lib/core/lookup.ts'
 import { MemoryBlobs, registry, SpecControl } from './harness.ts'
 
 /** A download whose progress the test controls. */
@@ -55,6 +61,9 @@ export class FlightControl extends SpecControl {
   readonly growing: GrowingBlobs
   parents: readonly Candidate[] = []
   readonly notes: FlightNote[] = []
+  readonly progress: TransferProgress[] = []
+  /** The size that `commitEarly` returns. */
+  earlySizeBytes: number | undefined
   readonly lostParents = new Set<string>()
 
   constructor(growing = new GrowingBlobs()) {
@@ -77,8 +86,18 @@ export class FlightControl extends SpecControl {
     return parent === undefined ? answer : { ...found, candidates: [parent], flight: 'follow' }
   }
 
-  async flight(note: FlightNote): Promise<'alive' | 'lost'> {
+  async flight(note: FlightNote): Promise<void> {
     this.notes.push(note)
-    return this.lostParents.has(note.parent) ? 'lost' : 'alive'
+  }
+
+  async progressed(progress: TransferProgress): Promise<TransferVerdict> {
+    this.progress.push(progress)
+    return this.lostParents.has(progress.peerId)
+      ? { action: 'leave', reason: 'lost' }
+      : { action: 'stay', isFlowing: false }
+  }
+
+  async commitEarly(): Promise<number | undefined> {
+    return this.earlySizeBytes
   }
 }

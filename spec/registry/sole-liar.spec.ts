@@ -6,7 +6,6 @@ import type { RegistryControl, TransferReport } from '../../lib/core/lookup.ts'
 import { OfferFilter } from '../../lib/core/reference.ts'
 import { createRegistryControl } from '../../lib/routing/control.ts'
 import { QuarantineList } from '../../lib/routing/quarantine/list.ts'
-import { CandidateOrder } from '../../lib/routing/ranking/candidate-order.ts'
 import { eventually } from '../support/eventually.ts'
 import {
   fakeCatalog,
@@ -15,6 +14,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../support/fake-cluster.ts'
+import { testJudge } from '../support/source-judge.ts'
 import { makeTestCluster } from '../support/test-trust.ts'
 import {
   blobPath,
@@ -79,16 +79,20 @@ test('after the only holder sends corrupt data, a retry gets 404 without contact
   }
   const log = recordingLog()
   const list = new QuarantineList()
+  const catalog = fakeCatalog({ registries: [registry], holders: { [`${registry} ${digest}`]: [member] } })
+  const membership = fakeMembership([fakeMember('self', { self: true }), member])
   const control = new RealLookups(
     createRegistryControl({
-      catalog: fakeCatalog({ registries: [registry], holders: { [`${registry} ${digest}`]: [member] } }),
-      membership: fakeMembership([fakeMember('self', { self: true }), member]),
+      catalog,
+      membership,
       mirrors: () => ({ names: [registry], wildcard: false }),
       filter: new OfferFilter(),
-      order: new CandidateOrder({ zone: '', clock: systemClock, rng: { next: () => 0 } }),
+      judge: testJudge({
+        catalog,
+        membership,
+        quarantine: { has: (peerId) => list.has(peerId, Date.now()) },
+      }),
       quarantine: {
-        has: (peerId) => list.has(peerId, Date.now()),
-        size: () => list.current(Date.now()).length,
         condemn: (peerId, wrong) => void list.add({ peerId, name: 'liar' }, wrong, Date.now(), 600_000),
       },
       clock: systemClock,

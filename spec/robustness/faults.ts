@@ -8,7 +8,7 @@ import type { Descriptor } from '../support/oci-image.ts'
 import { fillDisk } from './disk.ts'
 import { blobPath } from './layer-progress.ts'
 import { type Pull, removeImage } from './pull.ts'
-import { linkRate, type Machine, type MirrorNode } from './testbed.ts'
+import { linkRate, type Machine, type MirrorNode, workerCount } from './testbed.ts'
 
 /**
  * The victim of a fault. A `holder` already has the image. A `leader` downloads the largest layer of a new image from
@@ -31,8 +31,8 @@ export interface FaultContext {
 }
 
 /**
- * The unavoidable effect of a fault on the victim's own pull. Apart from `freedSlotSince` in round.ts, these are
- * the suite's only exceptions.
+ * The unavoidable effect of a fault on the victim's own pull. Apart from `isUnavoidableFailure` in link-outage.ts,
+ * these are the suite's only exceptions.
  *
  * - `impaired`: the fault affects the machine, so the pull is compared with a control that suffers the same fault.
  * - `suspended`: containerd has no timeout for a response body, so the pull waits until its frozen mirror resumes.
@@ -40,21 +40,36 @@ export interface FaultContext {
  */
 export type OwnPullEffect = 'impaired' | 'suspended' | 'aborted'
 
+/**
+ * The capability that a victim loses. It determines how much data must come from the registry (registry-limit.ts).
+ *
+ * - `serving`: the victim no longer delivers correct data at a useful rate, but can still receive data from peers.
+ * - `peers`: the victim can neither serve its peers nor pull from them.
+ */
+export type Loss = 'serving' | 'peers'
+
 export interface Fault {
   /** Default: all roles. */
   readonly roles?: readonly Role[]
   readonly ownPull?: Partial<Record<Role, OwnPullEffect>>
+  /** A role without an entry loses nothing. */
+  readonly loss: Partial<Record<Role, Loss>>
+  /** The victim serves a damaged layer, so its peers may quarantine it. */
+  readonly corrupts?: true
+  /** The fault takes effect when `inject` is called. By default, it takes effect when `inject` resolves. */
+  readonly isImmediate?: true
   /** Injects the fault and registers its repair. */
   inject(context: FaultContext, repair: AsyncDisposableStack): Promise<void> | void
 }
 
 const whilePulling = (effect: OwnPullEffect) => ({ leader: effect, puller: effect })
+const inEveryRole = (loss: Loss) => ({ holder: loss, leader: loss, puller: loss })
 
 /** One change for each way in which a node applies a reload: new limits, a new peer network, a new listener. */
 const configChanges = [
   ['transfer', { stripeWidth: 3 }],
   ['excludeReferences', ['example.test/unused']],
-  ['registry', { workers: 3 }],
+  ['registry', { workers: workerCount + 1 }],
 ] as const
 
 const openLayer = ({ victim, layer }: FaultContext) => open(blobPath(victim, layer), 'r+')
@@ -64,24 +79,30 @@ const damageOffset = ({ layer, rng }: FaultContext) => Math.floor((layer.size * 
 
 const table = {
   kill: {
+    loss: inEveryRole('peers'),
     async inject({ victim }, repair) {
       await victim.starling.kill()
       repair.defer(() => victim.starling.start())
     },
   },
   stop: {
+    loss: inEveryRole('peers'),
+    isImmediate: true,
     async inject({ victim }, repair) {
       await victim.starling.stop()
       repair.defer(() => victim.starling.start())
     },
   },
   restart: {
+    loss: inEveryRole('peers'),
+    isImmediate: true,
     async inject({ victim }) {
       await victim.starling.stop()
       await victim.starling.start()
     },
   },
   freeze: {
+    loss: inEveryRole('peers'),
     ownPull: whilePulling('suspended'),
     inject({ victim }, repair) {
       victim.starling.pause()
@@ -89,6 +110,7 @@ const table = {
     },
   },
   'link-down': {
+    loss: inEveryRole('peers'),
     ownPull: whilePulling('impaired'),
     async inject({ network, machines }, repair) {
       await Promise.all(machines.map(({ index }) => network.setLink(index, false)))
@@ -96,12 +118,15 @@ const table = {
     },
   },
   'tcp-reset': {
+    loss: inEveryRole('peers'),
     async inject({ network, victim }, repair) {
       await network.resetTcp(victim.index)
       repair.defer(() => network.heal())
     },
   },
   'slow-link': {
+    // The registry is behind the same slow link, so it is no better for the victim than a peer.
+    loss: inEveryRole('serving'),
     ownPull: whilePulling('impaired'),
     async inject({ network, machines }, repair) {
       await Promise.all(machines.map(({ index }) => network.setRate(index, '2mbit')))
@@ -109,6 +134,7 @@ const table = {
     },
   },
   'pause-containerd': {
+    loss: inEveryRole('serving'),
     ownPull: whilePulling('impaired'),
     inject({ machines }, repair) {
       for (const { containerd } of machines) {
@@ -118,6 +144,7 @@ const table = {
     },
   },
   'kill-containerd': {
+    loss: inEveryRole('serving'),
     ownPull: whilePulling('aborted'),
     async inject({ victim }, repair) {
       await victim.containerd.kill()
@@ -125,11 +152,13 @@ const table = {
     },
   },
   'cancel-pull': {
+    loss: inEveryRole('serving'),
     roles: ['leader', 'puller'],
     ownPull: whilePulling('aborted'),
     inject: ({ pull }) => pull?.cancel(),
   },
   'remove-image': {
+    loss: inEveryRole('serving'),
     async inject({ victim, pull, reference }) {
       // The image exists only after the pull. Slower nodes may still be reading from the victim then.
       await pull?.result
@@ -137,6 +166,8 @@ const table = {
     },
   },
   'corrupt-blob': {
+    loss: { holder: 'serving' },
+    corrupts: true,
     roles: ['holder'],
     async inject(context) {
       await using file = await openLayer(context)
@@ -146,6 +177,8 @@ const table = {
     },
   },
   'truncate-blob': {
+    loss: { holder: 'serving' },
+    corrupts: true,
     roles: ['holder'],
     async inject(context) {
       await using file = await openLayer(context)
@@ -153,6 +186,7 @@ const table = {
     },
   },
   reload: {
+    loss: {},
     async inject({ victim: { starling }, rng }, repair) {
       const apply = async (text: string) => {
         await writeFile(starling.configFile, text)
@@ -167,6 +201,7 @@ const table = {
     },
   },
   'full-disk': {
+    loss: { leader: 'serving' },
     ownPull: { leader: 'aborted' },
     async inject({ victim, role }, repair) {
       // A puller's containerd keeps its free space, so that its pull must still succeed.

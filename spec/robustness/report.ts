@@ -2,10 +2,12 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LogLine } from '../support/cluster/node-process.ts'
 import { projectDir } from '../support/project.ts'
-import { type RoundPlan, replayCommand } from './plan.ts'
+import { faults } from './faults.ts'
+import { type RoundPlan, replayCommand, selectorOf } from './plan.ts'
+import { registryLimitBytes, unavoidableCopies } from './registry-limit.ts'
 import { type RoundResult, runRound } from './round.ts'
 import type { Testbed } from './testbed.ts'
-import { seconds, violationsOf } from './verdict.ts'
+import { mebibytes, quarantineViolations, registryViolations, seconds, violationsOf } from './verdict.ts'
 
 export interface RoundReport {
   /** One line. */
@@ -19,24 +21,29 @@ export interface RoundReport {
 }
 
 const maxExcerptLines = 30
-const mebibytes = (bytes: number) => `${(bytes / 2 ** 20).toFixed(0)} MiB`
+const maxAttempts = 4
 
 /**
- * Runs a round and checks it. The merged logs of a failed round are saved under `.tmp/robustness`.
+ * Runs a round and checks it. A round whose fault missed the transfer is checked too, and then repeated. It fails if the
+ * last attempt also misses. The merged logs of a failed round are saved under `.tmp/robustness`.
  * @throws Error with the replay command if the round cannot finish, for example because a node crashed
  */
-export async function checkRound(testbed: Testbed, plan: RoundPlan): Promise<RoundReport> {
-  const result = await runRound(testbed, plan).catch((error: unknown) => {
+export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0): Promise<RoundReport> {
+  const result = await runRound(testbed, plan, attempt).catch((error: unknown) => {
     const message = `${testbed.cluster.logTails()}\nRound ${plan.round} could not finish: ${String(error)}`
     throw new Error(`${message}\nReplay: ${replayCommand(plan)}`, { cause: error })
   })
   const timeline = await takeTimeline(testbed, result)
-  const violations = violationsOf(result.comparisons)
+  const violations = violationsOfRound(result)
+  if (result.missed && violations.length === 0) {
+    if (attempt + 1 < maxAttempts) return checkRound(testbed, plan, attempt + 1)
+    violations.push(`the fault missed the transfer in all ${maxAttempts} attempts`)
+  }
   const peerBytes = timeline
     .filter(({ msg, peers }) => msg === 'request' && Array.isArray(peers) && peers.length > 0)
     .reduce((sum, { bytes }) => sum + Number(bytes), 0)
   return {
-    summary: summarize(result, peerBytes),
+    summary: summarize(result, peerBytes, attempt),
     failure:
       violations.length === 0 ? undefined : [...violations, ...(await diagnose(plan, timeline))].join('\n'),
     pullCount: result.comparisons.length,
@@ -45,17 +52,32 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan): Promise<Rou
   }
 }
 
-function summarize({ plan, image, victim, hit, comparisons }: RoundResult, peerBytes: number): string {
-  const delayMs = Math.max(
-    ...comparisons.map(({ pull, control }) =>
-      control.error === undefined ? pull.durationMs - control.durationMs : 0,
-    ),
-  )
+const limitOf = ({ plan, image }: RoundResult) =>
+  registryLimitBytes(unavoidableCopies(plan), image.pulledBytes)
+
+function violationsOfRound(result: RoundResult): string[] {
+  const { plan, image, victim, comparisons, registryBytes, quarantines } = result
+  const damage = faults[plan.fault].corrupts && { name: victim, digest: image.largestLayer.digest }
   return [
-    `round ${plan.round}: ${plan.fault}:${plan.role} on ${victim} ${hit ? plan.timing : 'after'} the pulls`,
+    ...violationsOf(comparisons),
+    ...registryViolations(registryBytes, limitOf(result)),
+    ...quarantineViolations(quarantines, damage),
+  ]
+}
+
+function summarize(result: RoundResult, peerBytes: number, attempt: number): string {
+  const { plan, image, victim, missed, comparisons, registryBytes } = result
+  const delayMs = Math.max(...comparisons.map(({ pull, control }) => pull.durationMs - control.durationMs))
+  const timing = { before: 'before the pulls', during: 'during the pulls', after: 'after its pull' }[
+    plan.timing
+  ]
+  return [
+    `round ${plan.round}: ${selectorOf(plan)} on ${victim} ${missed ? 'after the transfer' : timing}`,
+    ...(attempt === 0 ? [] : [`attempt ${attempt + 1}`]),
     `${mebibytes(image.pulledBytes)} in ${image.layers.length} layers`,
     `holders: ${plan.holderCount}`,
     `${mebibytes(peerBytes)} from peers`,
+    `${mebibytes(registryBytes)} from the registry (limit ${mebibytes(limitOf(result))})`,
     `longest delay ${seconds(delayMs)}`,
     ...(comparisons.some(({ isRetry }) => isRetry) ? ["the victim's pull was retried"] : []),
   ].join(', ')

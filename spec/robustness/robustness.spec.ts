@@ -9,23 +9,24 @@ import { startTestbed, type Testbed } from './testbed.ts'
 
 const seed = simulationSeed(1)
 
-/** Every fault in at least one role. `npm run soak` covers all combinations. */
+/** Every fault in at least one role, and every uplink state. `npm run soak` covers all combinations. */
 const selectors = [
-  'reload:puller',
-  'remove-image:holder',
-  'corrupt-blob:holder',
-  'truncate-blob:holder',
-  'cancel-pull:leader',
-  'full-disk:puller',
-  'kill-containerd:leader',
-  'pause-containerd:puller',
-  'slow-link:holder',
-  'tcp-reset:puller',
-  'stop:holder',
-  'restart:puller',
-  'freeze:holder',
-  'kill:leader',
-  'link-down:leader',
+  'reload:puller:healthy',
+  'remove-image:holder:healthy',
+  'corrupt-blob:holder:healthy',
+  'truncate-blob:holder:healthy',
+  'cancel-pull:leader:healthy',
+  'full-disk:puller:healthy',
+  'kill-containerd:leader:healthy',
+  'pause-containerd:puller:healthy',
+  'slow-link:holder:healthy',
+  'tcp-reset:puller:healthy',
+  'stop:holder:healthy',
+  'restart:puller:healthy',
+  'freeze:holder:healthy',
+  'kill:holder:outage',
+  'link-down:leader:healthy',
+  'kill:leader:slow-uplink',
 ]
 
 describe(`pulls during faults, seed ${seed}`, { skip: skipLab || skipWithoutNamespaces() }, () => {
@@ -37,7 +38,7 @@ describe(`pulls during faults, seed ${seed}`, { skip: skipLab || skipWithoutName
   after(() => testbed?.[Symbol.asyncDispose]())
 
   for (const [index, selector] of selectors.entries())
-    it(`no pull fails or is late with ${selector}`, async (context) => {
+    it(`no pull fails, is late or uses the registry needlessly with ${selector}`, async (context) => {
       const report = await checkRound(testbed, planRound(seed, index + 1, selectScenarios([selector])))
       context.diagnostic(report.summary)
       peerBytes += report.peerBytes

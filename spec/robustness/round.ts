@@ -9,18 +9,25 @@ import { eventually } from '../support/eventually.ts'
 import { type RealisticImage, realisticImage } from '../support/realistic-image.ts'
 import { faults } from './faults.ts'
 import { watchLayer } from './layer-progress.ts'
+import { isUnavoidableFailure, noticeMs } from './link-outage.ts'
 import type { RoundPlan } from './plan.ts'
 import { type Pull, removeImage, startPull } from './pull.ts'
-import type { Machine, MirrorNode, Testbed } from './testbed.ts'
-import { type Comparison, toleranceMs } from './verdict.ts'
+import { unavoidableCopies } from './registry-limit.ts'
+import { linkRate, type Machine, type MirrorNode, type Testbed } from './testbed.ts'
+import { slowUplinkMbit } from './uplink.ts'
+import { type Comparison, type Quarantine, toleranceMs } from './verdict.ts'
 
 export interface RoundResult {
   readonly plan: RoundPlan
   readonly image: RealisticImage
   readonly victim: string
-  /** False if the pulls ended before any node was seen in the planned role. */
-  readonly hit: boolean
+  /** The fault was planned for the transfer of the largest layer, but took effect after it. */
+  readonly missed: boolean
   readonly comparisons: readonly Comparison[]
+  /** The bytes that the mirror nodes received from the registry after the holders had the image. */
+  readonly registryBytes: number
+  /** The quarantines at the end of the round. They have been released since. */
+  readonly quarantines: readonly Quarantine[]
   /** ISO 8601 timestamps, for comparison with the nodes' logs. */
   readonly times: { readonly started: string; readonly injected: string; readonly repaired: string }
 }
@@ -39,9 +46,6 @@ interface Round {
 /** ISO 8601 timestamps: before and after the injection of a fault, and before its repair. */
 type FaultTimes = Readonly<Record<'injected' | 'active' | 'repaired', string>>
 
-/** Requests are logged in batches, so a log line can be this much later than its response. */
-const noticeMs = 250
-
 const now = () => new Date().toISOString()
 const sleep = (durationMs: number) => delay(durationMs, undefined, { ref: false })
 
@@ -52,10 +56,17 @@ function startPulls({ pulls, reference, image }: Round, machines: readonly Machi
 const resultOf = ({ pulls }: Round, machine: Machine) =>
   pulls.get(machine)?.result ?? assert.fail(`${machine.name} has not started a pull`)
 
-/** Pulls a new image on all nodes while one fault is active. The testbed is healthy and empty again afterwards. */
-export async function runRound(testbed: Testbed, plan: RoundPlan): Promise<RoundResult> {
-  const image = await realisticImage({ seed: `${plan.seed}/${plan.round}`, sizeBytes: plan.sizeBytes })
-  const reference = await testbed.push(`team/round-${plan.round}`, image)
+/**
+ * Pulls a new image on all nodes while one fault is active. The testbed is healthy and empty again afterwards.
+ * @param attempt counted from 0. Each further attempt doubles the image, so that its transfer is easier to hit.
+ */
+export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: number): Promise<RoundResult> {
+  const name = attempt === 0 ? `${plan.round}` : `${plan.round}-${attempt}`
+  const image = await realisticImage({
+    seed: `${plan.seed}/${name}`,
+    sizeBytes: plan.sizeBytes * 2 ** attempt,
+  })
+  const reference = await testbed.push(`team/round-${name}`, image)
   const nodes = plan.order.flatMap((index) => testbed.nodes[index] ?? [])
   const [holders, pullers] = [nodes.slice(0, plan.holderCount), nodes.slice(plan.holderCount)]
   const round: Round = { testbed, plan, image, reference, holders, pullers, pulls: new Map() }
@@ -66,39 +77,78 @@ export async function runRound(testbed: Testbed, plan: RoundPlan): Promise<Round
   const names = holderPulls.filter(({ error }) => error === undefined).map(({ machine }) => machine)
   for (const { starling } of pullers) await waitHolders(starling, reference, names)
 
-  const { victim, hit, injected, active, repaired } = await pullDuringFault(round)
+  const bytesBefore = await testbed.uplink.receivedBytes()
+  const { victim, missed, comparisons, injected, repaired } = await pullAndCompare(round)
+  const registryBytes = (await testbed.uplink.receivedBytes()) - bytesBefore
+  await reset(round)
+  const quarantines = await releaseQuarantines(testbed)
+  const times = { started, injected, repaired }
+  return { plan, image, victim: victim.name, missed, comparisons, registryBytes, quarantines, times }
+}
+
+/** The uplink keeps its planned state until every pull has ended, including a retry. */
+async function pullAndCompare(round: Round) {
+  await using repair = new AsyncDisposableStack()
+  await impairUplink(round, repair)
+  const { victim, missed, ...times } = await pullDuringFault(round)
+  const control = await referenceTime(round)
+  const comparisons: Comparison[] = []
+  for (const node of [...round.holders, ...round.pullers].filter((node) => node !== victim))
+    comparisons.push({ pull: await resultOf(round, node), control })
+  comparisons.push(await compareVictim(round, victim, control, times))
+  return { victim, missed, comparisons, ...times }
+}
+
+/**
+ * The controls still reach the registry in an outage, so they provide the reference time. With a slow uplink, each has a
+ * link of that rate to itself, so that they take no bandwidth from the nodes.
+ */
+async function impairUplink({ testbed, plan }: Round, repair: AsyncDisposableStack): Promise<void> {
+  const { uplink, network, control, faultyControl } = testbed
+  if (plan.uplink === 'outage') await uplink.block(plan.outage, repair)
+  if (plan.uplink !== 'slow-uplink') return
+  await uplink.throttle(repair)
+  for (const { index } of [control, faultyControl]) {
+    repair.defer(() => network.setRate(index, linkRate))
+    await network.setRate(index, `${slowUplinkMbit}mbit`)
+  }
+}
+
+/** The control's pull. On a slow uplink, a second copy that the fault makes unavoidable adds its transfer time. */
+async function referenceTime(round: Round): Promise<Comparison['control']> {
+  const { testbed, plan, image } = round
   const control = await resultOf(round, testbed.control)
   assert.equal(control.error, undefined, 'the control failed, so the testbed is broken')
-  const comparisons: Comparison[] = []
-  for (const node of nodes.filter((node) => node !== victim))
-    comparisons.push({ pull: await resultOf(round, node), control })
-  comparisons.push(await compareVictim(round, victim, { injected, active, repaired }))
-  await reset(round)
-  return { plan, image, victim: victim.name, hit, comparisons, times: { started, injected, repaired } }
+  if (plan.uplink !== 'slow-uplink' || unavoidableCopies(plan) < 2) return control
+  const copyMs = image.pulledBytes / (slowUplinkMbit * 125)
+  return { machine: 'control plus a second copy', durationMs: control.durationMs + copyMs }
 }
 
 async function pullDuringFault(round: Round) {
   const { testbed, plan, pullers, reference } = round
   const { role, timing } = plan
   const fault = faults[plan.fault]
+  const layer = round.image.largestLayer
   const effect = fault.ownPull?.[role]
   const faultyControls = effect === 'impaired' ? [testbed.faultyControl] : []
   const startAll = () => startPulls(round, [...pullers, testbed.control, ...faultyControls])
   const planned = (role === 'holder' ? round.holders[0] : pullers[0]) ?? assert.fail('no node has the role')
 
-  if (timing === 'during') startAll()
-  const observed = timing === 'during' ? await waitForVictim(round) : planned
-  const victim = observed ?? planned
+  if (timing !== 'before') startAll()
+  const victim = timing === 'before' ? planned : ((await waitForVictim(round)) ?? planned)
+  const isTransferring = () =>
+    (role === 'holder' ? pullers : [victim]).some((node) => watchLayer(node, layer)() < layer.size)
+  const wasTransferring = isTransferring()
   const injected = now()
   const minDuration = sleep(plan.minFaultMs)
   await using repair = new AsyncDisposableStack()
   const target = { role, victim, machines: [victim, ...faultyControls], pull: round.pulls.get(victim) }
-  const content = { reference, layer: round.image.largestLayer }
   await fault.inject(
-    { ...target, ...content, network: testbed.network, rng: seededRng(plan.faultSeed) },
+    { ...target, reference, layer, network: testbed.network, rng: seededRng(plan.faultSeed) },
     repair,
   )
   const active = now()
+  const missed = timing === 'during' && !(fault.isImmediate ? wasTransferring : isTransferring())
   if (timing === 'before') startAll()
 
   // The fault outlasts the tolerance if necessary, so that its repair cannot rescue a stalled pull.
@@ -106,7 +156,7 @@ async function pullDuringFault(round: Round) {
   await resultOf(round, testbed.control)
   await Promise.race([Promise.all(unaffected.map((node) => resultOf(round, node))), sleep(3 * toleranceMs)])
   await Promise.race([resultOf(round, victim), minDuration])
-  return { victim, hit: observed !== undefined, injected, active, repaired: now() }
+  return { victim, missed, injected, active, repaired: now() }
 }
 
 /** Waits until the largest layer is in mid-transfer. Returns undefined if all pulls end first. */
@@ -132,46 +182,38 @@ async function waitForVictim({
 }
 
 /** Applies the exceptions that `OwnPullEffect` describes. */
-async function compareVictim(round: Round, victim: MirrorNode, times: FaultTimes): Promise<Comparison> {
+async function compareVictim(
+  round: Round,
+  victim: MirrorNode,
+  control: Comparison['control'],
+  times: FaultTimes,
+): Promise<Comparison> {
   const { testbed, plan } = round
   const faultMs = Date.parse(times.repaired) - Date.parse(times.injected)
   const effect = faults[plan.fault].ownPull?.[plan.role]
   const pull = await resultOf(round, victim)
-  const control = await resultOf(round, testbed.control)
   if (effect === undefined) return { pull, control }
-  const couldNotConnect =
-    plan.fault === 'link-down' && pull.error !== undefined && !(await freedSlotSince(victim, times.active))
-  if (effect === 'aborted' || couldNotConnect) {
+  if (effect === 'aborted' || (await failedWithLink(round, victim, times.active))) {
     await waitForCri(victim)
     startPulls(round, [victim])
     return { pull: await resultOf(round, victim), control, isRetry: true }
   }
   // TCP doubles its retransmission timeout, so a direct download can resume up to twice the outage after it began.
   const pauseMs = plan.fault === 'link-down' ? 2 * faultMs : faultMs
-  const delayed = { machine: 'control plus the fault', durationMs: control.durationMs + pauseMs }
+  const delayed = { machine: `${control.machine} plus the fault`, durationMs: control.durationMs + pauseMs }
   if (effect === 'suspended') return { pull, control: delayed }
-  // The faulty control may have finished its download just before the fault began.
+  // The faulty control may have finished its download just before the fault began. If it failed, it has no time.
   const faulty = await resultOf(round, testbed.faultyControl)
-  return {
-    pull,
-    control: faulty.error !== undefined || faulty.durationMs > delayed.durationMs ? faulty : delayed,
-  }
+  const isSlower = faulty.error === undefined && faulty.durationMs > delayed.durationMs
+  return { pull, control: isSlower ? faulty : delayed }
 }
 
-/**
- * A pull fails, with or without a mirror, if containerd opens a connection to the registry while the link is down. The
- * mirror is responsible if it sent containerd there, or freed a download slot, between the start of the outage and the
- * failure. That includes the time after the repair.
- */
-async function freedSlotSince({ starling }: MirrorNode, outageStart: string): Promise<boolean> {
+async function failedWithLink(round: Round, victim: MirrorNode, outageStart: string): Promise<boolean> {
+  const { error } = await resultOf(round, victim)
+  if (round.plan.fault !== 'link-down' || error === undefined) return false
   await delay(noticeMs)
-  const noticed = new Date(Date.parse(outageStart) + noticeMs).toISOString()
-  return starling
-    .logs()
-    .filter(({ msg, fromPeer, time }) => msg === 'request' && fromPeer === false && time > noticed)
-    .some(
-      ({ status, reason }) => status === 404 || /^requeued|no peer can serve the rest/.test(String(reason)),
-    )
+  const registry = round.testbed.upstream.host
+  return isUnavoidableFailure({ error, registry, outageStart, logs: victim.starling.logs() })
 }
 
 function waitForCri({ name, containerd }: Machine): Promise<unknown> {
@@ -190,12 +232,23 @@ async function reset({ testbed, plan, pulls, reference, image }: Round): Promise
   await testbed.cluster.waitWhole([...plan.order], 60_000)
   for (const { starling, containerd } of testbed.nodes) {
     await starling.waitReady()
-    // A quarantine lasts an hour, and would keep later rounds from using that peer.
-    const { quarantine } = await starling.ops<StatusView>('status')
-    for (const { name } of quarantine?.peers ?? []) await starling.cli('peers', 'release', name)
     if (faults[plan.fault].ownPull?.[plan.role] !== 'aborted' && plan.fault !== 'link-down') continue
     // The lease of an aborted pull can keep its content for a day, which would fill the disk in a long run.
     const leases = (await containerd.ctr('leases', 'ls', '-q')).split('\n').filter((id) => id !== '')
     if (leases.length > 0) await containerd.ctr('leases', 'rm', ...leases)
   }
+}
+
+/** A quarantine lasts an hour, and would keep later rounds from using that peer. Returns those that it released. */
+async function releaseQuarantines({ nodes }: Testbed): Promise<Quarantine[]> {
+  const released: Quarantine[] = []
+  for (const { name: by, starling } of nodes) {
+    const { quarantine } = await starling.ops<StatusView>('status')
+    for (const { name, digest } of quarantine?.peers ?? []) {
+      released.push({ by, name, digest })
+      const { code, stderr } = await starling.cli('peers', 'release', name)
+      assert.equal(code, 0, stderr)
+    }
+  }
+  return released
 }

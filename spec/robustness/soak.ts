@@ -29,7 +29,7 @@ export async function soak(options: SoakOptions, print: (line: string) => void):
     total.violations += report.violationCount
     total.peerBytes += report.peerBytes
   } while (performance.now() < endMs)
-  print(`Seed ${seed}: ${total.rounds} rounds, ${total.pulls} pulls, ${total.violations} failed or late`)
+  print(`Seed ${seed}: ${total.rounds} rounds, ${total.pulls} pulls, ${total.violations} violations`)
   const bypassed = total.rounds > 1 && total.peerBytes === 0
   if (bypassed) print('No data came from peers, so this run did not test the mirror.')
   return total.violations === 0 && !bypassed

@@ -11,8 +11,11 @@ import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import type { UpstreamRegistry } from '../support/upstream-registry.ts'
 import { mountDisk } from './disk.ts'
+import { healthyUplinkRate, type Uplink, watchUplink } from './uplink.ts'
 
 export const nodeCount = 4
+/** The default on machines with more than two CPUs. It is set explicitly, so that small machines test it too. */
+export const workerCount = 2
 /** Slow enough that a fault can hit a layer of a few MiB in mid-transfer. */
 export const linkRate = '200mbit'
 
@@ -27,11 +30,12 @@ export interface MirrorNode extends Machine {
   readonly starling: ClusterNode
 }
 
-/** Four nodes with default settings, two machines without Starling, and a healthy TLS registry. */
+/** Four nodes with default settings, two machines without Starling, and a TLS registry. */
 export interface Testbed extends AsyncDisposable {
   readonly cluster: Cluster
   readonly network: CuttableNetwork
   readonly upstream: UpstreamRegistry
+  readonly uplink: Uplink
   readonly nodes: readonly MirrorNode[]
   /** Pulls directly from the registry and never suffers a fault. */
   readonly control: Machine
@@ -45,9 +49,11 @@ export interface Testbed extends AsyncDisposable {
 export async function startTestbed(): Promise<Testbed> {
   await using undo = new AsyncDisposableStack()
   const dir = undo.use(await tempFolder('robustness')).path
-  const network = undo.use(await namespaceNetwork(nodeCount + 2, { rate: linkRate }))
+  const site = { nodes: [...Array(nodeCount).keys()], rate: healthyUplinkRate }
+  const network = undo.use(await namespaceNetwork(nodeCount + 2, { rate: linkRate, site }))
   const { upstream, caFile } = await startUpstream(dir, network.hostAddress)
   undo.use(upstream)
+  const uplink = await watchUplink(network, site.nodes, upstream.host)
   const env = { SSL_CERT_FILE: caFile, NODE_EXTRA_CA_CERTS: caFile, NO_PROXY: '*', no_proxy: '*' }
 
   const startMachine = async (index: number, name: string): Promise<Machine> => {
@@ -74,7 +80,10 @@ export async function startTestbed(): Promise<Testbed> {
       mirrors: [upstream.host],
       envOf: () => env,
       // Other tests shorten the grace period; this suite needs the default.
-      configure: ({ shutdownGrace: _, ...config }) => config,
+      configure: ({ shutdownGrace: _, ...config }) => ({
+        ...config,
+        registry: { ...(config.registry as object), workers: workerCount },
+      }),
       async store(place) {
         await mountDisk(join(place.dir, 'data'), undo)
         const machine = await startMachine(place.index, place.name)
@@ -95,6 +104,7 @@ export async function startTestbed(): Promise<Testbed> {
     cluster,
     network,
     upstream,
+    uplink,
     nodes: machines.map((machine) => ({ ...machine, starling: cluster.node(machine.index) })),
     control,
     faultyControl,

@@ -1,3 +1,4 @@
+import type { QuarantineView } from '../../lib/core/ops-view.ts'
 import type { PullResult } from './pull.ts'
 
 /** A pull through the mirror may take this much longer than its control. */
@@ -6,17 +7,22 @@ export const toleranceMs = 10_000
 /** A pull through the mirror, and the pull without the mirror that it must keep up with. */
 export interface Comparison {
   readonly pull: PullResult
-  readonly control: PullResult
+  readonly control: Pick<PullResult, 'machine' | 'durationMs'>
   /** The fault ended the first attempt, so `pull` is the retry. */
   readonly isRetry?: boolean
 }
 
+/** A quarantine, and the node that imposed it. */
+export interface Quarantine extends Pick<QuarantineView, 'name' | 'digest'> {
+  readonly by: string
+}
+
+export const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`
 export const seconds = (durationMs: number): string => `${(durationMs / 1000).toFixed(1)} s`
 
-/** Describes each pull that failed or was late although its control succeeded. */
+/** Describes each pull that failed or was late. */
 export function violationsOf(comparisons: readonly Comparison[]): string[] {
   return comparisons.flatMap(({ pull, control }) => {
-    if (control.error !== undefined) return []
     if (pull.error !== undefined)
       return [`${pull.machine} failed after ${seconds(pull.durationMs)}: ${pull.error}`]
     if (pull.durationMs <= control.durationMs + toleranceMs) return []
@@ -24,4 +30,22 @@ export function violationsOf(comparisons: readonly Comparison[]): string[] {
       `${pull.machine} took ${seconds(pull.durationMs)}, but ${control.machine} took ${seconds(control.durationMs)}`,
     ]
   })
+}
+
+/** Describes the excess, if the mirror nodes received more from the registry than the round's limit. */
+export function registryViolations(receivedBytes: number, limitBytes: number): string[] {
+  if (receivedBytes <= limitBytes) return []
+  return [
+    `the nodes received ${mebibytes(receivedBytes)} from the registry, but the limit is ${mebibytes(limitBytes)}`,
+  ]
+}
+
+/** Describes each quarantine that is not for the layer that the fault damaged, on the node where it did so. */
+export function quarantineViolations(
+  quarantines: readonly Quarantine[],
+  damage: Omit<Quarantine, 'by'> | undefined,
+): string[] {
+  return quarantines
+    .filter(({ name, digest }) => name !== damage?.name || digest !== damage.digest)
+    .map(({ by, name, digest }) => `${by} quarantined ${name}, whose copy of ${digest} was intact`)
 }

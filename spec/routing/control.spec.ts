@@ -13,6 +13,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../support/fake-cluster.ts'
+import { testJudge } from '../support/source-judge.ts'
 
 const self = fakeMember('self', { self: true })
 const alive = fakeMember('node-a')
@@ -33,36 +34,35 @@ function setUp(
   const log = recordingLog()
   const metrics = recordingMetrics()
   const missing: string[] = []
+  const catalog = fakeCatalog({
+    registries: ['docker.io', 'quay.io'],
+    tags: {
+      'docker.io/library/one:1': { state: 'agreed', digest: there, holders: 1 },
+      'docker.io/library/two:2': {
+        state: 'disputed',
+        sides: [
+          { digest: here, holders: 1 },
+          { digest: there, holders: 1 },
+        ],
+      },
+      'docker.io/both/both:1': { state: 'agreed', digest: here, holders: 1 },
+      'quay.io/both/both:1': { state: 'agreed', digest: here, holders: 1 },
+    },
+    holders: {
+      [`docker.io ${here}`]: [self, alive],
+      [`docker.io ${there}`]: [alive, dead],
+      [`docker.io ${lost}`]: [dead],
+    },
+  })
   const control = createRegistryControl({
-    catalog: fakeCatalog({
-      registries: ['docker.io', 'quay.io'],
-      tags: {
-        'docker.io/library/one:1': { state: 'agreed', digest: there, holders: 1 },
-        'docker.io/library/two:2': {
-          state: 'disputed',
-          sides: [
-            { digest: here, holders: 1 },
-            { digest: there, holders: 1 },
-          ],
-        },
-        'docker.io/both/both:1': { state: 'agreed', digest: here, holders: 1 },
-        'quay.io/both/both:1': { state: 'agreed', digest: here, holders: 1 },
-      },
-      holders: {
-        [`docker.io ${here}`]: [self, alive],
-        [`docker.io ${there}`]: [alive, dead],
-        [`docker.io ${lost}`]: [dead],
-      },
-    }),
+    catalog,
     membership,
     mirrors: () => mirrors,
     ...(tagRules === undefined ? {} : { tagRules }),
     ...(isReachable === undefined ? {} : { upstream: { isReachable } }),
     filter: new OfferFilter(),
-    order: { order: (members) => members, started: () => undefined, learn: () => undefined },
+    judge: testJudge({ catalog, membership, quarantine: { has: (peerId) => inQuarantine.includes(peerId) } }),
     quarantine: {
-      has: (peerId) => inQuarantine.includes(peerId),
-      size: () => inQuarantine.length,
       condemn: (peerId, { evidence }) => void condemned.push(`${peerId} ${evidence}`),
     },
     clock: systemClock,

@@ -11,6 +11,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../support/fake-cluster.ts'
+import { testJudge } from '../support/source-judge.ts'
 
 const registry = 'a.io'
 
@@ -26,14 +27,16 @@ function setUp() {
     membership: fakeMembership([fakeMember('self', { self: true })]),
     mirrors: () => ({ names: [registry], wildcard: false }),
     filter: new OfferFilter({ excluded: [/^a\.io\/secret\//, /:nightly$/] }),
-    order: { order: (members) => members, started: () => undefined, learn: () => undefined },
+    judge: testJudge(),
     flights: {
       holdersFor: async ({ digest }, { holders }) => {
         claimed.push(digest)
         return holders
       },
       serves: () => false,
-      note: async () => 'lost',
+      note: async () => {},
+      watch: () => undefined,
+      commitEarly: () => undefined,
     },
     clock: { monotonicMs: () => nowMs, wallMs: () => nowMs },
     log: recordingLog(),

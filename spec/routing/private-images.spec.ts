@@ -14,6 +14,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../support/fake-cluster.ts'
+import { testJudge } from '../support/source-judge.ts'
 
 const hub = 'docker.io'
 const isSecret = (repository: string) => repository.startsWith('secret/')
@@ -30,6 +31,7 @@ function setUp(growing: readonly string[] = []) {
     },
     holders: { [`${hub} ${fakeDigest('elsewhere')}`]: [other] },
   })
+  const membership = fakeMembership([fakeMember('self', { self: true }), other])
   const control = createRegistryControl({
     catalog: {
       ...catalog,
@@ -37,7 +39,7 @@ function setUp(growing: readonly string[] = []) {
       localRepositories: (registry, digest) => local.repositoriesOf(registry, digest),
       expect: (registry, digest, wanted) => local.expect(registry, digest, wanted),
     },
-    membership: fakeMembership([fakeMember('self', { self: true }), other]),
+    membership,
     mirrors: () => ({ names: [hub, 'a.io'], wildcard: false }),
     privateRule: (registry) => (registry === hub ? isSecret : undefined),
     tagRules: () => ({
@@ -47,11 +49,13 @@ function setUp(growing: readonly string[] = []) {
       originals: (asked, known) => known.filter((name) => asked === name || asked === `p/${name}`),
     }),
     filter: new OfferFilter(),
-    order: { order: (members) => members, started: () => undefined, learn: () => undefined },
+    judge: testJudge({ catalog, membership }),
     flights: {
       holdersFor: async (_, { holders }) => holders,
       serves: ({ digest }) => growing.some((name) => fakeDigest(name) === digest),
-      note: async () => 'lost',
+      note: async () => {},
+      watch: () => undefined,
+      commitEarly: () => undefined,
     },
     clock: systemClock,
     log: recordingLog(),

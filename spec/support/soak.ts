@@ -8,6 +8,7 @@ import { skipLab } from '../integration/containerd-lab.ts'
 import { faults, roles } from '../robustness/faults.ts'
 import { type Scenario, selectScenarios } from '../robustness/plan.ts'
 import { soak } from '../robustness/soak.ts'
+import { uplinkStates } from '../robustness/uplink.ts'
 import { skipWithoutNamespaces } from './cluster/namespaces.ts'
 import { projectDir } from './project.ts'
 
@@ -27,7 +28,9 @@ function parseScenarios(text: string): readonly Scenario[] {
 }
 
 const command = new Command('npm run soak --')
-  .description('Inject random faults into pulls, and fail if a pull fails or is more than 10 s late.')
+  .description(
+    'Inject random faults into pulls. Fail if a pull fails, is 10 s late or uses the registry needlessly.',
+  )
   .argument('[words...]', 'instead, run the files in spec/soak whose path contains a word ("soak" for all)')
   .option('--minutes <n>', 'duration (default: 20)', numberMatching(/^\d+(\.\d+)?$/, 'a number of minutes'))
   .option('--seed <n>', 'seed (default: random)', numberMatching(/^\d{1,9}$/, 'an integer of up to 9 digits'))
@@ -36,8 +39,15 @@ const command = new Command('npm run soak --')
     'replay this round; with --minutes, start at it',
     numberMatching(/^[1-9]\d{0,5}$/, 'an integer from 1 to 999999'),
   )
-  .option('--faults <list>', 'comma-separated FAULT, ROLE or FAULT:ROLE (default: all)', parseScenarios)
-  .addHelpText('after', `\nFaults: ${Object.keys(faults).join(', ')}\nRoles: ${roles.join(', ')}`)
+  .option(
+    '--faults <list>',
+    'comma-separated FAULT, ROLE, UPLINK or FAULT:ROLE:UPLINK (default: all)',
+    parseScenarios,
+  )
+  .addHelpText(
+    'after',
+    `\nFaults: ${Object.keys(faults).join(', ')}\nRoles: ${roles.join(', ')}\nUplinks: ${uplinkStates.join(', ')}`,
+  )
   .parse()
 
 async function runFiles(words: readonly string[]): Promise<boolean> {

@@ -14,7 +14,7 @@ export function addPeersCommand(program: Command, context: CliContext): void {
   const peers = addNodeOptions(program.command('peers'))
     .helpCommand(false)
     .description(
-      'List all known cluster members, including dead ones. An asterisk marks the local node.\n\nThe output also shows peers that were quarantined for sending corrupt data, and the shared downloads that this node participates in or coordinates.',
+      'List all known cluster members, including dead ones. An asterisk marks the local node.\n\nThe output also shows peers that are avoided as slow or unresponsive, peers that were quarantined for sending corrupt data, and the shared downloads that this node participates in or coordinates.',
     )
     .option('--search <word>', 'filter by name, zone, version, address or peer ID')
     .addOption(outputOption())
@@ -69,7 +69,7 @@ function peersText(peers: readonly PeerView[]): string {
   ]
   const rows = peers.map((peer) => [
     `${peer.name}${peer.self ? '*' : ''}`,
-    peer.quarantine === undefined ? peer.state : `${peer.state}, quarantined`,
+    [peer.state, peer.quarantine && 'quarantined', peer.avoided && 'avoided'].filter(Boolean).join(', '),
     peer.since,
     String(peer.incarnation),
     peer.rttMs === null ? '-' : `${peer.rttMs.toFixed(1)}ms`,
@@ -82,7 +82,7 @@ function peersText(peers: readonly PeerView[]): string {
     peer.peerId,
   ])
   const kept = peers.flatMap((peer) => peer.quarantine ?? [])
-  return `${formatTable(header, rows)}${flightsText(peers)}${kept.map(quarantineText).join('')}`
+  return `${formatTable(header, rows)}${flightsText(peers)}${peers.map(avoidedText).join('')}${kept.map(quarantineText).join('')}`
 }
 
 function flightsText(peers: readonly PeerView[]): string {
@@ -110,6 +110,12 @@ function registriesText(peer: PeerView): string {
   const more = peer.registriesCount - shown.length
   if (shown.length === 0) return String(peer.registriesCount)
   return `${shown.join(',')}${more > 0 ? ` and ${more} more` : ''}`
+}
+
+function avoidedText({ name, avoided }: PeerView): string {
+  return avoided === undefined
+    ? ''
+    : `${printable(`${name} is avoided until ${avoided.until}: ${avoided.reason}`)}\n`
 }
 
 function quarantineText({ name, since, until, digest, reason, times }: QuarantineView): string {

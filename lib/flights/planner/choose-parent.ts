@@ -1,3 +1,4 @@
+import { ingestStepBytes } from '../../core/lookup.ts'
 import type { FlightTree, Participant } from './flight-tree.ts'
 import type { FlightSettings } from './settings.ts'
 
@@ -51,9 +52,9 @@ export function chooseParent(
   for (const want of [
     { sameZone: true, fanout: wanted },
     { sameZone: true, fanout: more },
+    { sameZone: true, fanout: settings.maxFanout, saturated: true },
     { sameZone: false, fanout: wanted },
     { sameZone: false, fanout: more },
-    { sameZone: false, fanout: settings.maxFanout },
     { sameZone: false, fanout: settings.maxFanout, saturated: true },
   ]) {
     for (;;) {
@@ -68,9 +69,6 @@ export function chooseParent(
   return undefined
 }
 
-/** Containerd writes downloads in steps of this size, so a smaller difference is not significant. */
-const aheadBytes = 2 ** 20
-
 /**
  * The participant with the most bytes, for a `child` whose lost parent left the flight without a usable root. It will notice the loss itself
  * and lead. Undefined if `child` has the most bytes.
@@ -82,7 +80,7 @@ export function chooseNewLeader(
   settings: FlightSettings,
 ): Participant | undefined {
   let heir: Participant | undefined
-  let moreThan = child.progress.offset + aheadBytes
+  let moreThan = child.progress.offset + ingestStepBytes
   for (const candidate of tree.all()) {
     const { progress, children, slots } = candidate
     if (progress.offset < moreThan || progress.state === 'stuck' || child.lost.has(candidate.peerId)) continue

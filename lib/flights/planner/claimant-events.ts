@@ -43,16 +43,23 @@ export type ClaimantEffect =
   | { readonly type: 'look'; readonly key: FlightKey }
   | { readonly type: 'ended'; readonly key: FlightKey; readonly role: Role; readonly why: RoleEnd }
 
+/** The node's model of its sources, which judges rates and remembers the penalties (see lib/routing/ranking). */
+export interface SourceModel {
+  /** The peers to which the registry is preferred. */
+  skipped(): readonly PeerId[]
+  isSkipped(peerId: PeerId): boolean
+  /** A parent has stopped responding. */
+  unresponsive(peerId: PeerId): void
+  /** Counts a leader's own download. */
+  received(bytes: number, waitedMs: number): void
+  roundTripMs(peerId: PeerId): number
+}
+
 /** The node state that a claimant reads. */
 export interface ClaimantView {
   /** The blob's current steward, followed by its stand-in. */
   stewardsOf(key: FlightKey): readonly PeerId[]
   /** Whether the local store has the complete blob. */
   isHeld(key: FlightKey): boolean
-  /** Whether a usable peer other than `parent` has the complete blob. Default false. */
-  hasOtherHolder?(key: FlightKey, parent: PeerId): boolean
-  /** Whether this peer has recently delayed a transfer of this node. Default false. */
-  isDegraded?(peerId: PeerId): boolean
-  /** Whether a configured rate limit is low enough to explain a slow parent. Default false. */
-  isThrottled?(): boolean
+  readonly sources: SourceModel
 }

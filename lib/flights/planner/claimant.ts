@@ -1,3 +1,9 @@
+import {
+  type ParentView,
+  progressIntervalMs,
+  type TransferProgress,
+  type WaitingRequest,
+} from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { ClaimantEffect, ClaimantEvent, ClaimantView, Verdict, Want } from './claimant-events.ts'
 import { DownloadQueue, type QueuedDownload } from './download-queue.ts'
@@ -7,17 +13,16 @@ import { Patience } from './patience.ts'
 import { PendingClaims } from './pending-claims.ts'
 import {
   type Conditions,
-  isLinkTooSlow,
   isParentLost,
-  isQueued,
   isUnresponsive,
   needsStatus,
-  prefersHolder,
+  parentView,
   reportedProgress,
   statusFor,
 } from './role-health.ts'
 import {
   type AssignedRole,
+  backlogBytes,
   beginRole,
   hasStarted,
   noteLag,
@@ -31,8 +36,13 @@ import {
   roleEnd,
 } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
-import { Throughput } from './throughput.ts'
 import { OwnCorruptDownloads } from './wrong-bytes.ts'
+
+const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
+const unknownParent: ParentView = {
+  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
+  ...{ isQueued: false, isReplacement: false, timeoutMs: 0 },
+}
 
 /**
  * The state machine for this node's roles in flights. A claim ends with a steward's verdict or a timeout. A role ends
@@ -43,12 +53,10 @@ export class Claimant {
   readonly #view: ClaimantView
   readonly #roles = new Map<string, OwnRole>()
   readonly #claims: PendingClaims
-  /** Parents that starved this node, and until when its claims for other blobs avoid them. */
-  readonly #avoided = new Map<PeerId, number>()
   readonly #patience: Patience
   readonly #wrongBytes: OwnCorruptDownloads
   readonly #queue: DownloadQueue
-  readonly #throughput = new Throughput()
+  #busyMs = Number.NEGATIVE_INFINITY
   #nextId = 1
 
   constructor(settings: FlightSettings, view: ClaimantView) {
@@ -83,48 +91,45 @@ export class Claimant {
   }
 
   /**
-   * Decides whether a running transfer should stay with its parent.
-   * @param passedBytes the offset that the transfer has reached, which the store shows only in large steps
+   * Records the progress of a running transfer, which the store shows only in large steps.
+   * @param uploadRate the peer's rate for all its peers, unless a configured limit explains it
+   * @returns `lost` if the parent has failed, and undefined if the peer is a holder
    */
-  watch(key: FlightKey, parent: PeerId, passedBytes: number, nowMs: number): 'alive' | 'lost' {
-    const role = this.#roles.get(keyText(key))
-    if (role?.role !== 'follow' || role.parent !== parent) return 'alive'
-    this.received(passedBytes - reachedBytes(role), nowMs)
-    notePassed(role, passedBytes, nowMs)
+  watch(
+    progress: TransferProgress,
+    uploadRate: number | undefined,
+    nowMs: number,
+  ): ParentView | 'lost' | undefined {
+    const { peerId, offset, bytes, waitedMs, isParent } = progress
+    const role = this.#roles.get(keyText(progress))
+    const isWaiting = waitedMs >= progressIntervalMs / 2
+    if (role?.role !== 'follow' || (isParent && role.parent !== peerId)) {
+      if (bytes > 0) this.#busyMs = nowMs
+      return isParent ? unknownParent : undefined
+    }
+    if (!isParent) Object.assign(role, { parent: peerId, parentStatus: holderStatus, parentHeardMs: nowMs })
+    notePassed(role, offset, nowMs)
+    if (isWaiting) role.waitedMs = nowMs
+    const hasBacklog = role.hadBacklog && (backlogBytes(role) > 0 || role.parentStatus?.state === 'done')
+    role.hadBacklog = backlogBytes(role) > 0
+    role.sourceRate = hasBacklog && isWaiting && Number.isFinite(uploadRate) ? uploadRate : undefined
+    if (bytes > 0 || (isWaiting && !hasBacklog)) this.#busyMs = nowMs
+    if (!isParent) return undefined
     const conditions = this.#conditions(nowMs)
-    if (isLinkTooSlow(role, conditions)) this.#avoided.set(parent, nowMs + this.#settings.silentForMs)
-    const isLost =
-      this.avoids(parent, nowMs) ||
-      this.#view.isDegraded?.(parent) === true ||
-      isParentLost(role, conditions, this.#settings) ||
-      (prefersHolder(role, conditions) && this.#view.hasOtherHolder?.(key, parent) === true)
-    return isLost || this.#shouldYield(role, nowMs) ? 'lost' : 'alive'
+    if (isUnresponsive(role, conditions, this.#settings)) this.#view.sources.unresponsive(peerId)
+    const isLost = isParentLost(role, conditions, this.#settings) || this.#shouldYield(role, nowMs)
+    return isLost ? 'lost' : parentView(role, hasBacklog, conditions)
   }
 
-  /** Whether the current parent of this blob has stopped responding. */
-  hasSilentParent(key: FlightKey, parent: PeerId, nowMs: number): boolean {
+  /** Returns the size of a followed blob, if containerd can afford a response that may end without data. */
+  commitEarly({ isResume, ...key }: WaitingRequest): number | undefined {
     const role = this.#roles.get(keyText(key))
-    return role?.parent === parent && isUnresponsive(role, this.#conditions(nowMs), this.#settings)
-  }
-
-  /** Whether this peer recently starved one of this node's downloads. */
-  avoids(peerId: PeerId, nowMs: number): boolean {
-    return nowMs < (this.#avoided.get(peerId) ?? 0)
-  }
-
-  /** Counts data that containerd received, which shows that it is not stalled. */
-  received(bytes: number, nowMs: number): void {
-    if (bytes > 0) this.#throughput.received(bytes, nowMs)
+    if (role?.download === undefined || role.progress.sizeBytes === undefined) return undefined
+    return this.#queue.commitEarly(key, role.download, isResume) ? role.progress.sizeBytes : undefined
   }
 
   #conditions(nowMs: number): Conditions {
-    return {
-      nowMs,
-      patienceMs: this.#patience.ms,
-      basePatienceMs: this.#settings.patienceMs,
-      isThrottled: this.#view.isThrottled?.() === true,
-      msPerMib: this.#throughput.msPerMib(nowMs),
-    }
+    return { nowMs, patienceMs: this.#patience.ms, busyMs: this.#busyMs }
   }
 
   /** Whether a follower has waited so long for its first byte that other layers should get its download slot. */
@@ -153,8 +158,7 @@ export class Claimant {
     const verdict = (what: Verdict, parent?: PeerId): void =>
       void effects.push({ type: 'verdict', request: want.request, key, verdict: what, parent })
     const { download } = want
-    this.#throughput.active(nowMs)
-    if (role === undefined) this.#throughput.advanced(nowMs)
+    if (role === undefined) this.#busyMs = nowMs
     if (role?.role === 'lead') {
       this.#queue.leadQueued(Number.NEGATIVE_INFINITY)
       verdict('lead')
@@ -182,7 +186,6 @@ export class Claimant {
       return
     }
     const lost = role?.parent === undefined ? want.lost : [role.parent, ...want.lost]
-    for (const [peerId, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(peerId)
     const { offset = 0, sizeBytes } = want.seen ?? {}
     const cannotWait =
       download !== undefined &&
@@ -197,7 +200,7 @@ export class Claimant {
       slots: want.seen === undefined || !this.#wrongBytes.mayLead(nowMs) ? 0 : want.slots,
       offset,
       sizeBytes,
-      lost: [...new Set([...lost, ...this.#avoided.keys()])].slice(0, maxNamedPeers),
+      lost: [...new Set([...lost, ...this.#view.sources.skipped()])].slice(0, maxNamedPeers),
       holders: want.holders.slice(0, maxNamedPeers),
     } as const
     const asked = { askedMs: nowMs, sent: 0, resendMs: nowMs }
@@ -218,20 +221,20 @@ export class Claimant {
     const stewards = this.#claims.nextAttempt(claim, nowMs)
     for (const to of stewards) effects.push({ type: 'send', to, message })
     if (stewards.length > 0) return
-    const given = { parent: undefined, steward: undefined, intervalMs: 0, isPatient: false }
+    const given = { parent: undefined, steward: undefined, intervalMs: 0 }
     this.#decided(claim, { role: message.slots > 0 ? 'lead' : 'none', ...given }, nowMs, effects)
   }
 
   #message(from: PeerId, message: FlightMessage, nowMs: number, effects: ClaimantEffect[]): void {
     this.#claims.heardFrom(from)
     if (message.type === 'verdict') {
-      const { id, verdict: role, parent, intervalMs, isPatient = false } = message
+      const { id, verdict: role, parent, intervalMs } = message
       const claim = this.#claims.find(id, from)
       if (claim === undefined) return
       // A stand-in responds late because the first steward did not.
       this.#patience.took(this.#view.stewardsOf(claim.message)[0] ?? from, nowMs - claim.askedMs)
       if (role !== 'lead' || this.#claims.mayAppointLeader(claim, from))
-        this.#decided(claim, { role, parent, steward: from, intervalMs, isPatient }, nowMs, effects)
+        this.#decided(claim, { role, parent, steward: from, intervalMs }, nowMs, effects)
     } else if (message.type === 'ask') {
       const { registry, digest } = message
       const text = keyText(message)
@@ -307,9 +310,12 @@ export class Claimant {
       return
     }
     const grew = progress.offset > role.progress.offset || progress.state !== role.progress.state
-    if (grew) role.grewMs = nowMs
-    if (grew && progress.state === 'done') this.#throughput.advanced(nowMs)
-    this.received(progress.offset - reachedBytes(role), nowMs)
+    if (grew) role.grewMs = this.#busyMs = nowMs
+    if (role.role === 'lead' && role.progress.state !== 'done')
+      this.#view.sources.received(
+        Math.max(0, progress.offset - reachedBytes(role)),
+        this.#settings.checkIntervalMs,
+      )
     role.progress = progress
     noteLag(role, grew, nowMs)
   }
@@ -317,9 +323,9 @@ export class Claimant {
   #wake(nowMs: number, effects: ClaimantEffect[]): void {
     for (const claim of this.#claims.all()) if (claim.resendMs <= nowMs) this.#ask(claim, nowMs, effects)
     for (const role of [...this.#roles.values()]) {
-      if (role.progress.state !== 'done') this.#throughput.active(nowMs)
       const conditions = this.#conditions(nowMs)
-      if (isQueued(role, conditions) && !role.isPatient) role.grewMs = nowMs
+      // A queued download has not stalled while the ones ahead of it are running.
+      if (role.role === 'lead' && !hasStarted(role)) role.grewMs = Math.max(role.grewMs, this.#busyMs)
       const why = roleEnd(role, nowMs, this.#settings)
       if (why !== undefined) {
         this.#end(role.key, why, effects)
@@ -329,7 +335,7 @@ export class Claimant {
         const { checkIntervalMs } = this.#settings
         role.nextLookMs = nowMs + checkIntervalMs
         effects.push({ type: 'look', key: role.key })
-        if (role.parent !== undefined && needsStatus(role, conditions, checkIntervalMs)) {
+        if (role.parent !== undefined && needsStatus(role, nowMs, this.#settings)) {
           if (role.unanswered++ === 0) role.askedMs = nowMs
           effects.push({ type: 'send', to: role.parent, message: { type: 'ask', ...role.key } })
         }

@@ -65,16 +65,36 @@ export class DownloadQueue {
     if (!this.canRequeue(key, download)) return false
     const count = this.count(key, download) + 1
     const attempt = this.#find(key, download)?.attempt ?? download.attempt
-    this.#requeues.delete(keyText(key))
-    this.#requeues.set(keyText(key), { attempt, count, atMs: nowMs, mayWait: true })
-    const [oldest = ''] = this.#requeues.keys()
-    if (this.#requeues.size > this.#maxSize) this.#requeues.delete(oldest)
+    this.#record(key, { attempt, count, atMs: nowMs, mayWait: true })
+    return true
+  }
+
+  /**
+   * Records response headers that are sent before any data, since that response can end empty like a requeue. Returns false if
+   * that could fail the pull.
+   */
+  commitEarly(key: FlightKey, download: QueuedDownload, isResume: boolean): boolean {
+    const known = this.#find(key, download) ?? {
+      attempt: download.attempt,
+      count: 0,
+      atMs: 0,
+      mayWait: false,
+    }
+    if (download.isInherited || known.count + Number(isResume) > maxRequeues) return false
+    this.#record(key, { ...known, count: known.count + 1 })
     return true
   }
 
   /** A download that this node leads joins the queue, and peers may have waited for its blob since `sinceMs`. */
   leadQueued(sinceMs: number): void {
     for (const requeue of this.#requeues.values()) if (requeue.atMs >= sinceMs) requeue.mayWait = false
+  }
+
+  #record(key: FlightKey, requeue: Requeue): void {
+    this.#requeues.delete(keyText(key))
+    this.#requeues.set(keyText(key), requeue)
+    const [oldest = ''] = this.#requeues.keys()
+    if (this.#requeues.size > this.#maxSize) this.#requeues.delete(oldest)
   }
 
   #find(key: FlightKey, { attempt }: QueuedDownload): Requeue | undefined {

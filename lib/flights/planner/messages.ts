@@ -43,7 +43,7 @@ export type FlightMessage =
       readonly type: 'verdict'
       readonly id: number
       readonly verdict: Role | 'none' | 'defer'
-      /** The new leader replaces one that is starved. */
+      /** The new leader replaces one that is starved. Only nodes of 0.2.0 and earlier read this. */
       readonly isPatient?: true
       readonly parent: PeerId | undefined
       /** Interval of the progress reports that the steward wants. */
@@ -65,6 +65,10 @@ export type FlightMessage =
       readonly quietMs: number
       /** A follower's own parent, that node's parent, and so on. Nodes of 0.1.0 neither send nor read this. */
       readonly ancestors?: readonly PeerId[]
+      /** The follower's own parent has data for it, and uploads this many bytes per second. Released nodes ignore it. */
+      readonly sourceRate?: number
+      /** The leader has taken over from another node. Released nodes ignore it. */
+      readonly isPatient?: true
     } & FlightKey &
       Progress)
 
@@ -96,6 +100,7 @@ const field = {
   cannotWait: 15,
   patient: 16,
   ancestor: 17,
+  sourceRate: 18,
 } as const
 
 const code = <T>(list: readonly T[], value: T): number => list.indexOf(value) + 1
@@ -110,11 +115,12 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
   if (message.type === 'claim' || message.type === 'progress') writer.uint(field.slots, message.slots)
   if ('offset' in message) writer.uint(field.offset, message.offset).uint(field.size, message.sizeBytes)
   if ('state' in message) writer.uint(field.state, code(states, message.state))
+  const writePeers = (number: number, peers: readonly PeerId[] = [], limit = maxNamedPeers): void => {
+    for (const peer of peers.slice(0, limit)) writer.bytes(number, publicKeyFromPeerId(peer))
+  }
   if (message.type === 'claim') {
-    for (const peer of message.lost.slice(0, maxNamedPeers))
-      writer.bytes(field.lost, publicKeyFromPeerId(peer))
-    for (const peer of message.holders.slice(0, maxNamedPeers))
-      writer.bytes(field.holder, publicKeyFromPeerId(peer))
+    writePeers(field.lost, message.lost)
+    writePeers(field.holder, message.holders)
   }
   if (message.type === 'verdict' || message.type === 'progress') {
     const role = message.type === 'verdict' ? message.verdict : message.role
@@ -124,8 +130,8 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
   if (message.type === 'verdict') writer.uint(field.interval, message.intervalMs)
   if (message.type === 'word') {
     writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
-    for (const peer of message.ancestors?.slice(0, maxAncestors) ?? [])
-      writer.bytes(field.ancestor, publicKeyFromPeerId(peer))
+    writePeers(field.ancestor, message.ancestors, maxAncestors)
+    writer.uint(field.sourceRate, message.sourceRate)
   }
   if ('cannotWait' in message) writer.uint(field.cannotWait, 1)
   if ('isPatient' in message) writer.uint(field.patient, 1)
@@ -158,7 +164,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.holder) add(holders, entry)
       else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
-      else if (entry.number <= field.patient) numbers.set(entry.number, entry.uint())
+      else if (entry.number <= field.sourceRate) numbers.set(entry.number, entry.uint())
     },
     flightsVersion,
   )
@@ -186,8 +192,13 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const state = states[number('state') - 1]
   if (state === undefined) return undefined
   if (type === 'word') {
-    const word = { type, ...key, state, offset, sizeBytes, quietMs: number('quiet') }
-    return ancestors.length > 0 ? { ...word, ancestors } : word
+    const sourceRate = numbers.get(field.sourceRate)
+    return {
+      ...{ type, ...key, state, offset, sizeBytes, quietMs: number('quiet') },
+      ...(ancestors.length > 0 && { ancestors }),
+      ...(sourceRate !== undefined && { sourceRate }),
+      ...(number('patient') === 1 && { isPatient: true }),
+    }
   }
   if (role !== 'lead' && role !== 'follow') return undefined
   return { type, ...key, role, parent, slots, state, offset, sizeBytes }

@@ -21,8 +21,8 @@ export class Patience {
   }
 
   get ms(): number {
-    const { patienceMs, ceilingMs } = this.#settings
-    return Math.max(patienceMs, Math.min(ceilingMs / 2, timeoutFactor * this.#usualMs))
+    const { patienceMs, silentForMs } = this.#settings
+    return Math.max(patienceMs, Math.min(silentForMs, timeoutFactor * this.#usualMs))
   }
 
   /** Records a peer's response time. */

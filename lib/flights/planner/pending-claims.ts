@@ -10,12 +10,12 @@ const aloneAttempts = 2
 /** The claims that wait for a verdict, and the choice of stewards for each attempt. */
 export class PendingClaims {
   readonly #settings: FlightSettings
-  readonly #view: Pick<ClaimantView, 'stewardsOf' | 'isDegraded'>
+  readonly #view: ClaimantView
   readonly #claims = new Map<string, PendingClaim>()
   /** Stewards that did not respond, and until when claims also go to their stand-ins from the first attempt. */
   readonly #unresponsive = new Map<PeerId, number>()
 
-  constructor(settings: FlightSettings, view: Pick<ClaimantView, 'stewardsOf' | 'isDegraded'>) {
+  constructor(settings: FlightSettings, view: ClaimantView) {
     this.#settings = settings
     this.#view = view
   }
@@ -47,7 +47,7 @@ export class PendingClaims {
       if (untilMs <= nowMs) this.#unresponsive.delete(peerId)
     if (sent >= claimAttempts) this.#unresponsive.set(first, nowMs + silentForMs)
     claim.sent++
-    claim.resendMs = nowMs + claimIntervalMs
+    claim.resendMs = nowMs + claimIntervalMs + this.#view.sources.roundTripMs(first)
     return sent >= aloneAttempts || this.#isUnreliable(first) ? stewards : [first]
   }
 
@@ -69,6 +69,6 @@ export class PendingClaims {
   }
 
   #isUnreliable(steward: PeerId): boolean {
-    return this.#unresponsive.has(steward) || this.#view.isDegraded?.(steward) === true
+    return this.#unresponsive.has(steward) || this.#view.sources.isSkipped(steward)
   }
 }

@@ -4,7 +4,7 @@ import type { FlightKey } from './flight-key.ts'
 import { type FlightMessage, maxAncestors, type Progress, type Role } from './messages.ts'
 import type { FlightSettings } from './settings.ts'
 
-const maxWatchGapMs = 1000
+type Status = Extract<FlightMessage, { type: 'word' }>
 
 /** A claim that waits for the verdict of a steward. */
 export interface PendingClaim {
@@ -31,9 +31,6 @@ export interface OwnRole {
   slots: number
   /** This role replaces a lost parent or leader. */
   readonly isSuccessor: boolean
-  /** This leader replaces one that was starved. If it starves too, the registry is the cause. */
-  readonly isPatient: boolean
-  readonly beganMs: number
   readonly download: QueuedDownload | undefined
   /** The offset of the download when the role began. */
   readonly startOffset: number
@@ -46,18 +43,21 @@ export interface OwnRole {
   /** The number of status requests without a response. `askedMs` is the time of the first. */
   unanswered: number
   askedMs: number
-  parentStatus: (Pick<Progress, 'state' | 'offset'> & { readonly quietMs: number }) | undefined
+  parentStatus: Pick<Status, 'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient'> | undefined
   /** The ancestors in the parent's last status. Data clears them, because no status is requested while it flows. */
   parentAncestors: readonly PeerId[]
   /** When the transfer from the parent was last seen running, and its offset. */
   watchedMs: number
   passedBytes: number
-  /** When the transfer from the parent last advanced. */
+  /** When the transfer from the parent last advanced, and when it last waited for the parent instead of containerd. */
   passedMs: number
+  waitedMs: number
   /** Since when the parent has had bytes that this node does not read; undefined if it reads them, or there are none. */
   lagsSinceMs: number | undefined
-  /** The time and offset since which the parent has continuously had more data than this node. */
-  behind: { readonly sinceMs: number; readonly offset: number } | undefined
+  /** The parent had more data than this node at the last check of the transfer. */
+  hadBacklog: boolean
+  /** The parent's upload rate, while that is what delays this node. */
+  sourceRate: number | undefined
   intervalMs: number
   /** When the local download and the parent are checked next. */
   nextLookMs: number
@@ -73,14 +73,12 @@ export interface AssignedRole {
   readonly parent: PeerId | undefined
   readonly steward: PeerId | undefined
   readonly intervalMs: number
-  /** The steward knows a starved leader of this blob. */
-  readonly isPatient: boolean
 }
 
 /** The role that a verdict assigns. @param known the previous role in that flight */
 export function beginRole(
   { message: { registry, digest, offset, sizeBytes, slots }, download, isSuccessor }: PendingClaim,
-  { role, parent, steward, intervalMs, isPatient }: AssignedRole,
+  { role, parent, steward, intervalMs }: AssignedRole,
   known: OwnRole | undefined,
   nowMs: number,
   { reportIntervalMs, checkIntervalMs }: FlightSettings,
@@ -93,9 +91,7 @@ export function beginRole(
     parent: role === 'follow' ? parent : undefined,
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
-    isSuccessor: isSuccessor || isPatient,
-    isPatient: isPatient || known?.parentStatus?.state === 'stuck',
-    beganMs: nowMs,
+    isSuccessor,
     download,
     startOffset: offset,
     waitsSinceMs: known === undefined || hasStarted(known) ? nowMs : known.waitsSinceMs,
@@ -109,7 +105,9 @@ export function beginRole(
     passedBytes: offset,
     passedMs: Number.NEGATIVE_INFINITY,
     lagsSinceMs: undefined,
-    behind: undefined,
+    waitedMs: nowMs,
+    hadBacklog: false,
+    sourceRate: undefined,
     intervalMs: interval,
     nextLookMs: nowMs + checkIntervalMs,
     nextReportMs: nowMs + interval,
@@ -159,22 +157,16 @@ export function ancestorsOf({ parent, parentAncestors, progress }: OwnRole): rea
 }
 
 /** The parent sent its status. */
-export function noteStatus(
-  role: OwnRole,
-  { state, offset, quietMs, ancestors = [] }: Extract<FlightMessage, { type: 'word' }>,
-  nowMs: number,
-): void {
+export function noteStatus(role: OwnRole, status: Status, nowMs: number): void {
   role.parentHeardMs = nowMs
   role.unanswered = 0
-  role.parentStatus = { state, offset, quietMs }
-  role.parentAncestors = ancestors
+  role.parentStatus = status
+  role.parentAncestors = status.ancestors ?? []
   noteLag(role, false, nowMs)
 }
 
 /** Bytes up to this offset have come from the parent, which counts as a status. */
 export function notePassed(role: OwnRole, passedBytes: number, nowMs: number): void {
-  // No request was running, for example because the parent had responded 429.
-  if (nowMs - role.watchedMs > maxWatchGapMs) role.behind = undefined
   role.watchedMs = nowMs
   const took = passedBytes > role.passedBytes
   if (took) {
@@ -188,13 +180,7 @@ export function notePassed(role: OwnRole, passedBytes: number, nowMs: number): v
 
 /** Updates `lagsSinceMs` after this node read bytes, or its parent sent a status. */
 export function noteLag(role: OwnRole, took: boolean, nowMs: number): void {
-  const { parentStatus } = role
-  const lags = backlogBytes(role) > 0
-  // The measurement restarts after each MiB, so that an earlier good rate cannot hide a stall.
-  if (reachedBytes(role) - (role.behind?.offset ?? 0) >= 2 ** 20) role.behind = undefined
-  if (lags || parentStatus?.state === 'done') role.behind ??= { sinceMs: nowMs, offset: reachedBytes(role) }
-  else role.behind = undefined
   // The parent did not have these bytes before, so the time counts from its status.
-  if (!lags) role.lagsSinceMs = undefined
+  if (backlogBytes(role) <= 0) role.lagsSinceMs = undefined
   else if (took || role.lagsSinceMs === undefined) role.lagsSinceMs = nowMs
 }

@@ -6,7 +6,7 @@ export interface FlightSettings {
   readonly claimIntervalMs: number
   readonly claimAttempts: number
   readonly claimForMs: number
-  /** How long an unresponsive steward or a slow parent is avoided. */
+  /** How long an unresponsive steward is bypassed, and the longest adaptive timeout. */
   readonly silentForMs: number
   /** How often a role checks its download and its parent. */
   readonly checkIntervalMs: number
@@ -14,7 +14,10 @@ export interface FlightSettings {
   readonly reportIntervalMs: number
   /** The timeout for a parent's response. */
   readonly patienceMs: number
-  /** A download without progress for this long has failed, whatever its node reports. */
+  /**
+   * A download without visible progress for this long has failed, whatever its node reports. Containerd shows progress in
+   * steps of 1 MiB, which take minutes if many downloads share a slow link. CRI cancels a pull after five minutes.
+   */
   readonly ceilingMs: number
   /** A follower without a first byte frees its download slot after these times: the first time, and the second. */
   readonly yieldAfterMs: readonly number[]
@@ -42,7 +45,7 @@ export const defaultFlightSettings: FlightSettings = {
   checkIntervalMs: 500,
   reportIntervalMs: 1000,
   patienceMs: 2000,
-  ceilingMs: 20_000,
+  ceilingMs: 180_000,
   yieldAfterMs: [5000, 15_000],
   absentMs: 5000,
   doneForMs: 60_000,

@@ -208,7 +208,12 @@ function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step
           3,
         )}`
   const text = `${first.record.name} is tried first, ${whyFirst(first, usable, membership.self())}${then}`
-  return { step: 'order', state: 'good', text }
+  const avoided = usable.flatMap(({ record }) => {
+    const { until, reason } = network.avoidedOf(record.peerId) ?? {}
+    return until === undefined ? [] : `${record.name} is avoided until ${until}: ${reason}`
+  })
+  const state = avoided.length === usable.length ? 'warning' : 'good'
+  return { step: 'order', state, text: [text, ...avoided.slice(0, 3)].join('; ') }
 }
 
 function whyFirst({ record }: Member, usable: readonly Member[], self: Member): string {

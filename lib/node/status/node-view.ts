@@ -28,6 +28,7 @@ export interface ViewSources {
   readonly machineTags?: Pick<MachineTags, 'known'>
   readonly connector: PeerConnector
   readonly quarantine?: Pick<QuarantineService, 'current' | 'has'>
+  readonly avoidedOf?: PeerNetwork['avoidedOf']
   readonly flights?: Pick<FlightsService, 'views'>
   /** Whether bootstrap peers or a server are configured. */
   readonly expectsOthers?: boolean
@@ -52,10 +53,12 @@ export function peerViewer(sources: ViewSources): (member: Member) => PeerView {
   const connected = new Set(sources.connector.connections().map((connection) => connection.peerId))
   return (member) => {
     const quarantine = kept.get(member.record.peerId)
+    const avoided = sources.avoidedOf?.(member.record.peerId)
     const flying = flights.get(member.record.name)
     return {
       ...peerView(member, sources, connected),
       ...(quarantine === undefined ? {} : { quarantine }),
+      ...(avoided === undefined ? {} : { avoided }),
       ...(flying === undefined ? {} : { flights: flying }),
     }
   }

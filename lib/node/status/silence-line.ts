@@ -1,6 +1,6 @@
 import type { MembershipService } from '../../core/cluster.ts'
 import { isReachable } from '../../core/peer.ts'
-import type { SilenceView } from '../../routing/ranking/silent-peers.ts'
+import type { SilenceView } from '../../routing/ranking/peer-records.ts'
 
 const maxNamed = 3
 

@@ -1,6 +1,7 @@
 import { costs } from '../../core/check-line.ts'
 import type { Metrics } from '../../core/ports.ts'
 import { privateProblemReasons } from '../../core/private-problem.ts'
+import { setAvoidedMetrics } from './avoided-peers.ts'
 import { readyView, type StatusSources, statusView } from './node-status.ts'
 
 /** Updates the gauges for the node's state. It runs on each scrape. */
@@ -21,6 +22,8 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources): void 
   metrics.set('starling_problems', problems.length)
   metrics.set('starling_config_rejected', sources.settings.problem() === undefined ? 0 : 1)
   metrics.set('starling_silent_peers', sources.mirror.network()?.silence().peers.length ?? 0)
+  const network = sources.mirror.network()
+  if (network !== undefined) setAvoidedMetrics(metrics, network, sources.clock.wallMs())
   metrics.set('starling_unreachable_registries', sources.upstream.unreachable().length)
   for (const reason of privateProblemReasons) {
     const { length } = privateProblems.filter((problem) => problem.reason === reason)

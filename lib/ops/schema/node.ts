@@ -4,6 +4,7 @@ import type { ResolveTags } from '../../core/config.ts'
 import type { StoreStatus } from '../../core/content-store.ts'
 import type {
   AccusationView,
+  AvoidedView,
   ClusterStatusView,
   DrainView,
   FlightView,
@@ -225,6 +226,14 @@ const peer = object<PeerView>(
     rttMs: nullable(number),
     connected: flag,
     quarantine: optional(quarantine),
+    avoided: optional(
+      object<AvoidedView>({
+        cause: choice('failed', 'slower-than-peer', 'slower-than-registry', 'unresponsive'),
+        reason: text,
+        since: time,
+        until: time,
+      }),
+    ),
     flights: optional(
       list(
         object<PeerFlightView>(

@@ -1,11 +1,17 @@
-import { parseRange, type RequestedRange, wholeBody } from '../../core/byte-range.ts'
+import {
+  type BodySpan,
+  parseRange,
+  type RequestedRange,
+  resolveWanted,
+  wholeBody,
+} from '../../core/byte-range.ts'
 import type { Candidate } from '../../core/lookup.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
 import type { BodySink, TransferDeps, TransferJob, TransferResult } from '../transfer/transfer-job.ts'
 import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
 import type { Found } from './exchange.ts'
-import { checkAndPass, followFlight } from './follow-flight.ts'
+import { checkAndPass, claimAgain, followFlight } from './follow-flight.ts'
 import { type OpenBlobDeps, sendOpenBlob } from './open-blob.ts'
 import { allHoldersFailed, fromPeersReason, peerNames, sharesOf } from './reasons.ts'
 import type { Needs } from './services.ts'
@@ -25,6 +31,12 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps): Promi
     return true
   }
   const result = await transfer(request, services, wanted)
+  if (result.outcome === 'not-found' && found.flight === undefined && resume === undefined) {
+    // Nodes that lose the same holders share one download, instead of each falling back on its own.
+    const lost = [...new Set(result.attempts.map(({ peer }) => peer.peerId))]
+    const next = await claimAgain(exchange, services, request.name, found, lost)
+    if (next?.flight === 'follow') return fromPeers({ ...request, found: next }, services)
+  }
   const hasResponded =
     exchange.isRequeued || (result.outcome === 'disputed' && (await fromVerifiedCopy(request, services)))
   if (hasResponded) return true
@@ -33,15 +45,19 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps): Promi
   return true
 }
 
-function transfer(
+async function transfer(
   { exchange, name, found, resume }: BlobRequest,
   services: PeerDeps,
   wanted: RequestedRange,
 ): Promise<TransferResult> {
   const { out } = exchange
   const { digest } = found
+  const begin = (body: BodySpan) => beginBody(exchange, digest, body.sizeBytes, body, wanted !== wholeBody)
   const sink: BodySink = {
-    begin: (body) => beginBody(exchange, digest, body.sizeBytes, body, wanted !== wholeBody),
+    begin(body) {
+      if (!out.headSent) begin(body)
+      else if (body.end - body.start + 1 !== out.expectedBytes) throw new RangeError('the size has changed')
+    },
     write: (bytes) => out.write(bytes),
   }
   const job: TransferJob = {
@@ -49,18 +65,28 @@ function transfer(
     path: peerPath('blobs', name, found),
     wanted,
     candidates: found.candidates,
-    upstream: { registry: found.registry, repository: name },
+    name: { registry: found.registry, repository: name },
+    canFallBack: true,
     begunSizeBytes: resume?.sizeBytes,
     signal: out.signal,
     tell: (attempts) => {
       exchange.attempts = attempts
     },
   }
-  const { flightCeilingMs, transfer: settings } = services.limits
+  const { headersAfterMs, transfer: settings } = services.limits
   if (found.flight === 'follow') {
-    const limits = { ...services.limits, openBudgetMs: flightCeilingMs }
-    const deps = { ...services, limits, startCheck: checkAndPass(services.passing) }
-    return runTransfer({ ...job, ...followFlight(exchange, services, name, found) }, sink, deps)
+    const commitEarly = async () => {
+      const blob = { registry: found.registry, digest, isResume: wanted.kind !== 'span' || wanted.start > 0 }
+      const sizeBytes = exchange.canRequeue ? await services.control.commitEarly?.(blob) : undefined
+      const body = sizeBytes === undefined ? undefined : resolveWanted(wanted, sizeBytes)
+      if (body === undefined || out.headSent || out.signal.aborted) return
+      begin(body)
+      out.flush()
+    }
+    const timer = setTimeout(() => commitEarly().catch(() => {}), headersAfterMs)
+    const deps = { ...services, startCheck: checkAndPass(services.passing) }
+    const following = { ...job, ...followFlight(exchange, services, name, found) }
+    return await runTransfer(following, sink, deps).finally(() => clearTimeout(timer))
   }
   const stripes = { thresholdBytes: settings.stripeThresholdBytes, maxHolders: settings.stripeWidth }
   const deps = settings.verify === 'full' ? services : { ...services, startCheck: startNoCheck }

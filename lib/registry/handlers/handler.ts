@@ -23,8 +23,6 @@ const maxReportedRequests = 256
 
 interface ActiveRequest {
   readonly exchange: Exchange | undefined
-  /** The name of the peer, if this is a peer's request for a blob. */
-  downloader?: string
   readonly report: () => RequestReport
   /** Assigned at the first progress report. Most requests finish before that. */
   key: string | undefined
@@ -149,13 +147,11 @@ export class RegistryHandler {
   }
 
   /** Lets a peer tell a busy or rate-limited holder from one with a bad link. */
-  #declareUploadLoad({ out, request }: Exchange, response: ServerResponse, client: ClientVerdict): void {
-    const active = this.#active.get(out)
-    if (active === undefined || !client.ok || !request.fromPeer || request.route.kind !== 'blob') return
-    active.downloader = client.bearer.name ?? ''
-    const peers = new Set(this.#active.values().map(({ downloader }) => downloader))
-    peers.delete(undefined)
-    response.setHeader(uploadLoadHeader, formatUploadLoad(peers.size, this.#services.limits.transfer.upload))
+  #declareUploadLoad({ request }: Exchange, response: ServerResponse, client: ClientVerdict): void {
+    if (!client.ok || !request.fromPeer || request.route.kind !== 'blob') return
+    const { uploads, limits } = this.#services
+    const peers = uploads.peersWith(client.bearer.name ?? '')
+    response.setHeader(uploadLoadHeader, formatUploadLoad(peers, limits.transfer.upload))
   }
 
   /** Resolves when no request is left. */

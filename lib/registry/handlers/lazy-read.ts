@@ -75,14 +75,14 @@ class LazyRead {
     const exchange = this.#exchange
     const { out } = exchange
     const { now, limits } = this.#deps
-    let untilMs = now() + (isMounted ? limits.flightCeilingMs : 0)
+    let untilMs = now() + (isMounted ? limits.headersAfterMs : 0)
     for (;;) {
       const sentBytes = out.sentBytes
       const isSettled = await this.#try().catch((error: unknown) => {
         exchange.reason = describeError(error)
         return false
       })
-      if (out.sentBytes > sentBytes) untilMs = now() + limits.flightCeilingMs
+      if (out.sentBytes > sentBytes) untilMs = now() + limits.headersAfterMs
       if (isSettled || out.signal.aborted || now() >= untilMs) break
       await delay(retryMs)
     }

@@ -25,7 +25,7 @@ export async function fromRedirect(
   // Containerd sends credentials to any host that responds 401, and a pull secret covers the whole registry.
   if (found.guarded === true) return false
   const path = peerPath('blobs', name, found)
-  let { candidates } = found
+  let candidates = found.candidates.filter(({ isReserve }) => isReserve !== true)
   let verdict = judge(exchange, services, found.digest, candidates)
   const [first] = candidates
   if ('proxied' in verdict && verdict.proxied === 'holders' && first !== undefined) {

@@ -8,7 +8,6 @@ import type { LocalBlob, LocalStore } from '../local/local-store.ts'
 import type { Slabs } from '../local/slabs.ts'
 import type { VerifiedCache } from '../local/verified-cache.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
-import type { PeerRates } from '../transfer/plan/peer-rates.ts'
 import type { TransferLimiter } from '../transfer/plan/transfer-limiter.ts'
 import type { RecentBytes } from '../transfer/recent-bytes.ts'
 import type { TransferBudget } from '../transfer/transfer-budget.ts'
@@ -27,7 +26,7 @@ export interface RegistryServices {
   readonly suspect?: (suspicion: Suspicion) => void
   /** Downloads and verifies a complete copy of a blob whose holders disagree. */
   readonly verifiedCopy?: (digest: Digest, signal: AbortSignal) => Promise<LocalBlob | undefined>
-  readonly peers: Pick<PeerClient, 'open' | 'namedAddress' | 'slabs'>
+  readonly peers: Pick<PeerClient, 'open' | 'namedAddress' | 'slabs' | 'isCrowded'>
   readonly cache: VerifiedCache
   /** Buffers for reading local content. */
   readonly slabs: Slabs
@@ -38,7 +37,6 @@ export interface RegistryServices {
   readonly metrics: Metrics
   /** The memory budget for read-ahead. */
   readonly budget: TransferBudget
-  readonly rates: PeerRates
   /** Limits what peers get from this node. */
   readonly uploads: TransferLimiter
   /** Limits what this node gets from peers. */

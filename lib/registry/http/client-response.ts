@@ -121,6 +121,11 @@ export class ClientResponse {
     else this.#end()
   }
 
+  /** Sends the headers without waiting for the body. */
+  flush(): void {
+    this.#response.flushHeaders()
+  }
+
   /** Sends the headers and closes the connection, so that the client sees a truncated body. */
   truncate(): void {
     this.#response.flushHeaders()

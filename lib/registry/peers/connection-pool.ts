@@ -32,6 +32,10 @@ export class ConnectionPool {
     this.#max = max
   }
 
+  get isCrowded(): boolean {
+    return this.#waiting.length > 0
+  }
+
   /** Undefined if no slot becomes free in time. */
   async take(key: string, timeoutMs: number, signal: AbortSignal): Promise<PoolSlot | undefined> {
     const place = this.#waiting.some((waiter) => waiter.key === key) ? undefined : this.#find(key)

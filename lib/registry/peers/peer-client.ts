@@ -20,10 +20,8 @@ export interface PeerRequest {
   readonly path: string
   /** Value of the `Range` header. */
   readonly range: string | undefined
-  /** Overrides the client's connection timeout. */
-  readonly connectTimeoutMs?: number
-  /** Overrides the client's timeout for response headers. */
-  readonly firstByteTimeoutMs?: number
+  /** The timeout for the handshakes with each address, and for the response headers. Default: the stall timeout. */
+  readonly timeoutMs?: number
   /** Ends the request and its body. */
   readonly signal: AbortSignal
 }
@@ -44,7 +42,7 @@ export type PeerAnswer =
   | { readonly ok: false; readonly outcome: PeerFailure; readonly reason: string; readonly crowded?: true }
 
 type Failure = Extract<PeerAnswer, { ok: false }>
-type PeerLimits = Pick<RegistryLimits, 'connectTimeoutMs' | 'firstByteTimeoutMs' | 'maxPeerConnections'>
+type PeerLimits = Pick<RegistryLimits, 'stallTimeoutMs' | 'maxPeerConnections'>
 
 /** Kept connections that a peer closed a moment ago look usable until they are used. */
 const maxStaleRetries = 4
@@ -54,6 +52,8 @@ const idleSlabsPerConnection = 1 / 8
 /** An unwanted body up to this size is drained, so that its connection can be reused. */
 const maxDiscardedSizeBytes = 16_384
 const discardTimeoutMs = 1000
+/** The longest wait for a free connection. */
+const poolTimeoutMs = 1000
 /** Paths are written to the request line without escaping. */
 const printable = /^[\x21-\x7e]+$/
 
@@ -85,6 +85,11 @@ export class PeerClient {
 
   close(): void {
     this.#pool.close()
+  }
+
+  /** Whether a request is waiting for a free connection. */
+  get isCrowded(): boolean {
+    return this.#pool.isCrowded
   }
 
   /** The peer's first address that its certificate covers. Undefined before the first connection. */
@@ -124,7 +129,7 @@ export class PeerClient {
 
   async #attempt(request: PeerRequest, address: string): Promise<PeerAnswer | 'stale'> {
     const { peer, signal } = request
-    const place = await this.#pool.take(peerKeyOf(peer), this.#limits.connectTimeoutMs, signal)
+    const place = await this.#pool.take(peerKeyOf(peer), poolTimeoutMs, signal)
     if (place === undefined) return signal.aborted ? cancelled : crowded
     const connection = place.kept ?? this.#connect(peer, address)
     const abort = (): void => connection.destroy()
@@ -153,13 +158,11 @@ export class PeerClient {
     connection: PeerConnection,
     isNew: boolean,
   ): Promise<{ readonly head: HttpHead } | { readonly isStale: true } | Failure> {
-    const { peer, method, path, range, connectTimeoutMs = this.#limits.connectTimeoutMs } = request
-    const { firstByteTimeoutMs = this.#limits.firstByteTimeoutMs } = request
+    const { peer, method, path, range, timeoutMs = this.#limits.stallTimeoutMs } = request
     try {
-      if (isNew) await within(connectTimeoutMs, connection.opened)
+      if (isNew) await within(timeoutMs, connection.opened)
     } catch (error) {
-      if (error instanceof TimeoutError)
-        return failure('unreachable', `no connection within ${connectTimeoutMs} ms`)
+      if (error instanceof TimeoutError) return failure('unreachable', `no connection within ${timeoutMs} ms`)
       return failure(isTlsProblem(error) ? 'refused' : 'unreachable', describeError(error))
     }
     const problem = isNew ? this.#identity.examine(connection, peer) : this.#identity.expiryOf(connection)
@@ -167,10 +170,9 @@ export class PeerClient {
     const host = formatEndpoint({ host: address, port: peer.registryPort })
     const headers = { host, [hopHeader]: '1', ...(range === undefined ? {} : { range }) }
     try {
-      return { head: await within(firstByteTimeoutMs, connection.ask(method, pathAt(peer, path), headers)) }
+      return { head: await within(timeoutMs, connection.ask(method, pathAt(peer, path), headers)) }
     } catch (error) {
-      if (error instanceof TimeoutError)
-        return failure('stalled', `no response within ${firstByteTimeoutMs} ms`)
+      if (error instanceof TimeoutError) return failure('stalled', `no response within ${timeoutMs} ms`)
       if (!isNew) return { isStale: true }
       return failure('broken', `the peer closed the connection: ${describeError(error)}`)
     }

@@ -9,14 +9,17 @@ import type {
   LookupQuery,
   RegistryControl,
   RequestReport,
-  SlowTransfer,
+  TransferProgress,
+  TransferVerdict,
+  WaitingRequest,
 } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { MessageBatch } from './message-batch.ts'
 
 type Question =
   | { readonly ask: 'lookup'; readonly id: number; readonly query: LookupQuery }
-  | { readonly ask: 'shouldFallBack'; readonly id: number; readonly query: SlowTransfer }
+  | { readonly ask: 'progressed'; readonly id: number; readonly query: TransferProgress }
+  | { readonly ask: 'commitEarly'; readonly id: number; readonly query: WaitingRequest }
   | { readonly ask: 'isOffline'; readonly id: number; readonly query: string }
   | { readonly ask: 'list'; readonly id: number; readonly query: ListQuery }
   | { readonly ask: 'flight'; readonly id: number; readonly query: FlightNote }
@@ -32,8 +35,10 @@ type Notice =
 
 type Started = NonNullable<RegistryControl['transferStarted']>
 
+type Result = boolean | number | undefined | LookupAnswer | ListAnswer | TransferVerdict
+
 type Answer =
-  | { readonly id: number; readonly answer: boolean | LookupAnswer | ListAnswer | 'alive' | 'lost' }
+  | { readonly id: number; readonly answer: Result }
   | { readonly id: number; readonly error: string }
   | { readonly requestsRead: number }
 
@@ -122,10 +127,11 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
         (id) => ({ ask: 'lookup', id, query }),
         query.claim === undefined ? options.timeoutMs : options.claimTimeoutMs,
       ),
-    shouldFallBack: (query) => ask<boolean>((id) => ({ ask: 'shouldFallBack', id, query })),
+    progressed: (query) => ask<TransferVerdict>((id) => ({ ask: 'progressed', id, query })),
+    commitEarly: (query) => ask<number | undefined>((id) => ({ ask: 'commitEarly', id, query })),
     isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
     list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
-    flight: (query) => ask<'alive' | 'lost'>((id) => ({ ask: 'flight', id, query })),
+    flight: (query) => ask<void>((id) => ({ ask: 'flight', id, query })),
     transferStarted: (value) => tell({ tell: 'transferStarted', value }),
     transferred: (value) => tell({ tell: 'transferred', value }),
     missing: (value) => tell({ tell: 'missing', value }),
@@ -175,12 +181,14 @@ export function serveControl(
     else running.delete(peerId)
   }
 
-  async function find(question: Question): Promise<boolean | LookupAnswer | ListAnswer | 'alive' | 'lost'> {
+  async function find(question: Question): Promise<Result> {
     if (question.ask === 'lookup') return control.lookup(question.query)
-    if (question.ask === 'shouldFallBack') return (await control.shouldFallBack?.(question.query)) ?? false
+    if (question.ask === 'progressed')
+      return control.progressed?.(question.query) ?? { action: 'stay', isFlowing: false }
+    if (question.ask === 'commitEarly') return control.commitEarly?.(question.query)
     if (question.ask === 'isOffline') return (await control.isOffline?.(question.query)) ?? false
     if (question.ask === 'list') return control.list(question.query)
-    return (await control.flight?.(question.query)) ?? 'lost'
+    return void (await control.flight?.(question.query))
   }
 
   async function answer(question: Question): Promise<void> {

@@ -23,7 +23,6 @@ import { LocalStore } from '../local/local-store.ts'
 import { Slabs } from '../local/slabs.ts'
 import { VerifiedCache } from '../local/verified-cache.ts'
 import { PeerClient } from '../peers/peer-client.ts'
-import { PeerRates } from '../transfer/plan/peer-rates.ts'
 import { type FlowState, TransferLimiter } from '../transfer/plan/transfer-limiter.ts'
 import { createRecentBytesMemory, RecentBytes } from '../transfer/recent-bytes.ts'
 import { TransferBudget } from '../transfer/transfer-budget.ts'
@@ -97,7 +96,6 @@ export class DataPlane {
       metrics,
       slabs: new Slabs(blocks, limits.maxLargeAnswers),
       passing: options.passing ?? new RecentBytes(createRecentBytesMemory(), 0),
-      rates: new PeerRates(),
       budget: new TransferBudget(limits.transferMemoryBytes),
       uploads: new TransferLimiter(limits.transfer.upload, options.flows?.uploads),
       downloads,

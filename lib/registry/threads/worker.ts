@@ -75,7 +75,7 @@ async function main(data: RegistryWorkerData): Promise<void> {
   const { limits } = data
   const control = createControlClient(data.controlPort, {
     timeoutMs: limits.lookupTimeoutMs,
-    claimTimeoutMs: limits.flightCeilingMs / 2,
+    claimTimeoutMs: limits.openBudgetMs,
     maxInFlight: limits.maxConnections,
   })
   const log = createWorkerLog({})

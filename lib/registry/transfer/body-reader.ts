@@ -1,5 +1,4 @@
 import { type BodySpan, resolveWanted } from '../../core/byte-range.ts'
-import { FallbackWatch } from './fallback-watch.ts'
 import { HolderAnswer } from './holder-answer.ts'
 import { HolderFailure } from './holder-failure.ts'
 import { type Holder, Holders } from './holders.ts'
@@ -37,7 +36,6 @@ export class BodyReader {
   readonly #job: TransferJob
   readonly #deps: TransferDeps
   readonly #holders: Holders
-  readonly #fallback: FallbackWatch
   readonly #sizing: PartSizing
   readonly #begun: () => boolean
   readonly #load = new ThreadLoad()
@@ -54,9 +52,8 @@ export class BodyReader {
     this.#job = job
     this.#deps = deps
     this.#begun = begun
-    const { now, limits, rates } = deps
-    this.#fallback = new FallbackWatch(job, deps, begun)
-    this.#holders = new Holders({ ...job, now, rates, patienceMs: limits.openBudgetMs })
+    const { now, limits } = deps
+    this.#holders = new Holders({ ...job, now, patienceMs: limits.openBudgetMs })
     const thresholdBytes = this.#holders.several ? job.stripes?.thresholdBytes : undefined
     this.#sizing = { wanted: job.wanted, thresholdBytes }
     this.#watchedMs = now()
@@ -158,7 +155,6 @@ export class BodyReader {
         for (let bytes = await answer.read(); bytes !== undefined; bytes = await answer.read()) {
           next += bytes.length
           yield { bytes, holder: answer.holder }
-          if (next <= end) this.#leaveIfOutpaced(answer)
         }
         answer.end('complete')
       } catch (error) {
@@ -167,13 +163,6 @@ export class BodyReader {
         answer.end('cancelled')
       }
     }
-  }
-
-  /** @throws HolderFailure if another holder is much faster */
-  #leaveIfOutpaced({ holder, isMetered }: HolderAnswer): void {
-    if (!isMetered || !this.#holders.isOutpaced(holder)) return
-    this.#deps.metrics?.count('starling_hedges_total', { outcome: 'sent' })
-    throw new HolderFailure('outpaced', 'slow', 'another holder is faster')
   }
 
   async #openPart(answer: HolderAnswer, start: number, end: number, body: BodySpan): Promise<void> {
@@ -187,7 +176,6 @@ export class BodyReader {
   async #ask(start: number, job: TransferJob): Promise<HolderAnswer> {
     const holder = await this.#holders.next(start, this.#begun(), job.signal)
     const answer = new HolderAnswer(holder, this.#holders, job, this.#deps, start)
-    if (answer.isMetered) answer.leaveWhenTooSlow(this.#fallback)
     this.attempts.push(answer.attempt)
     return answer
   }

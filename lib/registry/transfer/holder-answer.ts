@@ -1,51 +1,52 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { BodySpan, RequestedRange } from '../../core/byte-range.ts'
-import type { TransferReport } from '../../core/lookup.ts'
+import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../core/lookup.ts'
 import { TimeoutError, within } from '../../system/within.ts'
 import { rangeHeader, readAnswerHead } from '../peers/answer-head.ts'
 import type { PeerBody } from '../peers/peer-client.ts'
-import type { FallbackWatch } from './fallback-watch.ts'
 import { HolderFailure } from './holder-failure.ts'
 import type { Holder, Holders } from './holders.ts'
 import type { FlowSlot } from './plan/transfer-limiter.ts'
-import { declaresLimit, uploadLoadHeader } from './plan/upload-load.ts'
+import { parseUploadLoad, uploadLoadHeader } from './plan/upload-load.ts'
 import { TransferAttempt } from './transfer-attempt.ts'
-import type { HolderTimeouts, TransferDeps, TransferJob } from './transfer-job.ts'
+import type { TransferDeps, TransferJob } from './transfer-job.ts'
 
 /** The delay before retrying when this node has no free download slot. */
 const slotRetryMs = 250
 /** The delay before retrying a congested holder, during which the transfer looks for new holders. */
 const congestedRetryMs = 50
 const maxRetryAfterMs = 5000
-/**
- * If the client reads nothing for this long, the slot and the connection are released. The rest is requested again
- * later.
- */
-const unreadAfterMs = 500
-/** Data can still be in transit for this long after a peer has failed. */
-const inTransitMs = 300
+/** A request on a new connection takes this many round trips, including slow start. */
+const roundTrips = 4
 
 /** One request to one holder, including its timeouts, rate limit and final report. */
 export class HolderAnswer {
   readonly attempt: TransferAttempt
   readonly holder: Holder
-  /** False for a peer that is still downloading the blob, because its rate is that of its own source. */
-  readonly isMetered: boolean
+  /** The peer may still be downloading the blob. */
+  readonly #isParent: boolean
   readonly #holders: Holders
   #start: number
   readonly #job: TransferJob
   readonly #deps: TransferDeps
-  readonly #timeouts: HolderTimeouts
   readonly #stallTimeoutMs: number
   readonly #abort = new AbortController()
-  readonly #isOver: (givenBytes: number) => void
+  readonly #ticker: NodeJS.Timeout
   #slot: FlowSlot | undefined
   #body: PeerBody | undefined
-  #unread: NodeJS.Timeout | undefined
+  #sizeBytes: number | undefined
   /** Why the request was abandoned. The pending or next read throws it. */
   #abandoned: HolderFailure | undefined
   #isEnded = false
-  #endWatch = (): void => {}
+  /** The measurements since the last report. */
+  #reportedBytes = 0
+  #waitedMs = 0
+  #load: UploadLoad | undefined
+  /** The start of the current wait for the peer, or of the current wait for the client. */
+  #waitingSinceMs: number | undefined
+  #unreadSinceMs: number | undefined
+  /** The peer is sending data to some request of this node. */
+  #isFlowing = false
   /** The earliest time at which the download rate limit allows the next read. */
   #paidAtMs = 0
 
@@ -57,16 +58,13 @@ export class HolderAnswer {
     this.#start = start
     this.#job = job
     this.#deps = deps
-    const { peerId } = holder.peer
-    this.#timeouts = job.timeouts ?? job.parents?.timeoutsOf(peerId) ?? {}
-    this.#stallTimeoutMs = this.#timeouts.stallTimeoutMs ?? deps.limits.stallTimeoutMs
-    this.isMetered = this.#timeouts.stallTimeoutMs === undefined
-    this.#isOver =
-      job.parents?.asked(
-        peerId,
-        () => this.#next,
-        () => this.#abort.abort(),
-      ) ?? (() => {})
+    const { parents } = job
+    this.#isParent = parents?.has(holder.peer.peerId) === true
+    const holderTimeoutMs = deps.limits.stallTimeoutMs + roundTrips * holder.roundTripMs
+    this.#stallTimeoutMs = Math.round(this.#isParent ? (parents?.timeoutMs ?? 0) : holderTimeoutMs)
+    // Without a verdict, the request stays with its peer.
+    this.#ticker = setInterval(() => this.#tick().catch(() => {}), progressIntervalMs)
+    this.attempt.rest = () => this.#takeMeasurements()
     holder.running++
   }
 
@@ -83,24 +81,25 @@ export class HolderAnswer {
       if (this.#slot === undefined) throw noDownloadSlot()
     }
     const range = rangeHeader(wanted)
-    const request = { peer, path, range, method: 'GET', ...this.#timeouts } as const
-    const startedMs = this.#deps.now()
+    const request = { peer, path, range, method: 'GET', timeoutMs: this.#stallTimeoutMs } as const
     const answer = await this.#withStallTimeout(
       peers.open({ ...request, signal: AbortSignal.any([signal, this.#abort.signal]) }),
+      // The handshake and the response headers each have their own timeout.
+      2 * this.#stallTimeoutMs,
     )
     signal.throwIfAborted()
     if (!answer.ok && this.#abandoned !== undefined) throw this.#abandoned
     if (!answer.ok && answer.crowded === true) throw noDownloadSlot()
     if (!answer.ok && (answer.outcome === 'stalled' || answer.outcome === 'unreachable'))
-      this.#retryIfCongested(startedMs)
+      this.#retryIfCongested()
     if (!answer.ok) throw new HolderFailure('failed', answer.outcome, answer.reason)
     this.#body = answer.body
     const { status, headers } = answer.head
-    this.#deps.rates?.responded(peer.peerId, headers[uploadLoadHeader], this.#deps.now())
-    this.attempt.isRateLimited = declaresLimit(headers[uploadLoadHeader])
+    this.#load = parseUploadLoad(headers[uploadLoadHeader])
     const head = readAnswerHead(status, headers, { ranged: range !== undefined, digest })
     if (head.type === 'body') {
       this.#start = head.start
+      this.#sizeBytes = head.sizeBytes
       return head
     }
     if (head.type === 'unsatisfiable') return head.sizeBytes
@@ -113,35 +112,28 @@ export class HolderAnswer {
 
   /** Returns the next chunk, which the caller then owns, or undefined at the end. @throws HolderFailure */
   async read(): Promise<Buffer | undefined> {
-    clearTimeout(this.#unread)
     if (this.#abandoned !== undefined) throw this.#abandoned
+    this.#unreadSinceMs = undefined
+    if (!this.#isEnded) this.#slot?.resume()
     const { now, downloads } = this.#deps
     const { peerId } = this.holder.peer
     const waitMs = this.#paidAtMs - now()
     if (waitMs > 0) await delay(waitMs, undefined, { signal: this.#job.signal })
-    const bytes = await this.#readMetered()
+    const bytes = await this.#withStallTimeout(this.#body?.read() ?? Promise.resolve(undefined))
     if (bytes === undefined) return undefined
     this.attempt.received(bytes.length)
     this.#paidAtMs = now() + (downloads?.delayMs(peerId, bytes.length, now()) ?? 0)
-    this.#unread = setTimeout(() => this.#dropUnread(), unreadAfterMs)
+    this.#unreadSinceMs = now()
     return bytes
-  }
-
-  /** Aborts the request as soon as `fallback` prefers the registry. */
-  leaveWhenTooSlow(fallback: FallbackWatch): void {
-    this.#endWatch = fallback.watch(this.holder.peer, () =>
-      this.#abandon(new HolderFailure('failed', 'slow', 'the registry is expected to be faster')),
-    )
   }
 
   /** Releases the request's resources and reports its outcome. Idempotent. */
   end(outcome: TransferReport['outcome'], reason = '', status?: number): void {
     if (this.#isEnded) return
     this.#isEnded = true
-    clearTimeout(this.#unread)
     this.#free()
     this.holder.running--
-    this.#isOver(this.attempt.bytes)
+    if (this.#isParent) this.#job.parents?.ended(this.holder.peer.peerId, this.attempt.bytes)
     this.attempt.end(outcome, reason, status)
   }
 
@@ -158,39 +150,95 @@ export class HolderAnswer {
   }
 
   #free(): void {
-    this.#endWatch()
+    clearInterval(this.#ticker)
     this.#slot?.free()
     this.#body?.end()
     this.#abort.abort()
   }
 
-  #dropUnread(): void {
-    this.#deps.metrics?.count('starling_parked_slots_total', { direction: 'download', event: 'parked' })
-    this.#abandon(new HolderFailure('unread', 'cancelled', ''))
+  /** Reports the progress, and follows the control plane's verdict. */
+  async #tick(): Promise<void> {
+    const { control, metrics } = this.#deps
+    const { name, canFallBack = false } = this.#job
+    this.#parkIfUnread()
+    if (name === undefined || control.progressed === undefined) return
+    const place = { peerId: this.holder.peer.peerId, offset: this.#next, sizeBytes: this.#sizeBytes }
+    const verdict = await control.progressed({ ...name, ...place, ...this.#takeMeasurements(), canFallBack })
+    if (this.#isEnded) return
+    if (verdict.action === 'leave') this.#abandon(new HolderFailure('failed', 'slow', verdict.reason))
+    else if (verdict.action !== 'switch') this.#isFlowing = verdict.isFlowing
+    else if (this.#holders.prefer(verdict.to, this.holder)) {
+      metrics?.count('starling_hedges_total', { outcome: 'sent' })
+      this.#abandon(new HolderFailure('slow', 'slow', 'another holder is faster'))
+    }
+    if (verdict.action === 'ask-load') await this.#askLoad()
+  }
+
+  #takeMeasurements(): NonNullable<TransferReport['rest']> {
+    if (this.#waitingSinceMs !== undefined) this.#setWaiting(true)
+    const bytes = this.attempt.bytes - this.#reportedBytes
+    const taken = { digest: this.#job.digest, bytes, waitedMs: this.#waitedMs, load: this.#load }
+    this.#reportedBytes = this.attempt.bytes
+    this.#waitedMs = 0
+    this.#load = undefined
+    return { ...taken, isParent: this.#isParent }
+  }
+
+  #setWaiting(isWaiting: boolean): void {
+    const nowMs = this.#deps.now()
+    this.#waitedMs += nowMs - (this.#waitingSinceMs ?? nowMs)
+    this.#waitingSinceMs = isWaiting ? nowMs : undefined
+  }
+
+  async #askLoad(): Promise<void> {
+    const request = {
+      peer: this.holder.peer,
+      method: 'HEAD',
+      path: this.#job.path,
+      range: undefined,
+    } as const
+    const answer = await this.#deps.peers.open({ ...request, signal: this.#abort.signal })
+    if (!answer.ok) return
+    answer.body.end()
+    this.#load = parseUploadLoad(answer.head.headers[uploadLoadHeader])
+  }
+
+  /**
+   * A client that stops reading frees its slot. It loses the connection, and the data in transit, only if another request
+   * needs one. The rest is then requested again later.
+   */
+  #parkIfUnread(): void {
+    const { now, peers, metrics } = this.#deps
+    if (now() - (this.#unreadSinceMs ?? now()) < progressIntervalMs / 2) return
+    if (this.#slot?.isHeld === true)
+      metrics?.count('starling_parked_slots_total', { direction: 'download', event: 'parked' })
+    this.#slot?.free()
+    if (peers.isCrowded === true) this.#abandon(new HolderFailure('unread', 'cancelled', ''))
   }
 
   /** Applies the stall timeout, which is halved if another holder is idle. @throws HolderFailure */
-  async #withStallTimeout<T>(work: Promise<T>): Promise<T> {
-    const startedMs = this.#deps.now()
+  async #withStallTimeout<T>(work: Promise<T>, timeoutMs = this.#stallTimeoutMs): Promise<T> {
     const halfMs = this.#stallTimeoutMs / 2
-    for (let waitedMs = halfMs; ; waitedMs += halfMs) {
-      try {
-        return await within(halfMs, work)
-      } catch (error) {
-        this.#job.signal.throwIfAborted()
-        if (this.#abandoned !== undefined) throw this.#abandoned
-        if (this.#abort.signal.aborted)
-          throw new HolderFailure('failed', 'cancelled', 'the shared download made no progress')
-        if (!(error instanceof TimeoutError))
-          throw new HolderFailure('broke-off', 'broken', 'the connection closed during the response')
-        const isLast = waitedMs >= this.#stallTimeoutMs
-        if (!isLast && !this.#holders.hasFree(this.#next)) continue
-        work.catch(() => {})
-        if (isLast) this.#retryIfCongested(startedMs)
-        else this.#deps.metrics?.count('starling_hedges_total', { outcome: 'sent' })
-        const kind = isLast ? 'broke-off' : 'slow'
-        throw new HolderFailure(kind, 'stalled', `no data for ${waitedMs} ms`)
+    this.#setWaiting(true)
+    try {
+      for (let waitedMs = halfMs; ; waitedMs += halfMs) {
+        try {
+          return await within(halfMs, work)
+        } catch (error) {
+          this.#job.signal.throwIfAborted()
+          if (this.#abandoned !== undefined) throw this.#abandoned
+          if (!(error instanceof TimeoutError))
+            throw new HolderFailure('broke-off', 'broken', 'the connection closed during the response')
+          const isLast = waitedMs >= timeoutMs
+          if (!isLast && (this.#isFlowing || !this.#holders.hasFree(this.#next))) continue
+          work.catch(() => {})
+          if (isLast) this.#retryIfCongested()
+          else this.#deps.metrics?.count('starling_hedges_total', { outcome: 'sent' })
+          throw new HolderFailure(isLast ? 'broke-off' : 'slow', 'stalled', `no data for ${waitedMs} ms`)
+        }
       }
+    } finally {
+      this.#setWaiting(false)
     }
   }
 
@@ -198,29 +246,10 @@ export class HolderAnswer {
    * On a saturated link, packet loss can starve one connection while others keep flowing. Such a timeout is not a failure of the
    * holder, which may be the only source. @throws HolderFailure
    */
-  #retryIfCongested(waitingSinceMs: number): void {
-    if (
-      this.isMetered &&
-      this.#deps.rates?.hasSentSince(this.holder.peer.peerId, waitingSinceMs + inTransitMs)
-    ) {
-      throw new HolderFailure('busy', 'slow', 'the request timed out on a congested link', {
-        retryAfterMs: congestedRetryMs,
-      })
-    }
-  }
-
-  async #readMetered(): Promise<Buffer | undefined> {
-    const { now } = this.#deps
-    const rates = this.isMetered ? this.#deps.rates : undefined
-    const { peerId } = this.holder.peer
-    let bytes: Buffer | undefined
-    rates?.readStarted(peerId, now())
-    try {
-      bytes = await this.#withStallTimeout(this.#body?.read() ?? Promise.resolve(undefined))
-      return bytes
-    } finally {
-      rates?.readEnded(peerId, bytes?.length ?? 0, now())
-    }
+  #retryIfCongested(): void {
+    if (this.#isParent || !this.#isFlowing) return
+    const retryAfterMs = congestedRetryMs
+    throw new HolderFailure('busy', 'slow', 'the request timed out on a congested link', { retryAfterMs })
   }
 }
 

@@ -2,7 +2,7 @@ import type { TransferReport } from '../../core/lookup.ts'
 
 /** Ends a request to a holder. `kind` determines whether and when `Holders` selects that holder again. */
 export class HolderFailure extends Error {
-  readonly kind: 'failed' | 'broke-off' | 'busy' | 'slow' | 'outpaced' | 'disagrees' | 'unread'
+  readonly kind: 'failed' | 'broke-off' | 'busy' | 'slow' | 'disagrees' | 'unread'
   readonly outcome: TransferReport['outcome']
   readonly status: number | undefined
   readonly retryAfterMs: number

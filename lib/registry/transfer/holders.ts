@@ -2,7 +2,6 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Candidate, CandidatePeer } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { HolderFailure } from './holder-failure.ts'
-import type { PeerRates } from './plan/peer-rates.ts'
 
 /** The state of one holder within one transfer. */
 export interface Holder {
@@ -11,8 +10,9 @@ export interface Holder {
   state: 'ready' | 'busy' | 'failed' | 'disagrees' | 'lied'
   /** The number of requests in progress. */
   running: number
-  /** The holder stalled or is degraded, and is used only if no other is ready. */
-  slow: boolean
+  readonly roundTripMs: number
+  /** The holder is used only if no other is ready. One that has stalled returns later, like a failed one. */
+  slow: 'stalled' | 'reserve' | undefined
   /** When a busy holder may be retried, in monotonic milliseconds. */
   retryAtMs: number
   busyAnswers: number
@@ -33,7 +33,6 @@ export interface HoldersOptions {
   readonly refreshHolders?: (() => Promise<readonly Candidate[]>) | undefined
   /** Finds replacements for lost holders. If absent, interrupted holders are retried once. */
   readonly replace?: (lost: readonly PeerId[]) => Promise<readonly Candidate[]>
-  readonly rates?: PeerRates | undefined
   /** The maximum wait while all holders are busy. */
   readonly patienceMs: number
   /** Monotonic milliseconds. */
@@ -62,23 +61,23 @@ export class Holders {
   }
 
   get several(): boolean {
-    return this.#all.length > 1
+    return this.#all.filter(({ slow }) => slow === undefined).length > 1
   }
 
   /** Whether an idle holder that is not slow is available at `offset`. */
   hasFree(offset: number): boolean {
     this.#wake(offset)
-    return this.#all.some((holder) => holder.running === 0 && this.#isPreferred(holder))
+    return this.#all.some((holder) => holder.running === 0 && isPreferred(holder))
   }
 
-  /** Whether a much faster holder is available, even one that is already serving another part. */
-  isOutpaced({ peer }: Holder): boolean {
-    const { rates, now } = this.#options
-    const nowMs = now()
-    return this.#all.some(
-      (other) =>
-        other.state === 'ready' && !other.slow && rates?.isMuchSlower(peer.peerId, other.peer.peerId, nowMs),
-    )
+  /** Replaces a holder with a faster one. False if that one has already failed in this transfer. */
+  prefer(candidate: Candidate, over: Holder): boolean {
+    this.#add([candidate])
+    const holder = this.#all.find(({ peer }) => peer.peerId === candidate.peer.peerId)
+    if (holder?.state !== 'ready') return false
+    holder.slow = undefined
+    over.slow = 'reserve'
+    return true
   }
 
   /**
@@ -93,7 +92,7 @@ export class Holders {
     for (;;) {
       this.#wake(offset)
       const ready = this.#all.filter(({ state }) => state === 'ready')
-      const preferred = ready.filter((one) => this.#isPreferred(one))
+      const preferred = ready.filter(isPreferred)
       const holder = preferred.find(({ running }) => running === 0) ?? preferred[0] ?? ready[0]
       if (holder !== undefined) return holder
       const isBusy = this.#all.some(({ state }) => state === 'busy')
@@ -109,7 +108,7 @@ export class Holders {
 
   /** @param offset the body offset at which the failure occurred */
   failed(holder: Holder, { kind, retryAfterMs }: HolderFailure, offset: number): void {
-    if (kind === 'unread' || kind === 'outpaced') return
+    if (kind === 'unread') return
     if (kind === 'busy') {
       holder.retryAtMs = this.#options.now() + retryAfterMs
       holder.state = ++holder.busyAnswers > maxBusyAnswers ? 'failed' : 'busy'
@@ -117,7 +116,7 @@ export class Holders {
     }
     holder.failedAt = offset
     holder.failedAtMs = this.#options.now()
-    if (kind === 'slow') holder.slow = true
+    if (kind === 'slow') holder.slow ??= 'stalled'
     else {
       holder.state = kind === 'disagrees' ? kind : 'failed'
       holder.wasInterrupted = kind === 'broke-off' && !holder.wasRetried
@@ -131,17 +130,13 @@ export class Holders {
     return others.length > 0
   }
 
-  #isPreferred(holder: Holder): boolean {
-    return holder.state === 'ready' && !holder.slow && !this.isOutpaced(holder)
-  }
-
   /** Reinstates busy, failed and slow holders whose waiting time has passed. */
   #wake(offset: number): void {
     const nowMs = this.#options.now()
     for (const holder of this.#all) {
       if (holder.state === 'busy' && nowMs >= holder.retryAtMs) holder.state = 'ready'
       if (offset - holder.failedAt < returnBytes || nowMs - holder.failedAtMs < returnMs) continue
-      holder.slow = false
+      if (holder.slow === 'stalled') holder.slow = undefined
       if (holder.state === 'failed' && this.#options.replace === undefined) holder.state = 'ready'
     }
   }
@@ -171,12 +166,17 @@ export class Holders {
   }
 }
 
-function newHolder({ peer, degraded = false }: Candidate, nowMs: number): Holder {
+function isPreferred({ state, slow }: Holder): boolean {
+  return state === 'ready' && slow === undefined
+}
+
+function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: number): Holder {
   return {
     peer,
     state: 'ready',
     running: 0,
-    slow: degraded,
+    roundTripMs,
+    slow: isReserve && 'reserve',
     retryAtMs: 0,
     busyAnswers: 0,
     failedAt: 0,

@@ -44,6 +44,14 @@ export class SharedFlow implements FlowState {
     return { total: this.#sum(0), ofPeer: this.#sum(cell) }
   }
 
+  peersWith(peer: string): number {
+    const cellsInUse = new Set([cellOf(peer)])
+    // Plain reads are much faster than atomic ones, and the result is only an estimate.
+    for (let index = 0; index < this.#counts.length; index++)
+      if (this.#counts[index] !== 0 && index % (1 + cells) !== 0) cellsInUse.add(index % (1 + cells))
+    return cellsInUse.size
+  }
+
   charged(peer?: string): RateCell {
     const index = peer === undefined ? 0 : cellOf(peer)
     return {

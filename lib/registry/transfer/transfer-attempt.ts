@@ -3,8 +3,8 @@ import type { CandidatePeer, RegistryControl, TransferReport, WrongBytes } from 
 /** One attempt to fetch data from a peer. Reports its start and, exactly once, its end to the control plane. */
 export class TransferAttempt {
   readonly peer: CandidatePeer
-  /** The peer may have a configured upload limit. */
-  isRateLimited = false
+  /** Supplies the measurements that no progress report has included. */
+  rest: (() => NonNullable<TransferReport['rest']>) | undefined
   readonly #control: RegistryControl
   readonly #now: () => number
   readonly #startedMs: number
@@ -43,7 +43,7 @@ export class TransferAttempt {
       bytes: this.#bytes,
       firstByteMs: this.#firstByteMs,
       durationMs: this.#now() - this.#startedMs,
-      ...(this.isRateLimited ? { isRateLimited: true } : {}),
+      ...(this.rest === undefined ? {} : { rest: this.rest() }),
       ...(isLost ? { reason } : {}),
       ...(status === undefined ? {} : { status }),
       ...(wrong === undefined ? {} : { wrong }),

@@ -5,7 +5,6 @@ import type { PeerId } from '../../core/peer-id.ts'
 import type { Metrics } from '../../core/ports.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
 import type { HoldersOptions } from './holders.ts'
-import type { PeerRates } from './plan/peer-rates.ts'
 import type { TransferLimiter } from './plan/transfer-limiter.ts'
 import type { TransferAttempt } from './transfer-attempt.ts'
 import type { TransferBudget } from './transfer-budget.ts'
@@ -29,18 +28,12 @@ export interface Suspicion {
   readonly piece?: ReceivedPiece | undefined
 }
 
-/** Overrides for the timeouts in `RegistryLimits`. */
-export interface HolderTimeouts {
-  readonly stallTimeoutMs?: number
-  readonly connectTimeoutMs?: number
-  readonly firstByteTimeoutMs?: number
-}
-
-/** Monitors the parents in a shared download, whose data is not verified yet. */
+/** The parents in a shared download, whose data is not verified yet. */
 export interface ParentWatch {
-  timeoutsOf(peerId: PeerId): HolderTimeouts
-  /** A request to the parent starts. `lose` aborts it. Call the returned function when the request ends. */
-  asked(peerId: PeerId, offset: () => number, lose: () => void): (givenBytes: number) => void
+  /** A parent may itself be waiting for data, so the control plane decides when to leave it, long before this timeout. */
+  readonly timeoutMs: number
+  has(peerId: PeerId): boolean
+  ended(peerId: PeerId, givenBytes: number): void
   /** The digest did not match, and this parent sent the last part. */
   wrong(peerId: PeerId): void
 }
@@ -58,9 +51,10 @@ export interface TransferJob extends Pick<HoldersOptions, 'candidates' | 'refres
   readonly urgent?: boolean
   /** Bodies above the threshold may come from several holders in parallel. If absent, one holder is used at a time. */
   readonly stripes?: { readonly thresholdBytes: number; readonly maxHolders: number }
-  /** Where the client can fetch the blob if the holders are too slow. If absent, the transfer stays with them. */
-  readonly upstream?: { readonly registry: string; readonly repository: string }
-  readonly timeouts?: HolderTimeouts
+  /** The name under which progress is reported. If absent, the transfer leaves only peers that fail. */
+  readonly name?: { readonly registry: string; readonly repository: string }
+  /** The client can continue at the registry if the peers are too slow. */
+  readonly canFallBack?: boolean
   readonly parents?: ParentWatch
   readonly signal: AbortSignal
   /** Gets the list of attempts, which grows while the transfer runs. */
@@ -68,15 +62,13 @@ export interface TransferJob extends Pick<HoldersOptions, 'candidates' | 'refres
 }
 
 export interface TransferDeps {
-  readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs'>>
+  readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs' | 'isCrowded'>>
   readonly control: RegistryControl
   readonly limits: { readonly stallTimeoutMs: number; readonly openBudgetMs: number }
   /** Memory for ranges ahead, shared by all transfers. */
   readonly budget?: TransferBudget
   /** Download limits. Unlimited if absent. */
   readonly downloads?: TransferLimiter
-  /** Shared by all transfers. If absent, no holder is considered slow. */
-  readonly rates?: PeerRates
   readonly metrics?: Metrics
   readonly startCheck?: StartCheck
   /** Called when data is corrupt but its sender is not proven. */

@@ -48,7 +48,8 @@ class Transfer {
 
   async run(): Promise<TransferResult> {
     // Give up in time for the client to try the registry.
-    const late = setTimeout(() => this.#begun || this.#stop.abort(), this.#deps.limits.openBudgetMs)
+    const budgetMs = this.#job.parents?.timeoutMs ?? this.#deps.limits.openBudgetMs
+    const late = setTimeout(() => this.#begun || this.#stop.abort(), budgetMs)
     let outcome: Outcome | 'again' = 'again'
     while (outcome === 'again') outcome = await this.#try()
     clearTimeout(late)

@@ -1,65 +1,37 @@
-import type { PeerId } from '../../core/peer-id.ts'
 import type { Rng } from '../../core/ports.ts'
-import type { PeerScores, PeerStanding } from './peer-scores.ts'
 
-/** The fields of a `Member` that affect the order. */
-export interface Holder {
-  readonly record: { readonly peerId: PeerId; readonly zone: string }
-}
-
-export interface OrderOptions {
-  /** Zone of this node. */
-  readonly zone: string
-  readonly scores: PeerScores
-  /** Monotonic milliseconds. */
-  readonly nowMs: number
-  readonly rng: Rng
-  /** The maximum number of candidates to return. */
-  readonly limit: number
+/** The standing of one holder. */
+export interface Standing {
+  readonly isNear: boolean
+  /** This node's running requests to it. */
+  readonly running: number
+  /** The end of its penalty, if it has one. */
+  readonly avoidedUntilMs: number | undefined
 }
 
 /**
  * Orders holders with the local zone first. Within each group, the less loaded of two random holders comes next
- * (Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing"). Holders in backoff come last, ordered by
- * its end, because they may be the only source.
+ * (Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing"). Penalized holders come last, ordered by the
+ * end of their penalties, because they may be the only source.
  */
-export function orderCandidates<T extends Holder>(holders: readonly T[], options: OrderOptions): T[] {
-  const near: Ranked<T>[] = []
-  const far: Ranked<T>[] = []
-  const resting: Ranked<T>[] = []
-  for (const holder of holders) {
-    const standing = options.scores.standing(holder.record.peerId, options.nowMs)
-    const group = standing.state === 'resting' ? resting : holder.record.zone === options.zone ? near : far
-    group.push({ holder, standing })
-  }
-  resting.sort((a, b) => a.standing.readyAtMs - b.standing.readyAtMs)
+export function orderCandidates<T extends Standing>(holders: readonly T[], rng: Rng): T[] {
+  const healthy = holders.filter(({ avoidedUntilMs }) => avoidedUntilMs === undefined)
   const ordered: T[] = []
-  for (const group of [near, far]) {
-    while (group.length > 0 && ordered.length < options.limit) ordered.push(draw(group, options.rng).holder)
+  for (const wanted of [true, false]) {
+    const group = healthy.filter(({ isNear }) => isNear === wanted)
+    while (group.length > 0) ordered.push(draw(group, rng))
   }
-  for (const { holder } of resting) if (ordered.length < options.limit) ordered.push(holder)
-  return ordered
+  const avoided = holders.filter(({ avoidedUntilMs }) => avoidedUntilMs !== undefined)
+  return [...ordered, ...avoided.sort((a, b) => (a.avoidedUntilMs ?? 0) - (b.avoidedUntilMs ?? 0))]
 }
 
-interface Ranked<T> {
-  readonly holder: T
-  readonly standing: PeerStanding
-}
-
-/** Takes the better of two random entries out of the group. */
-function draw<T>(group: Ranked<T>[], rng: Rng): Ranked<T> {
+/** Takes the less loaded of two random entries out of the group. */
+function draw<T extends Standing>(group: T[], rng: Rng): T {
   const first = Math.floor(rng.next() * group.length)
-  let best = first
-  if (group.length > 1) {
-    const second = (first + 1 + Math.floor(rng.next() * (group.length - 1))) % group.length
-    if (compare(group[second] as Ranked<T>, group[first] as Ranked<T>) < 0) best = second
-  }
-  const chosen = group[best] as Ranked<T>
-  group[best] = group[group.length - 1] as Ranked<T>
+  const second = (first + 1 + Math.floor(rng.next() * (group.length - 1))) % group.length
+  const best = (group[second] as T).running < (group[first] as T).running ? second : first
+  const chosen = group[best] as T
+  group[best] = group[group.length - 1] as T
   group.pop()
   return chosen
-}
-
-function compare(a: Ranked<unknown>, b: Ranked<unknown>): number {
-  return a.standing.inFlight - b.standing.inFlight || a.standing.failures - b.standing.failures
 }

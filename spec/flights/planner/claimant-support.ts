@@ -1,7 +1,9 @@
+import { progressIntervalMs } from '../../../lib/core/lookup.ts'
 import { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { ClaimantEffect, Want } from '../../../lib/flights/planner/claimant-events.ts'
 import type { FlightMessage } from '../../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../../lib/flights/planner/settings.ts'
+import { testJudge } from '../../support/source-judge.ts'
 import { key, peer } from './support.ts'
 
 export const settings = defaultFlightSettings
@@ -13,8 +15,24 @@ export function want(request: number, more: Partial<Want> = {}): { type: 'want' 
 }
 
 /** @param isHeld whether the node's store has the blob */
-export function claimant(isHeld = false): Claimant {
-  return new Claimant(settings, { stewardsOf: () => [first, second], isHeld: () => isHeld })
+export function claimant(isHeld = false, sources = testJudge()): Claimant {
+  return new Claimant(settings, { stewardsOf: () => [first, second], isHeld: () => isHeld, sources })
+}
+
+const reportedOffsets = new WeakMap<Claimant, number>()
+
+/** Reports that the transfer from the parent has reached `offset`. By default, it has been waiting for the parent. */
+export function watch(
+  own: Claimant,
+  offset: number,
+  nowMs: number,
+  waitedMs = progressIntervalMs,
+): 'alive' | 'lost' {
+  const bytes = offset - (reportedOffsets.get(own) ?? 0)
+  reportedOffsets.set(own, offset)
+  const transfer = { ...key, repository: 'team/app', peerId: parent, isParent: true, canFallBack: true }
+  const view = own.watch({ ...transfer, offset, sizeBytes: undefined, bytes, waitedMs }, undefined, nowMs)
+  return view === 'lost' ? view : 'alive'
 }
 
 export function verdict(id: number, what: 'lead' | 'follow' | 'none', from = first, intervalMs = 500) {

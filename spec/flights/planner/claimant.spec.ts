@@ -14,6 +14,7 @@ import {
   verdict,
   verdicts,
   want,
+  watch,
 } from './claimant-support.ts'
 import { digestOf, key, peer } from './support.ts'
 
@@ -113,28 +114,36 @@ test('a follower polls its parent, and claims again when the parent is lost', ()
   own.step(want(1), 0)
   assert.deepEqual(verdicts(own.step(verdict(1, 'follow'), 1)), [[1, parent]])
   assert.deepEqual(sent(own.step({ type: 'wake' }, 501), 'ask'), [parent])
-  const word = { type: 'word', ...key, state: 'open', offset: 9, sizeBytes: 100, quietMs: 19_000 } as const
+  const word = { type: 'word', ...key, state: 'open', offset: 9, sizeBytes: 100, quietMs: 1000 } as const
   own.step({ type: 'message', from: parent, message: word }, 510)
-  assert.equal(own.watch(key, parent, 0, 2400), 'alive')
-  assert.equal(own.watch(key, parent, 0, 2600), 'alive', 'it has not been asked: this node had no processor')
+  assert.equal(watch(own, 0, 2400), 'alive')
+  assert.equal(watch(own, 0, 2600), 'alive', 'it has not been asked: this node had no processor')
   for (const nowMs of [2600, 3100, 3600]) own.step({ type: 'wake' }, nowMs)
-  assert.equal(own.watch(key, parent, 0, 3700), 'lost', 'it does not answer')
+  assert.equal(watch(own, 0, 3700), 'lost', 'it does not answer')
   const effects = own.step(want(2, { lost: [parent] }), 3700)
   const [claim] = effects.flatMap((effect) => (effect.type === 'send' ? [effect.message] : []))
   assert.deepEqual(claim?.type === 'claim' && claim.lost, [parent])
 })
 
-test("a follower requests its parent's status only while data arrives slowly or not at all", () => {
-  const own = claimant()
-  own.step(want(1), 0)
-  own.step(verdict(1, 'follow'), 1)
-  const asksAt = (nowMs: number) => sent(own.step({ type: 'wake' }, nowMs), 'ask').length
-  own.watch(key, parent, 1000, 400)
-  assert.equal(asksAt(501), 0)
-  own.watch(key, parent, 1000, 800)
-  assert.equal(asksAt(1001), 1, 'nothing has come since')
-  own.watch(key, parent, 2 ** 21, 1400)
-  assert.equal(asksAt(1501), 0)
+test("a follower requests its parent's status less often while data arrives, and never from a holder that sends data", () => {
+  const asksWith = (bytesPerCheck: number, state: 'open' | 'done') => {
+    const own = claimant()
+    own.step(want(1, { seen: { ...seen, sizeBytes: 2 ** 30 } }), 0)
+    own.step(verdict(1, 'follow'), 0)
+    const message = { type: 'word', ...key, state, offset: 0, sizeBytes: undefined, quietMs: 0 } as const
+    let asks = 0
+    for (let check = 1; check <= 20; check++) {
+      const nowMs = check * settings.checkIntervalMs
+      own.step({ type: 'message', from: parent, message }, nowMs)
+      watch(own, check * bytesPerCheck, nowMs)
+      asks += sent(own.step({ type: 'wake' }, nowMs), 'ask').length
+    }
+    return asks
+  }
+  assert.equal(asksWith(0, 'open'), 20)
+  const flowing = asksWith(1000, 'open')
+  assert.ok(flowing > 0 && flowing <= 10, `${flowing} requests`)
+  assert.equal(asksWith(1000, 'done'), 0)
 })
 
 test('data from a parent proves liveness, just like a status message', () => {
@@ -142,9 +151,9 @@ test('data from a parent proves liveness, just like a status message', () => {
   own.step(want(1), 0)
   own.step(verdict(1, 'follow'), 1)
   wakeUntil(own, 2500)
-  assert.equal(own.watch(key, parent, 1000, 2500), 'alive', 'bytes came')
+  assert.equal(watch(own, 1000, 2500), 'alive', 'bytes came')
   wakeUntil(own, 4700)
-  assert.equal(own.watch(key, parent, 1000, 4700), 'lost')
+  assert.equal(watch(own, 1000, 4700), 'lost')
 })
 
 test('one slow steward does not extend the timeout for a parent', () => {
@@ -154,19 +163,23 @@ test('one slow steward does not extend the timeout for a parent', () => {
   wakeUntil(own, tookMs)
   own.step(verdict(1, 'follow'), tookMs)
   wakeUntil(own, tookMs + patienceMs)
-  assert.equal(own.watch(key, parent, 0, tookMs + patienceMs - 1), 'alive')
-  assert.equal(own.watch(key, parent, 0, tookMs + patienceMs), 'lost')
+  assert.equal(watch(own, 0, tookMs + patienceMs - 1), 'alive')
+  assert.equal(watch(own, 0, tookMs + patienceMs), 'lost')
 })
 
 test('a parent that reports an abandoned or stalled download is lost immediately', () => {
-  for (const more of [{ state: 'gone' }, { state: 'stuck' }, { state: 'open', quietMs: 20_000 }] as const) {
+  for (const more of [
+    { state: 'gone' },
+    { state: 'stuck' },
+    { state: 'open', quietMs: settings.ceilingMs },
+  ] as const) {
     const own = claimant()
     own.step(want(1), 0)
     own.step(verdict(1, 'follow'), 1)
-    assert.equal(own.watch(key, parent, 0, 10), 'alive')
+    assert.equal(watch(own, 0, 10), 'alive')
     const word = { type: 'word', ...key, offset: 9, sizeBytes: 100, quietMs: 0, ...more } as const
     own.step({ type: 'message', from: parent, message: word }, 20)
-    assert.equal(own.watch(key, parent, 0, 30), 'lost')
+    assert.equal(watch(own, 0, 30), 'lost')
   }
 })
 
@@ -183,19 +196,19 @@ test('a follower reports itself stuck only after failing to read data that its p
   parentHas(50, 3100)
   assert.equal(statusIn(own.step(ask, 3200)), 'open', 'that was only now to be had')
   assert.equal(statusIn(own.step(ask, 5100)), 'stuck')
-  own.watch(key, parent, 20, 5200)
+  watch(own, 20, 5200)
   assert.equal(statusIn(own.step(ask, 5300)), 'open', 'it takes some, though its store does not show it yet')
   parentHas(60, 6000)
   assert.equal(statusIn(own.step(ask, 7200)), 'stuck')
   own.step({ type: 'seen', key, progress: { ...seen, offset: 30 } }, 7300)
   assert.equal(statusIn(own.step(ask, 9200)), 'open')
-  own.watch(key, parent, 60, 9250)
+  watch(own, 60, 9250)
   assert.equal(statusIn(own.step(ask, 12_000)), 'open', 'it has all that its parent has')
 })
 
 test('ends a role and notifies the stewards when the download stalls, never starts or completes', () => {
   for (const [progress, endsAtMs, why] of [
-    [{ ...seen, offset: 40 }, 20_100, 'stalled'],
+    [{ ...seen, offset: 40 }, 100 + settings.ceilingMs, 'stalled'],
     [{ ...seen, state: 'absent' }, 5100, 'absent'],
     [{ ...seen, state: 'done', offset: 100 }, 60_100, 'complete'],
   ] as const) {

@@ -52,14 +52,18 @@ const messages: fc.Arbitrary<FlightMessage> = fc.oneof(
     ...progress,
   }),
   fc.record({ type: fc.constant('ask' as const), ...blob }),
-  fc.record({ type: fc.constant('word' as const), quietMs: fc.nat(), ...blob, ...progress }),
-  fc.record({
-    type: fc.constant('word' as const),
-    quietMs: fc.nat(),
-    ancestors: fc.array(someone, { minLength: 1, maxLength: maxAncestors, size: 'max' }),
-    ...blob,
-    ...progress,
-  }),
+  fc.record(
+    {
+      type: fc.constant('word' as const),
+      quietMs: fc.nat(),
+      ancestors: fc.array(someone, { minLength: 1, maxLength: maxAncestors, size: 'max' }),
+      sourceRate: fc.oneof(fc.constant(0), count),
+      isPatient: fc.constant(true as const),
+      ...blob,
+      ...progress,
+    },
+    { requiredKeys: ['type', 'quietMs', 'registry', 'digest', 'state', 'offset', 'sizeBytes'] },
+  ),
 )
 
 test('every message fits in a datagram and survives a round trip', () => {
@@ -76,7 +80,14 @@ test('the largest status fits in a datagram', () => {
   const ancestors = Array.from({ length: maxAncestors + 1 }, (_, index) => peer(index))
   const large = Number.MAX_SAFE_INTEGER
   const blob = { registry: 'r'.repeat(255), digest: digestOf('layer'), offset: large, sizeBytes: large }
-  const word = { type: 'word', ...blob, state: 'open', quietMs: large } as const
+  const word = {
+    type: 'word',
+    ...blob,
+    state: 'open',
+    quietMs: large,
+    sourceRate: large,
+    isPatient: true,
+  } as const
   assert.deepEqual(decodeFlightMessage(encodeFlightMessage({ ...word, ancestors })), {
     ...word,
     ancestors: ancestors.slice(0, maxAncestors),

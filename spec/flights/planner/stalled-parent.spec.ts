@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { PeerId } from '../../../lib/core/peer-id.ts'
-import { Claimant } from '../../../lib/flights/planner/claimant.ts'
+import { testJudge } from '../../support/source-judge.ts'
 import {
   claimant,
   first,
@@ -9,10 +8,10 @@ import {
   second,
   seen,
   sent,
-  settings,
   statusIn,
   verdict,
   want,
+  watch,
 } from './claimant-support.ts'
 import { key, peer } from './support.ts'
 
@@ -32,60 +31,31 @@ test('a follower that stops reading from a holder is stuck, unless it has the co
     const own = claimant()
     own.step(want(1), 0)
     own.step(verdict(1, 'follow'), 1)
-    own.watch(key, parent, readBytes, 100)
+    watch(own, readBytes, 100)
     own.step(holderStatus, 600)
     assert.equal(statusIn(own.step(childAsks, 700)), 'open')
     assert.equal(statusIn(own.step(childAsks, 2700)), state)
   }
 })
 
-test('a follower leaves a parent at 2 Mbit/s although the congested link also delays responses', () => {
-  const own = claimant()
-  own.step(want(1, { seen: { ...seen, sizeBytes: 2 ** 24 } }), 0)
-  own.step(verdict(1, 'follow'), 1000)
-  own.step(holderStatus, 1000)
-  const states = [2000, 3000, 4000, 5000].map((nowMs) => own.watch(key, parent, (nowMs - 1000) * 250, nowMs))
-  assert.deepEqual(states, ['lost', 'lost', 'lost', 'lost'])
+test('a claim bypasses an unresponsive peer as a steward, and excludes it as a parent', () => {
+  const judge = testJudge()
+  judge.unresponsive(first)
+  const effects = claimant(false, judge).step(want(1), 0)
+  assert.deepEqual(sent(effects, 'claim'), [first, second])
+  for (const effect of effects)
+    assert.deepEqual(effect.type === 'send' && effect.message.type === 'claim' && effect.message.lost, [
+      first,
+    ])
 })
 
-test('a starved follower moves to a complete copy, and one that receives data stays', () => {
-  for (const [bytesPerMs, state] of [
-    [250, 'lost'],
-    [25_000, 'alive'],
-  ] as const) {
-    const view = { stewardsOf: () => [first], isHeld: () => false, hasOtherHolder: () => true }
-    const own = new Claimant(settings, view)
-    own.step(want(1, { seen: { ...seen, sizeBytes: 2 ** 28 } }), 0)
-    own.step(verdict(1, 'follow'), 1)
-    assert.equal(own.watch(key, parent, 1250 * bytesPerMs, 1250), state)
-  }
-})
-
-test('a follower leaves a parent that has delayed another transfer, and bypasses it as a steward', () => {
-  const degraded = new Set<PeerId>([first])
-  const view = {
-    stewardsOf: () => [first, second],
-    isHeld: () => false,
-    isDegraded: (id: PeerId) => degraded.has(id),
-  }
-  const own = new Claimant(settings, view)
-  assert.deepEqual(sent(own.step(want(1), 0), 'claim'), [first, second])
-  own.step(verdict(1, 'follow', second), 1)
-  assert.equal(own.watch(key, parent, 0, 100), 'alive')
-  degraded.add(parent)
-  assert.equal(own.watch(key, parent, 0, 200), 'lost')
-})
-
-test('a follower leaves a parent whose data never arrives, although its other downloads are fast', () => {
+test('a follower that is waiting for a slow parent does not report itself stuck', () => {
   const own = claimant()
   own.step(want(1), 0)
   own.step(verdict(1, 'follow'), 1)
-  const states = [500, 1000, 1500, 2000, 2500].map((nowMs) => {
-    own.received(8 * 2 ** 20, nowMs)
-    own.step(holderStatus, nowMs)
-    return own.watch(key, parent, 0, nowMs)
-  })
-  assert.deepEqual(states, ['alive', 'alive', 'alive', 'alive', 'lost'])
+  own.step(holderStatus, 600)
+  watch(own, 0, 3500)
+  assert.equal(statusIn(own.step(childAsks, 3600)), 'open')
 })
 
 test('a follower sends away a child that is its own ancestor, until data shows that there is no cycle', () => {
@@ -97,6 +67,6 @@ test('a follower sends away a child that is its own ancestor, until data shows t
   const message = { ...holderStatus.message, state: 'open', ancestors: [peer(7), childAsks.from] } as const
   own.step({ ...holderStatus, message }, 500)
   assert.equal(statusIn(own.step(childAsks, 510)), 'gone')
-  own.watch(key, parent, 20, 600)
+  watch(own, 20, 600)
   assert.equal(statusIn(own.step(childAsks, 610)), 'open')
 })

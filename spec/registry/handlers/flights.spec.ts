@@ -13,11 +13,12 @@ import {
   candidateOf,
   digestOf,
   fetchFrom,
+  startIdle,
   startPlane,
   type TestPlane,
 } from '../harness.ts'
 
-const limits = { flightCeilingMs: 1500 }
+const limits = { flightCeilingMs: 1500, headersAfterMs: 100 }
 const bytes = randomBytes(6_000_000)
 const digest = digestOf(bytes)
 const half = 3_000_000
@@ -94,7 +95,7 @@ test('a parent serves data in transit from memory before its file contains it', 
   const own = fetchFrom(middle.plane.endpoint, node('second'), blobPath(digest))
   const child = pull()
   const { counts } = middle.plane.metrics
-  await eventually(() => middle.control.notes.length > 0 && control.notes.length > 0)
+  await eventually(() => middle.control.progress.length > 0 && control.progress.length > 0)
   growing.reachedBytes = bytes.length
   growing.state = 'done'
   const answers = [await own]
@@ -126,7 +127,7 @@ test('a child gets a valid prefix or a 404 when its parent loses its own parent'
   control.parents = [second]
   const own = fetchFrom(middle.plane.endpoint, node('second'), blobPath(digest))
   const child = pull()
-  await eventually(() => control.notes.some(({ what }) => what === 'running'))
+  await eventually(() => control.progress.length > 0)
   growing.state = 'gone'
   assert.ok(isLeft(await own))
   there.state = 'gone'
@@ -152,13 +153,11 @@ test('reports the current offset to the control plane while streaming from a par
   for (const range of [undefined, 'bytes=1000000-']) {
     const growing = download(0, half)
     const answer = pull(range)
-    await eventually(() =>
-      control.notes.some(({ what, bytes: offset }) => what === 'running' && offset === half),
-    )
+    await eventually(() => control.progress.some(({ offset, isParent }) => isParent && offset === half))
     growing.reachedBytes = bytes.length
     growing.state = 'done'
     assert.equal((await answer).end, 'complete')
-    control.notes.length = 0
+    control.progress.length = 0
   }
 })
 
@@ -177,7 +176,7 @@ test('resumes from the next parent within the same response when a parent gives 
   const next = download(1, bytes.length)
   next.state = 'done'
   const answer = pull()
-  await eventually(() => control.notes.some(({ what }) => what === 'running'))
+  await eventually(() => control.progress.length > 0)
   growing.state = 'gone'
   const { status, body, end } = await answer
   assert.deepEqual([status, end], [200, 'complete'])
@@ -192,7 +191,7 @@ test('leaves a parent that is reported lost, even if its connection is still ope
   download(0, half)
   download(1, bytes.length).state = 'done'
   const answer = pull()
-  await eventually(() => control.notes.some(({ what }) => what === 'running'))
+  await eventually(() => control.progress.length > 0)
   control.lostParents.add(node('first').peerId)
   const { body, end } = await answer
   assert.equal(end, 'complete')
@@ -203,7 +202,7 @@ test('ends the body with FIN when no parent remains, and responds 404 to the res
   const growing = download(0, half)
   control.parents = control.parents.slice(0, 1)
   const answer = pull()
-  await eventually(() => control.notes.some(({ what }) => what === 'running'))
+  await eventually(() => control.progress.length > 0)
   growing.state = 'gone'
   parents[0]?.control.growing.downloads.delete(digest)
   const { status, body, end } = await answer
@@ -221,6 +220,54 @@ test('times out a download that never starts or that stalls', async () => {
   growing.reachedBytes = half
   assert.deepEqual((await pull()).end, 'early')
   assert.ok(performance.now() - startedMs < 4 * limits.flightCeilingMs)
+})
+
+for (const [userAgent, start] of [
+  ['containerd/2.1.4', 0],
+  ['containerd/2.3.4', 0],
+  ['containerd/2.3.4', half],
+] as const) {
+  test(`${userAgent} gets the headers for offset ${start} before the parent has data, and then the body`, async () => {
+    const growing = download(0, 0)
+    control.earlySizeBytes = bytes.length
+    const headers = { 'user-agent': userAgent, ...(start > 0 && { range: `bytes=${start}-` }) }
+    await using client = await startIdle(asking.endpoint, node('asking'), blobPath(digest), headers)
+    assert.equal(client.status, start > 0 ? 206 : 200)
+    Object.assign(growing, { reachedBytes: bytes.length, state: 'done' })
+    assert.ok((await client.read()).equals(bytes.subarray(start)))
+  })
+}
+
+for (const [says, userAgent, sizeBytes, expected] of [
+  ['a response with early headers is truncated', 'containerd/2.3.4', bytes.length, [200, 'early']],
+  [
+    'containerd gets 404 if it cannot afford an empty response',
+    'containerd/2.3.4',
+    undefined,
+    [404, 'complete'],
+  ],
+  ['a client that cannot resume gets 404', 'curl/8.5.0', bytes.length, [404, 'complete']],
+] as const) {
+  test(`when the last parent is lost before any data, ${says}`, async () => {
+    download(0, 0)
+    control.parents = control.parents.slice(0, 1)
+    control.earlySizeBytes = sizeBytes
+    control.lostParents.add(node('first').peerId)
+    const headers = { 'user-agent': userAgent }
+    const { status, end } = await fetchFrom(asking.endpoint, node('asking'), blobPath(digest), { headers })
+    assert.deepEqual([status, end], expected)
+  })
+}
+
+test('sends no data after early headers that announced another size', async () => {
+  const growing = download(0, 0)
+  control.earlySizeBytes = half
+  const headers = { 'user-agent': 'containerd/2.3.4' }
+  const answer = fetchFrom(asking.endpoint, node('asking'), blobPath(digest), { headers })
+  await eventually(() => control.progress.length > 0)
+  Object.assign(growing, { reachedBytes: bytes.length, state: 'done' })
+  const { end, body } = await answer
+  assert.deepEqual([end, body.length], ['early', 0])
 })
 
 test('withholds the tail of a corrupt body and notifies the control plane', async () => {

@@ -70,7 +70,7 @@ test('several ranges get a 400 instead of the complete layer, and a range beyond
 })
 
 test('without a holder, a mount gets a 404 and a read of a mounted layer a 503', async () => {
-  await using scene = await startScene(true, { flightCeilingMs: 300 })
+  await using scene = await startScene(true, { headersAfterMs: 300 })
   const dead = scene.holders.map(({ peer }) => ({ peer: { ...peer, registryPort: 1 } }))
   for (const candidates of [[], dead]) {
     scene.control.candidates = candidates

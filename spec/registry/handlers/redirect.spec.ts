@@ -156,6 +156,20 @@ test('probes a stale or unknown holder first, and never redirects to an unrespon
   assert.ok((await ask(path)).body.equals(bytes))
 })
 
+test('does not redirect to a reserve holder just because it was heard from more recently', async () => {
+  await meet()
+  const bytes = randomBytes(1_000_000)
+  const path = blobPath(await holder.put(bytes))
+  await using healthy = await startWorkerNode(node('dying'), dyingAt)
+  await healthy.put(bytes)
+  requester.control.candidates = [
+    candidateOf(node('dying'), healthy.endpoint),
+    { ...holderHeard(), isReserve: true },
+  ]
+  const { status, headers } = await ask(path)
+  assert.deepEqual([status, URL.parse(headers.location ?? '')?.hostname], [307, dyingAt])
+})
+
 test("never redirects to an address that is missing from the holder's certificate", async () => {
   await using other = await startWorkerNode(node('foreign'), foreign)
   const bytes = randomBytes(1_000_000)

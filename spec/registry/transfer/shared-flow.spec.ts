@@ -36,3 +36,13 @@ test('frees the slots of a crashed thread when its replacement starts', () => {
   assert.ok(next.take('a') !== undefined)
   assert.equal(next.take('a'), undefined, 'that of the other thread still counts')
 })
+
+test('every thread counts the downloading peers of all threads, each of them once', () => {
+  const memory = createFlowMemory(2)
+  const [one, two] = [0, 1].map((thread) => new TransferLimiter(limits, new SharedFlow(memory, thread)))
+  assert.ok(one !== undefined && two !== undefined)
+  const slots = [one.take('a'), two.take('a'), two.take('b')]
+  assert.deepEqual([one.peersWith('a'), two.peersWith('a'), one.peersWith('c')], [2, 2, 3])
+  for (const slot of slots) slot?.free()
+  assert.deepEqual([one.peersWith('a'), two.peersWith('c')], [1, 1])
+})

@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto'
 import { describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
-import type { SlowTransfer } from '../../../lib/core/lookup.ts'
+import type { TransferProgress, TransferReport } from '../../../lib/core/lookup.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
+import { testJudge } from '../../support/source-judge.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 import { blobPath, candidateOf, digestOf, fetchFrom, SpecControl, startIdle, startPlane } from '../harness.ts'
 import { startHostilePeer } from '../hostile-peer.ts'
@@ -13,9 +14,26 @@ const cluster = await makeTestCluster({ nodes: ['puller', 'holder', 'other'].map
 const node = (name: string) => cluster.get(name) as CredentialSet
 const mib = 2 ** 20
 
+/** Applies the real judge, with a registry that sustains any rate. */
 class FastRegistryControl extends SpecControl {
-  async shouldFallBack({ bytesPerSecond }: SlowTransfer): Promise<boolean> {
-    return bytesPerSecond !== undefined
+  readonly judge
+
+  constructor(isMetered = false) {
+    super()
+    this.judge = testJudge({
+      settings: () => ({ stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs, isMetered }),
+      isReachable: async () => true,
+      measure: async () => ({ access: 'serves', bytesPerSecond: 2 ** 40, isSustained: true, durationMs: 1 }),
+    })
+  }
+
+  progressed(progress: TransferProgress) {
+    return this.judge.progressed(progress, undefined)
+  }
+
+  override transferred(report: TransferReport): void {
+    super.transferred(report)
+    this.judge.finished(report)
   }
 }
 
@@ -26,7 +44,9 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
     node('holder'),
     '127.0.11.3',
     blob,
-    async ({ head, response }) => {
+    async ({ head, request, response }) => {
+      if (request.method === 'HEAD')
+        return void response.writeHead(200, { 'starling-upload': 'peers=1' }).end()
       // The first request keeps the holder from counting as stalled. The other never gets a response.
       if (++requests > 1) return
       head()
@@ -36,15 +56,18 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
       }
     },
   )
-  await using puller = await startPlane(node('puller'), { control: new FastRegistryControl() })
+  const control = new FastRegistryControl()
+  // Only the verdict can end the requests in time.
+  await using puller = await startPlane(node('puller'), { control, limits: { openBudgetMs: 60_000 } })
   puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
   const get = () => fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
   assert.deepEqual(
     (await Promise.all([get(), get()])).map(({ status }) => status),
     [404, 404],
   )
-  const congested = puller.control.transfers.filter(({ reason }) => reason?.includes('congested'))
-  assert.ok(congested.length <= 2, `${congested.length} retries`)
+  assert.equal(control.judge.penaltyOf(node('holder').peerId)?.cause, 'slower-than-registry')
+  // The starved request is repeated once per timeout, and not in a loop.
+  assert.ok(requests <= 6, `${requests} requests`)
 })
 
 describe('a holder that is slow for a good reason', { concurrency: true }, () => {
@@ -87,7 +110,7 @@ describe('a holder that is slow for a good reason', { concurrency: true }, () =>
         response.end(blob.subarray(sent))
       },
     )
-    await using puller = await startPlane(node('puller'))
+    await using puller = await startPlane(node('puller'), { control: new FastRegistryControl(true) })
     puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
     const get = () => fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
     for (const { body } of await Promise.all([get(), get()])) assert.ok(body.equals(blob))

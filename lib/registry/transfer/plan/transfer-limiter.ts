@@ -5,6 +5,8 @@ import { chargeBytes, localCell, type RateCell } from './rate-limit.ts'
 export interface FlowState {
   /** Counts requests of a peer that begin (1) or end (-1); returns how many there are then. */
   count(peer: string, change: 1 | -1): { readonly total: number; readonly ofPeer: number }
+  /** The number of peers with running requests, counting this one in any case. */
+  peersWith(peer: string): number
   /** Bytes charged to one peer, or, without one, to all. */
   charged(peer?: string): RateCell
 }
@@ -74,6 +76,10 @@ export class TransferLimiter {
     return undefined
   }
 
+  peersWith(peer: string): number {
+    return this.#state.peersWith(peer)
+  }
+
   /** Charges bytes to the peer's limit and the total limit. Returns the required delay in milliseconds. */
   delayMs(peer: string, bytes: number, nowMs: number): number {
     const { bytesPerSecond, bytesPerSecondPerPeer } = this.#limits
@@ -102,6 +108,10 @@ export class LocalFlow implements FlowState {
     if (ofPeer === 0) this.#taken.delete(peer)
     else this.#taken.set(peer, ofPeer)
     return { total: this.#total, ofPeer }
+  }
+
+  peersWith(peer: string): number {
+    return this.#taken.size + (this.#taken.has(peer) ? 0 : 1)
   }
 
   charged(peer?: string): RateCell {

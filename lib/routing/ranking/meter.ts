@@ -1,0 +1,42 @@
+import { progressIntervalMs } from '../../core/lookup.ts'
+import { sourcePolicy } from './policy.ts'
+
+const markIntervalMs = 250
+const maxMarks = 1024
+
+/** Measures throughput over the time spent waiting for data, so that a slow client does not make a source look slow. */
+export class Meter {
+  /** Earlier values of the totals, oldest first. */
+  readonly #marks = [{ waitedMs: 0, bytes: 0 }]
+  #waitedMs = 0
+  #bytes = 0
+  /** Recent time that no report has counted yet. Concurrent requests wait during the same time, which counts once. */
+  #uncountedMs = 0
+  updatedMs = Number.NEGATIVE_INFINITY
+
+  add(bytes: number, waitedMs: number, nowMs: number): void {
+    const availableMs = Math.min(
+      this.#uncountedMs + nowMs - this.updatedMs,
+      Math.max(waitedMs, progressIntervalMs),
+    )
+    const countedMs = Math.min(waitedMs, availableMs)
+    this.#uncountedMs = availableMs - countedMs
+    this.updatedMs = nowMs
+    this.#waitedMs += countedMs
+    this.#bytes += bytes
+    if (this.#waitedMs - (this.#marks.at(-1)?.waitedMs ?? 0) < markIntervalMs) return
+    if (this.#marks.push({ waitedMs: this.#waitedMs, bytes: this.#bytes }) > maxMarks) this.#marks.shift()
+  }
+
+  /** Bytes per second during at least the last `windowMs` of waiting, or undefined if there was less waiting. */
+  rate(windowMs: number, unseenBytes = 0): number | undefined {
+    const mark = this.#marks.findLast(({ waitedMs }) => this.#waitedMs - waitedMs >= windowMs)
+    return mark && ((this.#bytes - mark.bytes + unseenBytes) * 1000) / (this.#waitedMs - mark.waitedMs)
+  }
+
+  /** The latest rate, if there is enough evidence for one. */
+  get measured(): number | undefined {
+    const { measuredMs, measuredBytes } = sourcePolicy
+    return this.rate(measuredMs) ?? (this.#bytes >= measuredBytes ? this.rate(1) : undefined)
+  }
+}

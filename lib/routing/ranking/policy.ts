@@ -1,0 +1,45 @@
+/**
+ * Every value that decides between sources. None is a rate: sources are compared only with each other, so a network that is
+ * fifty times slower leads to the same decisions for an image that is fifty times smaller.
+ */
+export const sourcePolicy = {
+  /** An alternative must be this many times faster. Shares of one link differ by less, so nodes do not oscillate. */
+  margin: 4,
+  /** The cost of moving to a peer in the same zone, as time that the move must save. */
+  nearCostMs: 500,
+  /** The cost of moving to another zone or to the registry. A pull with less time left stays where it is. */
+  farCostMs: 3000,
+  /** A leader that is busy with other downloads may keep a starved follower waiting for this long. */
+  queuedMs: 15_000,
+  /** A rate counts as measured after this much waiting or this many bytes. Less shows only latency or a burst. */
+  measuredMs: 1000,
+  measuredBytes: 4 * 2 ** 20,
+  /** A rate within this factor of a declared limit is attributed to the limit, of which peers get uneven shares. */
+  limitTolerance: 4,
+
+  /** The first penalty. It doubles with each repetition up to the maximum, and a peer's record expires after `forgetMs`. */
+  penaltyMs: 7500,
+  maxPenaltyMs: 60_000,
+  forgetMs: 600_000,
+  /** A peer is unresponsive after wasting this many timeouts. One can be a CPU spike. */
+  toleratedTimeouts: 1.25,
+  /** If this many peers in a row are unreachable, the fault is probably this node's firewall, and affects every peer. */
+  maxUnreachable: 3,
+  /** A smaller response does not end a penalty, because it can come from memory while the disk hangs. */
+  recoveryBytes: 256 * 2 ** 10,
+
+  /** The pause after a probe, as a multiple of its duration: if this node has seen a faster source, and otherwise. */
+  suspiciousPause: 20,
+  calmPause: 500,
+  /** A probe that is slower than the current source may download this share of the remaining bytes. */
+  probeShare: 1 / 128,
+  /** How long a probe's result for a repository is valid. */
+  accessMs: 30_000,
+  /** Without a probe, a leader is assumed to share the registry's link with this many downloads. */
+  assumedDownloads: 16,
+  /** A registry that cannot be probed is measured with one layer if the pull would otherwise take this long. */
+  trialAfterMs: 15_000,
+  /** The size of that layer, as a share of the remaining bytes. */
+  minTrialShare: 1 / 64,
+  maxTrialShare: 1 / 3,
+} as const

@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import fc from 'fast-check'
+import { claimant, first, parent, seen, verdict, verdicts, want } from './claimant-support.ts'
+import { key } from './support.ts'
+
+const download = { attempt: 1, isInherited: false }
+const firstRequest = { ...key, isResume: false }
+
+test('only a follower that knows the size and the history of its download sends early headers', () => {
+  for (const [role, more, expected] of [
+    ['follow', { download }, seen.sizeBytes],
+    ['follow', {}, undefined],
+    ['follow', { download: { ...download, isInherited: true } }, undefined],
+    ['follow', { download, seen: { ...seen, sizeBytes: undefined } }, undefined],
+    ['none', { download }, undefined],
+  ] as const) {
+    const own = claimant()
+    own.step(want(1, more), 0)
+    own.step(verdict(1, role), 1)
+    assert.equal(own.commitEarly(firstRequest), expected)
+  }
+})
+
+/**
+ * Repeats a request as containerd does, and counts the responses that end without data.
+ * @param steps for each request, whether the steward defers it or the parent is lost after early headers
+ */
+function emptyResponses(steps: readonly ('defer' | 'wait')[], isResume: boolean): number {
+  const own = claimant()
+  let count = 0
+  for (const [index, step] of steps.entries()) {
+    // The store shows no offset until containerd has received 1 MiB, even if the request is a resume.
+    const effects = own.step(want(index, { download, lost: [parent] }), index)
+    const [id = 0] = effects.flatMap((one) =>
+      one.type === 'send' && one.message.type === 'claim' ? one.message.id : [],
+    )
+    const { message } = verdict(id, 'follow')
+    const given = step === 'wait' ? message : ({ ...message, verdict: 'defer', parent: undefined } as const)
+    const [[, result]] = verdicts(own.step({ type: 'message', from: first, message: given }, index)) as [
+      [number, string],
+    ]
+    const request = { ...key, isResume }
+    if (result !== 'requeue' && own.commitEarly(request) === undefined) break
+    count++
+  }
+  return count
+}
+
+test('a download that was requeued twice still gets early headers', () => {
+  assert.equal(emptyResponses(['defer', 'defer', 'wait', 'wait'], false), 3)
+})
+
+test('requeues and early headers never add up to the four breaks that fail a pull', () => {
+  const steps = fc.array(fc.constantFrom('defer' as const, 'wait' as const), { minLength: 4, maxLength: 8 })
+  // Containerd counts the end of the body before a resume as the first break.
+  const property = fc.property(
+    steps,
+    fc.boolean(),
+    (all, isResume) => emptyResponses(all, isResume) + Number(isResume) < 4,
+  )
+  fc.assert(property, { seed: 1 })
+})

@@ -1,0 +1,81 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { idOf, megabyte, pullingNode } from './pulling-node.ts'
+
+const { penaltyMs, maxPenaltyMs, forgetMs } = sourcePolicy
+
+/** Makes the holder fail, waits for the end of its penalty, and returns the duration. */
+async function serveOnePenalty(node: ReturnType<typeof pullingNode>): Promise<number> {
+  node.report('holder', 'refused', 1, { status: 500 })
+  const durationMs = (node.judge.penaltyOf(idOf('holder'))?.untilMs ?? 0) - node.state.nowMs
+  await node.wait(durationMs)
+  return durationMs
+}
+
+for (const outcome of ['refused', 'unreachable', 'broken', 'stalled'] as const) {
+  test(`concurrent requests with the outcome ${outcome} cause one penalty, which keeps the only holder usable`, async () => {
+    const node = pullingNode()
+    node.report('holder', outcome, 1)
+    await node.wait(penaltyMs - 1)
+    assert.deepEqual([node.causeOf('holder'), await node.sourceOf('layer')], ['failed', 'holder'])
+    await node.wait(1)
+    assert.equal(node.causeOf('holder'), undefined)
+  })
+}
+
+test('the penalty doubles with each failure up to a maximum, and starts again after a long period without one', async () => {
+  const node = pullingNode()
+  for (let failure = 0; failure < 10; failure++)
+    assert.equal(await serveOnePenalty(node), Math.min(maxPenaltyMs, penaltyMs * 2 ** failure))
+  await node.wait(forgetMs)
+  assert.equal(await serveOnePenalty(node), penaltyMs)
+})
+
+test('cancellations, 404 responses and a busy peer do not count as failures', () => {
+  const node = pullingNode()
+  node.report('holder', 'cancelled', 5000)
+  node.report('holder', 'refused', 1, { status: 404 })
+  node.report('holder', 'busy', 1, { status: 429 })
+  assert.equal(node.causeOf('holder'), undefined)
+})
+
+test('one timeout is tolerated, a second one sends the pull to the registry, and only a complete layer restores the holder', async () => {
+  const { report, sourceOf, causeOf } = pullingNode()
+  report('holder', 'stalled', 2000)
+  assert.equal(await sourceOf('first'), 'holder')
+  report('holder', 'unreachable', 2000)
+  assert.deepEqual([causeOf('holder'), await sourceOf('config', 2000)], ['unresponsive', 'registry'])
+  report('holder', 'complete', 10, { bytes: 2000 })
+  assert.equal(await sourceOf('second'), 'registry')
+  report('holder', 'complete', 10, { bytes: megabyte })
+  assert.deepEqual([causeOf('holder'), await sourceOf('third')], [undefined, 'holder'])
+})
+
+for (const isMetered of [false, true]) {
+  test(`a running transfer leaves a holder that others have found unresponsive${isMetered ? ', even on a metered link' : ''}`, async () => {
+    const node = pullingNode({ isMetered })
+    const meanwhile = (elapsedMs: number) => {
+      if (elapsedMs === 1000) for (let time = 0; time < 2; time++) node.report('holder', 'stalled', 2000)
+    }
+    assert.deepEqual(await node.pull('holder', { rate: 0, meanwhile }), { result: 'left', afterMs: 5000 })
+  })
+}
+
+test('an air-gapped node keeps its unresponsive holder and does not probe the registry for each layer', async () => {
+  const { state, report, sourceOf, causeOf } = pullingNode({ isReachable: false, access: 'absent' })
+  for (let time = 0; time < 2; time++) report('holder', 'stalled', 2000)
+  for (const layer of ['first', 'second']) assert.equal(await sourceOf(layer), 'holder')
+  assert.deepEqual([causeOf('holder'), state.reachChecks], ['unresponsive', 1])
+})
+
+test('a registry that containerd has just downloaded from is used although Starling cannot reach it', async () => {
+  const { state, report, sourceOf, store, wait } = pullingNode({ isReachable: false, access: 'absent' })
+  for (let time = 0; time < 2; time++) report('holder', 'stalled', 2000)
+  state.holders = []
+  await sourceOf('first')
+  await wait(500)
+  store('first')
+  state.holders = ['holder']
+  assert.equal(await sourceOf('second'), 'registry')
+})

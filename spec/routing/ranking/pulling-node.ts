@@ -1,0 +1,256 @@
+import { setImmediate as settle } from 'node:timers/promises'
+import type { StoreBlob } from '../../../lib/core/content-store.ts'
+import {
+  progressIntervalMs,
+  type RegistryMeasurement,
+  type RegistryProbe,
+  type TransferReport,
+  type UploadLoad,
+} from '../../../lib/core/lookup.ts'
+import type { Member } from '../../../lib/core/peer.ts'
+import { OfferFilter } from '../../../lib/core/reference.ts'
+import { Claimant } from '../../../lib/flights/planner/claimant.ts'
+import type { FlightKey } from '../../../lib/flights/planner/flight-key.ts'
+import type { FlightMessage } from '../../../lib/flights/planner/messages.ts'
+import { defaultFlightSettings } from '../../../lib/flights/planner/settings.ts'
+import { createRegistryControl } from '../../../lib/routing/control.ts'
+import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
+import {
+  fakeCatalog,
+  fakeDigest,
+  fakeMember,
+  fakeMembership,
+  recordingLog,
+  recordingMetrics,
+} from '../../support/fake-cluster.ts'
+import { testJudge } from '../../support/source-judge.ts'
+
+export const megabyte = 1_000_000
+export const unlimited = Number.POSITIVE_INFINITY
+const registry = 'registry.test'
+const repository = 'team/app'
+const registryRoundTripMs = 20
+
+export const idOf = (name: string) => fakeMember(name).record.peerId
+
+export interface NodeOptions {
+  /** The holders of every blob. A name that starts with `far` is in another zone. */
+  readonly holders?: readonly string[]
+  readonly roundTripsMs?: Readonly<Record<string, number>>
+  /** The registry's rate in bytes per second, and its response to an anonymous request for a blob. */
+  readonly registryRate?: number
+  readonly access?: RegistryMeasurement['access']
+  readonly isReachable?: boolean
+  readonly isMetered?: boolean
+}
+
+export type Status = Pick<
+  Extract<FlightMessage, { type: 'word' }>,
+  'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient'
+>
+
+export interface Pull {
+  /** Bytes per second of all streams together, or a function of the elapsed time. */
+  readonly rate: number | ((elapsedMs: number) => number)
+  readonly blob?: string
+  /** The size of all streams together. */
+  readonly sizeBytes?: number
+  /** The number of concurrent blobs, whose reports are spread over each interval like those of separate workers. */
+  readonly streams?: number
+  /** The share of the time that is spent waiting for the peer, and not for the client. */
+  readonly waitingShare?: number
+  /** The load in the response headers, and the load that the peer states on request. */
+  readonly load?: UploadLoad
+  readonly laterLoad?: UploadLoad
+  /** Makes the peer a parent, which responds with this status, or not at all. */
+  readonly status?: (elapsedMs: number) => Status | undefined
+  /** Runs before each report. */
+  readonly meanwhile?: (elapsedMs: number) => unknown
+}
+
+/** The control plane of a pulling node on a simulated clock: the real lookups, judge and claimant. */
+export function pullingNode(options: NodeOptions = {}) {
+  const {
+    holders = ['holder'],
+    registryRate = 100 * megabyte,
+    access = 'serves',
+    isReachable = true,
+    isMetered = false,
+  } = options
+  const state = { nowMs: 1_000_000, holders, reachChecks: 0, probes: 0, probedBytes: 0 }
+  const clock = { monotonicMs: () => state.nowMs, wallMs: () => state.nowMs }
+  const memberOf = (name: string): Member => ({
+    ...fakeMember(name, { zone: name.startsWith('far') ? 'far' : '' }),
+    rttMs: options.roundTripsMs?.[name],
+  })
+  const membership = fakeMembership([...holders, 'parent'].map(memberOf))
+  const catalog = {
+    ...fakeCatalog({ registries: [registry] }),
+    findHolders: (_registry: string, _digest: string, limit: number) => ({
+      holders: state.holders.length,
+      peers: state.holders.slice(0, limit).map(idOf),
+    }),
+  }
+  const runningProbes = new Map<() => void, number>()
+
+  async function measure(probe: RegistryProbe): Promise<RegistryMeasurement> {
+    state.probes++
+    let durationMs = 0
+    const timeRange = async (lengthBytes: number) => {
+      const tookMs = registryRoundTripMs + (lengthBytes * 1000) / registryRate
+      state.probedBytes += lengthBytes
+      durationMs += tookMs
+      return tookMs
+    }
+    const isSampled = access === 'serves' && probe.bytesPerSecond > 0
+    const rate = isSampled
+      ? await sampleRate(probe, sourcePolicy.margin, timeRange)
+      : { bytesPerSecond: 0, isSustained: false }
+    await new Promise<void>((resolve) => runningProbes.set(resolve, state.nowMs + durationMs))
+    return { access, ...rate, durationMs }
+  }
+
+  const judge = testJudge({
+    ...{ catalog, membership, clock, measure },
+    settings: () => ({ stallTimeoutMs: 2000, isMetered }),
+    async isReachable() {
+      state.reachChecks++
+      return isReachable
+    },
+  })
+  const steward = idOf('steward')
+  const claimant = new Claimant(defaultFlightSettings, {
+    stewardsOf: () => [steward],
+    isHeld: () => false,
+    sources: judge,
+  })
+  const control = createRegistryControl({
+    ...{ catalog, membership, clock, judge, log: recordingLog(), metrics: recordingMetrics() },
+    ...{ onMissing: () => {}, onDamaged: () => {}, onRight: () => {} },
+    mirrors: () => ({ names: [registry], wildcard: false }),
+    filter: new OfferFilter(),
+    flights: {
+      holdersFor: async (_, known) => known.holders,
+      serves: () => false,
+      note: async () => {},
+      watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, state.nowMs),
+      commitEarly: (key) => claimant.commitEarly(key),
+    },
+  })
+
+  async function wait(delayMs: number): Promise<void> {
+    await settle()
+    state.nowMs += delayMs
+    for (const [finish, atMs] of runningProbes)
+      if (atMs <= state.nowMs && runningProbes.delete(finish)) finish()
+    await settle()
+  }
+
+  function lookup(blob: string, sizeBytes = 10 * megabyte) {
+    const target = { kind: 'digest', repository, digest: fakeDigest(blob) } as const
+    return control.lookup({ registry, target, fromPeer: false, claim: { lost: [], sizeBytes } })
+  }
+
+  function follow(key: FlightKey, name: string, sizeBytes: number): void {
+    const seen = { state: 'open', offset: 0, sizeBytes } as const
+    const want = { type: 'want', request: 1, ...key, seen, slots: 4, lost: [], holders: [] } as const
+    for (const effect of claimant.step(want, state.nowMs)) {
+      if (effect.type !== 'send' || effect.message.type !== 'claim') continue
+      const message = {
+        type: 'verdict',
+        id: effect.message.id,
+        verdict: 'follow',
+        parent: idOf(name),
+        intervalMs: 500,
+      } as const
+      claimant.step({ type: 'message', from: steward, message }, state.nowMs)
+    }
+  }
+
+  function answerAsks(status: Status | undefined): void {
+    for (const effect of claimant.step({ type: 'wake' }, state.nowMs)) {
+      if (effect.type !== 'send' || effect.message.type !== 'ask' || status === undefined) continue
+      const message = { ...effect.message, type: 'word', sizeBytes: undefined, ...status } as const
+      claimant.step({ type: 'message', from: effect.to, message }, state.nowMs)
+    }
+  }
+
+  /** Downloads from a peer for at most a minute. `result` is `stayed`, `left` or the name of the next holder. */
+  async function pull(name: string, given: Pull): Promise<{ result: string; afterMs: number }> {
+    const { rate, blob = 'layer', streams = 1, waitingShare = 1, status } = given
+    const { load = { peers: 1, limitBytesPerSecond: unlimited }, laterLoad = load } = given
+    const sizeBytes = Math.round((given.sizeBytes ?? 100 * megabyte) / streams)
+    const [peerId, startedMs] = [idOf(name), state.nowMs]
+    const requests = Array.from({ length: streams }, (_, index) => ({
+      blob: index === 0 ? blob : `${blob} ${index}`,
+      offset: 0,
+      load: load as UploadLoad | undefined,
+    }))
+    for (const request of requests) {
+      await lookup(request.blob, sizeBytes)
+      if (status !== undefined) follow({ registry, digest: fakeDigest(request.blob) }, name, sizeBytes)
+      control.transferStarted?.(peerId)
+    }
+    await wait(progressIntervalMs - progressIntervalMs / streams)
+    let result = 'stayed'
+    for (let turn = 0; result === 'stayed' && state.nowMs - startedMs < 60_000; turn++) {
+      const request = requests[turn % streams]
+      if (request === undefined || request.offset === sizeBytes) break
+      await wait(progressIntervalMs / streams)
+      const elapsedMs = state.nowMs - startedMs
+      await given.meanwhile?.(elapsedMs)
+      answerAsks(status?.(elapsedMs))
+      const waitedMs = progressIntervalMs * waitingShare
+      const sentBytes = ((typeof rate === 'number' ? rate : rate(elapsedMs)) * waitedMs) / 1000 / streams
+      const bytes = Math.min(Math.round(sentBytes), sizeBytes - request.offset)
+      request.offset += bytes
+      const verdict = await control.progressed?.({
+        ...{ registry, repository, digest: fakeDigest(request.blob), peerId, sizeBytes, bytes, waitedMs },
+        ...{ offset: request.offset, load: request.load, isParent: status !== undefined, canFallBack: true },
+      })
+      request.load = verdict?.action === 'ask-load' ? laterLoad : undefined
+      if (verdict?.action === 'leave') result = 'left'
+      if (verdict?.action === 'switch') result = verdict.to.peer.name
+    }
+    const afterMs = state.nowMs - startedMs
+    const outcome = result === 'stayed' ? 'complete' : 'slow'
+    for (const { offset } of requests)
+      control.transferred({ peerId, outcome, bytes: offset, firstByteMs: 1, durationMs: afterMs })
+    return { result, afterMs }
+  }
+
+  return {
+    ...{ state, judge, wait, lookup, pull },
+    /** `registry`, or the names of the candidates with reserves in parentheses. */
+    async sourceOf(blob: string, sizeBytes?: number): Promise<string> {
+      const answer = await lookup(blob, sizeBytes)
+      if (!answer.found) return 'registry'
+      return answer.candidates
+        .map(({ peer, isReserve }) => (isReserve ? `(${peer.name})` : peer.name))
+        .join(' ')
+    },
+    /** Three concurrent requests end in the same way after `durationMs`. */
+    report(
+      name: string,
+      outcome: TransferReport['outcome'],
+      durationMs: number,
+      more: Partial<TransferReport> = {},
+    ): void {
+      state.nowMs += durationMs
+      for (let slot = 0; slot < 3; slot++)
+        control.transferred({
+          peerId: idOf(name),
+          outcome,
+          durationMs,
+          bytes: 0,
+          firstByteMs: undefined,
+          ...more,
+        })
+    },
+    causeOf: (name: string) => judge.penaltyOf(idOf(name))?.cause,
+    /** Containerd has committed a blob. */
+    store: (blob: string, sizeBytes = 10 * megabyte) =>
+      judge.storeChanged({ type: 'blob-put', blob: { digest: fakeDigest(blob), sizeBytes } as StoreBlob }),
+  }
+}

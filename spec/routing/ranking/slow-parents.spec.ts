@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { idOf, megabyte, type NodeOptions, type Pull, pullingNode } from './pulling-node.ts'
+
+const slow = megabyte / 4
+const soonMs = 10_000
+const complete = () => ({ state: 'done', offset: 0, quietMs: 0 }) as const
+
+/** A leader whose containerd downloads at `rate` and writes in steps of 1 MiB. Its follower receives each step immediately. */
+function leaderAt(rate: number): Pull {
+  const stepMs = (2 ** 20 * 1000) / rate
+  const offsetAt = (elapsedMs: number) => Math.floor(elapsedMs / stepMs) * 2 ** 20
+  return {
+    rate: (elapsedMs) => 2 * (offsetAt(elapsedMs) - offsetAt(Math.max(0, elapsedMs - 500))),
+    status: (elapsedMs) => ({
+      state: 'open',
+      offset: offsetAt(elapsedMs),
+      quietMs: 1 + (elapsedMs % stepMs),
+    }),
+  }
+}
+
+const cases: readonly [string, NodeOptions, Pull, 'stayed' | 'left'][] = [
+  ['leaves a parent at 2 Mbit/s for a fast registry', {}, { rate: slow, status: complete }, 'left'],
+  [
+    'stays with a parent at 2 Mbit/s if the registry is no faster',
+    { registryRate: slow },
+    { rate: slow, status: complete },
+    'stayed',
+  ],
+  [
+    'stays with a parent whose upload limit explains its rate',
+    {},
+    { rate: slow, status: complete, load: { peers: 2, limitBytesPerSecond: slow } },
+    'stayed',
+  ],
+  [
+    'stays with a slow parent on a metered link',
+    { isMetered: true },
+    { rate: 1000, status: complete },
+    'stayed',
+  ],
+  ['leaves a parent whose data never arrives', { access: 'absent' }, { rate: 0, status: complete }, 'left'],
+  [
+    'leaves an unresponsive parent on a metered link',
+    { isMetered: true },
+    { rate: 0, status: () => undefined },
+    'left',
+  ],
+  ['leaves a leader that is much slower than the registry', {}, leaderAt(36_000), 'left'],
+  // Fourteen layers share 4 Mbit/s, so each step takes 29 s.
+  ['stays with a leader that shares a slow uplink', { registryRate: 36_000 }, leaderAt(36_000), 'stayed'],
+]
+
+for (const [says, options, pull, expected] of cases) {
+  test(`a follower ${says}`, async () => {
+    const node = pullingNode({ holders: [], ...options })
+    const { result, afterMs } = await node.pull('parent', pull)
+    assert.equal(result, expected, `after ${afterMs} ms`)
+    if (expected === 'left') assert.ok(afterMs <= soonMs, `after ${afterMs} ms`)
+    else assert.equal(node.causeOf('parent'), undefined)
+  })
+}
+
+for (const [rate, expected] of [
+  [slow, 'holder'],
+  [50 * megabyte, 'stayed'],
+] as const) {
+  test(`a follower at ${rate} B/s ${expected === 'stayed' ? 'stays despite' : 'moves to'} a complete copy`, async () => {
+    const node = pullingNode({ access: 'absent' })
+    await node.pull('holder', { blob: 'earlier', rate: 50 * megabyte })
+    await node.wait(2000)
+    assert.equal(
+      (await node.pull('parent', { rate, status: complete, sizeBytes: 500 * megabyte })).result,
+      expected,
+    )
+  })
+}
+
+test('a follower leaves a parent that has delayed another transfer', async () => {
+  const { pull, judge } = pullingNode({ holders: [] })
+  const meanwhile = (elapsedMs: number) => elapsedMs === 1000 && judge.unresponsive(idOf('parent'))
+  assert.deepEqual(await pull('parent', { ...leaderAt(slow), meanwhile }), { result: 'left', afterMs: 1000 })
+})
+
+test('a follower leaves a parent whose data never arrives, although its other downloads are fast', async () => {
+  const { pull, judge, causeOf } = pullingNode({ holders: [] })
+  const meanwhile = () => judge.received(8 * megabyte, 500)
+  const { result, afterMs } = await pull('parent', { rate: 0, status: complete, meanwhile })
+  assert.deepEqual([result, causeOf('parent')], ['left', 'unresponsive'])
+  assert.ok(afterMs <= soonMs / 2, `after ${afterMs} ms`)
+})
