@@ -15,6 +15,8 @@ const firstRangeBytes = 8 * 2 ** 10
 const burstBytes = 256 * 2 ** 10
 const maxRangeBytes = 4 * 2 ** 20
 const maxRequests = 16
+/** Scheduling delays on a busy node dominate a measurement that is shorter than this. */
+const noiseMs = 150
 /** A doubled range that raises the rate by less than this is limited by bandwidth, not by the round trip. */
 const minGain = 1.4
 
@@ -27,23 +29,26 @@ export type TimeRange = (lengthBytes: number) => Promise<number>
  * @param margin how many times faster than the current source the requested rate is, at least
  */
 export async function sampleRate(
-  { sizeBytes = firstRangeBytes, bytesPerSecond: required, budgetBytes }: RegistryProbe,
+  { sizeBytes = firstRangeBytes, bytesPerSecond: required, budgetBytes, isSuspicious }: RegistryProbe,
   margin: number,
   timeRange: TimeRange,
 ): Promise<Pick<RegistryMeasurement, 'bytesPerSecond' | 'isSustained'>> {
   let [lengthBytes, totalBytes, best, plateaus] = [Math.min(firstRangeBytes, sizeBytes), 0, 0, 0]
-  for (let count = 1; ; count++) {
-    const rate = (lengthBytes * 1000) / Math.max(0.1, await timeRange(lengthBytes))
+  for (let count = 1, totalMs = 0; ; count++) {
+    const durationMs = Math.max(0.1, await timeRange(lengthBytes))
+    const rate = (lengthBytes * 1000) / durationMs
     const isLast = count === maxRequests
     if (rate >= required && (totalBytes >= burstBytes || isLast))
       return { bytesPerSecond: rate, isSustained: true }
     totalBytes += lengthBytes
+    totalMs += durationMs
+    const isNoise = isSuspicious === true && totalMs < noiseMs && totalBytes < burstBytes
     // One plateau can be a pause of this process.
-    plateaus = rate >= required || rate >= minGain * best ? 0 : plateaus + 1
+    plateaus = isNoise || rate >= required || rate >= minGain * best ? 0 : plateaus + 1
     best = rate >= required ? best : Math.max(best, rate)
     const isOverBudget =
       totalBytes + 2 * lengthBytes > budgetBytes && best * margin < required && rate < required
-    if (isLast || plateaus === 2 || (isOverBudget && count > 1))
+    if (isLast || plateaus === 2 || (isOverBudget && count > 1 && !isNoise))
       return { bytesPerSecond: best, isSustained: false }
     if (plateaus === 0) lengthBytes = Math.min(2 * lengthBytes, maxRangeBytes, sizeBytes)
   }

@@ -25,7 +25,8 @@ const maxAttempts = 4
 
 /**
  * Runs a round and checks it. A round whose fault missed the transfer is checked too, and then repeated. It fails if the
- * last attempt also misses. The merged logs of a failed round are saved under `.tmp/robustness`.
+ * last attempt also misses. The merged logs of a failed round are saved under `.tmp/robustness`. With
+ * `STARLING_KEEP_LOGS=1`, those of every round are, at debug level.
  * @throws Error with the replay command if the round cannot finish, for example because a node crashed
  */
 export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0): Promise<RoundReport> {
@@ -34,6 +35,7 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0)
     throw new Error(`${message}\nReplay: ${replayCommand(plan)}`, { cause: error })
   })
   const timeline = await takeTimeline(testbed, result)
+  if (process.env.STARLING_KEEP_LOGS === '1') await diagnose(plan, timeline)
   const violations = violationsOfRound(result)
   if (result.missed && violations.length === 0) {
     if (attempt + 1 < maxAttempts) return checkRound(testbed, plan, attempt + 1)

@@ -77,6 +77,7 @@ export async function startTestbed(): Promise<Testbed> {
       dir,
       network,
       bin,
+      ...(process.env.STARLING_KEEP_LOGS === '1' && ({ logLevel: 'debug' } as const)),
       mirrors: [upstream.host],
       envOf: () => env,
       // Other tests shorten the grace period; this suite needs the default.
