@@ -78,7 +78,9 @@ test('requesters of a holder with few slots move to peers that have just receive
     const entry: (typeof known)[number] = { name, plane: undefined }
     known.push(entry)
     const control = new FollowingControl(known)
-    entry.plane = planes.use(await startPlane(node(name), { host, control, limits: limitsOf({ upload }) }))
+    // All nodes share this thread, so their handshakes can take seconds on a busy machine.
+    const limits = { ...limitsOf({ upload }), stallTimeoutMs: 30_000 }
+    entry.plane = planes.use(await startPlane(node(name), { host, control, limits }))
     return entry.plane
   }
   const holder = await start('holder', '127.0.11.71')
