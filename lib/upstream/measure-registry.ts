@@ -1,7 +1,7 @@
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import { request as httpsRequest } from 'node:https'
 import { finished } from 'node:stream/promises'
-import { systemErrorCode } from '../core/errors.ts'
+import { describeError, systemErrorCode } from '../core/errors.ts'
 import type { RegistryMeasurement, RegistryProbe } from '../core/lookup.ts'
 import type { Clock } from '../core/ports.ts'
 import { request as httpRequest } from '../system/http.ts'
@@ -66,6 +66,7 @@ export async function measureRegistry(
   const signal = AbortSignal.timeout(timeoutMs)
   const unmeasured = { bytesPerSecond: 0, isSustained: false, durationMs: 0 }
   let access: RegistryMeasurement['access'] = 'absent'
+  let problem = 'containerd has no upstream host'
   for (const host of hosts) {
     try {
       let url = new URL(host.url)
@@ -80,12 +81,13 @@ export async function measureRegistry(
       }
       const first = await requestAnonymously(
         { ...host, skipVerify: true },
-        { ...request, headers: rangeOf(1), onRequest },
+        { ...request, headers: { ...rangeOf(1), connection: 'keep-alive' }, onRequest },
       )
       first.destroy()
       // A host that ignores ranges cannot be measured cheaply either. After a redirect, 200 and 403 come from a filtering proxy.
       const denials = url.origin === new URL(host.url).origin ? [200, 401, 403] : [401]
       if (denials.includes(first.statusCode ?? 0)) access = 'denied'
+      problem = `status ${first.statusCode}`
       if (first.statusCode !== 206) continue
       if (probe.bytesPerSecond === 0) return { access: 'serves', ...unmeasured }
       using ranges = await openRanges(url, first, clock, signal)
@@ -93,10 +95,11 @@ export async function measureRegistry(
       const rate = await sampleRate(probe, margin, ranges.time).catch(() => unmeasured)
       return { ...rate, access: 'serves', durationMs: clock.monotonicMs() - startedMs }
     } catch (error) {
+      problem = describeError(error)
       if (isTlsRefusal(systemErrorCode(error))) access = 'denied'
     }
   }
-  return { access, ...unmeasured }
+  return { access, ...unmeasured, ...(access === 'absent' && { problem }) }
 }
 
 const rangeOf = (lengthBytes: number) => ({ range: `bytes=0-${lengthBytes - 1}` })

@@ -69,16 +69,17 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
       byUser.set(user, mine.add(client as Socket))
       client.once('close', () => mine.delete(client as Socket))
       client.pipe(inner)
+      let sending = Promise.resolve()
       inner.on('data', (chunk) => {
         inner.pause()
         bytes.set(user, (bytes.get(user) ?? 0) + chunk.length)
-        void bucket.take(chunk.length).then(() => {
+        sending = bucket.take(chunk.length).then(() => {
           if (client.destroyed) return
           client.write(chunk)
           inner.resume()
         })
       })
-      inner.once('end', () => client.end())
+      inner.once('end', () => void sending.then(() => client.end()))
     })
   })
   const cut = (user: string): void => {

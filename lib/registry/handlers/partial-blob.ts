@@ -8,6 +8,8 @@ type Look = Awaited<ReturnType<GrowingBlob['look']>>
 /** The file is polled at growing intervals. Data that passes through memory wakes the reader instead. */
 const firstFilePollMs = 10
 const maxFilePollMs = 100
+/** After a long wait the interval grows further, to this share of the wait, because a slow link fills a step in seconds. */
+const quietShare = 1 / 8
 /** The longest wait for memory before the request is checked for cancellation. */
 const maxWaitMs = 500
 /** When no byte has passed for this long, another request of the client may be filling the file. */
@@ -134,6 +136,7 @@ export class PartialBlob {
     const factor = seen.reachedBytes > this.#seen.reachedBytes ? 1 / 4 : 2
     this.#seen = seen
     this.#lookAtMs = now() + this.#filePollMs
-    this.#filePollMs = Math.max(firstFilePollMs, Math.min(this.#filePollMs * factor, maxFilePollMs))
+    const longestMs = Math.min(maxWaitMs, Math.max(maxFilePollMs, quietShare * (now() - this.#grewMs)))
+    this.#filePollMs = Math.max(firstFilePollMs, Math.min(this.#filePollMs * factor, longestMs))
   }
 }

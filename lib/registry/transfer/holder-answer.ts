@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { BodySpan, RequestedRange } from '../../core/byte-range.ts'
 import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../core/lookup.ts'
+import { every } from '../../system/ticker.ts'
 import { TimeoutError, within } from '../../system/within.ts'
 import { rangeHeader, readAnswerHead } from '../peers/answer-head.ts'
 import type { PeerBody } from '../peers/peer-client.ts'
@@ -31,7 +32,7 @@ export class HolderAnswer {
   readonly #deps: TransferDeps
   readonly #stallTimeoutMs: number
   readonly #abort = new AbortController()
-  readonly #ticker: NodeJS.Timeout
+  readonly #stopTicks: () => void
   #slot: FlowSlot | undefined
   #body: PeerBody | undefined
   #sizeBytes: number | undefined
@@ -63,7 +64,10 @@ export class HolderAnswer {
     const holderTimeoutMs = deps.limits.stallTimeoutMs + roundTrips * holder.roundTripMs
     this.#stallTimeoutMs = Math.round(this.#isParent ? (parents?.timeoutMs ?? 0) : holderTimeoutMs)
     // Without a verdict, the request stays with its peer.
-    this.#ticker = setInterval(() => this.#tick().catch(() => {}), progressIntervalMs)
+    const firstTickMs = deps.now() + progressIntervalMs / 2
+    this.#stopTicks = every(progressIntervalMs, () => {
+      if (deps.now() >= firstTickMs) this.#tick().catch(() => {})
+    })
     this.attempt.rest = () => this.#takeMeasurements()
     holder.running++
   }
@@ -150,7 +154,7 @@ export class HolderAnswer {
   }
 
   #free(): void {
-    clearInterval(this.#ticker)
+    this.#stopTicks()
     this.#slot?.free()
     this.#body?.end()
     this.#abort.abort()

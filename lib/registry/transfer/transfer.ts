@@ -48,7 +48,8 @@ class Transfer {
 
   async run(): Promise<TransferResult> {
     // Give up in time for the client to try the registry.
-    const budgetMs = this.#job.parents?.timeoutMs ?? this.#deps.limits.openBudgetMs
+    const { openBudgetMs, stallTimeoutMs } = this.#deps.limits
+    const budgetMs = this.#job.parents?.timeoutMs ?? Math.max(openBudgetMs, stallTimeoutMs)
     const late = setTimeout(() => this.#begun || this.#stop.abort(), budgetMs)
     let outcome: Outcome | 'again' = 'again'
     while (outcome === 'again') outcome = await this.#try()
