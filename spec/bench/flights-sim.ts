@@ -1,83 +1,88 @@
-import { Swarm, swarmFigures } from '../sim/flights/swarm.ts'
+import { Cluster } from '../sim/rollout/cluster.ts'
+import { image, mbit, mib, network } from '../sim/rollout/network.ts'
+import { describeCase, limitsOf, randomCase, runCase, violations } from '../sim/rollout/sweep.ts'
+import { finishObserved } from '../sim/rollout/waits.ts'
 import type { Benchmark, Table } from './benchmark.ts'
 import { median, round } from './support/statistics.ts'
 
-const mib = 2 ** 20
-/** 200 and 100 Mbit/s. */
-const linkRate = 25_000_000
-const upstreamRate = 12_500_000
+type Log = (line: string) => void
 
-/** Twenty nodes with intermittent CPU starvation pull a 3.1 MiB layer, one of four that share the links. */
-function busyNodes(log: (line: string) => void, seeds: number): Table {
-  const sizeBytes = 3.1 * mib
-  const [upstreamShare, linkShare] = [upstreamRate / 32, linkRate / 32]
-  const rows = [0, 200, 500, 1000, 2000].map((pauseMs) => {
-    const runs = Array.from({ length: seeds }, (_, seed) => {
-      const rates = { upstreamRate: upstreamShare, linkRate: linkShare }
-      const swarm = new Swarm({ nodes: 20, sizeBytes, ...rates, pauseMs, spreadMs: 1000, seed })
-      swarm.run(600_000)
-      return swarmFigures(swarm, sizeBytes)
-    })
-    const copies = runs.map((run) => run.copies)
-    const row = [
-      pauseMs,
-      round(sizeBytes / upstreamShare),
-      round(median(runs.map(({ makespanMs }) => makespanMs / 1000))),
-      round(copies.reduce((sum, some) => sum + some, 0) / seeds),
-      round(Math.max(...copies)),
-    ]
-    log(`pauses of up to ${pauseMs} ms: ${row.join(' ')}`)
-    return row
-  })
+async function sweep(log: Log, cases: number, maxNodes: number): Promise<Table> {
+  const results = []
+  for (const isFaulty of [false, true]) {
+    for (let seed = 1; seed <= cases; seed++) {
+      const one = randomCase(seed, { maxNodes, isFaulty })
+      for (const outcome of await runCase(one)) {
+        const missed = violations(one, outcome)
+        if (missed.length > 0) log(`${describeCase(one)}: ${missed.join('; ')}`)
+        const fault = outcome.victim === undefined ? 'none' : one.fault?.kind
+        const time = outcome.seconds / limitsOf(one, outcome).seconds
+        results.push({
+          group: `${fault} ${one.network.registry}`,
+          time,
+          missed,
+          copies: outcome.registryCopies,
+        })
+      }
+    }
+  }
+  const rows = [...Map.groupBy(results, ({ group }) => group)]
+    .sort(([a], [b]) => a.localeCompare(b))
+    .map(([group, all]) => [
+      ...group.split(' '),
+      all.length,
+      all.filter(({ missed }) => missed.length > 0).length,
+      round(median(all.map(({ time }) => time))),
+      round(Math.max(...all.map(({ time }) => time))),
+      round(Math.max(...all.map(({ copies }) => copies))),
+    ])
   return {
-    part: 'twenty CPU-starved nodes',
-    columns: ['max pause ms', 'ideal s', 'median makespan s', 'mean upstream copies', 'max upstream copies'],
-    rows,
-    notes: [
-      `${round(sizeBytes / mib, 1)} MiB, links of 6.25 Mbit/s, upstream of 3.1 Mbit/s; each node is paused half of the time; ${seeds} seeds.`,
+    part: `random networks of up to ${maxNodes} nodes`,
+    columns: [
+      'fault',
+      'registry',
+      'rollouts',
+      'over a limit',
+      'median time / limit',
+      'max time / limit',
+      'max registry copies',
     ],
+    rows,
+    notes: ['The networks and the limits are described in docs/scale.md.'],
   }
 }
 
-/**
- * Simulates many nodes pulling a new blob, with the real planners, messages and timers. Links are modelled as flows.
- */
+async function crowds(log: Log, sizes: readonly number[]): Promise<Table> {
+  const sizeBytes = 200 * mib
+  const rows = []
+  for (const nodes of sizes) {
+    const cluster = new Cluster(network(nodes, { spreadMs: 1000 })).start(image('a', 1, sizeBytes))
+    const { seconds, registryCopies, depth } = await finishObserved(cluster)
+    const row = [
+      nodes,
+      sizeBytes / (100 * mbit),
+      seconds,
+      registryCopies,
+      depth,
+      cluster.messages / nodes,
+    ].map((value) => round(value))
+    log(row.join(' '))
+    rows.push(row)
+  }
+  return {
+    part: 'a new blob of 200 MiB that all nodes request within a second',
+    columns: ['nodes', 'link limit s', 'rollout s', 'registry copies', 'tree depth', 'messages per node'],
+    rows,
+    notes: ['Node links of 200 Mbit/s, and a registry link of 100 Mbit/s.'],
+  }
+}
+
+/** Simulates rollouts with the real choice of sources, leaders and parents. Links are modelled as flows. */
 export const flightsSim: Benchmark = {
   name: 'flights-sim',
-  title: 'A new blob of 200 MiB requested by all nodes within a second, simulated',
-  async run(log, { quick }) {
-    const sizeBytes = 200 * mib
-    const rows = (quick ? [8, 20, 100, 1000] : [8, 20, 100, 1000, 10_000]).map((nodes) => {
-      const tickMs = nodes >= 10_000 ? 100 : 50
-      const swarm = new Swarm({ nodes, sizeBytes, upstreamRate, linkRate, seed: 1, spreadMs: 1000, tickMs })
-      swarm.run(600_000)
-      const figures = swarmFigures(swarm, sizeBytes)
-      log(`${nodes} nodes: ${JSON.stringify(figures)}`)
-      const seconds = figures.makespanMs / 1000
-      return [
-        nodes,
-        round(sizeBytes / upstreamRate),
-        round(seconds),
-        round(figures.copies),
-        figures.depth,
-        round(figures.messagesPerNode),
-        figures.mostMessages,
-      ]
-    })
-    const columns = [
-      'nodes',
-      'ideal s',
-      'makespan s',
-      'upstream copies',
-      'tree depth',
-      'messages per node',
-      'max messages (steward)',
-    ]
-    const crowd = {
-      columns,
-      rows,
-      notes: ['Links of 200 Mbit/s, upstream of 100 Mbit/s; download progress is visible in steps of 1 MiB.'],
-    }
-    return [crowd, busyNodes(log, quick ? 10 : 100)]
-  },
+  title: 'Rollouts on many networks, simulated',
+  run: async (log, { quick }) => [
+    await sweep(log, quick ? 20 : 200, quick ? 24 : 200),
+    await crowds(log, quick ? [8, 20, 100] : [8, 20, 100, 1000]),
+  ],
 }

@@ -1,0 +1,145 @@
+import type { Digest } from '../../../lib/core/digest.ts'
+import { ingestStepBytes } from '../../../lib/core/lookup.ts'
+import type { Flow } from './links.ts'
+import type { Layer } from './network.ts'
+import type { SimNode } from './node.ts'
+import { MirrorRequest } from './worker.ts'
+
+const headerTimeoutMs = 30_000
+/** The pull fails at this many consecutive breaks without data. The body before a resume counts as one. */
+const fatalBreaks = 4
+
+/** One blob in containerd's store. */
+export class Download {
+  readonly digest: Digest
+  readonly sizeBytes: number
+  readonly node: SimNode
+  readonly attemptMs: number
+  state: 'open' | 'done' | 'gone' = 'open'
+  offset = 0
+  /** The host of the current or next request. */
+  host: 'mirror' | 'registry' = 'mirror'
+  request: MirrorRequest | undefined
+  flow: Flow | undefined
+  breaks = 0
+
+  constructor({ digest, sizeBytes }: Layer, node: SimNode) {
+    this.digest = digest
+    this.sizeBytes = sizeBytes
+    this.node = node
+    this.attemptMs = node.cluster.time.nowMs
+  }
+
+  /** The length of the file. */
+  get writtenBytes(): number {
+    return this.state === 'done' ? this.sizeBytes : this.offset - (this.offset % ingestStepBytes)
+  }
+}
+
+/** A model of containerd 2.3, which queues every request for one of its download slots. */
+export class Containerd {
+  readonly downloads = new Map<Digest, Download>()
+  readonly queue: Download[] = []
+  readonly running = new Set<Download>()
+  /** Why the last pull failed. */
+  error: string | undefined
+  /** When the last download ended. */
+  endedMs = 0
+  readonly #node: SimNode
+
+  constructor(node: SimNode) {
+    this.#node = node
+  }
+
+  get isPulling(): boolean {
+    return this.queue.length + this.running.size > 0
+  }
+
+  pull(layers: readonly Layer[]): void {
+    this.error = undefined
+    for (const layer of layers) {
+      if (this.downloads.get(layer.digest)?.state === 'done') continue
+      const download = new Download(layer, this.#node)
+      this.downloads.set(layer.digest, download)
+      this.queue.push(download)
+    }
+    this.#fillSlots()
+  }
+
+  /** Ends the pull and discards its unfinished downloads. */
+  abort(error: string): void {
+    this.error = error
+    for (const download of [...this.queue.splice(0), ...this.running]) {
+      download.state = 'gone'
+      this.#release(download)
+    }
+  }
+
+  /** Receives the body up to this offset. */
+  write(download: Download, offset: number): void {
+    if (offset > download.offset) download.breaks = 0
+    download.offset = Math.max(offset, download.offset)
+    if (offset < download.sizeBytes) return
+    download.state = 'done'
+    this.#release(download)
+    this.#node.stored(download)
+  }
+
+  /** The mirror has responded with 404, or has ended the body early. */
+  declined(download: Download, response: 'not-found' | 'truncated'): void {
+    if (response === 'truncated' && ++download.breaks >= fatalBreaks) this.abort('too many empty responses')
+    else this.#release(download, response === 'truncated' ? 'mirror' : 'registry')
+  }
+
+  #release(download: Download, next?: Download['host']): void {
+    const { cluster } = this.#node
+    this.running.delete(download)
+    this.endedMs = cluster.time.nowMs
+    download.request?.close()
+    if (download.flow !== undefined) cluster.flows.delete(download.flow)
+    Object.assign(download, { request: undefined, flow: undefined })
+    if (next !== undefined) this.queue.push(Object.assign(download, { host: next }))
+    this.#fillSlots()
+  }
+
+  #fillSlots(): void {
+    while (this.#node.isContainerdRunning && this.running.size < this.#node.cluster.network.slots) {
+      const download = this.queue.shift()
+      if (download === undefined) return
+      this.running.add(download)
+      if (download.host === 'mirror') this.#requestMirror(download)
+      else this.#requestRegistry(download)
+    }
+  }
+
+  #requestMirror(download: Download): void {
+    const { time, rng } = this.#node.cluster
+    const request = new MirrorRequest(download)
+    download.request = request
+    time.after(0.5 + 2 * rng.next(), () => void request.respond(), this.#node)
+    time.after(headerTimeoutMs, () => {
+      if (download.request === request && !request.hasHeaders) this.declined(download, 'not-found')
+    })
+  }
+
+  #requestRegistry(download: Download): void {
+    const node = this.#node
+    const { cluster } = node
+    const connection = node.connect(undefined)
+    cluster.time.after(connection.roundTripMs, () => {
+      if (download.state !== 'open') return
+      if (cluster.network.registry === 'unreachable') return this.abort('the registry is unreachable')
+      download.flow = {
+        connection,
+        demand: () =>
+          node.isContainerdRunning && !cluster.isRegistryStalled ? download.sizeBytes - download.offset : 0,
+        deliver: (bytes) => {
+          node.received.registry += bytes
+          if (download.offset + bytes === download.sizeBytes) node.keep(undefined, connection)
+          this.write(download, download.offset + bytes)
+        },
+      }
+      cluster.flows.add(download.flow)
+    })
+  }
+}

@@ -1,0 +1,67 @@
+import type { Digest } from '../../../lib/core/digest.ts'
+import { digestOf } from '../../flights/planner/support.ts'
+import { seededRng } from '../random.ts'
+
+export const mib = 2 ** 20
+/** One Mbit/s in bytes per second. */
+export const mbit = 125_000
+export const imageName = { registry: 'registry.test', repository: 'app' } as const
+
+/**
+ * A simulated cluster. Zone 0 is central. Every other zone has one link to it, which also carries that zone's downloads
+ * from the registry. All nodes share the registry's link.
+ */
+export interface Network {
+  readonly seed: number
+  /** The zone of each node. */
+  readonly zones: readonly number[]
+  readonly nodeMbit: number
+  readonly registryMbit: number
+  readonly zoneMbit: number
+  /** The round trips within a zone, across a zone's link, and from the central zone to the registry. */
+  readonly nodeRoundTripMs: number
+  readonly zoneRoundTripMs: number
+  readonly registryRoundTripMs: number
+  /** `private`: only containerd has credentials, so the registry cannot be probed. */
+  readonly registry: 'public' | 'private' | 'unreachable'
+  /** Containerd's `max_concurrent_downloads`. */
+  readonly slots: number
+  /** The nodes start their pulls within this time. */
+  readonly spreadMs: number
+  /** The share of datagrams that are lost. */
+  readonly lossRate: number
+  /** If positive, each node's Starling pauses half of the time, for up to this long. */
+  readonly pauseMs: number
+  readonly isMetered: boolean
+  /** False models a mirror that never requeues a request. */
+  readonly requeues: boolean
+}
+
+export function network(nodes: number, more: Partial<Network> = {}): Network {
+  return {
+    ...{ seed: 1, zones: Array(nodes).fill(0), nodeMbit: 200, registryMbit: 100, zoneMbit: 1000 },
+    ...{ nodeRoundTripMs: 1, zoneRoundTripMs: 10, registryRoundTripMs: 10, registry: 'public' },
+    ...{ slots: 3, spreadMs: 200, lossRate: 0, pauseMs: 0, isMetered: false, requeues: true },
+    ...more,
+  }
+}
+
+export interface Layer {
+  readonly digest: Digest
+  readonly sizeBytes: number
+}
+
+/** An image of uneven layers, of which a few hold most of the data. */
+export function image(name: string, layers: number, sizeBytes: number, seed = 1): Layer[] {
+  const rng = seededRng(seed)
+  const weights = Array.from({ length: layers }, () => rng.next() ** 6)
+  const sum = weights.reduce((a, b) => a + b)
+  return weights.map((weight, index) => ({
+    digest: digestOf(`${name} ${seed} ${index}`),
+    sizeBytes: 100 + Math.round((sizeBytes * weight) / sum),
+  }))
+}
+
+export function sizeOf(layers: readonly Layer[]): number {
+  return layers.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
+}

@@ -1,0 +1,269 @@
+import type { CatalogService, MembershipService } from '../../../lib/core/cluster.ts'
+import type { BlobReader, BlobSource, StoreBlob } from '../../../lib/core/content-store.ts'
+import type { Digest } from '../../../lib/core/digest.ts'
+import type {
+  RegistryControl,
+  RegistryMeasurement,
+  RegistryProbe,
+  UploadLoad,
+} from '../../../lib/core/lookup.ts'
+import type { DatagramTransport, PeerRpc } from '../../../lib/core/messaging.ts'
+import type { Member, MemberRecord } from '../../../lib/core/peer.ts'
+import type { PeerId } from '../../../lib/core/peer-id.ts'
+import type { Logger, Metrics } from '../../../lib/core/ports.ts'
+import type { OfferFilter } from '../../../lib/core/reference.ts'
+import { createFlightsService, type FlightsService } from '../../../lib/flights/service.ts'
+import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
+import { createRegistryControl } from '../../../lib/routing/control.ts'
+import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { SourceJudge } from '../../../lib/routing/source-judge.ts'
+import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
+import { peer } from '../../flights/planner/support.ts'
+import type { Cluster } from './cluster.ts'
+import { Containerd, type Download } from './containerd.ts'
+import { Connection, Link } from './links.ts'
+import { imageName, mbit } from './network.ts'
+import type { Process } from './virtual-time.ts'
+import type { PeerAnswer } from './worker.ts'
+
+/**
+ * `killed`: the machine's processes are gone. `frozen`: Starling is stopped. `paused`: containerd is. `isolated`: TCP to
+ * peers is dropped, while UDP and the registry work. `slow`: the node's link has a fiftieth of its rate.
+ */
+export const faults = ['killed', 'frozen', 'paused', 'isolated', 'slow'] as const
+export type Fault = (typeof faults)[number]
+
+/** A node knows the round trip of only this many members, because it probes one per second. */
+const probedMembers = 30
+const ignore = () => {}
+const metrics: Metrics = { count: ignore, observe: ignore, set: ignore }
+
+/** One machine: the real control plane, connected to models of everything around it. */
+export class SimNode implements Process {
+  readonly cluster: Cluster
+  readonly index: number
+  readonly name: string
+  readonly peerId: PeerId
+  readonly zone: number
+  readonly record: MemberRecord
+  readonly up: Link
+  readonly down: Link
+  /** `transfer.upload.bytesPerSecond`. */
+  readonly uploadLimit = new Link(Number.POSITIVE_INFINITY)
+  readonly containerd = new Containerd(this)
+  readonly judge: SourceJudge
+  readonly flights: FlightsService
+  readonly control: RegistryControl
+  /** The running responses to peers. */
+  readonly uploads = new Map<PeerAnswer, SimNode>()
+  /** Bytes from the registry for containerd and for probes, and from peers in this zone and in others. */
+  received = { registry: 0, probes: 0, near: 0, far: 0 }
+  fault: Fault | undefined
+  isKnownDead = false
+  onDatagram: Parameters<DatagramTransport['onDatagram']>[0] = ignore
+  onRequest: (from: PeerId, body: Uint8Array) => Uint8Array[] = () => []
+  readonly #members = new Map<PeerId, Member>()
+  readonly #idle = new Map<SimNode | undefined, Connection[]>()
+
+  constructor(cluster: Cluster, index: number) {
+    const { network, time, rng } = cluster
+    this.cluster = cluster
+    this.index = index
+    this.name = `node-${index}`
+    this.peerId = peer(index)
+    this.zone = network.zones[index] ?? 0
+    this.up = new Link(network.nodeMbit * mbit)
+    this.down = new Link(network.nodeMbit * mbit)
+    const record = { peerId: this.peerId, name: this.name, zone: `zone-${this.zone}`, registryPort: 5000 }
+    this.record = { ...record, certificateKeyHash: new Uint8Array(0) } as MemberRecord
+    const clock = { monotonicMs: () => time.nowMs, wallMs: () => time.nowMs }
+    const write = (fields: object, message: string) =>
+      cluster.trace && this.trace(`${message} ${JSON.stringify(fields)}`)
+    const log: Logger = { debug: write, info: write, warn: write, error: write, child: () => log }
+    const hasLocal = (_: string, digest: Digest) => this.containerd.downloads.get(digest)?.state === 'done'
+    const catalog = {
+      ...{ hasLocal, expect: ignore, summaries: () => [] },
+      findHolders: (_: string, digest: Digest, limit: number) => this.#findHolders(digest, limit),
+    } as Partial<CatalogService> as CatalogService
+    const membership = {
+      get: (peerId: PeerId) => this.member(peerId),
+      self: () => this.member(this.peerId),
+      hint: ignore,
+    } as Partial<MembershipService> as MembershipService
+    const common = { catalog, membership, clock, rng, log, metrics }
+    this.judge = new SourceJudge({
+      ...common,
+      settings: () => ({
+        stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs,
+        isMetered: network.isMetered,
+      }),
+      isReachable: async () => network.registry !== 'unreachable',
+      measure: (probe) => this.#measure(probe),
+    })
+    const reader = { openGrowing: async (digest: Digest) => this.#openGrowing(digest), close: async () => {} }
+    this.flights = createFlightsService({
+      ...{ ...common, ...this.#transports(), self: this.peerId, sources: this.judge, hasLocal },
+      members: () => cluster.nodes.map(({ peerId }) => this.member(peerId)),
+      memberOf: membership.get,
+      registriesOf: () => [imageName.registry],
+      isNamed: () => true,
+      isEnabled: () => true,
+      maxConcurrentUploads: () => defaultRegistryLimits.transfer.upload.atOnce,
+      store: {
+        reader: () => reader as Partial<BlobReader> as BlobReader,
+        source: () => ({}) as BlobSource,
+        status: () => ({ problem: undefined }),
+      },
+    })
+    this.control = createRegistryControl({
+      ...{ ...common, judge: this.judge, flights: this.flights },
+      ...{ onMissing: ignore, onDamaged: ignore, onRight: ignore },
+      mirrors: () => ({ names: [imageName.registry], wildcard: false }),
+      filter: { excludesAny: false } as OfferFilter,
+    })
+  }
+
+  runsAt(atMs: number): number {
+    const isStopped = this.fault === 'killed' || this.fault === 'frozen'
+    return isStopped ? Number.POSITIVE_INFINITY : this.cluster.pauses.runsAt(this.index, atMs)
+  }
+
+  get isAwake(): boolean {
+    return this.runsAt(this.cluster.time.nowMs) === this.cluster.time.nowMs
+  }
+
+  get isContainerdRunning(): boolean {
+    return this.fault !== 'killed' && this.fault !== 'paused'
+  }
+
+  /** Whether containerd is downloading from the registry. */
+  get isLeading(): boolean {
+    return this.containerd.running.values().some(({ host }) => host === 'registry')
+  }
+
+  trace(line: string): void {
+    this.cluster.trace?.(`${(this.cluster.time.nowMs / 1000).toFixed(2)} ${this.name} ${line}`)
+  }
+
+  /** This node's view of a member. */
+  member(peerId: PeerId): Member {
+    const other = this.cluster.node(peerId)
+    const state = other.isKnownDead ? 'dead' : 'alive'
+    const known = this.#members.get(peerId)
+    if (known?.state === state) return known
+    const isProbed = this.cluster.rng.next() * this.cluster.nodes.length < probedMembers
+    const member: Member = {
+      ...{ record: other.record, state, incarnation: 0, sinceMs: 0, self: other === this },
+      endpoints: [{ host: other.name, port: other.index }],
+      rttMs: isProbed && other !== this ? this.cluster.roundTripMs(this, other) : undefined,
+    }
+    this.#members.set(peerId, member)
+    return member
+  }
+
+  hasConnection(from: SimNode): boolean {
+    return (this.#idle.get(from)?.length ?? 0) > 0
+  }
+
+  /** Returns an idle or a new connection for downloads from a peer, or from the registry. */
+  connect(from: SimNode | undefined): Connection {
+    const { cluster } = this
+    return (
+      this.#idle.get(from)?.pop() ?? new Connection(cluster.path(from, this), cluster.roundTripMs(this, from))
+    )
+  }
+
+  keep(from: SimNode | undefined, connection: Connection): void {
+    this.#idle.set(from, [...(this.#idle.get(from) ?? []), connection])
+  }
+
+  loadFor(client: SimNode): UploadLoad {
+    const peers = new Set(this.uploads.values()).add(client).size
+    return { peers, limitBytesPerSecond: this.uploadLimit.bytesPerSecond / peers }
+  }
+
+  stored({ digest, sizeBytes }: Download): void {
+    this.trace(`${digest.slice(7, 11)} is stored (${sizeBytes} bytes)`)
+    const blob = { digest, sizeBytes } as StoreBlob
+    const notify = () => {
+      this.judge.storeChanged({ type: 'blob-put', blob })
+      this.cluster.announce(this, digest)
+    }
+    this.cluster.time.after(0, notify, this)
+  }
+
+  #findHolders(digest: Digest, limit: number) {
+    const { time, rng } = this.cluster
+    const peers = this.cluster
+      .holdersOf(digest)
+      .filter(
+        ({ node, atMs }) =>
+          node !== this && !node.isKnownDead && atMs + this.cluster.roundTripMs(this, node) / 2 <= time.nowMs,
+      )
+      .map(({ node }) => node.peerId)
+    const holders = peers.length
+    const draw = () => peers.splice(Math.floor(rng.next() * peers.length), 1)[0] as PeerId
+    return { holders, peers: Array.from({ length: Math.min(limit, holders) }, draw) }
+  }
+
+  #openGrowing(digest: Digest) {
+    const download = this.containerd.downloads.get(digest)
+    if (download === undefined || download.state === 'gone') return undefined
+    const { attemptMs, sizeBytes } = download
+    const look = async () => ({ state: download.state, reachedBytes: download.writtenBytes, sizeBytes })
+    return { attemptMs, look, read: async () => 0, close: async () => {} }
+  }
+
+  #transports(): { datagrams: DatagramTransport; rpc: PeerRpc } {
+    const { cluster } = this
+    const { time, rng, network } = cluster
+    const delayMs = (to: SimNode) => cluster.roundTripMs(this, to) / 2 + 2 * rng.next()
+    const datagrams: DatagramTransport = {
+      available: () => true,
+      onDatagram: (listener) => Object.assign(this, { onDatagram: listener }),
+      send: (endpoint, body) => {
+        const to = cluster.nodes[endpoint.port] as SimNode
+        cluster.messages++
+        if (rng.next() >= network.lossRate)
+          time.after(delayMs(to), () => to.onDatagram(this.peerId, body, endpoint), to)
+      },
+    }
+    const request = (peerId: PeerId, _: string, body: Uint8Array, { timeoutMs }: { timeoutMs: number }) =>
+      new Promise((resolve, reject) => {
+        const to = cluster.node(peerId)
+        cluster.messages++
+        time.after(timeoutMs, () => reject(new Error('timeout')), this)
+        if (this.fault === 'isolated' || to.fault === 'isolated') return
+        const respond = () =>
+          time.after(delayMs(to), resolve.bind(undefined, to.onRequest(this.peerId, body)), this)
+        time.after(delayMs(to), respond, to)
+      })
+    const handle = (_: string, onRequest: unknown) => Object.assign(this, { onRequest })
+    return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
+  }
+
+  /** Like `measureRegistry`: two connections with their handshakes, then the real sampling. */
+  async #measure(probe: RegistryProbe): Promise<RegistryMeasurement> {
+    const { time, flows, network } = this.cluster
+    const connection = new Connection(
+      this.cluster.path(undefined, this),
+      this.cluster.roundTripMs(this, undefined),
+    )
+    const unmeasured = { bytesPerSecond: 0, isSustained: false, durationMs: 0 }
+    await time.sleep(3 * connection.roundTripMs, this)
+    if (network.registry === 'private') return { access: 'denied', ...unmeasured }
+    if (network.registry === 'unreachable' || this.cluster.isRegistryStalled)
+      return { access: 'absent', ...unmeasured }
+    if (probe.bytesPerSecond === 0) return { access: 'serves', ...unmeasured }
+    await time.sleep(3 * connection.roundTripMs, this)
+    let durationMs = 0
+    const rate = await sampleRate(probe, sourcePolicy.margin, async (lengthBytes) => {
+      const tookMs = await flows.download(connection, lengthBytes)
+      await time.sleep(0, this)
+      this.received.probes += lengthBytes
+      durationMs += tookMs
+      return tookMs
+    })
+    return { ...rate, access: 'serves', durationMs }
+  }
+}

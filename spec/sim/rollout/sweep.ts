@@ -1,0 +1,166 @@
+/** Seeded rollouts on random networks, and the limits that each must meet. */
+import { seededRng } from '../random.ts'
+import { Cluster, type Outcome } from './cluster.ts'
+import { image, mbit, type Network, network } from './network.ts'
+import { type Fault, faults, type SimNode } from './node.ts'
+
+const roles = ['holder', 'leader', 'follower'] as const
+
+export interface Case {
+  readonly network: Network
+  readonly holders: readonly number[]
+  readonly layers: number
+  /** The time in which one copy crosses the narrowest link that it has to cross. It determines the image's size. */
+  readonly limitSeconds: number
+  /** The fault hits the second rollout, after this share of the link limit. */
+  readonly fault?: { readonly kind: Fault; readonly role: (typeof roles)[number]; readonly share: number }
+}
+
+export function randomCase(
+  seed: number,
+  options: { readonly maxNodes: number; readonly isFaulty: boolean },
+): Case {
+  const rng = seededRng(seed)
+  const between = (low: number, high: number) => Math.round(low * (high / low) ** rng.next())
+  const oneOf = <T>(values: readonly T[]) => values[Math.floor(rng.next() * values.length)] as T
+  const nodes = between(options.isFaulty ? 3 : 2, options.maxNodes)
+  const zoneCount = Math.min(nodes, oneOf([1, 1, 2, 3]))
+  const zones = Array.from({ length: nodes }, (_, index) =>
+    index < zoneCount ? index : Math.floor(rng.next() * zoneCount),
+  )
+  const holderCount = Math.min(nodes - 1, oneOf([0, 0, 1, between(1, nodes)]))
+  const holders = zones
+    .map((_, index) => ({ index, rank: rng.next() }))
+    .sort((a, b) => a.rank - b.rank)
+    .slice(0, holderCount)
+    .map(({ index }) => index)
+  const links = {
+    registryMbit: between(1, 10_000),
+    nodeMbit: between(10, 10_000),
+    zoneMbit: between(4, 10_000),
+  }
+  const roundTrips = {
+    nodeRoundTripMs: between(1, 4),
+    zoneRoundTripMs: between(2, 800),
+    registryRoundTripMs: between(2, 300),
+  }
+  const more = {
+    seed,
+    zones,
+    registry: oneOf(['public', 'private'] as const),
+    spreadMs: oneOf([5, 200, 1000]),
+  }
+  const healthy = {
+    network: network(nodes, { ...links, ...roundTrips, ...more }),
+    holders,
+    layers: oneOf([1, 5, 14, 14, 30]),
+    limitSeconds: between(15, 40),
+  }
+  const role = oneOf(roles.filter((one) => one !== (holderCount > 0 ? 'leader' : 'holder')))
+  return options.isFaulty
+    ? { ...healthy, fault: { kind: oneOf(faults), role, share: 0.6 * rng.next() } }
+    : healthy
+}
+
+/** The rates of the links that the image must cross, in Mbit/s. A link that it need not cross is infinite. */
+function crossedLinks({ network: { zones, registryMbit, zoneMbit, nodeMbit }, holders }: Case) {
+  const supplied = new Set(holders.length > 0 ? holders.map((index) => zones[index]) : [0])
+  return {
+    registry: holders.length === 0 ? registryMbit : Number.POSITIVE_INFINITY,
+    zone: zones.some((zone) => !supplied.has(zone)) ? zoneMbit : Number.POSITIVE_INFINITY,
+    node: nodeMbit,
+  }
+}
+
+export function imageBytes(one: Case): number {
+  return Math.min(...Object.values(crossedLinks(one))) * mbit * one.limitSeconds
+}
+
+/** The node that has the role now, or the closest to it. */
+function victimOf({ nodes }: Cluster, { holders, fault }: Case): SimNode {
+  const score = ({ index, isLeading, uploads }: SimNode) => {
+    const role = holders.includes(index) ? 'holder' : isLeading ? 'leader' : 'follower'
+    return (role === fault?.role ? 1000 : 0) + uploads.size
+  }
+  return nodes.reduce((best, node) => (score(node) > score(best) ? node : best))
+}
+
+export interface Round extends Outcome {
+  /** The node that had the fault. */
+  readonly victim?: number
+}
+
+/** Runs a first rollout on new nodes, and a second one on the same nodes. */
+export async function runCase(one: Case, trace?: (line: string) => void): Promise<Round[]> {
+  const cluster = Object.assign(new Cluster(one.network), { trace })
+  const {
+    fault,
+    network: { seed },
+  } = one
+  const rounds: Round[] = []
+  // Half of the faults hit nodes that have measured nothing yet.
+  for (const round of fault !== undefined && seed % 2 === 0 ? [2] : [1, 2]) {
+    const layers = image(`round ${round}`, one.layers, imageBytes(one), seed + round)
+    cluster.hold(one.holders, layers).start(layers)
+    if (fault !== undefined && round === 2) {
+      await cluster.run(fault.share * one.limitSeconds * 1000)
+      const victim = victimOf(cluster, one)
+      cluster.inject(victim, fault.kind)
+      rounds.push({ ...(await cluster.finish()), victim: victim.index })
+    } else rounds.push(await cluster.finish())
+    if (round === 1) await cluster.run(5000)
+  }
+  return rounds
+}
+
+/** The time that a fault may cost. */
+const faultSeconds = 15
+
+/** The limits of one round. After a fault, they are those of the cluster without that node. */
+export function limitsOf(one: Case, { victim }: Round) {
+  const { zones, slots, spreadMs, zoneRoundTripMs, registryRoundTripMs } = one.network
+  const holders = one.holders.filter((index) => index !== victim)
+  const links = crossedLinks({ ...one, holders })
+  const zoneCount = new Set(zones).size
+  // A node uploads to two children, and a zone to every other zone.
+  const rate = Math.min(links.registry, links.zone / Math.max(1, zoneCount - 1), links.node / 2) * mbit
+  // Each layer costs a claim and a request, and a connection takes some round trips to open and to reach its rate.
+  const roundTripMs = registryRoundTripMs + (zoneCount > 1 ? zoneRoundTripMs : 0)
+  const latencyMs = spreadMs + roundTripMs * (20 + (4 * one.layers) / slots)
+  return {
+    seconds:
+      (1.25 * imageBytes(one)) / rate + 2 + latencyMs / 1000 + (victim === undefined ? 0 : faultSeconds),
+    registryCopies: 1.1,
+    zoneCopies: (zone: number) => (holders.some((index) => zones[index] === zone) ? 0.1 : 1.15),
+  }
+}
+
+/** Describes each limit that a round has exceeded. */
+export function violations(one: Case, round: Round): string[] {
+  const limits = limitsOf(one, round)
+  const check = (what: string, value: number, limit: number) =>
+    value > limit ? [`${what}: ${value.toFixed(2)} > ${limit.toFixed(2)}`] : []
+  return [
+    ...round.errors,
+    ...check('seconds', round.seconds, limits.seconds),
+    ...check('registry copies', round.registryCopies, limits.registryCopies),
+    ...round.zoneCopies.flatMap((copies, zone) =>
+      check(`copies into zone ${zone}`, copies, limits.zoneCopies(zone)),
+    ),
+  ]
+}
+
+export function describeCase(one: Case): string {
+  const { network: net, holders, fault } = one
+  const perZone = (indexes: readonly number[]) =>
+    [...new Set(net.zones)]
+      .map((zone) => indexes.filter((index) => net.zones[index] === zone).length)
+      .join('+')
+  return [
+    `seed ${net.seed}: ${perZone([...net.zones.keys()])} nodes at ${net.nodeMbit} Mbit/s, ${perZone(holders)} holders`,
+    `${net.registry} registry ${net.registryMbit} Mbit/s ${net.registryRoundTripMs} ms`,
+    ...(net.zones.includes(1) ? [`zones ${net.zoneMbit} Mbit/s ${net.zoneRoundTripMs} ms`] : []),
+    `${(imageBytes(one) / 2 ** 20).toFixed(0)} MiB in ${one.layers} layers, limit ${one.limitSeconds} s`,
+    ...(fault === undefined ? [] : [`${fault.kind} ${fault.role}`]),
+  ].join(', ')
+}

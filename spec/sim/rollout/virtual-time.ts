@@ -1,0 +1,59 @@
+import { EventQueue } from '../event-queue.ts'
+
+/** A process whose events may be delayed. */
+export interface Process {
+  /** The time at which it runs an event that is due at `atMs`. Infinite if it never does. */
+  runsAt(atMs: number): number
+}
+
+/** Runs real asynchronous code in virtual time. While `run` is active, the global timers are virtual. */
+export class VirtualTime {
+  nowMs = 0
+  readonly #events = new EventQueue<Process>()
+  /** The process of the running event. Its timers and promise continuations belong to the same one. */
+  #current: Process | undefined
+
+  get isIdle(): boolean {
+    return this.#events.size === 0
+  }
+
+  /** Without a process, nothing delays the event. */
+  after(delayMs: number, run: () => void, process?: Process): void {
+    this.#events.push(this.nowMs + delayMs, run, process)
+  }
+
+  sleep(delayMs: number, process?: Process): Promise<void> {
+    return new Promise((resolve) => this.after(delayMs, resolve, process))
+  }
+
+  /** Runs until this time, or until `isOver` holds. Only one run may be active in a thread. */
+  async run(untilMs: number, isOver: () => boolean): Promise<void> {
+    const real = { setTimeout, clearTimeout }
+    Object.assign(globalThis, {
+      setTimeout: (run: () => void, delayMs: number) => {
+        const timer = { isCleared: false, unref: () => timer }
+        this.after(delayMs, () => timer.isCleared || run(), this.#current)
+        return timer
+      },
+      clearTimeout: (timer: object | undefined) => Object.assign(timer ?? {}, { isCleared: true }),
+    })
+    try {
+      while (!isOver()) {
+        const event = (this.#events.nextMs() ?? Number.NaN) <= untilMs ? this.#events.pop() : undefined
+        this.nowMs = event?.atMs ?? Math.max(this.nowMs, untilMs)
+        if (event === undefined) return
+        const atMs = event.owner?.runsAt(this.nowMs) ?? this.nowMs
+        if (atMs > this.nowMs) {
+          if (Number.isFinite(atMs)) this.#events.push(atMs, event.run, event.owner)
+          continue
+        }
+        this.#current = event.owner
+        event.run()
+        // A tick that a microtask requests runs after all other microtasks.
+        await new Promise((resolve) => queueMicrotask(() => process.nextTick(resolve)))
+      }
+    } finally {
+      Object.assign(globalThis, real)
+    }
+  }
+}

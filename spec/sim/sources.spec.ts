@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { simulationSeed } from './random.ts'
+import { Cluster, type Outcome } from './rollout/cluster.ts'
+import { image, mbit, mib, type Network, network } from './rollout/network.ts'
+import { describeCase, randomCase, runCase, violations } from './rollout/sweep.ts'
+
+const seed = simulationSeed(1)
+const runs = Number(process.env.STARLING_SIM_RUNS ?? 12)
+const unlimited = 10_000
+
+function assertWithin(outcome: Outcome, limits: { readonly [K in keyof Outcome]?: number }): void {
+  assert.deepEqual(outcome.errors, [])
+  for (const [key, limit] of Object.entries(limits)) {
+    const value = Math.max(...[outcome[key as keyof Outcome] as number].flat())
+    assert.ok(value <= limit, `${key}: ${value} > ${limit}`)
+  }
+}
+
+const secondsFor = (sizeMib: number, rateMbit: number) => (1.25 * sizeMib * mib) / (rateMbit * mbit) + 2
+
+/** The last node pulls an image that the others hold. */
+function pullFromHolders(nodes: number, sizeMib: number, more: Partial<Network>, layerCount = 5) {
+  const layers = image('a', layerCount, sizeMib * mib)
+  const cluster = new Cluster(network(nodes, more)).hold([...Array(nodes - 1).keys()], layers)
+  return { cluster: cluster.start(layers), layers }
+}
+
+for (const isFaulty of [false, true]) {
+  test(`random networks ${isFaulty ? 'with one faulty node' : 'without a fault'} meet their limits (seed ${seed})`, async () => {
+    const failures = []
+    for (let run = 0; run < runs; run++) {
+      const one = randomCase(seed + run, { maxNodes: runs > 100 ? 200 : 12, isFaulty })
+      for (const round of await runCase(one))
+        failures.push(...violations(one, round).map((text) => `${describeCase(one)}: ${text}`))
+    }
+    assert.deepEqual(failures, [])
+  })
+}
+
+describe('one copy', () => {
+  for (const [nodes, nodeMbit, registryMbit, sizeMib] of [
+    [8, 200, 100, 200],
+    [6, unlimited, 10, 40],
+    [6, unlimited, 4, 12],
+    [8, 20, 10, 20],
+    [24, unlimited, 20, 40],
+  ] as const) {
+    test(`${nodes} nodes at ${nodeMbit} Mbit/s share a registry link of ${registryMbit} Mbit/s`, async () => {
+      const cluster = new Cluster(network(nodes, { nodeMbit, registryMbit }))
+      for (const round of [1, 2]) {
+        const outcome = await cluster.start(image('a', 14, sizeMib * mib, round)).finish()
+        assertWithin(outcome, { registryCopies: 1.1, seconds: secondsFor(sizeMib, registryMbit) })
+      }
+    })
+  }
+
+  for (const zoneMbit of [6, 30]) {
+    test(`crosses a link of ${zoneMbit} Mbit/s to a remote site, however many central nodes hold the image`, async () => {
+      for (const holders of [[], [0], [0, 1, 2, 3]]) {
+        const layers = image('a', 14, 16 * mib)
+        const links = { zones: [0, 0, 0, 0, 1, 1, 1], zoneMbit, nodeMbit: unlimited, registryMbit: unlimited }
+        const cluster = new Cluster(network(7, links)).hold(holders, layers)
+        const outcome = await cluster.start(({ zone }) => (zone === 1 ? layers : [])).finish()
+        assertWithin(outcome, { zoneCopies: 1.15, seconds: secondsFor(16, zoneMbit) })
+      }
+    })
+  }
+
+  test('is fetched in the same time if all rates and the image are fifty times smaller', async () => {
+    const rollout = (scale: number) =>
+      new Cluster(network(8, { nodeMbit: 20 * scale, registryMbit: 4 * scale }))
+        .start(image('a', 14, 15 * mib * scale))
+        .finish()
+    const [slow, fast] = [await rollout(1), await rollout(50)]
+    assertWithin(slow, { registryCopies: fast.registryCopies + 0.05, seconds: 1.1 * fast.seconds })
+    assertWithin(fast, { registryCopies: 1.01, seconds: 1.1 * slow.seconds })
+  })
+})
+
+describe('a local holder', () => {
+  for (const local of [1, 2]) {
+    test(`is used alone if there are ${local} of them and twelve in another zone`, async () => {
+      const zones = [...Array(12).fill(0), ...Array(local + 1).fill(1)]
+      const { cluster } = pullFromHolders(zones.length, 128, { zones }, 40)
+      assertWithin(await cluster.finish(), { zoneCopies: 0.01, crossZoneCopies: 0 })
+    })
+  }
+
+  test('on a slow LAN is kept if the registry is slower still', async () => {
+    for (const registry of ['public', 'private'] as const) {
+      const { cluster } = pullFromHolders(2, 12, { nodeMbit: 12, registryMbit: 3, registry })
+      assertWithin(await cluster.finish(), { registryCopies: 0.05, seconds: secondsFor(12, 12) })
+    }
+  })
+
+  test('is used without a registry, after three other peers have timed out', async () => {
+    const [a, b] = [image('a', 3, mib), image('b', 1, mib)]
+    const cluster = new Cluster(network(5, { registry: 'unreachable' })).hold([3], b)
+    for (const [index, layer] of a.entries())
+      cluster.hold([index], [layer]).inject(cluster.node(index), 'isolated')
+    const failed = await cluster.start(({ index }) => (index === 4 ? a : [])).finish()
+    assert.equal(failed.errors.length, 1)
+    assertWithin(await cluster.start(({ index }) => (index === 4 ? b : [])).finish(), { seconds: 1 })
+  })
+
+  test('with a configured upload limit is excused, also as a parent', async () => {
+    const layers = image('a', 5, 40 * mib)
+    const cluster = new Cluster(network(4, { nodeMbit: 1000, registryMbit: 1000 })).hold([0], layers)
+    for (const { uploadLimit } of cluster.nodes) uploadLimit.bytesPerSecond = 2 * mib
+    assertWithin(await cluster.start(layers).finish(), { registryCopies: 0.01 })
+  })
+})
+
+describe('a much slower holder', () => {
+  const withSlowHolder = (more: Partial<Network>, bytesPerSecond: number) => {
+    const started = pullFromHolders(2, 40, more)
+    started.cluster.node(0).up.bytesPerSecond = bytesPerSecond
+    return started
+  }
+
+  test('is left for the registry within seconds, at any scale', async () => {
+    for (const scale of [1, 50]) {
+      const { cluster } = pullFromHolders(2, 4 * scale, { nodeMbit: 20 * scale, registryMbit: 10 * scale })
+      cluster.node(0).up.bytesPerSecond = 0.2 * mbit * scale
+      assertWithin(await cluster.finish(), { seconds: secondsFor(4, 10) + 5 })
+    }
+  })
+
+  test('is kept on a metered link', async () => {
+    const { cluster } = withSlowHolder({ isMetered: true }, 4 * mbit)
+    assertWithin(await cluster.finish(), { registryCopies: 0, seconds: secondsFor(40, 4) })
+  })
+
+  test('is left on a metered link once it stops delivering', async () => {
+    const { cluster } = withSlowHolder({ isMetered: true }, 4 * mbit)
+    await cluster.run(3000)
+    cluster.inject(cluster.node(0), 'frozen')
+    assertWithin(await cluster.finish(), { seconds: 3 + secondsFor(40, 100) + 5 })
+  })
+
+  test('is left again when a cancelled pull is repeated', async () => {
+    const { cluster, layers } = withSlowHolder({ registryMbit: 20 }, 1000)
+    await cluster.run(8000)
+    assert.ok(cluster.node(1).isLeading)
+    cluster.node(1).containerd.abort('cancelled')
+    await cluster.run(2000)
+    assertWithin(await cluster.start(layers).finish(), { seconds: secondsFor(40, 20) + 5 })
+  })
+})
