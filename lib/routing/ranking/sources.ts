@@ -100,7 +100,7 @@ export class Sources {
       faster ?? (progress.canFallBack ? this.#registryVerdict(situation, judged, required, nowMs) : undefined)
     if (verdict === undefined) return stay
     // Other nodes may have joined the rollout since the response began.
-    if (evidence.unseenBytes === 0 && nowMs - record.loadAtMs > timeoutMs) {
+    if (evidence.unseenBytes === 0 && nowMs - record.loadAtMs > timeoutMs / 2) {
       const askedAgoMs = nowMs - record.loadAskedMs
       if (askedAgoMs < timeoutMs / 2) return stay
       if (askedAgoMs > 2 * timeoutMs)
