@@ -326,6 +326,8 @@ export class Claimant {
       const conditions = this.#conditions(nowMs)
       // A queued download has not stalled while the ones ahead of it are running.
       if (role.role === 'lead' && !hasStarted(role)) role.grewMs = Math.max(role.grewMs, this.#busyMs)
+      // A follower that waits for a new parent is not stuck, so its children stay.
+      if (this.#claims.get(role.key) !== undefined) role.waitedMs = nowMs
       const why = roleEnd(role, nowMs, this.#settings)
       if (why !== undefined) {
         this.#end(role.key, why, effects)
