@@ -6,8 +6,6 @@ import type { FlightSettings } from './settings.ts'
 const stepBytes = 256 * 2 ** 10
 /** The hops of a chain may delay a blob by at most its transfer time divided by this. */
 const chainShare = 2
-/** Blobs up to this size are too small to gain from a chain. */
-const smallBytes = 2 * 2 ** 20
 
 /**
  * The maximum length of a chain. A single child gets its parent's full uplink, so a chain is fastest while the delay of
@@ -20,7 +18,6 @@ function chainLength(sizeBytes: number | undefined, settings: FlightSettings): n
 
 /** Preferred children of one parent in a flight of this many participants. */
 function wantedFanout(size: number, sizeBytes: number | undefined, settings: FlightSettings): number {
-  if (sizeBytes !== undefined && sizeBytes <= smallBytes) return settings.maxFanout
   return size <= chainLength(sizeBytes, settings) ? 1 : Math.min(2, settings.maxFanout)
 }
 
