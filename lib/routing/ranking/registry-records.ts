@@ -17,7 +17,7 @@ export class RegistryRecord {
   bytesPerSecond: number | undefined
   deliveredAtMs = never
   /** The last probe. `isRunning` prevents concurrent ones. */
-  probe = { bytesPerSecond: 0, isSustained: false, durationMs: 0, atMs: never }
+  probe = { bytesPerSecond: 0, isSustained: false, durationMs: 0, required: 0, atMs: never }
   isRunning = false
   trialAtMs = never
 }

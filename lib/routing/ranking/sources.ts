@@ -114,7 +114,7 @@ export class Sources {
     const record = this.registries.registry(probe.registry)
     record.isRunning = false
     this.registries.repository(probe).probed(result.access, nowMs)
-    if (result.access === 'serves' && probe.bytesPerSecond > 0) record.probe = { ...result, atMs: nowMs }
+    if (result.access === 'serves' && probe.bytesPerSecond > 0) record.probe = { ...result, required: probe.bytesPerSecond, atMs: nowMs }
   }
 
   /** Returns a probe that finds out only whether the registry serves this blob, unless that is known or in progress. */
@@ -237,7 +237,9 @@ export class Sources {
     const isFaster = probe.bytesPerSecond >= required
     if (isFaster && probe.isSustained && access === 'serves' && ageMs <= timeoutMs) return 'registry'
     const bestSeen = Math.max(record.bytesPerSecond ?? 0, this.#bestRate(undefined, progress.peerId) ?? 0)
-    const pause = bestSeen >= required ? sourcePolicy.suspiciousPause : sourcePolicy.calmPause
+    // A probe gives up early if the required rate is out of reach, so it says little about a much lower one.
+    const isSuspicious = bestSeen >= required || required * sourcePolicy.margin ** 2 < probe.required
+    const pause = isSuspicious ? sourcePolicy.suspiciousPause : sourcePolicy.calmPause
     const pauseMs = isFaster ? timeoutMs / 2 : Math.max(timeoutMs / 2, pause * probe.durationMs)
     if (ageMs < pauseMs) return undefined
     const blob = repository.largest ?? { digest: progress.digest, sizeBytes: undefined }
