@@ -20,7 +20,7 @@ import { FlightTransport } from './transport.ts'
 import { flightViews } from './views.ts'
 
 /** Where this zone has holders, smaller blobs are read from them without a claim, which would take as long as the blob. */
-const arrangedFromBytes = 4 * 2 ** 20
+const arrangedFromBytes = 256 * 2 ** 10
 const tickMs = 1000
 /** The maximum number of children, unless the upload limit is lower. */
 const maxSlots = 4
