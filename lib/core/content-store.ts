@@ -112,6 +112,8 @@ export interface ContentStore {
   start(listener: (change: StoreChange) => void | Promise<void>): Promise<void>
   stop(): Promise<void>
   status(): StoreStatus
+  /** Whether the store's process is connected but does not respond. Each call may start a check, which a later call reports. */
+  isStalled?(): boolean
   /** Rescans the store, and reports a snapshot if anything differs. */
   audit(): Promise<void>
   reader(): BlobReader

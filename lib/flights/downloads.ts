@@ -8,6 +8,7 @@ export interface DownloadStore {
   reader(): BlobReader
   source(): BlobSource
   status(): Pick<StoreStatus, 'problem'>
+  isStalled?(): boolean
 }
 
 /** A complete but uncommitted download up to this size is hashed, to learn whether it was corrupt. */
@@ -38,8 +39,9 @@ export class Downloads {
       const blob = this.#open.get(text) ?? (await this.#openDownload(key))
       if (blob === undefined) return undefined
       const { state, reachedBytes, sizeBytes } = await blob.look()
-      // A containerd that dies leaves its downloads in place, so only the lost connection shows that they have ended.
-      const isRunning = state === 'open' && this.#store.status().problem === undefined
+      // A containerd that dies or stops leaves its downloads in place, where they look like those on a slow link.
+      const isRunning =
+        state === 'open' && this.#store.status().problem === undefined && this.#store.isStalled?.() !== true
       if (isRunning || state === 'done') return { state, offset: reachedBytes, sizeBytes }
       const isWhole =
         state === 'gone' && sizeBytes !== undefined && sizeBytes > 0 && reachedBytes === sizeBytes

@@ -30,6 +30,10 @@ export interface ContainerdStoreOptions {
   readonly timing?: Partial<StoreTiming>
 }
 
+/** A containerd that does not report its version within this time has stopped, and so have its downloads. */
+const stalledAfterMs = 4000
+const checkIntervalMs = 1000
+
 const namespacePattern = /^[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*$/
 
 /**
@@ -51,6 +55,8 @@ class ContainerdStore extends FollowedStore implements ContentStore {
   readonly #awaited = new Set<Digest>()
   readonly #timing: StoreTiming
   #session: Session | undefined
+  #client: ContainerdClient | undefined
+  #check = { isRunning: false, startedMs: Number.NEGATIVE_INFINITY }
   #contentPath: string | undefined
   #contentProblem: string | undefined
 
@@ -65,6 +71,18 @@ class ContainerdStore extends FollowedStore implements ContentStore {
   override status(): StoreStatus {
     const status = super.status()
     return this.#contentProblem === undefined ? status : { ...status, contentProblem: this.#contentProblem }
+  }
+
+  isStalled(): boolean {
+    const nowMs = this.#options.clock.monotonicMs()
+    const ageMs = nowMs - this.#check.startedMs
+    if (this.#check.isRunning) return ageMs >= stalledAfterMs
+    if (this.#client === undefined || ageMs < checkIntervalMs) return false
+    const check = { isRunning: true, startedMs: nowMs }
+    this.#check = check
+    const end = () => Object.assign(check, { isRunning: false })
+    this.#client.version().then(end, end)
+    return false
   }
 
   async audit(): Promise<void> {
@@ -108,9 +126,10 @@ class ContainerdStore extends FollowedStore implements ContentStore {
       }
       const session = new Session(context, (change) => this.emit(change))
       this.#session = session
+      this.#client = client
       await session.run(signal, () => this.setStatus('connected', version, undefined))
     } finally {
-      this.#session = undefined
+      this.#session = this.#client = undefined
       signal.removeEventListener('abort', close)
       client.close()
     }
