@@ -48,6 +48,7 @@ export interface SourceModel {
   /** The peers to which the registry is preferred. */
   skipped(): readonly PeerId[]
   isSkipped(peerId: PeerId): boolean
+  isHealthyAndNear(peerId: PeerId): boolean
   /** A parent has stopped responding. */
   unresponsive(peerId: PeerId): void
   /** Counts a leader's own download. */

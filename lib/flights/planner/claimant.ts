@@ -17,6 +17,7 @@ import {
   isUnresponsive,
   needsStatus,
   parentView,
+  registryRate,
   reportedProgress,
   statusFor,
 } from './role-health.ts'
@@ -243,7 +244,8 @@ export class Claimant {
         claim: this.#claims.get(message),
         isHeld: this.#view.isHeld(message),
       }
-      const word = statusFor(from, own, this.#conditions(nowMs))
+      const rate = own.role === undefined ? 0 : registryRate(own.role, this.#roles.values(), nowMs)
+      const word = { ...statusFor(from, own, this.#conditions(nowMs)), ...(rate > 0 && { registryRate: rate }) }
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {
       const role = this.#roles.get(keyText(message))
@@ -251,7 +253,9 @@ export class Claimant {
         this.#wrong(role.key, nowMs, effects)
       if (role?.parent !== from) return
       if (role.unanswered > 0) this.#patience.took(from, nowMs - role.askedMs)
-      noteStatus(role, message, nowMs)
+      // Another zone has its own link to the registry.
+      const isForeign = message.registryRate !== undefined && !this.#view.sources.isHealthyAndNear(from)
+      noteStatus(role, isForeign ? { ...message, registryRate: 0 } : message, nowMs)
     }
   }
 

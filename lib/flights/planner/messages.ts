@@ -67,6 +67,8 @@ export type FlightMessage =
       readonly ancestors?: readonly PeerId[]
       /** The follower's own parent has data for it, and uploads this many bytes per second. Released nodes ignore it. */
       readonly sourceRate?: number
+      /** The rate at which the flight's leader downloads, if it is in the sender's zone. Released nodes ignore it. */
+      readonly registryRate?: number
       /** The leader has taken over from another node. Released nodes ignore it. */
       readonly isPatient?: true
     } & FlightKey &
@@ -101,6 +103,7 @@ const field = {
   patient: 16,
   ancestor: 17,
   sourceRate: 18,
+  registryRate: 19,
 } as const
 
 const code = <T>(list: readonly T[], value: T): number => list.indexOf(value) + 1
@@ -131,7 +134,7 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
   if (message.type === 'word') {
     writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
     writePeers(field.ancestor, message.ancestors, maxAncestors)
-    writer.uint(field.sourceRate, message.sourceRate)
+    writer.uint(field.sourceRate, message.sourceRate).uint(field.registryRate, message.registryRate)
   }
   if ('cannotWait' in message) writer.uint(field.cannotWait, 1)
   if ('isPatient' in message) writer.uint(field.patient, 1)
@@ -164,7 +167,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.holder) add(holders, entry)
       else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
-      else if (entry.number <= field.sourceRate) numbers.set(entry.number, entry.uint())
+      else if (entry.number <= field.registryRate) numbers.set(entry.number, entry.uint())
     },
     flightsVersion,
   )
@@ -192,11 +195,12 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const state = states[number('state') - 1]
   if (state === undefined) return undefined
   if (type === 'word') {
-    const sourceRate = numbers.get(field.sourceRate)
+    const [sourceRate, registryRate] = [numbers.get(field.sourceRate), numbers.get(field.registryRate)]
     return {
       ...{ type, ...key, state, offset, sizeBytes, quietMs: number('quiet') },
       ...(ancestors.length > 0 && { ancestors }),
       ...(sourceRate !== undefined && { sourceRate }),
+      ...(registryRate !== undefined && { registryRate }),
       ...(number('patient') === 1 && { isPatient: true }),
     }
   }

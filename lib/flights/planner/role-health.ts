@@ -68,6 +68,16 @@ export function statusFor(
   return { state: 'open', offset, sizeBytes, quietMs: 0 }
 }
 
+/** The rate at which this node downloads from a role's registry, or the one that the role's parent has reported. */
+export function registryRate(role: OwnRole, all: Iterable<OwnRole>, nowMs: number): number {
+  if (role.role === 'follow') return role.parentStatus?.registryRate ?? 0
+  let rate = 0
+  for (const { role: kind, key, progress, startOffset, waitsSinceMs } of all)
+    if (kind === 'lead' && key.registry === role.key.registry)
+      rate += (Math.max(0, progress.offset - startOffset) * 1000) / Math.max(1, nowMs - waitsSinceMs)
+  return Math.round(rate)
+}
+
 /** Whether to request the parent's status. A steady stream of data, or a complete parent that sends some, makes that unnecessary. */
 export function needsStatus(role: OwnRole, nowMs: number, settings: FlightSettings): boolean {
   if (role.progress.state === 'done' || reachedBytes(role) === role.progress.sizeBytes) return false
@@ -110,6 +120,7 @@ export function parentView(
     sizeBytes: role.progress.sizeBytes,
     starvedMs: role.waitedMs === nowMs ? nowMs - (role.lagsSinceMs ?? nowMs) : 0,
     bytesPerSecond: sourceRate ?? 0,
+    registryRate: role.parentStatus?.registryRate,
     quietMs: Math.min(quietMs, nowMs - role.passedMs),
     isQueued: state === 'absent',
     isReplacement: isPatient,

@@ -35,8 +35,6 @@ export const sourcePolicy = {
   probeShare: 1 / 128,
   /** How long a probe's result for a repository is valid. */
   accessMs: 30_000,
-  /** Without a probe, a leader is assumed to share the registry's link with this many downloads. */
-  assumedDownloads: 16,
   /** A registry that cannot be probed is measured with one layer if the pull would otherwise take this long. */
   trialAfterMs: 15_000,
   /** The size of that layer, as a share of the remaining bytes. */

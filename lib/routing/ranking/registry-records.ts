@@ -16,6 +16,8 @@ export class RegistryRecord {
   /** The bandwidth that containerd's own downloads have shown, and the end of the last one. */
   bytesPerSecond: number | undefined
   deliveredAtMs = never
+  /** The best rate that leaders in this zone have reported. */
+  reportedRate = 0
   /** The last probe. `isRunning` prevents concurrent ones. */
   probe = { bytesPerSecond: 0, isSustained: false, durationMs: 0, required: 0, atMs: never }
   isRunning = false

@@ -43,6 +43,8 @@ export class Sources {
   readonly #zoneOf: (peerId: PeerId) => string | undefined
   /** Everything that the current pulls receive. */
   #total = new Meter()
+  /** The best rate of any pull, which shows that this node's own link is at least as fast. */
+  #peakRate = 0
   readonly #running = new LRUCache<Digest, { readonly remainingBytes: number; readonly atMs: number }>({
     max: 256,
   })
@@ -56,6 +58,7 @@ export class Sources {
   received(bytes: number, waitedMs: number, nowMs: number): void {
     if (nowMs - waitedMs - this.#total.updatedMs > sourcePolicy.measuredMs) this.#total = new Meter()
     this.#total.add(bytes, waitedMs, nowMs)
+    this.#peakRate = Math.max(this.#peakRate, this.#total.measured ?? 0)
   }
 
   finished(report: TransferReport, timeoutMs: number, nowMs: number): void {
@@ -79,6 +82,8 @@ export class Sources {
       this.#running.set(digest, { remainingBytes: sizeBytes - offset, atMs: nowMs })
       if (progress.canFallBack) this.registries.repository(progress).saw(digest, sizeBytes, nowMs)
     }
+    const registry = this.registries.registry(progress.registry)
+    registry.reportedRate = Math.max(registry.reportedRate, parent?.registryRate ?? 0)
     // A holder's request times out by itself, but a parent may be waiting for data.
     const starvedMs = Math.min(parent?.starvedMs ?? 0, nowMs - record.receivedAtMs)
     if (starvedMs >= timeoutMs && record.load.limitBytesPerSecond === infinite)
@@ -129,6 +134,8 @@ export class Sources {
   #apply(verdict: Verdict, { progress, parent }: Situation, record: PeerRecord, nowMs: number): Decision {
     const registry = this.registries.registry(progress.registry)
     if (verdict === 'trial') registry.trialAtMs = nowMs
+    // Old rates justify one move. If that helps, they are measured again.
+    if (verdict === 'registry') registry.reportedRate = this.#peakRate = 0
     if (verdict === 'trial' || (verdict === 'registry' && parent?.isQueued === true))
       return { action: 'leave' }
     if (verdict === 'registry') {
@@ -173,9 +180,8 @@ export class Sources {
     nowMs: number,
   ): Evidence | undefined {
     if (parent?.bottleneck === 'elsewhere') return undefined
-    let remainingBytes = 0
-    for (const one of this.#running.values())
-      if (nowMs - one.atMs <= 1.5 * progressIntervalMs) remainingBytes += one.remainingBytes
+    const running = [...this.#running.values()].filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
+    const remainingBytes = running.reduce((sum, one) => sum + one.remainingBytes, 0)
     const common = { meter: this.#total, remainingBytes, minWindowMs: timeoutMs }
     if (parent === undefined || parent.bottleneck === 'link') {
       const rate = record.meter.rate(timeoutMs)
@@ -251,17 +257,20 @@ export class Sources {
   }
 
   #unprobedVerdict(
-    { progress, parent }: Situation,
+    { progress, parent, holders }: Situation,
     evidence: Evidence,
     required: number,
     nowMs: number,
   ): Verdict | undefined {
-    const { assumedDownloads, trialAfterMs, minTrialShare, maxTrialShare, forgetMs } = sourcePolicy
-    const { bytesPerSecond = 0, trialAtMs } = this.registries.registry(progress.registry)
-    // If a replacement is slow too, the registry is the cause. That limits a wrong estimate to two copies.
+    const { margin, trialAfterMs, minTrialShare, maxTrialShare, forgetMs } = sourcePolicy
+    const { bytesPerSecond = 0, reportedRate, trialAtMs } = this.registries.registry(progress.registry)
+    // A leader shares the registry with other downloads. If its replacement is slow too, the registry is the cause.
     if (parent?.bottleneck === 'registry')
-      return !parent.isReplacement && bytesPerSecond / assumedDownloads >= required ? 'registry' : undefined
-    if (bytesPerSecond >= required) return 'registry'
+      return !parent.isReplacement && Math.max(bytesPerSecond, reportedRate) >= margin * required ? 'registry' : undefined
+    // A parent that cannot pass on what it is downloading has a source that is faster than its own link.
+    const isOutrun =
+      parent?.bottleneck === 'link' && this.#zoneOf(progress.peerId) === undefined && holders().length === 0
+    if (Math.max(bytesPerSecond, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate)) >= required) return 'registry'
     const rate = evidence.meter.rate(evidence.minWindowMs) ?? infinite
     const isLong =
       evidence.meter.rate(trialAfterMs) !== undefined || evidence.remainingBytes * 1000 > rate * trialAfterMs
