@@ -123,6 +123,7 @@ export class Cluster {
   inject(node: SimNode, fault: Fault, detectionMs = 6000): void {
     node.trace(`is ${fault}`)
     node.fault = fault
+    node.faultAtMs = this.time.nowMs
     if (fault === 'slow') for (const link of [node.up, node.down]) link.bytesPerSecond /= slowFactor
     if (fault !== 'killed' && fault !== 'frozen') return
     this.time.after(detectionMs, () => {

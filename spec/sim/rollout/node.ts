@@ -35,6 +35,8 @@ export type Fault = (typeof faults)[number]
 
 /** A node knows the round trip of only this many members, because it probes one per second. */
 const probedMembers = 30
+/** The time until the store reports that containerd does not respond. */
+const stalledAfterMs = 5000
 const ignore = () => {}
 const metrics: Metrics = { count: ignore, observe: ignore, set: ignore }
 
@@ -59,6 +61,7 @@ export class SimNode implements Process {
   /** Bytes from the registry for containerd and for probes, and from peers in this zone and in others. */
   received = { registry: 0, probes: 0, near: 0, far: 0 }
   fault: Fault | undefined
+  faultAtMs = 0
   isKnownDead = false
   onDatagram: Parameters<DatagramTransport['onDatagram']>[0] = ignore
   onRequest: (from: PeerId, body: Uint8Array) => Uint8Array[] = () => []
@@ -113,6 +116,7 @@ export class SimNode implements Process {
         reader: () => reader as Partial<BlobReader> as BlobReader,
         source: () => ({}) as BlobSource,
         status: () => ({ problem: undefined }),
+        isStalled: () => this.fault === 'paused' && time.nowMs - this.faultAtMs >= stalledAfterMs,
       },
     })
     this.control = createRegistryControl({

@@ -1,4 +1,5 @@
 /** Seeded rollouts on random networks, and the limits that each must meet. */
+import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { seededRng } from '../random.ts'
 import { Cluster, type Outcome } from './cluster.ts'
 import { image, mbit, type Network, network } from './network.ts'
@@ -122,16 +123,22 @@ export function limitsOf(one: Case, { victim }: Round) {
   const holders = one.holders.filter((index) => index !== victim)
   const links = crossedLinks({ ...one, holders })
   const zoneCount = new Set(zones).size
+  // A faulty node whose containerd still runs may keep downloading over the shared links.
+  const sharers = victim !== undefined && (one.fault?.kind === 'frozen' || one.fault?.kind === 'isolated') ? 2 : 1
   // A node uploads to two children, and a zone to every other zone.
-  const rate = Math.min(links.registry, links.zone / Math.max(1, zoneCount - 1), links.node / 2) * mbit
+  const rate = Math.min(links.registry / sharers, links.zone / sharers / Math.max(1, zoneCount - 1), links.node / 2) * mbit
+  // A zone rightly prefers a registry that is much faster than the link to its peers.
+  const downloads = zoneCount > 1 && one.network.registryMbit > sourcePolicy.margin * one.network.zoneMbit ? zoneCount : 1
+  // The replacement of a faulty node may repeat one copy.
+  const repeated = victim === undefined ? 0 : 1
   // Each layer costs a claim and a request, and a connection takes some round trips to open and to reach its rate.
   const roundTripMs = registryRoundTripMs + (zoneCount > 1 ? zoneRoundTripMs : 0)
   const latencyMs = spreadMs + roundTripMs * (20 + (4 * one.layers) / slots)
   return {
     seconds:
       (1.25 * imageBytes(one)) / rate + 2 + latencyMs / 1000 + (victim === undefined ? 0 : faultSeconds),
-    registryCopies: 1.1,
-    zoneCopies: (zone: number) => (holders.some((index) => zones[index] === zone) ? 0.1 : 1.15),
+    registryCopies: 1.1 * downloads + repeated,
+    zoneCopies: (zone: number) => (holders.some((index) => zones[index] === zone) ? 0.1 : 1.15) + repeated,
   }
 }
 
