@@ -39,7 +39,8 @@ export function requiredRate(evidence: Evidence, costMs: number): number {
     if (average === undefined) return required
     const rate = Math.max(latest, average)
     const finishMs = Math.max(windowMs, (remainingBytes * 1000) / rate)
-    if (finishMs <= costMs) continue
+    // Near the cost, the required rate grows without limit, and a probe for it would be wasted.
+    if (finishMs <= costMs * (1 + 1 / sourcePolicy.margin)) continue
     required = Math.min(required, (sourcePolicy.margin * rate * sharers * finishMs) / (finishMs - costMs))
   }
 }

@@ -193,7 +193,7 @@ export class Sources {
     const unseen = { ...common, unseenBytes, sharers: 1 }
     if (parent.bottleneck === 'source') return { ...unseen, minBytesPerSecond: parent.bytesPerSecond }
     if (parent.isQueued) return { ...unseen, minBytesPerSecond: 0, minWindowMs: sourcePolicy.queuedMs }
-    return { ...unseen, minBytesPerSecond: (unseenBytes * 1000) / Math.max(1, parent.quietMs) }
+    return { ...unseen, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
   }
 
   /** An unmeasured holder is assumed to be as fast as the best measured peer of its zone. */
