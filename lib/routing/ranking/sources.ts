@@ -97,7 +97,7 @@ export class Sources {
     const evidence = this.#evidence(situation, record, nowMs)
     if (evidence === undefined) return stay
     // A parent that waits for its own source gets time to leave that source first.
-    const factor = parent?.bottleneck === 'source' ? 2 : 1
+    const factor = parent?.bottleneck === 'source' ? 3 : 1
     const judged = { ...evidence, minWindowMs: factor * evidence.minWindowMs }
     const required = requiredRate(judged, factor * sourcePolicy.farCostMs)
     const faster = this.#fasterHolder(situation, requiredRate(evidence, sourcePolicy.nearCostMs), required)
@@ -134,12 +134,13 @@ export class Sources {
   #apply(verdict: Verdict, { progress, parent }: Situation, record: PeerRecord, nowMs: number): Decision {
     const registry = this.registries.registry(progress.registry)
     if (verdict === 'trial') registry.trialAtMs = nowMs
-    // Old rates justify one move. If that helps, they are measured again.
-    if (verdict === 'registry') registry.reportedRate = this.#peakRate = 0
     if (verdict === 'trial' || (verdict === 'registry' && parent?.isQueued === true))
       return { action: 'leave' }
     if (verdict === 'registry') {
       record.penalty.impose('slower-than-registry', nowMs)
+      // The next source is not blamed for this one. Old rates justify one takeover, and return if it helps.
+      this.#total = new Meter()
+      if (parent?.bottleneck !== 'source') registry.reportedRate = this.#peakRate = 0
       return stay
     }
     if ('probe' in verdict) {
