@@ -26,6 +26,7 @@ import {
   backlogBytes,
   beginRole,
   hasStarted,
+  nextMultiple,
   noteLag,
   notePassed,
   noteStatus,
@@ -338,8 +339,7 @@ export class Claimant {
         continue
       }
       if (role.nextLookMs <= nowMs) {
-        const { checkIntervalMs } = this.#settings
-        role.nextLookMs = nowMs + checkIntervalMs
+        role.nextLookMs = nextMultiple(nowMs, this.#settings.checkIntervalMs)
         effects.push({ type: 'look', key: role.key })
         if (role.parent !== undefined && needsStatus(role, nowMs, this.#settings)) {
           if (role.unanswered++ === 0) role.askedMs = nowMs
@@ -347,7 +347,7 @@ export class Claimant {
         }
       }
       if (role.nextReportMs > nowMs) continue
-      role.nextReportMs = nowMs + role.intervalMs
+      role.nextReportMs = nextMultiple(nowMs, role.intervalMs)
       this.#report(role, reportedProgress(role, conditions), effects)
     }
   }

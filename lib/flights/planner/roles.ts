@@ -109,9 +109,14 @@ export function beginRole(
     hadBacklog: false,
     sourceRate: undefined,
     intervalMs: interval,
-    nextLookMs: nowMs + checkIntervalMs,
-    nextReportMs: nowMs + interval,
+    nextLookMs: nextMultiple(nowMs, checkIntervalMs),
+    nextReportMs: nextMultiple(nowMs, interval),
   }
+}
+
+/** Aligns the timers of all roles, so that the node wakes once for them. */
+export function nextMultiple(nowMs: number, intervalMs: number): number {
+  return (Math.round(nowMs / intervalMs) + 1) * intervalMs
 }
 
 /** The progress report on a role. */
