@@ -13,7 +13,7 @@ const stepMs = 20
 /** The time from a commit until the catalog's announcement leaves the node. */
 const announceMs = 300
 const slowFactor = 50
-const maxPullMs = 900_000
+const maxPullMs = 400_000
 
 /** The figures of one rollout. Copies are multiples of the image's size. Faulty nodes do not count. */
 export interface Outcome {

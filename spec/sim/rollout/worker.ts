@@ -147,7 +147,7 @@ export class MirrorRequest {
 
   async #commitEarly(): Promise<void> {
     if (this.#isClosed || !this.canRequeue) return
-    const blob = { registry: imageName.registry, digest: this.download.digest }
+    const blob = { registry: imageName.registry, digest: this.download.digest, isResume: this.#start > 0 }
     if ((await this.node.control.commitEarly?.(blob)) !== undefined) this.hasHeaders = true
   }
 }
