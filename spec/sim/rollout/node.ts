@@ -85,7 +85,7 @@ export class SimNode implements Process {
     const log: Logger = { debug: write, info: write, warn: write, error: write, child: () => log }
     const hasLocal = (_: string, digest: Digest) => this.containerd.downloads.get(digest)?.state === 'done'
     const catalog = {
-      ...{ hasLocal, expect: ignore, summaries: () => [] },
+      ...{ hasLocal, expect: ignore, summaries: () => [], registries: () => [imageName.registry] },
       findHolders: (_: string, digest: Digest, limit: number) => this.#findHolders(digest, limit),
     } as Partial<CatalogService> as CatalogService
     const membership = {
