@@ -10,6 +10,7 @@ import { Pauses } from './pauses.ts'
 import { VirtualTime } from './virtual-time.ts'
 
 const stepMs = 20
+const observationMs = 100
 /** The time from a commit until the catalog's announcement leaves the node. */
 const announceMs = 300
 const slowFactor = 50
@@ -124,6 +125,7 @@ export class Cluster {
     node.trace(`is ${fault}`)
     node.fault = fault
     node.faultAtMs = this.time.nowMs
+    if (fault === 'killed') node.containerd.abort('killed')
     if (fault === 'slow') for (const link of [node.up, node.down]) link.bytesPerSecond /= slowFactor
     if (fault !== 'killed' && fault !== 'frozen') return
     this.time.after(detectionMs, () => {
@@ -142,17 +144,17 @@ export class Cluster {
     await this.time.run(this.time.nowMs + durationMs, () => false)
   }
 
-  /** Runs until the pulls of all healthy nodes have ended. `observe` is called after every step of the network. */
+  /** Runs until the pulls of all healthy nodes have ended. `observe` is called at regular intervals. */
   async finish(observe?: (stepMs: number) => void): Promise<Outcome> {
     const { startedMs, sizeBytes, pullers } = this.#rollout
     const healthy = () => pullers.filter(({ fault }) => fault === undefined)
     let isOver = false
     const check = () => {
-      observe?.(stepMs)
+      observe?.(observationMs)
       isOver =
         this.time.nowMs > startedMs + this.network.spreadMs &&
         !healthy().some(({ containerd }) => containerd.isPulling)
-      if (!isOver) this.time.after(stepMs, check)
+      if (!isOver) this.time.after(observationMs, check)
     }
     check()
     await this.time.run(startedMs + maxPullMs, () => isOver)

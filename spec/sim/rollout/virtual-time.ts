@@ -38,7 +38,9 @@ export class VirtualTime {
       clearTimeout: (timer: object | undefined) => Object.assign(timer ?? {}, { isCleared: true }),
     })
     try {
-      while (!isOver()) {
+      for (let count = 1; !isOver(); count++) {
+        // Unhandled rejections are reported only when the real event loop turns.
+        if (count % 1000 === 0) await new Promise(setImmediate)
         const event = (this.#events.nextMs() ?? Number.NaN) <= untilMs ? this.#events.pop() : undefined
         this.nowMs = event?.atMs ?? Math.max(this.nowMs, untilMs)
         if (event === undefined) return
