@@ -1,5 +1,5 @@
 /** The facts that parents and followers exchange. Rates are judged elsewhere: see lib/routing/ranking. */
-import { ingestStepBytes, type ParentView } from '../../core/lookup.ts'
+import type { ParentView } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { FlightKey } from './flight-key.ts'
 import type { FlightMessage, Progress } from './messages.ts'
@@ -14,9 +14,6 @@ export interface Conditions {
   /** When containerd last made progress, or had a download slot waiting for a peer. */
   readonly busyMs: number
 }
-
-/** A second copy of a blob up to this size costs less than measuring the registry. */
-const tinyBytes = ingestStepBytes / 32
 
 /** The progress that a role reports. A follower whose containerd leaves its parent's data unread is `stuck`. */
 export function reportedProgress(role: OwnRole, { nowMs, patienceMs }: Conditions): Progress {
@@ -95,15 +92,14 @@ export function isUnresponsive(role: OwnRole, conditions: Conditions, settings: 
 /** Whether the parent has failed or does not respond. */
 export function isParentLost(role: OwnRole, conditions: Conditions, settings: FlightSettings): boolean {
   const { nowMs, patienceMs } = conditions
-  const { parentStatus: status, lagsSinceMs = nowMs, progress } = role
+  const { parentStatus: status, lagsSinceMs = nowMs } = role
   if (isUnresponsive(role, conditions, settings)) return true
   if (status === undefined) return false
   if (status.state === 'gone' || status.state === 'wrong' || status.state === 'stuck') return true
   // This connection is broken, although the parent's others may work.
   if (nowMs - lagsSinceMs >= settings.silentForMs + patienceMs && role.waitedMs === role.watchedMs)
     return true
-  const isTiny = (progress.sizeBytes ?? ingestStepBytes) <= tinyBytes
-  return status.state === 'open' && status.quietMs >= (isTiny ? 2 * patienceMs : settings.ceilingMs)
+  return status.state === 'open' && status.quietMs >= settings.ceilingMs
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */
