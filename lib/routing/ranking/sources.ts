@@ -67,10 +67,11 @@ export class Sources {
     this.peers.finished(report, timeoutMs, nowMs)
   }
 
-  /** The rate at which a peer uploads to all its peers, judged by this node's pull. Undefined if a limit explains it. */
+  /** The rate at which a peer uploads to all its peers, judged by this node's share. Undefined if a limit explains it. */
   uploadRate(peerId: PeerId): number | undefined {
-    const { peers, limitBytesPerSecond } = this.peers.of(peerId).load
-    const rate = this.#total.rate(sourcePolicy.measuredMs) ?? infinite
+    const { load, meter } = this.peers.of(peerId)
+    const { peers, limitBytesPerSecond } = load
+    const rate = meter.rate(sourcePolicy.measuredMs) ?? infinite
     return rate * sourcePolicy.limitTolerance >= limitBytesPerSecond ? undefined : rate * peers
   }
 
@@ -147,7 +148,7 @@ export class Sources {
       registry.isRunning = true
       return { action: 'probe', probe: verdict.probe }
     }
-    if (verdict.isMeasured) record.penalty.impose('slower-than-peer', nowMs)
+    if (verdict.isMeasured && (parent?.bottleneck ?? 'link') === 'link') record.penalty.impose('slower-than-peer', nowMs)
     return { action: 'switch', to: verdict.to }
   }
 
@@ -187,7 +188,7 @@ export class Sources {
     if (parent === undefined || parent.bottleneck === 'link') {
       const rate = record.meter.rate(timeoutMs)
       if (rate === undefined || this.uploadRate(progress.peerId) === undefined) return undefined
-      return { ...common, minBytesPerSecond: rate, unseenBytes: 0, sharers: record.load.peers }
+      return { ...common, meter: record.meter, minBytesPerSecond: rate, unseenBytes: 0, sharers: record.load.peers }
     }
     const largestBytes = this.registries.repository(progress).largest?.sizeBytes ?? ingestStepBytes
     const unseenBytes = Math.min(ingestStepBytes, largestBytes)
@@ -243,17 +244,18 @@ export class Sources {
     const ageMs = nowMs - probe.atMs
     const isFaster = probe.bytesPerSecond >= required
     if (isFaster && probe.isSustained && access === 'serves' && ageMs <= timeoutMs) return 'registry'
-    const bestSeen = Math.max(record.bytesPerSecond ?? 0, this.#bestRate(undefined, progress.peerId) ?? 0)
+    const bestSeen = Math.max(record.bytesPerSecond ?? 0, record.reportedRate, this.#bestRate(undefined, progress.peerId) ?? 0)
+    const isSuspicious = bestSeen >= required
     // A probe gives up early if the required rate is out of reach, so it says little about a much lower one.
-    const isSuspicious = bestSeen >= required || required * sourcePolicy.margin ** 2 < probe.required
-    const pause = isSuspicious ? sourcePolicy.suspiciousPause : sourcePolicy.calmPause
+    const isOutdated = required * sourcePolicy.margin ** 2 < probe.required
+    const pause = isSuspicious || isOutdated ? sourcePolicy.suspiciousPause : sourcePolicy.calmPause
     const pauseMs = isFaster ? timeoutMs / 2 : Math.max(timeoutMs / 2, pause * probe.durationMs)
     if (ageMs < pauseMs) return undefined
     const blob = repository.largest ?? { digest: progress.digest, sizeBytes: undefined }
     const budgetBytes = evidence.remainingBytes * sourcePolicy.probeShare
     const { registry } = progress
     return {
-      probe: { registry, repository: progress.repository, ...blob, bytesPerSecond: required, budgetBytes },
+      probe: { registry, repository: progress.repository, ...blob, bytesPerSecond: required, budgetBytes, isSuspicious },
     }
   }
 
@@ -271,7 +273,9 @@ export class Sources {
     // A parent that cannot pass on what it is downloading has a source that is faster than its own link.
     const isOutrun =
       parent?.bottleneck === 'link' && this.#zoneOf(progress.peerId) === undefined && holders().length === 0
-    if (Math.max(bytesPerSecond, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate)) >= required) return 'registry'
+    const known = Math.max(bytesPerSecond, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate))
+    // Unlike a probe, an old rate does not reflect that other transfers are using this node's link.
+    if (known >= Math.max(required, margin * (this.#total.rate(evidence.minWindowMs) ?? infinite))) return 'registry'
     const rate = evidence.meter.rate(evidence.minWindowMs) ?? infinite
     const isLong =
       evidence.meter.rate(trialAfterMs) !== undefined || evidence.remainingBytes * 1000 > rate * trialAfterMs
