@@ -20,16 +20,16 @@ import {
   registryRate,
   reportedProgress,
   statusFor,
+  unknownParent,
 } from './role-health.ts'
 import {
   type AssignedRole,
-  backlogBytes,
   beginRole,
   hasStarted,
   nextMultiple,
   noteLag,
-  notePassed,
   noteStatus,
+  noteTransfer,
   type OwnRole,
   type PendingClaim,
   progressOf,
@@ -41,10 +41,6 @@ import type { FlightSettings } from './settings.ts'
 import { OwnCorruptDownloads } from './wrong-bytes.ts'
 
 const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
-const unknownParent: ParentView = {
-  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
-  ...{ isQueued: false, isReplacement: false, timeoutMs: 0 },
-}
 
 /**
  * The state machine for this node's roles in flights. A claim ends with a steward's verdict or a timeout. A role ends
@@ -76,11 +72,9 @@ export class Claimant {
 
   /** The monotonic time of the next `wake` event, or undefined while idle. */
   get wakeAtMs(): number | undefined {
-    let at = Number.POSITIVE_INFINITY
-    for (const { resendMs } of this.#claims.all()) at = Math.min(at, resendMs)
-    for (const { nextLookMs, nextReportMs } of this.#roles.values())
-      at = Math.min(at, nextLookMs, nextReportMs)
-    return at === Number.POSITIVE_INFINITY ? undefined : at
+    let at = Math.min(...this.#claims.all().map(({ resendMs }) => resendMs))
+    for (const role of this.#roles.values()) at = Math.min(at, role.nextLookMs, role.nextReportMs)
+    return Number.isFinite(at) ? at : undefined
   }
 
   /** May peers read this blob here, now or soon? A steward may name a parent whose own verdict is still on its way. */
@@ -110,11 +104,7 @@ export class Claimant {
       return isParent ? unknownParent : undefined
     }
     if (!isParent) Object.assign(role, { parent: peerId, parentStatus: holderStatus, parentHeardMs: nowMs })
-    notePassed(role, offset, nowMs)
-    if (isWaiting) role.waitedMs = nowMs
-    const hasBacklog = role.hadBacklog && (backlogBytes(role) > 0 || role.parentStatus?.state === 'done')
-    role.hadBacklog = backlogBytes(role) > 0
-    role.sourceRate = hasBacklog && isWaiting && Number.isFinite(uploadRate) ? uploadRate : undefined
+    const hasBacklog = noteTransfer(role, { offset, isWaiting, uploadRate }, nowMs)
     if (bytes > 0 || (isWaiting && !hasBacklog)) this.#busyMs = nowMs
     if (!isParent) return undefined
     const conditions = this.#conditions(nowMs)
@@ -239,14 +229,8 @@ export class Claimant {
         this.#decided(claim, { role, parent, steward: from, intervalMs }, nowMs, effects)
     } else if (message.type === 'ask') {
       const { registry, digest } = message
-      const text = keyText(message)
-      const own = {
-        role: this.#roles.get(text),
-        claim: this.#claims.get(message),
-        isHeld: this.#view.isHeld(message),
-      }
-      const rate = own.role === undefined ? 0 : registryRate(own.role, this.#roles.values(), nowMs)
-      const word = { ...statusFor(from, own, this.#conditions(nowMs)), ...(rate > 0 && { registryRate: rate }) }
+      const own = { role: this.#roles.get(keyText(message)), claim: this.#claims.get(message), isHeld: this.#view.isHeld(message) }
+      const word = { ...statusFor(from, own, this.#conditions(nowMs)), ...registryRate(own.role, this.#roles.values(), nowMs) }
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {
       const role = this.#roles.get(keyText(message))
@@ -338,16 +322,19 @@ export class Claimant {
         this.#end(role.key, why, effects)
         continue
       }
+      // Most roles of a pull are waiting for their first data, and need fewer looks and reports.
+      const isIdle = !hasStarted(role)
       if (role.nextLookMs <= nowMs) {
-        role.nextLookMs = nextMultiple(nowMs, this.#settings.checkIntervalMs)
-        effects.push({ type: 'look', key: role.key })
+        const { checkIntervalMs } = this.#settings
+        role.nextLookMs = nextMultiple(nowMs, checkIntervalMs)
+        if (!isIdle || role.nextLookMs % (2 * checkIntervalMs) !== 0) effects.push({ type: 'look', key: role.key })
         if (role.parent !== undefined && needsStatus(role, nowMs, this.#settings)) {
           if (role.unanswered++ === 0) role.askedMs = nowMs
           effects.push({ type: 'send', to: role.parent, message: { type: 'ask', ...role.key } })
         }
       }
       if (role.nextReportMs > nowMs) continue
-      role.nextReportMs = nextMultiple(nowMs, role.intervalMs)
+      role.nextReportMs = nextMultiple(nowMs, (isIdle ? 1.5 : 1) * role.intervalMs)
       this.#report(role, reportedProgress(role, conditions), effects)
     }
   }

@@ -66,20 +66,22 @@ export function statusFor(
 }
 
 /** The rate at which this node downloads from a role's registry, or the one that the role's parent has reported. */
-export function registryRate(role: OwnRole, all: Iterable<OwnRole>, nowMs: number): number {
-  if (role.role === 'follow') return role.parentStatus?.registryRate ?? 0
-  let rate = 0
+export function registryRate(role: OwnRole | undefined, all: Iterable<OwnRole>, nowMs: number): { registryRate?: number } {
+  let rate = role?.parentStatus?.registryRate ?? 0
   for (const { role: kind, key, progress, startOffset, waitsSinceMs } of all)
-    if (kind === 'lead' && key.registry === role.key.registry)
+    if (role?.role === 'lead' && kind === 'lead' && key.registry === role.key.registry)
       rate += (Math.max(0, progress.offset - startOffset) * 1000) / Math.max(1, nowMs - waitsSinceMs)
-  return Math.round(rate)
+  return rate >= 1 ? { registryRate: Math.round(rate) } : {}
 }
 
 /** Whether to request the parent's status. A steady stream of data, or a complete parent that sends some, makes that unnecessary. */
 export function needsStatus(role: OwnRole, nowMs: number, settings: FlightSettings): boolean {
   if (role.progress.state === 'done' || reachedBytes(role) === role.progress.sizeBytes) return false
-  if (nowMs - role.passedMs >= 1.5 * settings.checkIntervalMs) return true
-  return role.parentStatus?.state !== 'done' && nowMs - role.askedMs >= settings.patienceMs / 2
+  const { checkIntervalMs, patienceMs } = settings
+  const isQuiet = nowMs - role.passedMs >= 1.5 * checkIntervalMs
+  if (isQuiet && (role.unanswered > 0 || role.parentStatus === undefined)) return true
+  const isDue = nowMs - role.askedMs > (patienceMs - checkIntervalMs) / 2
+  return isDue && (isQuiet || role.parentStatus?.state !== 'done')
 }
 
 /** Whether the parent sends neither data nor its status. */
@@ -100,6 +102,12 @@ export function isParentLost(role: OwnRole, conditions: Conditions, settings: Fl
   if (nowMs - lagsSinceMs >= settings.silentForMs + patienceMs && role.waitedMs === role.watchedMs)
     return true
   return status.state === 'open' && status.quietMs >= settings.ceilingMs
+}
+
+/** The view of a parent that the role no longer names. */
+export const unknownParent: ParentView = {
+  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
+  ...{ isQueued: false, isReplacement: false, timeoutMs: 0 },
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */

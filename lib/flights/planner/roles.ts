@@ -116,7 +116,7 @@ export function beginRole(
 
 /** Aligns the timers of all roles, so that the node wakes once for them. */
 export function nextMultiple(nowMs: number, intervalMs: number): number {
-  return (Math.round(nowMs / intervalMs) + 1) * intervalMs
+  return (Math.floor(nowMs / intervalMs) + 1) * intervalMs
 }
 
 /** The progress report on a role. */
@@ -170,8 +170,22 @@ export function noteStatus(role: OwnRole, status: Status, nowMs: number): void {
   noteLag(role, false, nowMs)
 }
 
+/** Records a check of the running transfer. Returns whether the parent has had data for it throughout the interval. */
+export function noteTransfer(
+  role: OwnRole,
+  { offset, isWaiting, uploadRate }: { offset: number; isWaiting: boolean; uploadRate: number | undefined },
+  nowMs: number,
+): boolean {
+  notePassed(role, offset, nowMs)
+  if (isWaiting) role.waitedMs = nowMs
+  const hasBacklog = role.hadBacklog && (backlogBytes(role) > 0 || role.parentStatus?.state === 'done')
+  role.hadBacklog = backlogBytes(role) > 0
+  role.sourceRate = hasBacklog && isWaiting && Number.isFinite(uploadRate) ? uploadRate : undefined
+  return hasBacklog
+}
+
 /** Bytes up to this offset have come from the parent, which counts as a status. */
-export function notePassed(role: OwnRole, passedBytes: number, nowMs: number): void {
+function notePassed(role: OwnRole, passedBytes: number, nowMs: number): void {
   role.watchedMs = nowMs
   const took = passedBytes > role.passedBytes
   if (took) {
