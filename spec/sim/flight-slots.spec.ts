@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import type { PeerId } from '../../lib/core/peer-id.ts'
+import { decodeFlightMessage, encodeFlightMessage } from '../../lib/flights/planner/messages.ts'
 import { simulationSeed } from './random.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, mib, network } from './rollout/network.ts'
@@ -65,19 +67,26 @@ test(`waits never form a cycle when a node is killed and its peers take over (se
 })
 
 test("followers that two stewards make each other's parents separate within two seconds", async () => {
-  let cycles = 0
-  for (let round = 0; round < 150 && cycles < numRuns / 5; round++) {
-    const cluster = new Cluster(network(4, { seed: round, spreadMs: 100 })).start(
-      image('a', 30, 18 * mib, round),
-    )
-    await cluster.run(100 + 7 * round)
-    // Until its death is known, the stand-ins of this steward assign parents on their own.
-    cluster.inject(cluster.node(0), 'killed', 600)
-    const { longestFollowCycleMs } = await finish(cluster)
-    assert.ok(longestFollowCycleMs <= 2000, `round ${round}: ${longestFollowCycleMs} ms`)
-    if (longestFollowCycleMs > 0) cycles++
+  for (const size of [2, 3]) {
+    const cluster = new Cluster(network(40, { spreadMs: 0 }))
+    const misled = new Set<PeerId>()
+    // The first verdict for each pulling node names the next one, as disagreeing stewards may.
+    for (const steward of cluster.nodes) {
+      const { onDatagram } = steward
+      steward.onDatagram = (from, body, replyTo) => {
+        const claim = decodeFlightMessage(body)
+        if (claim?.type !== 'claim' || misled.has(from)) return onDatagram(from, body, replyTo)
+        misled.add(from)
+        const node = cluster.node(from)
+        const parent = cluster.node((node.index + 1) % size).peerId
+        const verdict = encodeFlightMessage({ type: 'verdict', id: claim.id, verdict: 'follow', parent, intervalMs: 1000 })
+        cluster.time.after(1, () => node.onDatagram(steward.peerId, verdict, replyTo), node)
+      }
+    }
+    const layers = image('a', 1, 8 * mib)
+    const { longestFollowCycleMs } = await finish(cluster.start(({ index }) => (index < size ? layers : [])))
+    assert.ok(longestFollowCycleMs > 0 && longestFollowCycleMs <= 2000, `${size} nodes: ${longestFollowCycleMs} ms`)
   }
-  assert.ok(cycles > 0, 'no round had a cycle')
 })
 
 for (const fault of ['paused', 'isolated', 'slow'] as const) {

@@ -47,7 +47,7 @@ describe('one copy', () => {
     [24, unlimited, 20, 40],
   ] as const) {
     test(`${nodes} nodes at ${nodeMbit} Mbit/s share a registry link of ${registryMbit} Mbit/s`, async () => {
-      const cluster = new Cluster(network(nodes, { nodeMbit, registryMbit }))
+      const cluster = new Cluster(network(nodes, { nodeMbit, registryMbit, spreadMs: 1000 }))
       for (const round of [1, 2]) {
         const outcome = await cluster.start(image('a', 14, sizeMib * mib, round)).finish()
         assertWithin(outcome, { registryCopies: 1.1, seconds: secondsFor(sizeMib, registryMbit) })

@@ -37,6 +37,8 @@ export type Fault = (typeof faults)[number]
 const probedMembers = 30
 /** The time until the store reports that containerd does not respond. */
 const stalledAfterMs = 5000
+/** The scheduling delay of each range of a probe, at most. */
+const jitterMs = 10
 const ignore = () => {}
 const metrics: Metrics = { count: ignore, observe: ignore, set: ignore }
 
@@ -262,7 +264,7 @@ export class SimNode implements Process {
     await time.sleep(3 * connection.roundTripMs, this)
     let durationMs = 0
     const rate = await sampleRate(probe, sourcePolicy.margin, async (lengthBytes) => {
-      const tookMs = await flows.download(connection, lengthBytes)
+      const tookMs = (await flows.download(connection, lengthBytes)) + jitterMs * this.cluster.rng.next()
       await time.sleep(0, this)
       this.received.probes += lengthBytes
       durationMs += tookMs
