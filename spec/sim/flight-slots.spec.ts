@@ -79,13 +79,22 @@ test("followers that two stewards make each other's parents separate within two 
         misled.add(from)
         const node = cluster.node(from)
         const parent = cluster.node((node.index + 1) % size).peerId
-        const verdict = encodeFlightMessage({ type: 'verdict', id: claim.id, verdict: 'follow', parent, intervalMs: 1000 })
+        const verdict = encodeFlightMessage({
+          type: 'verdict',
+          id: claim.id,
+          verdict: 'follow',
+          parent,
+          intervalMs: 1000,
+        })
         cluster.time.after(1, () => node.onDatagram(steward.peerId, verdict, replyTo), node)
       }
     }
     const layers = image('a', 1, 8 * mib)
     const { longestFollowCycleMs } = await finish(cluster.start(({ index }) => (index < size ? layers : [])))
-    assert.ok(longestFollowCycleMs > 0 && longestFollowCycleMs <= 2000, `${size} nodes: ${longestFollowCycleMs} ms`)
+    assert.ok(
+      longestFollowCycleMs > 0 && longestFollowCycleMs <= 2000,
+      `${size} nodes: ${longestFollowCycleMs} ms`,
+    )
   }
 })
 

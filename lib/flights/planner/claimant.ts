@@ -229,8 +229,15 @@ export class Claimant {
         this.#decided(claim, { role, parent, steward: from, intervalMs }, nowMs, effects)
     } else if (message.type === 'ask') {
       const { registry, digest } = message
-      const own = { role: this.#roles.get(keyText(message)), claim: this.#claims.get(message), isHeld: this.#view.isHeld(message) }
-      const word = { ...statusFor(from, own, this.#conditions(nowMs)), ...registryRate(own.role, this.#roles.values(), nowMs) }
+      const own = {
+        role: this.#roles.get(keyText(message)),
+        claim: this.#claims.get(message),
+        isHeld: this.#view.isHeld(message),
+      }
+      const word = {
+        ...statusFor(from, own, this.#conditions(nowMs)),
+        ...registryRate(own.role, this.#roles.values(), nowMs),
+      }
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {
       const role = this.#roles.get(keyText(message))
@@ -327,7 +334,8 @@ export class Claimant {
       if (role.nextLookMs <= nowMs) {
         const { checkIntervalMs } = this.#settings
         role.nextLookMs = nextMultiple(nowMs, checkIntervalMs)
-        if (!isIdle || role.nextLookMs % (2 * checkIntervalMs) !== 0) effects.push({ type: 'look', key: role.key })
+        if (!isIdle || role.nextLookMs % (2 * checkIntervalMs) !== 0)
+          effects.push({ type: 'look', key: role.key })
         if (role.parent !== undefined && needsStatus(role, nowMs, this.#settings)) {
           if (role.unanswered++ === 0) role.askedMs = nowMs
           effects.push({ type: 'send', to: role.parent, message: { type: 'ask', ...role.key } })

@@ -66,7 +66,11 @@ export function statusFor(
 }
 
 /** The rate at which this node downloads from a role's registry, or the one that the role's parent has reported. */
-export function registryRate(role: OwnRole | undefined, all: Iterable<OwnRole>, nowMs: number): { registryRate?: number } {
+export function registryRate(
+  role: OwnRole | undefined,
+  all: Iterable<OwnRole>,
+  nowMs: number,
+): { registryRate?: number } {
   let rate = role?.parentStatus?.registryRate ?? 0
   for (const { role: kind, key, progress, startOffset, waitsSinceMs } of all)
     if (role?.role === 'lead' && kind === 'lead' && key.registry === role.key.registry)

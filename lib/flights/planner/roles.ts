@@ -43,7 +43,9 @@ export interface OwnRole {
   /** The number of status requests without a response. `askedMs` is the time of the first. */
   unanswered: number
   askedMs: number
-  parentStatus: Pick<Status, 'state' | 'offset' | 'quietMs' | 'sourceRate' | 'registryRate' | 'isPatient'> | undefined
+  parentStatus:
+    | Pick<Status, 'state' | 'offset' | 'quietMs' | 'sourceRate' | 'registryRate' | 'isPatient'>
+    | undefined
   /** The ancestors in the parent's last status. Data clears them, because no status is requested while it flows. */
   parentAncestors: readonly PeerId[]
   /** When the transfer from the parent was last seen running, and its offset. */

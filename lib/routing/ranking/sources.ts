@@ -120,7 +120,8 @@ export class Sources {
     const record = this.registries.registry(probe.registry)
     record.isRunning = false
     this.registries.repository(probe).probed(result.access, nowMs)
-    if (result.access === 'serves' && probe.bytesPerSecond > 0) record.probe = { ...result, required: probe.bytesPerSecond, atMs: nowMs }
+    if (result.access === 'serves' && probe.bytesPerSecond > 0)
+      record.probe = { ...result, required: probe.bytesPerSecond, atMs: nowMs }
   }
 
   /** Returns a probe that finds out only whether the registry serves this blob, unless that is known or in progress. */
@@ -148,7 +149,8 @@ export class Sources {
       registry.isRunning = true
       return { action: 'probe', probe: verdict.probe }
     }
-    if (verdict.isMeasured && (parent?.bottleneck ?? 'link') === 'link') record.penalty.impose('slower-than-peer', nowMs)
+    if (verdict.isMeasured && (parent?.bottleneck ?? 'link') === 'link')
+      record.penalty.impose('slower-than-peer', nowMs)
     return { action: 'switch', to: verdict.to }
   }
 
@@ -188,7 +190,13 @@ export class Sources {
     if (parent === undefined || parent.bottleneck === 'link') {
       const rate = record.meter.rate(timeoutMs)
       if (rate === undefined || this.uploadRate(progress.peerId) === undefined) return undefined
-      return { ...common, meter: record.meter, minBytesPerSecond: rate, unseenBytes: 0, sharers: record.load.peers }
+      return {
+        ...common,
+        meter: record.meter,
+        minBytesPerSecond: rate,
+        unseenBytes: 0,
+        sharers: record.load.peers,
+      }
     }
     const largestBytes = this.registries.repository(progress).largest?.sizeBytes ?? ingestStepBytes
     const unseenBytes = Math.min(ingestStepBytes, largestBytes)
@@ -244,7 +252,11 @@ export class Sources {
     const ageMs = nowMs - probe.atMs
     const isFaster = probe.bytesPerSecond >= required
     if (isFaster && probe.isSustained && access === 'serves' && ageMs <= timeoutMs) return 'registry'
-    const bestSeen = Math.max(record.bytesPerSecond ?? 0, record.reportedRate, this.#bestRate(undefined, progress.peerId) ?? 0)
+    const bestSeen = Math.max(
+      record.bytesPerSecond ?? 0,
+      record.reportedRate,
+      this.#bestRate(undefined, progress.peerId) ?? 0,
+    )
     const isSuspicious = bestSeen >= required
     // A probe gives up early if the required rate is out of reach, so it says little about a much lower one.
     const isOutdated = required * sourcePolicy.margin ** 2 < probe.required
@@ -255,7 +267,14 @@ export class Sources {
     const budgetBytes = evidence.remainingBytes * sourcePolicy.probeShare
     const { registry } = progress
     return {
-      probe: { registry, repository: progress.repository, ...blob, bytesPerSecond: required, budgetBytes, isSuspicious },
+      probe: {
+        registry,
+        repository: progress.repository,
+        ...blob,
+        bytesPerSecond: required,
+        budgetBytes,
+        isSuspicious,
+      },
     }
   }
 
@@ -269,13 +288,16 @@ export class Sources {
     const { bytesPerSecond = 0, reportedRate, trialAtMs } = this.registries.registry(progress.registry)
     // A leader shares the registry with other downloads. If its replacement is slow too, the registry is the cause.
     if (parent?.bottleneck === 'registry')
-      return !parent.isReplacement && Math.max(bytesPerSecond, reportedRate) >= margin * required ? 'registry' : undefined
+      return !parent.isReplacement && Math.max(bytesPerSecond, reportedRate) >= margin * required
+        ? 'registry'
+        : undefined
     // A parent that cannot pass on what it is downloading has a source that is faster than its own link.
     const isOutrun =
       parent?.bottleneck === 'link' && this.#zoneOf(progress.peerId) === undefined && holders().length === 0
     const known = Math.max(bytesPerSecond, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate))
     // Unlike a probe, an old rate does not reflect that other transfers are using this node's link.
-    if (known >= Math.max(required, margin * (this.#total.rate(evidence.minWindowMs) ?? infinite))) return 'registry'
+    if (known >= Math.max(required, margin * (this.#total.rate(evidence.minWindowMs) ?? infinite)))
+      return 'registry'
     const rate = evidence.meter.rate(evidence.minWindowMs) ?? infinite
     const isLong =
       evidence.meter.rate(trialAfterMs) !== undefined || evidence.remainingBytes * 1000 > rate * trialAfterMs
@@ -283,7 +305,9 @@ export class Sources {
     const isUnknown = bytesPerSecond < rate && nowMs - trialAtMs > forgetMs && parent === undefined
     // If another peer is about as slow, this node's own link is the bottleneck.
     const isOutlier = (this.#bestRate(this.#zoneOf(progress.peerId), progress.peerId) ?? infinite) >= required
-    return isUnknown && isOutlier && isLong && share >= minTrialShare && share <= maxTrialShare ? 'trial' : undefined
+    return isUnknown && isOutlier && isLong && share >= minTrialShare && share <= maxTrialShare
+      ? 'trial'
+      : undefined
   }
 }
 

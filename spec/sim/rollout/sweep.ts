@@ -124,11 +124,15 @@ export function limitsOf(one: Case, { victim }: Round) {
   const links = crossedLinks({ ...one, holders })
   const zoneCount = new Set(zones).size
   // A faulty node whose containerd still runs may keep downloading over the shared links.
-  const sharers = victim !== undefined && (one.fault?.kind === 'frozen' || one.fault?.kind === 'isolated') ? 2 : 1
+  const sharers =
+    victim !== undefined && (one.fault?.kind === 'frozen' || one.fault?.kind === 'isolated') ? 2 : 1
   // A node uploads to two children, and a zone to every other zone.
-  const rate = Math.min(links.registry / sharers, links.zone / sharers / Math.max(1, zoneCount - 1), links.node / 2) * mbit
+  const rate =
+    Math.min(links.registry / sharers, links.zone / sharers / Math.max(1, zoneCount - 1), links.node / 2) *
+    mbit
   // A zone rightly prefers a registry that is much faster than the link to its peers.
-  const downloads = zoneCount > 1 && one.network.registryMbit > sourcePolicy.margin * one.network.zoneMbit ? zoneCount : 1
+  const downloads =
+    zoneCount > 1 && one.network.registryMbit > sourcePolicy.margin * one.network.zoneMbit ? zoneCount : 1
   // The replacement of a faulty node may repeat one copy.
   const repeated = victim === undefined ? 0 : 1
   // Each layer costs a claim and a request, and a connection takes some round trips to open and to reach its rate.
