@@ -193,6 +193,7 @@ export class SourceJudge implements SourceModel {
   ): Promise<LookupAnswer> {
     const { target, claim, fromPeer, head = false } = query
     const { registry } = answer
+    if (head && !fromPeer) this.sources.beginPull(this.#nowMs)
     const digest = answer.found ? answer.digest : target.kind === 'digest' ? target.digest : undefined
     if (fromPeer || registry === undefined || digest === undefined || (claim === undefined && !head))
       return share(answer)

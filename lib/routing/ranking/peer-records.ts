@@ -28,7 +28,9 @@ export interface SilenceView {
 /** Everything that this node knows about one peer as a source, from all threads. */
 export class PeerRecord {
   /** Advances only while the peer has data that this node is waiting for. */
-  readonly meter = new Meter()
+  meter = new Meter()
+  /** The rate that earlier pulls measured. */
+  earlierRate: number | undefined
   readonly penalty = new Penalty()
   /** This node's running requests. */
   running = 0
@@ -108,9 +110,21 @@ export class PeerRecords {
 
   responded(record: PeerRecord): void {
     record.silence = undefined
+    record.penalty.probations = this.#firewall.probations = 0
     this.#hasFailedSinceResponse = false
     this.#unreachable.clear()
     this.#firewall.recovered()
+  }
+
+  /** A pull begins. Old evidence still ranks the peers, but does not send it to the registry. */
+  beginPull(nowMs: number): void {
+    this.#firewall.relax(nowMs)
+    for (const record of this.#records.values()) {
+      record.penalty.relax(nowMs)
+      if (nowMs - record.meter.updatedMs < sourcePolicy.measuredMs) continue
+      record.earlierRate = record.meter.measured ?? record.earlierRate
+      record.meter = new Meter()
+    }
   }
 
   /** The peer has delivered a blob, or has rejoined the cluster. */

@@ -10,6 +10,8 @@ export class Penalty {
   untilMs = Number.NEGATIVE_INFINITY
   #cause: AvoidCause = 'failed'
   #count = 0
+  /** The pulls that have tried the source again since it last responded. */
+  probations = 0
 
   /** Undefined while no penalty is in effect. */
   cause(nowMs: number): AvoidCause | undefined {
@@ -24,6 +26,12 @@ export class Penalty {
     this.#cause = cause
     this.sinceMs = nowMs
     this.untilMs = nowMs + Math.min(maxPenaltyMs, penaltyMs * 2 ** (this.#count - 1))
+  }
+
+  /** A new pull begins. The fault may be over, so the source is only ranked last until it delays this pull too. */
+  relax(nowMs: number): void {
+    if (!isSevere(this.cause(nowMs)) || this.probations++ >= sourcePolicy.maxProbations) return
+    this.#cause = this.#cause === 'unresponsive' ? 'failed' : 'slower-than-peer'
   }
 
   /** The source works again. That is no evidence about its speed, so a penalty for slowness remains. */

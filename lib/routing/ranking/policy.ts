@@ -21,6 +21,8 @@ export const sourcePolicy = {
   penaltyMs: 7500,
   maxPenaltyMs: 60_000,
   forgetMs: 600_000,
+  /** Each new pull tries an avoided peer again, until it has failed this many of them in a row. */
+  maxProbations: 2,
   /** A peer is unresponsive after wasting this many timeouts. One can be a CPU spike. */
   toleratedTimeouts: 1.25,
   /** If this many peers in a row are unreachable, the fault is probably this node's firewall, and affects every peer. */

@@ -45,6 +45,7 @@ export class Sources {
   #total = new Meter()
   /** The best rate of any pull, which shows that this node's own link is at least as fast. */
   #peakRate = 0
+  #pullBeganMs = Number.NEGATIVE_INFINITY
   readonly #running = new LRUCache<Digest, { readonly remainingBytes: number; readonly atMs: number }>({
     max: 256,
   })
@@ -59,6 +60,11 @@ export class Sources {
     if (nowMs - waitedMs - this.#total.updatedMs > sourcePolicy.measuredMs) this.#total = new Meter()
     this.#total.add(bytes, waitedMs, nowMs)
     this.#peakRate = Math.max(this.#peakRate, this.#total.measured ?? 0)
+  }
+
+  beginPull(nowMs: number): void {
+    this.#pullBeganMs = nowMs
+    this.peers.beginPull(nowMs)
   }
 
   finished(report: TransferReport, timeoutMs: number, nowMs: number): void {
@@ -109,8 +115,10 @@ export class Sources {
     if (evidence.unseenBytes === 0 && nowMs - record.loadAtMs > timeoutMs / 2) {
       const askedAgoMs = nowMs - record.loadAskedMs
       if (askedAgoMs < timeoutMs / 2) return stay
-      if (askedAgoMs > 2 * timeoutMs)
-        return Object.assign(record, { loadAskedMs: nowMs }) && { action: 'ask-load' }
+      if (askedAgoMs > 2 * timeoutMs) {
+        record.loadAskedMs = nowMs
+        return { action: 'ask-load' }
+      }
     }
     return this.#apply(verdict, situation, record, nowMs)
   }
@@ -216,15 +224,17 @@ export class Sources {
       // Without any comparison, one other holder is tried. Followers do not try, because they would all pick it.
       const guess = parent !== undefined ? 0 : toZone === zone ? infinite : this.#bestRate(zone, peerId)
       const measured = this.#rateOf(this.peers.find(to))
-      const rate = measured ?? this.#bestRate(toZone, peerId) ?? guess ?? 0
+      // Small layers show too low a rate. A follower moves only once, so it can afford to be optimistic.
+      const hope = parent !== undefined && toZone === undefined ? this.#peakRate : 0
+      const rate = Math.max(hope, measured ?? this.#bestRate(toZone, peerId) ?? guess ?? 0)
       const required = toZone === undefined || toZone === zone ? near : far
-      if (required < infinite && rate >= required) return { to, isMeasured: measured !== undefined }
+      if (required < infinite && rate >= required) return { to, isMeasured: (measured ?? 0) >= required }
     }
     return undefined
   }
 
   #rateOf(record: PeerRecord | undefined): number | undefined {
-    const rate = record?.meter.measured
+    const rate = record?.meter.measured ?? record?.earlierRate
     return rate && rate * (record?.load.peers ?? 1)
   }
 
@@ -261,7 +271,8 @@ export class Sources {
     // A probe gives up early if the required rate is out of reach, so it says little about a much lower one.
     const isOutdated = required * sourcePolicy.margin ** 2 < probe.required
     const pause = isSuspicious || isOutdated ? sourcePolicy.suspiciousPause : sourcePolicy.calmPause
-    const pauseMs = isFaster ? timeoutMs / 2 : Math.max(timeoutMs / 2, pause * probe.durationMs)
+    const isDue = isFaster || (isSuspicious && probe.atMs < this.#pullBeganMs)
+    const pauseMs = isDue ? timeoutMs / 2 : Math.max(timeoutMs / 2, pause * probe.durationMs)
     if (ageMs < pauseMs) return undefined
     const blob = repository.largest ?? { digest: progress.digest, sizeBytes: undefined }
     const budgetBytes = evidence.remainingBytes * sourcePolicy.probeShare
