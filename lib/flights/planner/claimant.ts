@@ -1,9 +1,5 @@
-import {
-  type ParentView,
-  progressIntervalMs,
-  type TransferProgress,
-  type WaitingRequest,
-} from '../../core/lookup.ts'
+import type { ParentView, TransferProgress, WaitingRequest } from '../../core/lookup.ts'
+import { progressIntervalMs } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { ClaimantEffect, ClaimantEvent, ClaimantView, Verdict, Want } from './claimant-events.ts'
 import { DownloadQueue, type QueuedDownload } from './download-queue.ts'
@@ -268,10 +264,8 @@ export class Claimant {
     else {
       const begun = beginRole(claim, { role, ...given }, this.#roles.get(text), nowMs, this.#settings)
       this.#roles.set(text, begun)
-      const hadLeader =
-        begun.isSuccessor ||
-        message.lost.length > 0 ||
-        (download !== undefined && this.#queue.count(key, download) > 0)
+      const wasRequeued = download !== undefined && this.#queue.count(key, download) > 0
+      const hadLeader = begun.isSuccessor || message.lost.length > 0 || wasRequeued
       if (role === 'lead') this.#queue.leadQueued(hadLeader ? Number.NEGATIVE_INFINITY : claim.askedMs)
       // Another steward of this blob must know of the leader before it appoints a second one.
       if (role === 'lead' || claim.sent > 1) this.#report(begun, begun.progress, effects)
