@@ -74,7 +74,9 @@ function crossedLinks({ network: { zones, registryMbit, zoneMbit, nodeMbit }, ho
 }
 
 export function imageBytes(one: Case): number {
-  return Math.min(...Object.values(crossedLinks(one))) * mbit * one.limitSeconds
+  // If the only holder may fail, the image must also suit the registry's link.
+  const holders = one.fault !== undefined && one.holders.length === 1 ? [] : one.holders
+  return Math.min(...Object.values(crossedLinks({ ...one, holders }))) * mbit * one.limitSeconds
 }
 
 /** The node that has the role now, or the closest to it. */
