@@ -2,10 +2,10 @@ import type { Digest } from '../../../lib/core/digest.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import type { Rng } from '../../../lib/core/ports.ts'
 import { seededRng } from '../random.ts'
-import { Download } from './containerd.ts'
 import { Flows, Link } from './links.ts'
+import { Download, type Fault, type Machine, type World } from './machine.ts'
 import { type Layer, mbit, type Network, sizeOf } from './network.ts'
-import { type Fault, SimNode } from './node.ts'
+import { SimNode } from './node.ts'
 import { Pauses } from './pauses.ts'
 import { VirtualTime } from './virtual-time.ts'
 
@@ -31,7 +31,7 @@ export interface Outcome {
 }
 
 /** Nodes that pull images over a modelled network, in virtual time. */
-export class Cluster {
+export class Cluster implements World {
   readonly network: Network
   readonly time = new VirtualTime()
   readonly flows = new Flows(this.time, stepMs)
@@ -46,7 +46,7 @@ export class Cluster {
   readonly #registry: Link
   readonly #zoneLinks: readonly { readonly up: Link; readonly down: Link }[]
   readonly #byId: ReadonlyMap<PeerId, SimNode>
-  readonly #holders = new Map<Digest, { readonly node: SimNode; readonly atMs: number }[]>()
+  readonly #holders = new Map<Digest, { readonly node: Machine; readonly atMs: number }[]>()
   #rollout = { startedMs: 0, sizeBytes: 0, pullers: [] as readonly SimNode[] }
 
   constructor(network: Network) {
@@ -69,9 +69,9 @@ export class Cluster {
   }
 
   /** The links from a peer, or from the registry, to a node. */
-  path(from: SimNode | undefined, to: SimNode): Link[] {
+  path(from: Machine | undefined, to: SimNode): Link[] {
     const links = from === undefined ? [this.#registry, to.down] : [from.up, to.down]
-    if (Number.isFinite(from?.uploadLimit.bytesPerSecond)) links.push((from as SimNode).uploadLimit)
+    if (Number.isFinite(from?.uploadLimit.bytesPerSecond)) links.push((from as Machine).uploadLimit)
     const zone = from?.zone ?? 0
     if (zone === to.zone) return links
     const [up, down] = [this.#zoneLinks[zone]?.up, this.#zoneLinks[to.zone]?.down] as [Link, Link]
@@ -79,7 +79,7 @@ export class Cluster {
   }
 
   /** The longest round trip is `zoneRoundTripMs`, also between two remote zones. */
-  roundTripMs(node: SimNode, other: SimNode | undefined): number {
+  roundTripMs(node: Machine, other: SimNode | undefined): number {
     const { nodeRoundTripMs, zoneRoundTripMs, registryRoundTripMs } = this.network
     if (other === undefined) return registryRoundTripMs + (node.zone > 0 ? zoneRoundTripMs : 0)
     return node.zone === other.zone ? nodeRoundTripMs : zoneRoundTripMs
@@ -89,7 +89,7 @@ export class Cluster {
     return this.#holders.get(digest) ?? []
   }
 
-  announce(node: SimNode, digest: Digest, atMs = this.time.nowMs + announceMs): void {
+  announce(node: Machine, digest: Digest, atMs = this.time.nowMs + announceMs): void {
     this.#holders.set(digest, [...this.holdersOf(digest), { node, atMs }])
   }
 

@@ -1,40 +1,11 @@
 import type { Digest } from '../../../lib/core/digest.ts'
-import { ingestStepBytes } from '../../../lib/core/lookup.ts'
-import type { Flow } from './links.ts'
+import { Download, type Machine } from './machine.ts'
 import type { Layer } from './network.ts'
-import type { SimNode } from './node.ts'
 import { MirrorRequest } from './worker.ts'
 
 const headerTimeoutMs = 30_000
 /** The pull fails at this many consecutive breaks without data. The body before a resume counts as one. */
 const fatalBreaks = 4
-
-/** One blob in containerd's store. */
-export class Download {
-  readonly digest: Digest
-  readonly sizeBytes: number
-  readonly node: SimNode
-  readonly attemptMs: number
-  state: 'open' | 'done' | 'gone' = 'open'
-  offset = 0
-  /** The host of the current or next request. */
-  host: 'mirror' | 'registry' = 'mirror'
-  request: MirrorRequest | undefined
-  flow: Flow | undefined
-  breaks = 0
-
-  constructor({ digest, sizeBytes }: Layer, node: SimNode) {
-    this.digest = digest
-    this.sizeBytes = sizeBytes
-    this.node = node
-    this.attemptMs = node.cluster.time.nowMs
-  }
-
-  /** The length of the file. */
-  get writtenBytes(): number {
-    return this.state === 'done' ? this.sizeBytes : this.offset - (this.offset % ingestStepBytes)
-  }
-}
 
 /** A model of containerd 2.3, which queues every request for one of its download slots. */
 export class Containerd {
@@ -45,9 +16,9 @@ export class Containerd {
   error: string | undefined
   /** When the last download ended. */
   endedMs = 0
-  readonly #node: SimNode
+  readonly #node: Machine
 
-  constructor(node: SimNode) {
+  constructor(node: Machine) {
     this.#node = node
   }
 

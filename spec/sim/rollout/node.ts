@@ -19,19 +19,10 @@ import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { SourceJudge } from '../../../lib/routing/source-judge.ts'
 import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
 import { peer } from '../../flights/planner/support.ts'
-import type { Cluster } from './cluster.ts'
-import { Containerd, type Download } from './containerd.ts'
+import { Containerd } from './containerd.ts'
 import { Connection, Link } from './links.ts'
+import type { Download, Fault, Machine, World } from './machine.ts'
 import { imageName, mbit } from './network.ts'
-import type { Process } from './virtual-time.ts'
-import type { PeerAnswer } from './worker.ts'
-
-/**
- * `killed`: the machine's processes are gone. `frozen`: Starling is stopped. `paused`: containerd is. `isolated`: TCP to
- * peers is dropped, while UDP and the registry work. `slow`: the node's link has a fiftieth of its rate.
- */
-export const faults = ['killed', 'frozen', 'paused', 'isolated', 'slow'] as const
-export type Fault = (typeof faults)[number]
 
 /** A node knows the round trip of only this many members, because it probes one per second. */
 const probedMembers = 30
@@ -43,8 +34,8 @@ const ignore = () => {}
 const metrics: Metrics = { count: ignore, observe: ignore, set: ignore }
 
 /** One machine: the real control plane, connected to models of everything around it. */
-export class SimNode implements Process {
-  readonly cluster: Cluster
+export class SimNode implements Machine {
+  readonly cluster: World
   readonly index: number
   readonly name: string
   readonly peerId: PeerId
@@ -54,12 +45,12 @@ export class SimNode implements Process {
   readonly down: Link
   /** `transfer.upload.bytesPerSecond`. */
   readonly uploadLimit = new Link(Number.POSITIVE_INFINITY)
-  readonly containerd = new Containerd(this)
+  readonly containerd: Containerd = new Containerd(this)
   readonly judge: SourceJudge
   readonly flights: FlightsService
   readonly control: RegistryControl
   /** The running responses to peers. */
-  readonly uploads = new Map<PeerAnswer, SimNode>()
+  readonly uploads = new Map<object, Machine>()
   /** Bytes from the registry for containerd and for probes, and from peers in this zone and in others. */
   received = { registry: 0, probes: 0, near: 0, far: 0 }
   fault: Fault | undefined
@@ -68,9 +59,9 @@ export class SimNode implements Process {
   onDatagram: Parameters<DatagramTransport['onDatagram']>[0] = ignore
   onRequest: (from: PeerId, body: Uint8Array) => Uint8Array[] = () => []
   readonly #members = new Map<PeerId, Member>()
-  readonly #idle = new Map<SimNode | undefined, Connection[]>()
+  readonly #idle = new Map<Machine | undefined, Connection[]>()
 
-  constructor(cluster: Cluster, index: number) {
+  constructor(cluster: World, index: number) {
     const { network, time, rng } = cluster
     this.cluster = cluster
     this.index = index
@@ -167,23 +158,23 @@ export class SimNode implements Process {
     return member
   }
 
-  hasConnection(from: SimNode): boolean {
+  hasConnection(from: Machine): boolean {
     return (this.#idle.get(from)?.length ?? 0) > 0
   }
 
   /** Returns an idle or a new connection for downloads from a peer, or from the registry. */
-  connect(from: SimNode | undefined): Connection {
+  connect(from: Machine | undefined): Connection {
     const { cluster } = this
     return (
       this.#idle.get(from)?.pop() ?? new Connection(cluster.path(from, this), cluster.roundTripMs(this, from))
     )
   }
 
-  keep(from: SimNode | undefined, connection: Connection): void {
+  keep(from: Machine | undefined, connection: Connection): void {
     this.#idle.set(from, [...(this.#idle.get(from) ?? []), connection])
   }
 
-  loadFor(client: SimNode): UploadLoad {
+  loadFor(client: Machine): UploadLoad {
     const peers = new Set(this.uploads.values()).add(client).size
     return { peers, limitBytesPerSecond: this.uploadLimit.bytesPerSecond / peers }
   }
@@ -223,12 +214,12 @@ export class SimNode implements Process {
   #transports(): { datagrams: DatagramTransport; rpc: PeerRpc } {
     const { cluster } = this
     const { time, rng, network } = cluster
-    const delayMs = (to: SimNode) => cluster.roundTripMs(this, to) / 2 + 2 * rng.next()
+    const delayMs = (to: Machine) => cluster.roundTripMs(this, to) / 2 + 2 * rng.next()
     const datagrams: DatagramTransport = {
       available: () => true,
       onDatagram: (listener) => Object.assign(this, { onDatagram: listener }),
       send: (endpoint, body) => {
-        const to = cluster.nodes[endpoint.port] as SimNode
+        const to = cluster.nodes[endpoint.port] as Machine
         cluster.messages++
         if (rng.next() >= network.lossRate)
           time.after(delayMs(to), () => to.onDatagram(this.peerId, body, endpoint), to)

@@ -2,8 +2,9 @@
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { seededRng } from '../random.ts'
 import { Cluster, type Outcome } from './cluster.ts'
+import { type Fault, faults } from './machine.ts'
 import { image, mbit, type Network, network } from './network.ts'
-import { type Fault, faults, type SimNode } from './node.ts'
+import type { SimNode } from './node.ts'
 
 const roles = ['holder', 'leader', 'follower'] as const
 

@@ -1,5 +1,5 @@
 import type { Cluster, Outcome } from './cluster.ts'
-import type { Download } from './containerd.ts'
+import type { Download } from './machine.ts'
 import type { SimNode } from './node.ts'
 
 export interface Waits {
@@ -46,9 +46,7 @@ function isDeadlocked(
   let blocked = nodes.filter(({ containerd }) => containerd.running.size === slots)
   const waitsForBlocked = (download: Download) => {
     const root = roots.get(download) as Download
-    return (
-      root.host === 'registry' && root.node.containerd.queue.includes(root) && blocked.includes(root.node)
-    )
+    return root.host === 'registry' && blocked.some(({ containerd }) => containerd.queue.includes(root))
   }
   for (let size = 0; size !== blocked.length; ) {
     size = blocked.length

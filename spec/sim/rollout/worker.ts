@@ -16,10 +16,9 @@ import { HolderFailure } from '../../../lib/registry/transfer/holder-failure.ts'
 import { type Holder, Holders, NoPeersLeftError } from '../../../lib/registry/transfer/holders.ts'
 import { TransferAttempt } from '../../../lib/registry/transfer/transfer-attempt.ts'
 import { heldTailSizeBytes, maxBufferedSizeBytes } from '../../../lib/registry/transfer/transfer-check.ts'
-import type { Download } from './containerd.ts'
 import type { Connection, Flow } from './links.ts'
+import type { Download, Machine } from './machine.ts'
 import { imageName, mib } from './network.ts'
-import type { SimNode } from './node.ts'
 
 const ringBytes = 3 * mib
 const bufferingMs = 0.7 * limits.openBudgetMs
@@ -28,7 +27,7 @@ const { signal } = new AbortController()
 /** One request of containerd to its mirror. */
 export class MirrorRequest {
   readonly download: Download
-  readonly node: SimNode
+  readonly node: Machine
   /** The offset after the last byte from a peer. Containerd may not have received all of them yet. */
   offset: number
   hasHeaders = false
@@ -153,14 +152,14 @@ export class MirrorRequest {
 }
 
 /** One request to one peer. */
-export class PeerAnswer implements Flow {
+class PeerAnswer implements Flow {
   readonly connection: Connection
-  readonly peer: SimNode
+  readonly peer: Machine
   readonly ended: Promise<HolderFailure | undefined>
   /** The peer's copy, once the request has arrived there. */
   source: Download | undefined
   readonly #request: MirrorRequest
-  readonly #node: SimNode
+  readonly #node: Machine
   readonly #holders: Holders
   readonly #holder: Holder
   readonly #attempt: TransferAttempt
