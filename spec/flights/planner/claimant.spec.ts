@@ -125,7 +125,7 @@ test('a follower polls its parent, and claims again when the parent is lost', ()
   assert.deepEqual(claim?.type === 'claim' && claim.lost, [parent])
 })
 
-test("a follower requests its parent's status less often while data arrives, and never from a holder that sends data", () => {
+test("a follower requests its parent's status once a second, and never from a holder that sends data", () => {
   const asksWith = (bytesPerCheck: number, state: 'open' | 'done') => {
     const own = claimant()
     own.step(want(1, { seen: { ...seen, sizeBytes: 2 ** 30 } }), 0)
@@ -140,7 +140,7 @@ test("a follower requests its parent's status less often while data arrives, and
     }
     return asks
   }
-  assert.equal(asksWith(0, 'open'), 20)
+  assert.equal(asksWith(0, 'open'), 10)
   const flowing = asksWith(1000, 'open')
   assert.ok(flowing > 0 && flowing <= 10, `${flowing} requests`)
   assert.equal(asksWith(1000, 'done'), 0)

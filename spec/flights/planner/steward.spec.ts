@@ -24,7 +24,7 @@ test('the first claimant leads, and the followers of a large blob form a chain',
 test('small blobs and large flights form trees of logarithmic depth', () => {
   const small = new Steward(settings)
   for (let index = 0; index < 85; index++) ask(small, peer(index), index, { sizeBytes: 1000 })
-  assert.equal(Math.max(...depths(small)), 3, '1 + 4 + 16 + 64')
+  assert.equal(Math.max(...depths(small)), Math.floor(Math.log2(85)))
   const large = new Steward(settings)
   for (let index = 0; index < 1000; index++) ask(large, peer(index), 1)
   assert.ok(Math.max(...depths(large)) <= settings.maxChain + Math.log2(1000))
@@ -84,14 +84,14 @@ test('the most advanced follower replaces a lost leader, whichever reports the l
   const small = { sizeBytes: mib }
   for (let index = 0; index < 4; index++) ask(steward, peer(index), 0, small)
   for (const [index, offset] of [10, 30, 20].entries())
-    tell(steward, peer(index + 1), 100, { parent: peer(0), offset: offset * mib })
+    tell(steward, peer(index + 1), 1100, { parent: peer(0), offset: offset * mib })
   const lost = { ...small, lost: [peer(0)] }
-  assert.equal(ask(steward, peer(1), 200, { ...lost, offset: 10 * mib }), peer(2))
-  assert.equal(ask(steward, peer(2), 210, { ...lost, offset: 30 * mib }), 'lead')
-  assert.equal(ask(steward, peer(3), 220, { ...lost, offset: 20 * mib }), peer(2))
+  assert.equal(ask(steward, peer(1), 1200, { ...lost, offset: 10 * mib }), peer(2))
+  assert.equal(ask(steward, peer(2), 1210, { ...lost, offset: 30 * mib }), 'lead')
+  assert.equal(ask(steward, peer(3), 1220, { ...lost, offset: 20 * mib }), peer(2))
   const both = { ...small, lost: [peer(0), peer(2)] }
-  assert.equal(ask(steward, peer(1), 300, { ...both, offset: 10 * mib }), peer(3))
-  assert.equal(ask(steward, peer(3), 310, { ...both, offset: 20 * mib }), 'lead')
+  assert.equal(ask(steward, peer(1), 1300, { ...both, offset: 10 * mib }), peer(3))
+  assert.equal(ask(steward, peer(3), 1310, { ...both, offset: 20 * mib }), 'lead')
 })
 
 test('skips a lost parent in the middle of a chain', () => {
