@@ -37,6 +37,7 @@ export class Meter {
   /** The latest rate, if there is enough evidence for one. */
   get measured(): number | undefined {
     const { measuredMs, measuredBytes } = sourcePolicy
-    return this.rate(measuredMs) ?? (this.#bytes >= measuredBytes ? this.rate(1) : undefined)
+    const overall = (this.#bytes * 1000) / Math.max(1, this.#waitedMs)
+    return this.rate(measuredMs) ?? (this.#bytes >= measuredBytes ? overall : undefined)
   }
 }
