@@ -247,7 +247,9 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
         const slots = Math.min(maxSlots, options.maxConcurrentUploads())
         const attempt = canRequeue === true ? downloads.attemptMs(key) : undefined
         const download = attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs }
-        step({ type: 'want', request, ...key, seen, slots, lost, holders, download })
+        // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
+        const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
+        step({ type: 'want', request, ...key, seen, slots, lost, holders: roots, download })
         parent = await promise
         log.debug(
           {

@@ -107,6 +107,10 @@ export class SourceJudge implements SourceModel {
     return this.sources.peers.penaltyOf(peerId, this.#nowMs)
   }
 
+  isAvoided(peerId: PeerId): boolean {
+    return this.penaltyOf(peerId) !== undefined
+  }
+
   isSkipped(peerId: PeerId): boolean {
     return isSevere(this.penaltyOf(peerId)?.cause)
   }

@@ -48,6 +48,8 @@ export interface SourceModel {
   /** The peers to which the registry is preferred. */
   skipped(): readonly PeerId[]
   isSkipped(peerId: PeerId): boolean
+  /** Whether the peer has any penalty. */
+  isAvoided(peerId: PeerId): boolean
   isHealthyAndNear(peerId: PeerId): boolean
   /** A parent has stopped responding. */
   unresponsive(peerId: PeerId): void

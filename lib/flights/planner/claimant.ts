@@ -148,7 +148,7 @@ export class Claimant {
     const { download } = want
     if (role === undefined) this.#busyMs = nowMs
     if (role?.role === 'lead') {
-      this.#queue.leadQueued(Number.NEGATIVE_INFINITY)
+      this.#queue.leadQueued(role.awaitedSinceMs)
       verdict('lead')
       return
     }
@@ -266,7 +266,8 @@ export class Claimant {
       this.#roles.set(text, begun)
       const wasRequeued = download !== undefined && this.#queue.count(key, download) > 0
       const hadLeader = begun.isSuccessor || message.lost.length > 0 || wasRequeued
-      if (role === 'lead') this.#queue.leadQueued(hadLeader ? Number.NEGATIVE_INFINITY : claim.askedMs)
+      if (!hadLeader) begun.awaitedSinceMs = claim.askedMs
+      if (role === 'lead') this.#queue.leadQueued(begun.awaitedSinceMs)
       // Another steward of this blob must know of the leader before it appoints a second one.
       if (role === 'lead' || claim.sent > 1) this.#report(begun, begun.progress, effects)
       verdict = role

@@ -32,6 +32,8 @@ export interface OwnRole {
   /** This role replaces a lost parent or leader. */
   readonly isSuccessor: boolean
   readonly download: QueuedDownload | undefined
+  /** Since when peers may have waited for this download. It can inherit followers from an earlier leader. */
+  awaitedSinceMs: number
   /** The offset of the download when the role began. */
   readonly startOffset: number
   /** When the request began to wait for its first byte. */
@@ -95,6 +97,7 @@ export function beginRole(
     slots,
     isSuccessor,
     download,
+    awaitedSinceMs: Number.NEGATIVE_INFINITY,
     startOffset: offset,
     waitsSinceMs: known === undefined || hasStarted(known) ? nowMs : known.waitsSinceMs,
     grewMs: nowMs,

@@ -23,7 +23,7 @@ export type PeerDeps = Needs<'limits' | 'passing' | 'recentSizes' | 'verifiedCop
   TransferDeps
 
 /** Proxies a blob from its holders or from a shared download. If no peer serves it, the response is a 404. */
-export async function fromPeers(request: BlobRequest, services: PeerDeps): Promise<boolean> {
+export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetry = false): Promise<boolean> {
   const { exchange, found, rangeHeader, resume } = request
   const wanted = resume === undefined ? parseRange(rangeHeader) : ({ kind: 'span', ...resume.range } as const)
   if (wanted === 'unsatisfiable') {
@@ -31,11 +31,12 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps): Promi
     return true
   }
   const result = await transfer(request, services, wanted)
-  if (result.outcome === 'not-found' && found.flight === undefined && resume === undefined) {
+  if (result.outcome === 'not-found' && found.flight === undefined && resume === undefined && !isRetry) {
     // Nodes that lose the same holders share one download, instead of each falling back on its own.
     const lost = [...new Set(result.attempts.map(({ peer }) => peer.peerId))]
     const next = await claimAgain(exchange, services, request.name, found, lost)
-    if (next?.flight === 'follow') return fromPeers({ ...request, found: next }, services)
+    const isNew = next?.candidates.some(({ peer }) => !lost.includes(peer.peerId))
+    if (next !== undefined && isNew) return fromPeers({ ...request, found: next }, services, true)
   }
   const hasResponded =
     exchange.isRequeued || (result.outcome === 'disputed' && (await fromVerifiedCopy(request, services)))
