@@ -13,6 +13,9 @@ import { replace } from './replica/replace.ts'
 /** A change that needs more messages than this is announced as a bare checkpoint, and peers fetch the content. */
 const maxDeltasInRow = 4
 const retryMs = 5_000
+/** The interval between announcements of layers during flights. A steward knows a complete node for longer than this. */
+const flightGapMs = 3000
+const flightRecheckMs = 250
 
 /** Announces this node's inventories. It is their only writer and applies changes serially. */
 export class CatalogPublisher {
@@ -61,8 +64,15 @@ export class CatalogPublisher {
     this.#scheduled.add(mirrored)
     this.#context.timers.after(waitMs, () => {
       this.#scheduled.delete(mirrored)
-      this.#enqueue(mirrored, () => this.#announce(mirrored))
+      if (this.#canWait(mirrored, clock.monotonicMs() - sentMs)) this.schedule(mirrored, flightRecheckMs)
+      else this.#enqueue(mirrored, () => this.#announce(mirrored))
     })
+  }
+
+  /** In a rollout, every node would announce every layer separately, although the stewards already know who has it. */
+  #canWait({ pending }: MirroredRegistry, sinceSentMs: number): boolean {
+    if (sinceSentMs >= flightGapMs || this.#context.options.isInFlight?.() !== true) return false
+    return pending.values().every((element) => typeof element === 'string')
   }
 
   /** Moves to an epoch above `above`, a checkpoint that peers still hold from an earlier run of this node. */

@@ -77,6 +77,7 @@ export interface FlightsService extends Service {
   commitEarly(request: WaitingRequest): number | undefined
   /** Whether this node is downloading the blob, so that peers may read it here. */
   serves(key: FlightKey): boolean
+  hasRoles(): boolean
   note(note: FlightNote): Promise<void>
   memberChanged(change: MemberChange): void
   views(): FlightView[]
@@ -267,6 +268,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     },
     watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, clock.monotonicMs()),
     commitEarly: (request) => claimant.commitEarly(request),
+    hasRoles: () => claimant.roles.size > 0,
     serves: (key) => isEnabled(key.registry) && claimant.serves(key),
     async note({ registry, digest, parent, what, bytes }) {
       const key = { registry, digest }

@@ -137,6 +137,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       return preferConnected(all, new Set(host.connections().map(({ peerId }) => peerId)), isCatchingUp, rng)
     },
     filter,
+    isInFlight: (): boolean => flights.hasRoles(),
     isWithheld: (digest) => integrity.isWithheld(digest),
     dataDir: config.dataDir,
     memoryPath: join(config.dataDir, 'catalog'),

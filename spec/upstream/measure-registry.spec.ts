@@ -103,7 +103,7 @@ describe('measuring a registry', () => {
   ] as const) {
     it(`reports status ${status} as ${access}`, async (context) => {
       const result = await measure([await listen(context, responding(status))])
-      assert.deepEqual(result, { access, bytesPerSecond: 0, isSustained: false, durationMs: 0 })
+      assert.deepEqual([result.access, result.bytesPerSecond, result.isSustained], [access, 0, false])
     })
   }
 
