@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { appendFile, truncate } from 'node:fs/promises'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { PeerView } from '../../lib/core/ops-view.ts'
 import { createContainerdReader } from '../../lib/stores/containerd/blob-reader.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { eventually } from '../support/eventually.ts'
@@ -80,6 +81,19 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
     await lab.throttle(0, '2mbit')
     await lab.pull(1, image.name)
     assert.ok(lab.upstreamBytes() > 4 * mib, `${lab.upstreamBytes()} bytes came from the registry`)
+
+    const { starling } = lab.node(1)
+    const { avoided } = (await starling.ops<PeerView[]>('peers')).find(({ name }) => name === 'node-1') ?? {}
+    assert.ok(avoided !== undefined && ['slower-than-registry', 'unresponsive'].includes(avoided.cause))
+    assert.ok(Date.parse(avoided.until) > Date.parse(avoided.since))
+    const labels = `peer="node-1",cause="${avoided.cause}"`
+    assert.ok(((await starling.metric('starling_avoided_peer_seconds', labels)) ?? 0) > 0)
+    assert.ok((await starling.cli('peers')).stdout.includes(avoided.reason))
+    await lab.throttle(0, '10gbit')
+    const other = await lab.provide({ seed: 'explained', layerCount: 1, sizeBytes: 1000 })
+    assert.ok(
+      (await starling.cli('explain', other.name)).stdout.replace(/\s+/g, ' ').includes(avoided.reason),
+    )
   })
 
   it('succeeds on the first retry after corruption that the holder could not detect', async () => {

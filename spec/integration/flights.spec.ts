@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import type { PeerView } from '../../lib/core/ops-view.ts'
-import { defaultFlightSettings } from '../../lib/flights/planner/settings.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
@@ -109,7 +108,7 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
         (await flightsOf(leader)).some(({ digest, role }) => digest === big && role === 'lead')
       await eventually(async () => !(await isLeading()), {
         what: 'the leader resigns',
-        timeoutMs: defaultFlightSettings.ceilingMs / 2,
+        timeoutMs: 10_000,
       })
       const others = lab.nodes.filter((node) => node !== leader)
       for (const node of others) assert.equal(await pulls.get(node), 'pulled')
@@ -119,6 +118,21 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
       await leader.containerd.restart()
       await leader.starling.waitReady()
     }
+  })
+
+  it('is given up by a leader whose containerd stops responding', async () => {
+    const { name, image, big } = await newImage(lab, 16 * mib)
+    const pulls = lab.nodes.map(({ containerd }) => outcome(containerd.pull(name)))
+    const leader = await leaderOf(big, lab.nodes)
+    leader.containerd.pause()
+    try {
+      const hasResigned = async () => (await flightsOf(leader)).every(({ role }) => role !== 'lead')
+      await eventually(hasResigned, { what: 'the leader resigns', timeoutMs: 10_000 })
+    } finally {
+      leader.containerd.resume()
+    }
+    assert.deepEqual([...new Set(await Promise.all(pulls))], ['pulled'])
+    await rightEverywhere(lab.nodes, image)
   })
 
   for (const status of [429, 401]) {

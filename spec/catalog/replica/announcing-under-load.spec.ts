@@ -57,3 +57,29 @@ it('batches changes and skips the reminder only under high load', async () => {
   assert.equal(node.catalog.findHolders(registry, digestOf('flood'), 1).holders, 1)
   await node.catalog.stop()
 })
+
+it('batches layers during a flight, but announces a tag without delay', async () => {
+  const time = new ManualTime()
+  const node = makeNode({ clock: time.clock, timers: time.timers, isInFlight: () => true })
+  await node.catalog.start()
+  await node.catalog.applyStoreChange({ type: 'snapshot', images: [], blobs: [] })
+  await time.pass(5_000)
+  const deltas = () => node.published.filter(({ change }) => change !== undefined).length
+  const blobOf = (name: string) => ({
+    digest: digestOf(name),
+    sizeBytes: 1,
+    sources: [registry.split(':')[0] ?? ''],
+    children: undefined,
+  })
+  const before = deltas()
+  for (let layer = 0; layer < 10; layer++) {
+    await node.catalog.applyStoreChange({ type: 'blob-put', blob: blobOf(`layer ${layer}`) })
+    await time.pass(400)
+  }
+  assert.equal(deltas() - before, 2)
+  const image = { namespace: 'k8s.io', name: `${registry}/app:1`, target: digestOf('manifest') }
+  await node.catalog.applyStoreChange({ type: 'image-put', image, blobs: [blobOf('manifest')] })
+  await time.pass(400)
+  assert.equal(deltas() - before, 3)
+  await node.catalog.stop()
+})

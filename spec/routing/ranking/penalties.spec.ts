@@ -79,3 +79,30 @@ test('a registry that containerd has just downloaded from is used although Starl
   state.holders = ['holder']
   assert.equal(await sourceOf('second'), 'registry')
 })
+
+test('a new pull tries an unresponsive holder again, until it has failed two of them in a row', async () => {
+  const { report, sourceOf, beginPull } = pullingNode()
+  report('holder', 'stalled', 2000)
+  const sources: string[] = []
+  for (const layer of ['first', 'second', 'third']) {
+    report('holder', 'stalled', 2000)
+    assert.equal(await sourceOf(`before ${layer}`), 'registry')
+    await beginPull()
+    sources.push(await sourceOf(layer))
+  }
+  assert.deepEqual(sources, ['holder', 'holder', 'registry'])
+})
+
+test('a holder that was slow in one pull serves the next one if it has recovered, and is left again otherwise', async () => {
+  for (const [rate, expected] of [
+    [100 * megabyte, 'stayed'],
+    [megabyte / 4, 'left'],
+  ] as const) {
+    const { pull, wait, sourceOf, beginPull } = pullingNode()
+    assert.equal((await pull('holder', { rate: megabyte / 4 })).result, 'left')
+    await wait(2000)
+    await beginPull()
+    assert.equal(await sourceOf('next'), 'holder')
+    assert.equal((await pull('holder', { rate, blob: 'next', sizeBytes: 500 * megabyte })).result, expected)
+  }
+})

@@ -222,6 +222,14 @@ export function pullingNode(options: NodeOptions = {}) {
 
   return {
     ...{ state, judge, wait, lookup, pull },
+    /** Containerd's first request of a pull. */
+    beginPull: () =>
+      control.lookup({
+        registry,
+        target: { kind: 'tag', repository, tag: '1' },
+        fromPeer: false,
+        head: true,
+      }),
     /** `registry`, or the names of the candidates with reserves in parentheses. */
     async sourceOf(blob: string, sizeBytes?: number): Promise<string> {
       const answer = await lookup(blob, sizeBytes)
