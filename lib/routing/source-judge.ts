@@ -234,8 +234,7 @@ export class SourceJudge implements SourceModel {
     const { registries } = this.sources
     const repository = registries.repository(blob)
     const access = repository.access(this.#nowMs)
-    const penalties = peers.map((peerId) => this.penaltyOf(peerId))
-    if (penalties.some((penalty) => penalty?.cause !== 'unresponsive')) {
+    if (peers.some((peerId) => this.penaltyOf(peerId)?.cause !== 'unresponsive')) {
       const check =
         repository.largest && this.sources.checkAccess({ ...blob, ...repository.largest }, this.#nowMs)
       if (check !== undefined) this.#probe(check)
@@ -243,7 +242,9 @@ export class SourceJudge implements SourceModel {
     }
     // Containerd may reach the registry through a proxy that Starling does not know.
     const { deliveredAtMs } = registries.registry(blob.registry)
-    if (penalties.every((penalty) => deliveredAtMs > (penalty?.sinceMs ?? 0))) return true
+    const failsSinceMs = (peerId: PeerId) =>
+      this.sources.peers.find(peerId)?.silence?.firstMs ?? this.penaltyOf(peerId)?.sinceMs ?? 0
+    if (peers.every((peerId) => deliveredAtMs > failsSinceMs(peerId))) return true
     if (access === 'absent') return false
     if (await this.#options.isReachable(blob.registry)) return true
     // Otherwise each layer would wait for the probe's timeout.

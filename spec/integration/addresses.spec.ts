@@ -71,7 +71,7 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
     })
   })
 
-  it('holders behind a firewall are skipped, and status reports that no peer serves blobs', async () => {
+  it('holders behind a firewall are avoided and reported, but remain the last resort without a registry', async () => {
     await using network = await namespaceNetwork(3)
     await withCluster({ nodes: 3, network, configure: plain }, async ({ nodes, node }) => {
       const image = await offer(node(0), nodes)
@@ -82,16 +82,13 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
           'table inet closed { chain c { type filter hook input priority 0; tcp dport 6443 drop; }; }'
         await inside(network, index, 'nft', rules)
       }
-      const asked = async () => {
-        const beganMs = performance.now()
-        const { status, body } = await node(2).fetch(
-          `/v2/app/blobs/${image.layers[0]?.digest}?ns=registry.test`,
-        )
-        return { status, text: String(body), ms: performance.now() - beganMs }
+      const asked = () => node(2).fetch(`/v2/app/blobs/${image.layers[0]?.digest}?ns=registry.test`)
+      const areUnresponsive = async () => {
+        assert.equal((await asked()).status, 404)
+        const peers = await node(2).ops<PeerView[]>('peers')
+        return peers.every(({ self, avoided }) => self || avoided?.cause === 'unresponsive')
       }
-      await eventually(async () => /does not respond/.test((await asked()).text), { timeoutMs: withinMs })
-      const again = await asked()
-      assert.ok(again.status === 404 && again.ms < 500, `${again.status} after ${again.ms} ms`)
+      await eventually(areUnresponsive, { timeoutMs: withinMs })
       const { problems } = await node(2).ops<StatusView>('status')
       assert.match(
         problems.join(),
@@ -99,7 +96,7 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
       )
 
       for (const index of [0, 1]) await inside(network, index, 'nft', 'delete table inet closed')
-      await eventually(async () => (await asked()).status === 200, { timeoutMs: withinMs, intervalMs: 500 })
+      assert.equal((await asked()).status, 200)
       assert.doesNotMatch((await node(2).ops<StatusView>('status')).problems.join(), /no peer serves blobs/)
     })
   })

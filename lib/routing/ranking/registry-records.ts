@@ -100,7 +100,13 @@ export class RegistryRecords {
   /** A peer has supplied a part of the blob. */
   mixed(digest: Digest): void {
     const download = this.#downloads.peek(digest)
-    if (download !== undefined) download.isMixed = true
+    if (download !== undefined) Object.assign(download, { isMixed: true, source: 'peers' })
+  }
+
+  /** A peer has not responded. Unless another one supplies data, the blob will come from the registry. */
+  unserved(digest: Digest, nowMs: number): void {
+    const download = this.#downloads.peek(digest)
+    if (download?.source === 'peers') Object.assign(download, { source: 'registry', startedMs: nowMs })
   }
 
   stored(digest: Digest, sizeBytes: number, nowMs: number): void {

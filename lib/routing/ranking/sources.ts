@@ -70,6 +70,7 @@ export class Sources {
   finished(report: TransferReport, timeoutMs: number, nowMs: number): void {
     const { peerId, rest } = report
     if (rest !== undefined) this.#count({ peerId, ...rest }, !rest.isParent, nowMs)
+    if (rest !== undefined && report.outcome === 'unreachable') this.registries.unserved(rest.digest, nowMs)
     this.peers.finished(report, timeoutMs, nowMs)
   }
 

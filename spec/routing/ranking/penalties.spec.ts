@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 import { idOf, megabyte, pullingNode } from './pulling-node.ts'
 
 const { penaltyMs, maxPenaltyMs, forgetMs } = sourcePolicy
@@ -104,5 +105,21 @@ test('a holder that was slow in one pull serves the next one if it has recovered
     await beginPull()
     assert.equal(await sourceOf('next'), 'holder')
     assert.equal((await pull('holder', { rate, blob: 'next', sizeBytes: 500 * megabyte })).result, expected)
+  }
+})
+
+test('a manifest that arrives after its holder timed out shows that containerd reaches the registry', async () => {
+  for (const [bytes, expected] of [
+    [0, 'registry'],
+    [2000, 'holder'],
+  ] as const) {
+    const { report, sourceOf, store, wait } = pullingNode({ isReachable: false })
+    const rest = { digest: fakeDigest('manifest'), bytes: 0, waitedMs: 2000, isParent: false }
+    assert.equal(await sourceOf('manifest', 2000), 'holder')
+    for (let attempt = 0; attempt < 2; attempt++) report('holder', 'unreachable', 2000, { rest })
+    if (bytes > 0) report('parent', 'complete', 10, { bytes, rest: { ...rest, bytes } })
+    await wait(100)
+    store('manifest', 2000)
+    assert.equal(await sourceOf('layer'), expected)
   }
 })
