@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { after, before, describe, it } from 'node:test'
+import type { PeerView } from '../../lib/core/ops-view.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import type { CuttableNetwork } from '../support/cluster/network.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
+import { eventually } from '../support/eventually.ts'
 import { faults } from './transfer/faults.ts'
 import { giveBlob, type SharedBlob } from './transfer/shared-blob.ts'
 import { type Front, startFront } from './transfer/start-front.ts'
@@ -99,6 +101,11 @@ describe('a blob of 128 MiB from four holders', { skip: skipWithoutNamespaces() 
     await waitHolders([requester()], blob.digest, nodes, 30_000)
   }
 
+  async function waitUntilNoneIsAvoided(): Promise<void> {
+    const isClear = async () => (await requester().ops<PeerView[]>('peers')).every(({ avoided }) => !avoided)
+    await eventually(isClear, { what: 'the penalties have ended', timeoutMs: 70_000 })
+  }
+
   before(async () => {
     network = await namespaceNetwork(holderCount + 1, { rate })
     cluster = await createCluster({ nodes: holderCount + 1, network })
@@ -118,6 +125,7 @@ describe('a blob of 128 MiB from four holders', { skip: skipWithoutNamespaces() 
     const hit = await pullsWell([0.15, spoil(0)], [0.4, spoil(1)], [0.65, spoil(2)])
     assert.ok(hit.every(({ spoiled }) => spoiled > 0))
     await mend()
+    await waitUntilNoneIsAvoided()
   })
 
   it('arrives intact when one holder slows down, one is paused, one is cut off, and the first is killed', async () => {
