@@ -87,7 +87,7 @@ export class SourceJudge implements SourceModel {
       const candidates = ordered.map((member, index): Candidate => {
         const { peerId, zone } = member.record
         if (index === 0 || this.isHealthyAndNear(peerId)) return this.#candidate(member)
-        const isWitness = zone === ordered[0]?.record.zone && this.penaltyOf(peerId) === undefined
+        const isWitness = zone === ordered[0]?.record.zone && !this.isSkipped(peerId)
         return { ...this.#candidate(member), isReserve: true, ...(isWitness && { isWitness }) }
       })
       return { candidates, holders }

@@ -53,7 +53,7 @@ export function peerViewer(sources: ViewSources): (member: Member) => PeerView {
   const connected = new Set(sources.connector.connections().map((connection) => connection.peerId))
   return (member) => {
     const quarantine = kept.get(member.record.peerId)
-    const avoided = sources.avoidedOf?.(member.record.peerId)
+    const avoided = quarantine === undefined ? sources.avoidedOf?.(member.record.peerId) : undefined
     const flying = flights.get(member.record.name)
     return {
       ...peerView(member, sources, connected),
