@@ -124,8 +124,7 @@ export class Claimant {
   #shouldYield(role: OwnRole, nowMs: number): boolean {
     const { key, download } = role
     if (download === undefined || hasStarted(role) || !this.#queue.canRequeue(key, download)) return false
-    const afterMs = this.#settings.yieldAfterMs[this.#queue.count(key, download)]
-    return afterMs !== undefined && nowMs - role.waitsSinceMs >= afterMs
+    return this.#queue.count(key, download) === 0 && nowMs - role.waitsSinceMs >= this.#settings.yieldAfterMs
   }
 
   step(event: ClaimantEvent, nowMs: number): ClaimantEffect[] {
