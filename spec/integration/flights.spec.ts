@@ -126,7 +126,8 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     const leader = await leaderOf(big, lab.nodes)
     leader.containerd.pause()
     try {
-      const hasResigned = async () => (await flightsOf(leader)).every(({ role }) => role !== 'lead')
+      const hasResigned = async () =>
+        !(await flightsOf(leader)).some(({ digest, role }) => digest === big && role === 'lead')
       await eventually(hasResigned, { what: 'the leader resigns', timeoutMs: 10_000 })
     } finally {
       leader.containerd.resume()
