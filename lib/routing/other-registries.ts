@@ -43,8 +43,10 @@ export function findInOtherRegistries(
     for (const candidate of candidatesFor(other, digest)) {
       const { peerId } = candidate.peer
       const guards = privates.guards(other)
-      // Of a peer's names, prefer one that it cannot refuse.
-      if (!enforcesRules(peerId, guards, membership) || (guards && candidates.has(peerId))) continue
+      if (!enforcesRules(peerId, guards, membership)) continue
+      // A peer may hold the digest under several registries. One without access rules is preferred, because the peer
+      // cannot deny a request for it.
+      if (guards && candidates.has(peerId)) continue
       candidates.set(peerId, {
         ...candidate,
         peer: { ...candidate.peer, heldAs: { registry: other, repository } },

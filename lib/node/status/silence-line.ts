@@ -6,7 +6,7 @@ const maxNamed = 3
 
 /** Describes the live peers whose registry port fails, if there are any. */
 export function silenceLine(
-  { peers, nobody }: SilenceView,
+  { peers, hasNoResponse }: SilenceView,
   membership: Pick<MembershipService, 'get'>,
 ): string | undefined {
   const live = peers.flatMap((peer) => {
@@ -18,6 +18,6 @@ export function silenceLine(
   const more = live.length > maxNamed ? ` and ${live.length - maxNamed} more` : ''
   const closed = live.filter(({ isReached }) => !isReached).map(({ record }) => record.registryPort)
   const hint = closed.length > 0 ? `; open TCP ${[...new Set(closed)].join(' and ')} between the nodes` : ''
-  const what = nobody ? 'no peer serves blobs to this node' : 'some peers serve no blobs to this node'
+  const what = hasNoResponse ? 'no peer serves blobs to this node' : 'some peers serve no blobs to this node'
   return `${what}: ${named.join(', ')}${more}${hint}`
 }

@@ -22,7 +22,7 @@ export interface SilentPeer {
 export interface SilenceView {
   readonly peers: readonly SilentPeer[]
   /** No peer has responded since the last failure. */
-  readonly nobody: boolean
+  readonly hasNoResponse: boolean
 }
 
 /** Everything that this node knows about one peer as a source, from all threads. */
@@ -146,7 +146,7 @@ export class PeerRecords {
         ({ firstMs, lastMs }) => lastMs - firstMs >= minSilenceMs && nowMs - lastMs < sourcePolicy.forgetMs,
       )
       .map(({ peerId, reason, isReached }) => ({ peerId, reason, isReached }))
-    return { peers, nobody: this.#hasFailedSinceResponse && peers.length > 0 }
+    return { peers, hasNoResponse: this.#hasFailedSinceResponse && peers.length > 0 }
   }
 }
 

@@ -54,12 +54,12 @@ describe('a peer with an unreachable registry port', () => {
   it('is reported with its error, and the view shows when no peer responds', async () => {
     const { timeOut, respond, view, wait } = setUp()
     timeOut('a')
-    assert.deepEqual(view(), { peers: [], nobody: false }, 'one failure can be a restart')
+    assert.deepEqual(view(), { peers: [], hasNoResponse: false }, 'one failure can be a restart')
     timeOut('a')
     const peers = [{ peerId: idOf('a'), reason: 'no connection', isReached: false }]
-    assert.deepEqual(view(), { peers, nobody: true })
+    assert.deepEqual(view(), { peers, hasNoResponse: true })
     respond('b')
-    assert.deepEqual(view(), { peers, nobody: false })
+    assert.deepEqual(view(), { peers, hasNoResponse: false })
     await wait(sourcePolicy.forgetMs)
     assert.deepEqual(view().peers, [])
   })
