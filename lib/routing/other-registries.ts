@@ -3,8 +3,7 @@ import { type Digest, digestHex } from '../core/digest.ts'
 import type { Candidate, LookupAnswer, LookupQuery } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { PrivateImages } from './private-images.ts'
-
-const maxCandidates = 8
+import { maxCandidates } from './ranking/order-candidates.ts'
 
 export interface OtherRegistriesOptions {
   readonly catalog: Pick<CatalogService, 'registries' | 'hasLocal'>
@@ -40,9 +39,9 @@ export function findInOtherRegistries(
   for (const other of catalog.registries()) {
     if (other === registry) continue
     local ||= catalog.hasLocal(other, digest) && privates.canServe(other, repository, digest)
+    const guards = privates.guards(other)
     for (const candidate of candidatesFor(other, digest)) {
       const { peerId } = candidate.peer
-      const guards = privates.guards(other)
       if (!enforcesRules(peerId, guards, membership)) continue
       // A peer may hold the digest under several registries. One without access rules is preferred, because the peer
       // cannot deny a request for it.

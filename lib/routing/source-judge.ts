@@ -21,12 +21,10 @@ import type { Clock, Logger, Metrics, Rng } from '../core/ports.ts'
 import type { SourceModel } from '../flights/planner/claimant-events.ts'
 import type { LastSeen } from './last-seen.ts'
 import type { QuarantineService } from './quarantine/service.ts'
-import { orderCandidates } from './ranking/order-candidates.ts'
+import { maxCandidates, orderCandidates } from './ranking/order-candidates.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { Sources } from './ranking/sources.ts'
 
-/** How many holders one request may try, at most. */
-const maxCandidates = 8
 /** Samples of holders grow by this factor until one includes this node's zone. */
 const sampleGrowth = 8
 /** A longer round trip is a fault, not a distance. */

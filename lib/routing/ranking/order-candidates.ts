@@ -1,5 +1,8 @@
 import type { Rng } from '../../core/ports.ts'
 
+/** How many holders one request may try, at most. */
+export const maxCandidates = 8
+
 /** The standing of one holder. */
 export interface Standing {
   readonly isNear: boolean
