@@ -28,6 +28,7 @@ export type {
   WhereView,
 } from './core/ops-view.ts'
 export type { Logger } from './core/ports.ts'
+export type { Problem, ProblemCode } from './core/problems.ts'
 export { type RunningNode, startNode } from './node/node.ts'
 export { createLogger } from './system/logger.ts'
 export { version } from './system/version.ts'

@@ -10,13 +10,15 @@ import type { RegistriesPlan } from '../config/registries-file.ts'
 import { containerdCheck, hostsFolderOf } from '../containerd-config/containerd-check.ts'
 import { firstReadable } from '../containerd-config/containerd-files.ts'
 import { knowsReferrers } from '../containerd-config/running-containerd.ts'
-import { type CheckLine, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
+import { type CheckLine, finding, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { CredentialSet } from '../core/credentials.ts'
 import { describeError } from '../core/errors.ts'
+import type { StatusView } from '../core/ops-view.ts'
+import type { CodeOf } from '../core/problems.ts'
 import { ownEndpoints } from '../network/addresses.ts'
 import { machineAddresses } from '../network/machine-addresses.ts'
-import { diskLines, diskSpaceOf } from '../node/disk-watch.ts'
+import { diskProblems, diskSpaceOf } from '../node/disk-watch.ts'
 import { mirrorCertificateFault } from '../node/status/mirror-certificate.ts'
 import { certificatesOf } from '../node/status/node-status.ts'
 import { isJoinedConfig, readSharedRegistries } from '../supervisor/shared-registries.ts'
@@ -58,18 +60,31 @@ export interface CheckOptions {
 
 const maxAskedRegistries = 16
 
+/** The problem that an exception in each check indicates. */
+const failureCodes: Readonly<Record<string, CodeOf<'error'>>> = {
+  certificates: 'CERTIFICATE_INVALID',
+  content: 'STORE_UNAVAILABLE',
+  'hosts.toml': 'HOSTS_BROKEN',
+  containerd: 'CONTAINERD_CONFIG_INVALID',
+}
+
 /** Checks everything that a node needs to share images, without changing anything. Each probe times out after 3 s. */
 export async function checkNode(config: NodeConfig, options: CheckOptions): Promise<CheckLine[]> {
   const lines: CheckLine[] = []
   const look = async (what: string, act: () => Promise<Verdict | readonly CheckLine[]>) => {
-    const found = await act().catch((error: unknown) => wrong(describeError(error)))
+    const found = await act().catch((error: unknown) =>
+      wrong(failureCodes[what] ?? 'CHECK_FAILED', describeError(error)),
+    )
     if ('verdict' in found) lines.push({ what, ...found })
     else lines.push(...found)
   }
   let credentials: CredentialSet | undefined
   await look('certificates', async () => {
     if (isJoinedConfig(config) && (await isAbsent(config.trust.psk)))
-      return warning('no certificates yet: the node generates them or gets them from a server when it starts')
+      return warning(
+        'CERTIFICATE_MISSING',
+        'no certificates yet: the node generates them or gets them from a server when it starts',
+      )
     // The node keeps using its last valid copy, so only the kubelet's own files show a failed renewal.
     if (config.trustKubelet !== undefined)
       await readKubeletFiles(config.trustKubelet, config.node.name, options.nowMs)
@@ -97,13 +112,16 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   })
   await look('disk', () => diskCheck(config.dataDir, contentPath))
   const registries = await readSharedRegistries(config).catch((error: unknown) => {
-    lines.push({ what: 'registries.yaml', ...wrong(describeError(error)) })
+    lines.push({ what: 'registries.yaml', ...wrong('CONFIG_REJECTED', describeError(error)) })
     return undefined
   })
   if (registries !== undefined) {
     await look('hosts.toml', () => hostsLines(config, registries))
     await look('registries.yaml', async () =>
-      registries.warnings.map((error) => ({ what: 'registries.yaml', ...warning(error.format()) })),
+      registries.warnings.map((error) => ({
+        what: 'registries.yaml',
+        ...warning('CONFIG_INEFFECTIVE', error.format()),
+      })),
     )
     await look('tags', () => tagLines(config, registries))
     await look('private', () => privateLines(config, registries, options.ops, node?.status))
@@ -122,7 +140,18 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
     const told = containerd?.filter(({ what }) => !['certificates', 'content', 'hosts.toml'].includes(what))
     await look('containerd', async () => told ?? (await containerdCheck(place)))
   }
-  return lines
+  return node === undefined ? lines : [...lines, ...remainingProblems(node.status, lines)]
+}
+
+/** The running node's problems that no check has covered. */
+function remainingProblems(
+  { problemDetails = [], containerd = [] }: StatusView,
+  lines: readonly CheckLine[],
+) {
+  const covered = new Set([...lines, ...containerd].map(({ code }) => code))
+  return problemDetails
+    .filter(({ code }) => !covered.has(code))
+    .map(({ code, message }) => ({ what: 'status', ...finding(code, message) }))
 }
 
 async function nodeLines(
@@ -138,14 +167,17 @@ async function nodeLines(
     const joinsThroughServer = config.bootstrap.length === 0 && isJoinedConfig(config)
     const others = joinsThroughServer ? undefined : bootstrapVerdict(await bootstrapFacts(config))
     return [
-      { what: 'node', ...warning(String(asked)) },
+      { what: 'node', ...warning('NODE_NOT_RUNNING', String(asked)) },
       ...ports,
       ...(others === undefined ? [] : [{ what: 'other nodes', ...others }]),
     ]
   }
-  const { sharing, contacts = [] } = node.status
+  const { sharing, contacts = [], problemDetails = [] } = node.status
+  const codeOf = (text: string) => problemDetails.find(({ message }) => message === text)?.code
   const { active, reason } = sharing
-  const state = active ? ok(`the node is running and ${reason}`) : warning(reason)
+  const state = active
+    ? ok(`the node is running and ${reason}`)
+    : finding(codeOf(reason) ?? 'SHARING_OFF', reason)
   if (!active) return [{ what: 'node', ...state }, ...ports]
   const peers = await peerFacts(node.peers, credentials, ownEndpoints(config.p2p.listen, machineAddresses()))
   return [
@@ -153,7 +185,9 @@ async function nodeLines(
     ...ports,
     ...contacts.map((detail) => ({
       what: 'other nodes',
-      ...(peers.length > 0 ? warning(detail) : wrong(detail)),
+      ...finding(codeOf(detail) ?? 'PEER_DOWN', detail),
+      // Trouble with one peer fails the check only if no other peer is left.
+      verdict: peers.length > 0 ? ('warning' as const) : ('wrong' as const),
     })),
     ...(peers.length === 0 && contacts.length > 0
       ? []
@@ -163,15 +197,15 @@ async function nodeLines(
   ]
 }
 
-/** Returns warnings only for disks that are nearly full. */
+/** Returns lines only for disks that are nearly full. */
 async function diskCheck(dataDir: string, contentPath: string | undefined): Promise<CheckLine[]> {
   const rooms = [
     await diskSpaceOf({ disk: 'data', path: dataDir }),
     contentPath === undefined ? undefined : await diskSpaceOf({ disk: 'content', path: contentPath }),
   ]
-  return diskLines(rooms.flatMap((room) => room ?? [])).map((detail) => ({
+  return diskProblems(rooms.flatMap((room) => room ?? [])).map(({ code, message }) => ({
     what: 'disk',
-    ...warning(detail),
+    ...finding(code, message),
   }))
 }
 
@@ -184,23 +218,23 @@ async function hostsLines(config: NodeConfig, registries: RegistriesPlan): Promi
   const isOutdated = result.changes.length > 0 || result.refused.length > 0
   const refused = isOutdated ? await refusedPulls(config.certsDir, registries) : undefined
   // The notes already cover files that Starling does not manage.
-  const verdict = refused === undefined || refused.isForeign ? hostsVerdict(result) : wrong(refused.reason)
+  const verdict =
+    refused === undefined || refused.isForeign ? hostsVerdict(result) : wrong('HOSTS_BROKEN', refused.reason)
   return [
     { what: 'hosts.toml', ...verdict },
     ...notes.map(({ verdict, error }) => ({
       what: error.position?.file === registries.file ? 'registries.yaml' : 'hosts.toml',
-      verdict,
-      detail: error.format(),
+      ...finding(verdict === 'wrong' ? 'HOSTS_BROKEN' : 'CONFIG_INEFFECTIVE', error.format()),
     })),
   ]
 }
 
 function hostsVerdict({ changes, refused, certsDir }: ConfigureResult): Verdict {
   const [first] = refused
-  if (first !== undefined) return wrong(`${first.folder}: ${first.reason}; ${first.hint}`)
+  if (first !== undefined) return wrong('HOSTS_BROKEN', `${first.folder}: ${first.reason}; ${first.hint}`)
   if (changes.length === 0) return ok(`${certsDir} is up to date`)
   const files = changes.length === 1 ? '1 file' : `${changes.length} files`
-  return wrong(`${certsDir} is out of date, ${files} would change; run starling configure`)
+  return wrong('HOSTS_OUTDATED', `${certsDir} is out of date, ${files} would change; run starling configure`)
 }
 
 async function rancherCheck(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {

@@ -20,6 +20,6 @@ export function exclusionLines(
     const right = isWhole ? rest : `${hub}${rest.slice(1)}`
     if (right === pattern) return []
     const detail = `${pattern} matches nothing, because references look like docker.io/library/nginx:1.27: write ${right}`
-    return [{ what: 'excludeReferences', ...warning(detail) }]
+    return [{ what: 'excludeReferences', ...warning('CONFIG_INEFFECTIVE', detail) }]
   })
 }

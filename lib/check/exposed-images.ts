@@ -54,6 +54,7 @@ export async function exposedImagesVerdict(
   })
   if (exposed.length === 0) return undefined
   return warning(
+    'PRIVATE_EXPOSED',
     `any pod can pull ${someOf(exposed.sort(), 3)} from the cluster, although the registry requires credentials; set private to auto, or list these images in it`,
   )
 }

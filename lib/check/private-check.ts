@@ -6,6 +6,7 @@ import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { isDigest } from '../core/digest.ts'
 import type { ImageView, StatusView } from '../core/ops-view.ts'
+import { privateProblemCodes } from '../core/private-problem.ts'
 import { withoutPassword } from '../core/secret-text.ts'
 import type { AskedHost } from '../upstream/anonymous-request.ts'
 import { pingRegistry, probeAnyAnonymously } from '../upstream/ask-openly.ts'
@@ -31,11 +32,17 @@ export async function privateLines(
   // Under "*", only the running node knows which registries are in use.
   const inUse = status?.registries.map(({ registry }) => registry) ?? []
   const names = new Set(isAuto ? [...registries.mirrors.names, ...inUse] : images)
-  const verdicts = status?.privateProblems?.map(({ detail }) => warning(detail)) ?? []
+  const verdicts =
+    status?.privateProblems?.map(({ reason, detail }) => warning(privateProblemCodes[reason], detail)) ?? []
   await forEachBounded(names, concurrency, async (name) => {
     const [registry = ''] = name.split('/')
     if (!isMirrored(registries.mirrors, registry)) {
-      verdicts.push(warning(`${name} is not mirrored: correct it, or add ${registry} to ${registries.file}`))
+      verdicts.push(
+        warning(
+          'PRIVATE_ENTRY_UNMATCHED',
+          `${name} is not mirrored: correct it, or add ${registry} to ${registries.file}`,
+        ),
+      )
       return
     }
     const hosts = await tagHosts(config, registries, registry)
@@ -46,15 +53,21 @@ export async function privateLines(
   const exposed = await exposedImagesVerdict(config, registries, ops)
   if (exposed !== undefined) verdicts.push(exposed)
   if (isAuto && names.size === 0)
-    verdicts.push(warning('private is auto, but no registry is in use yet; check again after the first pull'))
+    verdicts.push(
+      warning(
+        'PRIVATE_UNVERIFIED',
+        'private is auto, but no registry is in use yet; check again after the first pull',
+      ),
+    )
   if (names.size > 0 && config.registry.plainListen !== undefined)
     verdicts.push(
       warning(
+        'PRIVATE_NOT_SERVED',
         'registry.plainListen serves no private images, so its clients download them from the registry',
       ),
     )
   const proxy = status === undefined ? ignoredProxyProblem(process.env, process.versions.node) : undefined
-  if (proxy !== undefined) verdicts.push(warning(proxy))
+  if (proxy !== undefined) verdicts.push(warning('PROXY_IGNORED', proxy))
   verdicts.sort((a, b) => (a.detail < b.detail ? -1 : 1))
   return [...verdicts.map((verdict) => ({ what, ...verdict })), ...redirectLines(config)]
 }
@@ -62,18 +75,20 @@ export async function privateLines(
 function redirectLines({ transfer }: NodeConfig): CheckLine[] {
   if (transfer === undefined || transfer.mode === 'proxy') return []
   const detail = `transfer.mode is ${transfer.mode}: containerd connects directly to peers, so a compromised peer can redirect it and obtain pull credentials for any registry that private does not cover; set transfer.mode to proxy to prevent this`
-  return [{ what: 'transfer.mode', ...warning(detail) }]
+  return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
 }
 
 async function autoVerdict(registry: string, hosts: readonly AskedHost[]): Promise<Verdict> {
   if (hosts.length === 0)
     return warning(
+      'PRIVATE_EXPOSED',
       `any pod can pull images of ${registry}: containerd has no upstream endpoint to authorize pulls`,
     )
   const { bypass, failure } = await probe(registry, hosts, undefined)
-  if (bypass !== undefined) return warning(bypassDetail(registry, bypass))
+  if (bypass !== undefined) return warning('PRIVATE_EXPOSED', bypassDetail(registry, bypass))
   if (failure === undefined) return ok(`${registry} determines which of its images are public`)
   return warning(
+    'PRIVATE_UNVERIFIED',
     `cannot query ${registry} (${failure}), so images pulled from it are private unless already known to be public; outside an air gap, ${networkAdvice}`,
   )
 }
@@ -86,16 +101,22 @@ async function entryVerdict(
 ): Promise<Verdict> {
   if (hosts.length === 0) {
     return wrong(
+      'PRIVATE_UNENFORCEABLE',
       `every pull of ${name} fails: containerd has no upstream endpoint to authorize it; turn off disable-default-registry-endpoint, or remove ${name} from private`,
     )
   }
   const { items } = await ops.listImages({ search: name, limit: maxImages }).catch(() => ({ items: [] }))
   const image = items.find((item) => `${item.registry}/${item.repository}/`.startsWith(`${name}/`))
   const { bypass, failure, isOpen } = await probe(registry, hosts, image)
-  if (bypass !== undefined) return wrong(bypassDetail(name, bypass))
-  if (isOpen) return warning(`${registry} requires no credentials, so any pod can pull images of ${name}`)
+  if (bypass !== undefined) return wrong('PRIVATE_UNENFORCEABLE', bypassDetail(name, bypass))
+  if (isOpen)
+    return warning(
+      'PRIVATE_EXPOSED',
+      `${registry} requires no credentials, so any pod can pull images of ${name}`,
+    )
   if (failure !== undefined)
     return warning(
+      'PRIVATE_UNVERIFIED',
       `cannot query ${registry} (${failure}); check the spelling of ${name} in private, or ${networkAdvice}`,
     )
   return ok(

@@ -21,6 +21,7 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
   const lines: CheckLine[] = unknown.map((name) => ({
     what,
     ...warning(
+      'CONFIG_INEFFECTIVE',
       `resolveTags names ${name}, which is not mirrored: correct it, or add it under ${sectionToChange('mirrors', registries.file)}`,
     ),
   }))
@@ -28,7 +29,7 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
     const sources = await tagSources(config, registries, registry)
     if (sources.length === 0) {
       const detail = `${registry}: peers resolve tags, because containerd has no upstream endpoint; resolveTags: fresh has no effect`
-      lines.push({ what, ...warning(detail) })
+      lines.push({ what, ...warning('CONFIG_INEFFECTIVE', detail) })
       return
     }
     const problems = await Promise.all(sources.map(probeUpstream))
@@ -37,7 +38,10 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
       what,
       ...(problems.includes(undefined)
         ? ok(`${registry} resolves tags, and peers take over while it is unreachable`)
-        : warning(`${registry} cannot be reached from here, so peers resolve its tags: ${problem}`)),
+        : warning(
+            'REGISTRY_UNREACHABLE',
+            `${registry} cannot be reached from here, so peers resolve its tags: ${problem}`,
+          )),
     })
   })
   if (wildcard && resolveTagsOf(config, '*') === 'fresh') {

@@ -18,7 +18,10 @@ export function certificatesVerdict(
   const named = soon.map(
     ({ name, notAfterMs }) => `${name} in ${Math.floor((notAfterMs - nowMs) / dayMs)} days`,
   )
-  return warning(`certificates expire soon: ${named.join(', ')}; starling status shows how to renew them`)
+  return warning(
+    'CERTIFICATE_EXPIRING',
+    `certificates expire soon: ${named.join(', ')}; starling status shows how to renew them`,
+  )
 }
 
 export interface PortFacts {
@@ -43,19 +46,31 @@ export function portVerdict({ endpoint, transport, own, bindError, nodeRuns }: P
   switch (bindError) {
     case undefined:
       return nodeRuns
-        ? warning(`${place} is free, but the running node does not listen there; see starling status`)
+        ? warning(
+            'PORT_NOT_LISTENING',
+            `${place} is free, but the running node does not listen there; see starling status`,
+          )
         : ok(`${place} is free`)
     case 'EADDRINUSE': {
       const hint = strangers[endpoint.port]
       const who = hint === undefined ? '' : ` (${hint})`
-      return wrong(`${place} is taken by another program${who}; stop that program, or choose another port`)
+      return wrong(
+        'PORT_UNAVAILABLE',
+        `${place} is taken by another program${who}; stop that program, or choose another port`,
+      )
     }
     case 'EADDRNOTAVAIL':
-      return wrong(`${place}: this machine does not have the address; correct listen in config.yaml`)
+      return wrong(
+        'PORT_UNAVAILABLE',
+        `${place}: this machine does not have the address; correct listen in config.yaml`,
+      )
     case 'EACCES':
-      return wrong(`${place} requires privileges; run as root or choose a port above 1023`)
+      return wrong(
+        'PORT_UNAVAILABLE',
+        `${place} requires privileges; run as root or choose a port above 1023`,
+      )
     default:
-      return wrong(`${place} cannot be used (${bindError})`)
+      return wrong('PORT_UNAVAILABLE', `${place} cannot be used (${bindError})`)
   }
 }
 
@@ -73,14 +88,15 @@ export interface PeerFacts {
 export function peersVerdict(peers: readonly PeerFacts[], hasBootstrap: boolean): Verdict {
   if (peers.length === 0) {
     return hasBootstrap
-      ? wrong('no peer has responded yet; check that bootstrap lists running nodes')
-      : warning('no peer is known, and bootstrap is empty; list some nodes there')
+      ? wrong('NO_PEERS', 'no peer has responded yet; check that bootstrap lists running nodes')
+      : warning('BOOTSTRAP_INCOMPLETE', 'no peer is known, and bootstrap is empty; list some nodes there')
   }
   const problems = peers.flatMap(({ name, p2pProblem, registryProblem }) => [
     ...(p2pProblem === undefined ? [] : [`p2p of ${name}: ${p2pProblem}`]),
     ...(registryProblem === undefined ? [] : [`registry of ${name}: ${registryProblem}`]),
   ])
-  if (problems.length > 0) return wrong(`${someOf(problems)}; open these ports between the nodes`)
+  if (problems.length > 0)
+    return wrong('PEER_PORT_BLOCKED', `${someOf(problems)}; open these ports between the nodes`)
   return ok(`${peers.length} ${peers.length === 1 ? 'node responds' : 'nodes respond'} on both ports`)
 }
 
@@ -97,20 +113,24 @@ export function serversVerdict(targets: readonly ReachFacts[]): Verdict {
   if (problems.length === 0) return ok('all servers accept connections')
   return problems.length === targets.length
     ? wrong(
+        'SERVERS_UNREACHABLE',
         `no server responds: ${someOf(problems)}; nodes cannot join or renew certificates: start a server, and allow these TCP ports in the firewall`,
       )
-    : warning(`some servers do not respond: ${someOf(problems)}`)
+    : warning('SERVER_DOWN', `some servers do not respond: ${someOf(problems)}`)
 }
 
 /** Replaces `peersVerdict` while no local node is running. */
 export function bootstrapVerdict(targets: readonly ReachFacts[]): Verdict {
   if (targets.length === 0)
-    return warning('bootstrap is empty, so this node cannot discover peers; list some nodes there')
+    return warning(
+      'BOOTSTRAP_INCOMPLETE',
+      'bootstrap is empty, so this node cannot discover peers; list some nodes there',
+    )
   const problems = problemsOf(targets)
   if (problems.length === 0) return ok('all bootstrap nodes accept connections')
   return problems.length === targets.length
-    ? wrong(`no bootstrap node responds: ${someOf(problems)}`)
-    : warning(`some bootstrap nodes do not respond: ${someOf(problems)}`)
+    ? wrong('NO_PEERS', `no bootstrap node responds: ${someOf(problems)}`)
+    : warning('BOOTSTRAP_INCOMPLETE', `some bootstrap nodes do not respond: ${someOf(problems)}`)
 }
 
 export interface UdpFacts {
@@ -139,17 +159,25 @@ export function udpVerdict({
 }: UdpFacts): Verdict {
   if (!wanted) return ok('UDP is disabled (p2p.udp); members are probed over TCP, which takes longer')
   if (!available)
-    return warning('the node could not open its UDP socket; members are probed over TCP, which takes longer')
+    return warning(
+      'UDP_DEGRADED',
+      'the node could not open its UDP socket; members are probed over TCP, which takes longer',
+    )
   if (othersAlive === 0) return ok('there are no live peers to test with')
   if (wrongKey > 0 && (received === 0 || tcpOnly > received / 20))
-    return wrong('received UDP packets are encrypted with another PSK; use the same psk file on all nodes')
+    return wrong(
+      'PEER_PSK_MISMATCH',
+      'received UDP packets are encrypted with another PSK; use the same psk file on all nodes',
+    )
   if (received === 0) {
     return wrong(
+      'UDP_BLOCKED',
       `no UDP packets received from peers; allow UDP port ${port} in the firewall, or set p2p.udp to false`,
     )
   }
   return tcpOnly > received / 20
     ? warning(
+        'UDP_DEGRADED',
         `${tcpOnly} probes succeeded over TCP only; allow UDP port ${port} in the firewall of every node`,
       )
     : ok('UDP packets arrive from peers')
@@ -170,7 +198,7 @@ export function clockVerdict(peers: readonly PeerFacts[]): Verdict {
     far.length * 2 > told.length ? 'the clock of this machine is off' : 'the clock of another node is off'
   const detail = `${here}: ${someOf(shown)}; synchronize it with NTP`
   const isWrong = far.some(({ skewMs }) => Math.abs(skewMs) >= clockWrongMs)
-  return isWrong ? wrong(detail) : warning(detail)
+  return isWrong ? wrong('CLOCK_WRONG', detail) : warning('CLOCK_SKEWED', detail)
 }
 
 /** @param problem why the content directory is unreadable */
@@ -180,7 +208,7 @@ export function contentVerdict(
   problem: string | undefined,
 ): Verdict {
   if (problem === undefined) return ok(`${place} can be read`)
-  return kind === 'containerd' ? slowContent(problem) : wrong(problem)
+  return kind === 'containerd' ? slowContent(problem) : wrong('STORE_UNAVAILABLE', problem)
 }
 
 /** Reports whether a registry's `WWW-Authenticate` challenge (RFC 7235) works with the credentials in hosts.toml. */
@@ -188,6 +216,7 @@ export function challengeVerdict(host: string, challenge: string | undefined): V
   if (challenge === undefined) return ok(`${host} could not be queried; its credentials are sent in a header`)
   if (!/^bearer\b/i.test(challenge)) return ok(`${host} accepts Basic authentication`)
   return warning(
+    'CONFIG_INEFFECTIVE',
     `${host} has a token server, to which hosts.toml cannot send credentials; put them in containerd's configuration under [plugins."io.containerd.grpc.v1.cri".registry.configs."${host}".auth], or use imagePullSecrets`,
   )
 }

@@ -27,7 +27,7 @@ export function rancherLines(
   const settings = theirs.hosts[host]
   if (settings?.key !== host || settings.tls.caFile === undefined || settings.tls.certFile === undefined) {
     const detail = `${theirs.file} lists the mirror without its certificates: they are found only under configs, by the exact key "${host}", with ca_file, cert_file and key_file`
-    lines.push({ what, ...wrong(detail) })
+    lines.push({ what, ...wrong('HOSTS_BROKEN', detail) })
   }
   for (const { registry, rewrites } of asking) {
     const known = rewritesOfMirror(ours, registry, mirrorUrl) ?? []
@@ -35,10 +35,10 @@ export function rancherLines(
       JSON.stringify(list.map(({ pattern, replacement }) => [pattern, replacement]))
     if (text(rewrites) === text(known)) continue
     const detail = `${theirs.file} rewrites the names of ${registry}, for the mirror too, which then finds no tag: add the same rewrite to ${ours.file}, or set registries in config.yaml to ${theirs.file}`
-    lines.push({ what, ...warning(detail) })
+    lines.push({ what, ...warning('CONFIG_INEFFECTIVE', detail) })
   }
   const apart = wildcardGapWarning(theirs, mirrorUrl)
-  return apart === undefined ? lines : [...lines, { what, ...warning(apart) }]
+  return apart === undefined ? lines : [...lines, { what, ...warning('HOSTS_INCOMPLETE', apart) }]
 }
 
 /**

@@ -36,7 +36,11 @@ export async function containerdCheck(
   const running = known ?? (await askContainerd(socket).catch(() => undefined))
   const lines: CheckLine[] = []
   if (running?.criProblem !== undefined) {
-    const verdict = wrong(`the CRI plugin failed to load: ${running.criProblem}`, 'passed-by')
+    const verdict = wrong(
+      'CONTAINERD_CONFIG_INVALID',
+      `the CRI plugin failed to load: ${running.criProblem}`,
+      'passed-by',
+    )
     lines.push({ what: 'containerd', ...verdict })
   }
   const facts = { certsDir, place: ownPlace(), lazyPulls, patch: running?.patch }
@@ -65,7 +69,7 @@ async function linesWithoutFile(
   if (!isInPod) return containerdLines({ ...known, files: [] })
   if (facts.certsDir === undefined) return []
   const detail = `containerd ${version.join('.')} does not report config_path, and its config.toml is not visible in this pod; check on the host that it is ${facts.certsDir}`
-  return [{ what: 'config_path of CRI', ...warning(detail) }]
+  return [{ what: 'config_path of CRI', ...warning('CONFIG_PATH_UNCERTAIN', detail) }]
 }
 
 /** Guesses the version from the file format when containerd is unreachable. */
@@ -77,5 +81,5 @@ function likelyVersion(file: ConfigFile | undefined): ContainerdVersion {
 function withRestart(line: CheckLine, file: string): CheckLine {
   if (line.what !== 'config_path of CRI' || line.verdict !== 'ok') return line
   const detail = `${line.detail}, but ${file} was changed after containerd started; restart containerd`
-  return { what: line.what, ...warning(detail, 'passed-by') }
+  return { what: line.what, ...warning('CONTAINERD_RESTART_REQUIRED', detail, 'passed-by') }
 }

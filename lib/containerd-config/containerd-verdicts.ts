@@ -58,6 +58,7 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
   const file = files.find(({ content }) => Array.isArray(content.disabled_plugins))?.path
   const where = place === 'machine' ? file : `${file} on the host`
   return warning(
+    'CRI_DISABLED',
     `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. Without CRI, nerdctl and ctr --hosts-dir can still use the mirror`,
     'passed-by',
   )
@@ -65,10 +66,11 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
 
 function lazyLayers(name: string, lazyPulls: boolean): Verdict {
   const unshared = `${name} mounts images without downloading their layers, so this node cannot share them`
-  if (/^(?:nydus|overlaybd)/.test(name)) return warning(unshared, 'not-shared')
+  if (/^(?:nydus|overlaybd)/.test(name)) return warning('LAZY_SNAPSHOTTER', unshared, 'not-shared')
   if (lazyPulls)
     return ok(`${name} may mount layers from peers, and its containers then need Starling for their reads`)
   return warning(
+    'LAZY_SNAPSHOTTER',
     `${unshared}. Starling declines these mounts, so that no running container depends on it; the snapshotter uses the registry or an ordinary pull. To mount layers from peers, set transfer.lazyPulls`,
     'not-shared',
   )
@@ -80,12 +82,14 @@ function transferPath(configPath: string | undefined, certsDir: string): Verdict
   return configPath === certsDir
     ? ok(`config_path is ${configPath}`)
     : warning(
+        'CONFIG_PATH_UNCERTAIN',
         `the transfer service's config_path is ${configPath}, but Starling writes to ${certsDir}; use the same directory, because versions after containerd 2.3 may read it`,
       )
 }
 
 const discardedLayers = (file: string | undefined, remedy: string): Verdict =>
   wrong(
+    'LAYERS_DISCARDED',
     `discard_unpacked_layers is on in ${file}: layers are deleted after unpacking and cannot be shared; ${remedy} and pull again`,
     'not-shared',
   )
@@ -99,12 +103,14 @@ function templateVerdict(template: TemplateFacts, certsDir: string, place: Place
     )
   if (configPath !== undefined && configPath !== certsDir && !configPath.includes('{{')) {
     return wrong(
+      'CONFIG_PATH_WRONG',
       `${file} sets config_path to ${configPath}, but Starling writes to ${certsDir}; set certsDir to ${configPath}`,
       'passed-by',
     )
   }
   if (!usesBase && configPath === undefined) {
     return wrong(
+      'CONFIG_PATH_WRONG',
       `${file} neither includes the base template nor sets config_path; add {{ template "base" . }}`,
       'passed-by',
     )

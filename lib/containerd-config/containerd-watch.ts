@@ -70,7 +70,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     lines = await containerdCheck(place, running).catch((error: Error) =>
       // An unreadable file proves nothing, but invalid TOML will prevent containerd from restarting.
       systemErrorCode(error.cause) === undefined
-        ? [{ what: 'containerd', ...wrong(error.message, 'passed-by') }]
+        ? [{ what: 'containerd', ...wrong('CONTAINERD_CONFIG_INVALID', error.message, 'passed-by') }]
         : [],
     )
   }

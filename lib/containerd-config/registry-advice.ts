@@ -104,7 +104,11 @@ export function registryVerdict(
   const { configPath, refusal, severalOnlyWith } = settings
   const name = `containerd ${version.join('.')}`
   if (refusal !== undefined)
-    return wrong(`${name} cannot start with this configuration: ${refusal}; correct that line`, 'passed-by')
+    return wrong(
+      'CONTAINERD_CONFIG_INVALID',
+      `${name} cannot start with this configuration: ${refusal}; correct that line`,
+      'passed-by',
+    )
   const remedyIn = (file = 'its config.toml') => remedyOf(place, file, `config_path = "${certsDir}"`)
   const conflicts = conflictingSections(files, settings)
   if (conflicts.length > 0) {
@@ -117,11 +121,11 @@ export function registryVerdict(
       place === 'machine'
         ? `convert them with starling config from-containerd ${file}, remove them, then run starling configure --containerd`
         : `move them from the host's configuration to the chart's values; ${remedyIn(file)}`
-    return wrong(`${effect}: ${conflicts.join(', ')}; ${remedy}`, 'passed-by')
+    return wrong('MIRRORS_CONFLICT', `${effect}: ${conflicts.join(', ')}; ${remedy}`, 'passed-by')
   }
   const lines = registryLines(files[0], version, certsDir)
   const missing = (why: string, remedy = remedyIn(files[0]?.path)): Verdict => ({
-    ...wrong(`${why}; ${remedy}`, 'passed-by'),
+    ...wrong('CONFIG_PATH_WRONG', `${why}; ${remedy}`, 'passed-by'),
     lines,
   })
   if (files.length === 0) {
@@ -144,10 +148,11 @@ export function registryVerdict(
     if (!several) return ok(`config_path is ${configPath}`)
     if (severalOnlyWith === undefined)
       return warning(
+        'CONFIG_PATH_UNCERTAIN',
         `config_path is ${configPath}; containerd 2.1 and later ignore hosts.toml if it lists several directories`,
       )
     const why = `config_path lists several directories (${configPath}), which ${name} supports only while ${severalOnlyWith} is set`
-    return { ...warning(`${why}; ${remedyIn(files[0]?.path)}`), lines }
+    return { ...warning('CONFIG_PATH_UNCERTAIN', `${why}; ${remedyIn(files[0]?.path)}`), lines }
   }
   if (several) {
     const found = settings.isDefault
@@ -157,6 +162,7 @@ export function registryVerdict(
   }
   const where = place === 'machine' ? 'certsDir in config.yaml' : "containerd.certsDir in the chart's values"
   return wrong(
+    'CONFIG_PATH_WRONG',
     `config_path is ${configPath}, but Starling writes to ${certsDir}; set ${where} to ${configPath}`,
     'passed-by',
   )

@@ -29,7 +29,12 @@ export function unpackLines(
     .findLast((value) => typeof value === 'number')
   if ((unpacks ?? 1) > 1) {
     const unsafe = `max_concurrent_unpacks is ${unpacks}, but containerd ${major}.${minor}.${patch} can keep deleted files or fail when it unpacks in parallel; upgrade to ${major}.${minor}.${safePatch} or later, or set it to 1`
-    return [{ what, ...(patch < safePatch ? warning(unsafe) : ok('layers are unpacked in parallel')) }]
+    return [
+      {
+        what,
+        ...(patch < safePatch ? warning('UNPACKING_UNSAFE', unsafe) : ok('layers are unpacked in parallel')),
+      },
+    ]
   }
   if (patch < safePatch || unpacks !== undefined) return []
   const file = files[0]?.path ?? "containerd's config.toml"

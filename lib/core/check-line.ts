@@ -1,3 +1,5 @@
+import { type CodeOf, type ProblemCode, problemCatalog } from './problems.ts'
+
 /** How a finding affects pulls: containerd bypasses the mirror, images are not shared, or they are shared slowly. */
 export const costs = ['passed-by', 'not-shared', 'slower'] as const
 export type Cost = (typeof costs)[number]
@@ -6,8 +8,12 @@ export type Cost = (typeof costs)[number]
 export interface CheckLine {
   readonly what: string
   readonly verdict: 'ok' | 'warning' | 'wrong'
+  /** Absent if the verdict is `ok`, and in the findings of nodes before 0.3.0. */
+  readonly code?: ProblemCode
   /** The finding and its fix. */
   readonly detail: string
+  /** The general fix for `code`. */
+  readonly fix?: string
   /** A snippet to copy into the file that `detail` names. */
   readonly lines?: readonly string[]
   /** Absent if the finding does not affect pulls. */
@@ -16,9 +22,13 @@ export interface CheckLine {
 
 export type Verdict = Omit<CheckLine, 'what'>
 
-const verdict = (verdict: CheckLine['verdict'], detail: string, cost?: Cost): Verdict =>
-  cost === undefined ? { verdict, detail } : { verdict, detail, cost }
+export const ok = (detail: string): Verdict => ({ verdict: 'ok', detail })
 
-export const ok = (detail: string): Verdict => verdict('ok', detail)
-export const warning = (detail: string, cost?: Cost): Verdict => verdict('warning', detail, cost)
-export const wrong = (detail: string, cost?: Cost): Verdict => verdict('wrong', detail, cost)
+/** Reports a problem. The verdict follows from its severity. */
+export function finding(code: ProblemCode, detail: string, cost?: Cost): Verdict {
+  const { severity, fix } = problemCatalog[code]
+  return { verdict: severity === 'error' ? 'wrong' : 'warning', code, detail, fix, ...(cost && { cost }) }
+}
+
+export const warning: (code: CodeOf<'warning'>, detail: string, cost?: Cost) => Verdict = finding
+export const wrong: (code: CodeOf<'error'>, detail: string, cost?: Cost) => Verdict = finding

@@ -12,6 +12,7 @@ import type { StoreStatus } from './content-store.ts'
 import type { AvoidCause, PeerShare, RequestSource, WhereCode } from './lookup.ts'
 import type { MemberState } from './peer.ts'
 import type { PrivateProblem } from './private-problem.ts'
+import type { Problem } from './problems.ts'
 import type { SpreadsView } from './spread.ts'
 
 export type { WhereCode }
@@ -184,6 +185,8 @@ export interface StatusView {
   readonly contacts?: readonly string[]
   /** The problems that need an operator's attention, one line each. */
   readonly problems: readonly string[]
+  /** The same problems in the same order, with codes. Nodes before 0.3.0 omit it. */
+  readonly problemDetails?: readonly Problem[]
 }
 
 export interface PeerView {

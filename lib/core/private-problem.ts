@@ -1,3 +1,5 @@
+import type { ProblemCode } from './problems.ts'
+
 /** The values of the `reason` label of `starling_private_problems`; docs/security.md explains each. */
 export const privateProblemReasons = [
   'node-differs',
@@ -13,3 +15,11 @@ export interface PrivateProblem {
   /** The problem and its fix, in one line. */
   readonly detail: string
 }
+
+export const privateProblemCodes = {
+  'node-differs': 'PRIVATE_SETTING_DIFFERS',
+  'peer-differs': 'PRIVATE_SETTING_DIFFERS',
+  'unmatched-entry': 'PRIVATE_ENTRY_UNMATCHED',
+  'unverified-registry': 'PRIVATE_UNVERIFIED',
+  'proxy-ignored': 'PROXY_IGNORED',
+} as const satisfies Record<PrivateProblem['reason'], ProblemCode>

@@ -11,9 +11,11 @@ import { Transfers } from '../activity/transfers.ts'
 import { UploadRate } from '../activity/upload-rate.ts'
 import { WarningEvents } from '../activity/warning-events.ts'
 import type { TrafficView } from '../core/activity-view.ts'
-import type { Clock, Service } from '../core/ports.ts'
+import type { Clock, Logger, Service } from '../core/ports.ts'
+import type { Problem } from '../core/problems.ts'
 import { every } from '../system/ticker.ts'
 import type { NetworkObserver } from './peer-network-parts.ts'
+import { ProblemLog } from './status/problem-log.ts'
 
 const sweepIntervalMs = 1000
 const lastHourSlots = 60
@@ -23,8 +25,9 @@ const maxProblemsShare = 0.005
 
 export interface ActivityOptions {
   readonly clock: Clock
+  readonly log: Logger
   /** The problems that `starling status` shows. */
-  readonly problems: () => readonly string[]
+  readonly problems: () => readonly Problem[]
   /** Called with the bytes of every download and upload. */
   readonly moved?: (what: keyof TrafficView, bytes: number) => void
 }
@@ -38,7 +41,7 @@ export interface Activity extends Service {
   readonly cluster: ClusterLoad
 }
 
-export function createActivity({ clock, problems, moved }: ActivityOptions): Activity {
+export function createActivity({ clock, log, problems, moved }: ActivityOptions): Activity {
   const transfers = new Transfers(clock)
   const history = new TrafficHistory(clock)
   const events = new EventLog(clock)
@@ -60,6 +63,7 @@ export function createActivity({ clock, problems, moved }: ActivityOptions): Act
   const pulls = new PullEvents(clock, tell)
   const images = new ImageEvents(tell)
   const warnings = new WarningEvents(tell)
+  const problemLog = new ProblemLog(log)
   let stopSweeps: (() => void) | undefined
   let nextLookMs = clock.monotonicMs() + problemsIntervalMs
 
@@ -67,7 +71,9 @@ export function createActivity({ clock, problems, moved }: ActivityOptions): Act
     pulls.sweep()
     const startedMs = clock.monotonicMs()
     if (startedMs < nextLookMs) return
-    warnings.look(problems())
+    const current = problems()
+    warnings.look(current.map(({ message }) => message))
+    problemLog.update(current)
     const endedMs = clock.monotonicMs()
     nextLookMs = endedMs + Math.max(problemsIntervalMs, (endedMs - startedMs) / maxProblemsShare)
   }

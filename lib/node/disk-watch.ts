@@ -1,5 +1,6 @@
 import { stat, statfs } from 'node:fs/promises'
 import type { Service } from '../core/ports.ts'
+import { type Problem, problem } from '../core/problems.ts'
 import { formatSize } from '../core/units.ts'
 import { Poll } from '../system/poll.ts'
 
@@ -58,24 +59,27 @@ export async function diskSpaceOf(watched: WatchedDisk): Promise<DiskSpace | und
   }
 }
 
-/** A line for each disk that is full or will be soon. */
-export function diskLines(rooms: readonly DiskSpace[]): string[] {
-  const lines = new Map<number, string>()
+/** A problem for each disk that is full or will be soon. */
+export function diskProblems(rooms: readonly DiskSpace[]): Problem[] {
+  const problems = new Map<number, Problem | undefined>()
   // If both directories share a disk, the advice about images comes first.
   for (const room of rooms.toSorted((a, b) => (a.disk < b.disk ? -1 : 1))) {
-    if (!lines.has(room.device)) lines.set(room.device, lineOf(room))
+    if (!problems.has(room.device)) problems.set(room.device, problemOf(room))
   }
-  return [...lines.values()].filter((line) => line !== '')
+  return [...problems.values()].filter((found) => found !== undefined)
 }
 
-function lineOf({ disk, path, freeBytes, sizeBytes, freeFiles }: DiskSpace): string {
+function problemOf({ disk, path, freeBytes, sizeBytes, freeFiles }: DiskSpace): Problem | undefined {
   const [harm, remedy] =
     disk === 'content'
       ? ['pulls fail', 'remove unused images (crictl rmi --prune), or enlarge the disk']
       : ['the node cannot persist its members and catalog', 'free some disk space']
   if (freeFiles !== undefined && freeFiles < 16)
-    return `the disk of ${path} has no free inodes (df -i), so ${harm}: ${remedy}`
-  if (freeBytes < fullBytes) return `the disk of ${path} is full, so ${harm}: ${remedy}`
-  if (freeBytes >= Math.min(enoughBytes, sizeBytes * littleShare)) return ''
-  return `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${harm}: ${remedy}`
+    return problem('DISK_FULL', `the disk of ${path} has no free inodes (df -i), so ${harm}: ${remedy}`)
+  if (freeBytes < fullBytes) return problem('DISK_FULL', `the disk of ${path} is full, so ${harm}: ${remedy}`)
+  if (freeBytes >= Math.min(enoughBytes, sizeBytes * littleShare)) return undefined
+  return problem(
+    'DISK_LOW',
+    `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${harm}: ${remedy}`,
+  )
 }

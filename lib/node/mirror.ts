@@ -6,6 +6,7 @@ import type { MirrorSet, RegistrySummary } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError } from '../core/errors.ts'
 import type { Endpoint } from '../core/peer.ts'
+import { type Problem, problem } from '../core/problems.ts'
 import { mapsPathOf } from '../registry/integrity/service.ts'
 import { createRegistryService, type RegistryService } from '../registry/threads/registry-service.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
@@ -41,7 +42,7 @@ export class Mirror {
   /** The previous network's catalog, which the new one must catch up with. */
   #known: readonly RegistrySummary[] = []
   #handOver: HandOver | undefined
-  #problem: string | undefined
+  #problem: Problem | undefined
   #isStopping = false
   #limit: number | undefined
   readonly #turns = new SerialQueue()
@@ -50,7 +51,9 @@ export class Mirror {
     this.#options = options
     this.#settings = options.settings
     this.#running = options.settings.config
-    this.#problem = isEmpty(this.#settings.mirrors) ? undefined : 'sharing is starting'
+    this.#problem = isEmpty(this.#settings.mirrors)
+      ? undefined
+      : problem('SHARING_PAUSED', 'sharing is starting')
   }
 
   network(): PeerNetwork | undefined {
@@ -75,7 +78,7 @@ export class Mirror {
   }
 
   /** Why sharing is configured but not running, if that is the case. */
-  problem(): string | undefined {
+  problem(): Problem | undefined {
     return this.#problem
   }
 
@@ -95,8 +98,8 @@ export class Mirror {
       try {
         await this.#apply()
       } catch (error) {
-        this.#problem = describeError(error)
-        const line = { problem: this.#problem, retryInMs: retryMs }
+        this.#problem = problem('SHARING_FAILED', describeError(error))
+        const line = { problem: this.#problem.message, retryInMs: retryMs }
         this.#options.parts.log.error(line, 'cannot start sharing')
         setTimeout(() => void this.reconcile(this.#settings), retryMs).unref()
       }
@@ -107,7 +110,7 @@ export class Mirror {
   stop(): Promise<void> {
     this.#isStopping = true
     // A dashboard may keep showing this last status after the node is gone.
-    this.#problem = 'the node is stopping'
+    this.#problem = problem('SHARING_PAUSED', 'the node is stopping')
     return this.#turns.run(() => this.#close())
   }
 
@@ -208,7 +211,7 @@ export class Mirror {
     if (network === undefined) return
     const { log } = this.#options.parts
     log.warn({}, 'this change of config.yaml restarts the peer network; the registry API stays available')
-    this.#problem = 'sharing is restarting with a changed configuration'
+    this.#problem = problem('SHARING_PAUSED', 'sharing is restarting with a changed configuration')
     this.#known = this.#handOver?.known() ?? network.catalog.summaries()
     this.#handOver?.cancel()
     this.#handOver = undefined

@@ -11,6 +11,7 @@ import { StarlingError } from '../core/errors.ts'
 import type { NodeView } from '../core/ops-view.ts'
 import { isReachable } from '../core/peer.ts'
 import type { Logger } from '../core/ports.ts'
+import { problemsOf } from '../core/problems.ts'
 import { createValue } from '../core/value.ts'
 import { createImagesFolder } from '../import/images-folder.ts'
 import { createMetrics } from '../ops/metrics.ts'
@@ -143,7 +144,7 @@ export async function startNode(
     await running.start(settings)
 
     const requests = new RecentRequests()
-    const activity = createActivity({ clock, problems: () => view.status().problems, moved })
+    const activity = createActivity({ clock, log, problems: () => view.status().problemDetails ?? [], moved })
     const upstream = createUpstreamReach({
       ...common,
       sources: (registry) => {
@@ -255,7 +256,11 @@ export async function startNode(
       copies,
       keeper,
       isSelfRevoked,
-      clusterProblems: () => [agent, server, issued].flatMap((part) => part?.problems() ?? []),
+      clusterProblems: () => [
+        ...problemsOf('SERVERS_UNREACHABLE', ...(agent?.problems() ?? [])),
+        ...problemsOf('SERVERS_DIVERGED', ...(server?.problems() ?? [])),
+        ...problemsOf('CERTIFICATE_RENEWAL_FAILED', ...(issued?.problems() ?? [])),
+      ],
       metricsText() {
         familiar?.advertised(network()?.catalog.summaries() ?? [])
         return text()

@@ -22,6 +22,7 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_node_info: gauge('Always 1; the labels identify the node', 'node', 'version', 'role', 'zone'),
   starling_ready: gauge('1 if the node is ready to serve its content'),
   starling_problems: gauge('Problems reported by starling status'),
+  starling_problems_by_code: gauge('Current problems, for each code that has occurred', 'code', 'severity'),
   starling_config_rejected: gauge('1 while a changed configuration or trust file is rejected'),
   starling_pulls_impaired: gauge("1 if containerd's configuration impairs sharing", 'cost'),
   starling_certificate_expiry_timestamp_seconds: gauge('Certificate expiry as Unix time', 'certificate'),

@@ -3,18 +3,15 @@ import { it } from 'node:test'
 import { tagLines } from '../../lib/check/tags-check.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
+import { codedLine } from '../support/problems.ts'
 
 it('warns about a registry in resolveTags that is not mirrored', async () => {
   const config = parseConfig('resolveTags: {docker: false}\n', 'c.yaml', { hostname: 'h' })
   const lines = async (mirrors: string) =>
     tagLines(config, parseRegistries(`mirrors: {${mirrors}}`, 'r.yaml'))
-  assert.deepEqual(await lines('docker.io: '), [
-    {
-      what: 'tags',
-      verdict: 'warning',
-      detail:
-        'resolveTags names docker, which is not mirrored: correct it, or add it under mirrors in r.yaml',
-    },
-  ])
+  assert.match(
+    (await lines('docker.io: ')).map(codedLine).join('\n'),
+    /^CONFIG_INEFFECTIVE .* docker,.* r\.yaml$/,
+  )
   assert.deepEqual(await lines('docker: , docker.io: '), [])
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type DiskSpace, diskLines } from '../../lib/node/disk-watch.ts'
+import { type DiskSpace, diskProblems } from '../../lib/node/disk-watch.ts'
 
 const gib = 2 ** 30
 
@@ -16,7 +16,7 @@ function room(changes: Partial<DiskSpace>): DiskSpace {
   }
 }
 
-const rows: readonly (readonly [title: string, rooms: readonly DiskSpace[], expected: readonly RegExp[]])[] =
+const rows: readonly (readonly [title: string, rooms: readonly DiskSpace[], expected: readonly string[]])[] =
   [
     ['are absent with enough free space', [room({})], []],
     [
@@ -24,17 +24,9 @@ const rows: readonly (readonly [title: string, rooms: readonly DiskSpace[], expe
       [room({ freeBytes: 21 * gib, sizeBytes: 10_000 * gib })],
       [],
     ],
-    [
-      'report the remaining space',
-      [room({ freeBytes: 4 * gib })],
-      [/^the disk of \/c has only 4 GiB left; when .* pulls fail: remove/],
-    ],
-    [
-      'report a full disk',
-      [room({ freeBytes: 4096 })],
-      [/^the disk of \/c is full, so pulls fail: remove unused images/],
-    ],
-    ['report exhausted inodes', [room({ freeFiles: 0 })], [/^the disk of \/c has no free inodes \(df -i\)/]],
+    ['report little remaining space', [room({ freeBytes: 4 * gib })], ['DISK_LOW /c']],
+    ['report a full disk', [room({ freeBytes: 4096 })], ['DISK_FULL /c']],
+    ['report exhausted inodes', [room({ freeFiles: 0 })], ['DISK_FULL /c']],
     ['ignore inodes if they are unlimited', [room({ freeFiles: undefined })], []],
     [
       'appear once per device',
@@ -43,16 +35,20 @@ const rows: readonly (readonly [title: string, rooms: readonly DiskSpace[], expe
         room({ freeBytes: 0 }),
         room({ disk: 'data', path: '/e', freeBytes: 0, device: 2 }),
       ],
-      [/^the disk of \/c is full/, /^the disk of \/e is full, so the node cannot persist/],
+      ['DISK_FULL /c', 'DISK_FULL /e'],
     ],
   ]
 
 describe('disk warnings', () => {
   for (const [title, rooms, expected] of rows) {
     it(title, () => {
-      const lines = diskLines(rooms)
-      assert.equal(lines.length, expected.length, lines.join('\n'))
-      for (const [index, pattern] of expected.entries()) assert.match(lines[index] ?? '', pattern)
+      const found = diskProblems(rooms).map(({ code, message }) => `${code} ${/\/\w/.exec(message)}`)
+      assert.deepEqual(found, expected)
     })
   }
+
+  it('name the remaining space, and the command that frees it or shows the inodes', () => {
+    assert.match(diskProblems([room({ freeBytes: 4 * gib })])[0]?.message ?? '', /4 GiB.*crictl rmi --prune/)
+    assert.match(diskProblems([room({ freeFiles: 0 })])[0]?.message ?? '', /df -i/)
+  })
 })

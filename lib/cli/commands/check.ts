@@ -34,7 +34,11 @@ export function addCheckCommand(program: Command, context: CliContext): void {
         [
           formatTable(
             ['check', 'verdict', 'detail'],
-            all.map(({ what, verdict, detail }) => [what, verdict, detail]),
+            all.map(({ what, verdict, code, detail }) => [
+              what,
+              verdict,
+              code ? `${detail} (${code})` : detail,
+            ]),
             { wrap: true, paint: (cell, column) => (column === 1 ? verdictPaints[cell] : undefined) },
           ),
           ...all.flatMap(({ what, lines: wanted = [] }) =>

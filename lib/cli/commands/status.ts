@@ -28,7 +28,7 @@ export function addStatusCommand(program: Command, context: CliContext): void {
       'after',
       examples(
         ['starling status', 'Show the status'],
-        ['starling status --output json | jq .problems', 'List only the problems'],
+        ['starling status --output json | jq .problemDetails', 'List the problems with their codes'],
       ),
     )
     .action(async (options: NodeOptions & { output: OutputFormat }) => {
@@ -67,7 +67,7 @@ function statusText(status: StatusView): string {
     ...clusterFacts(status.cluster),
     ...keepFacts(status.keep),
     ['certificates', status.certificates.map(({ name, notAfter }) => `${name} until ${notAfter}`)],
-    ['problems', status.problems.length > 0 ? status.problems : 'none'],
+    ['problems', status.problems.length > 0 ? problemLines(status) : 'none'],
   ])
   if (status.registries.length === 0) return facts
   const rows = status.registries.map((registry) => [
@@ -81,6 +81,17 @@ function statusText(status: StatusView): string {
   ])
   const header = ['registry', 'nodes', 'local digests', 'local tags', 'digests', 'tags', 'disputed']
   return `${facts}\n${formatTable(header, rows)}`
+}
+
+/** Groups the messages under their code and fix. Nodes before 0.3.0 report only messages. */
+function problemLines({ problems, problemDetails }: StatusView): readonly string[] {
+  if (problemDetails === undefined) return problems
+  return [...Map.groupBy(problemDetails, ({ code }) => code).values()].flatMap((group) =>
+    group.flatMap(({ code, severity, message, fix }, index) => [
+      ...(index === 0 ? [`${code} (${severity}). ${fix}.`] : []),
+      `  ${message}`,
+    ]),
+  )
 }
 
 const tagWords = {

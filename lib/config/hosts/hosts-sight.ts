@@ -121,5 +121,7 @@ export async function missingMirrorEntries(
   }
   if (unasked.length === 0) return undefined
   const detail = `no hosts.toml in ${certsDir} lists this mirror for ${someOf(unasked, 3)}; run starling configure`
-  return unasked.length === all.length ? wrong(detail, 'passed-by') : warning(detail, 'passed-by')
+  return unasked.length === all.length
+    ? wrong('HOSTS_OUTDATED', detail, 'passed-by')
+    : warning('HOSTS_INCOMPLETE', detail, 'passed-by')
 }

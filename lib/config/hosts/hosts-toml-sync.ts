@@ -86,7 +86,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   ): Promise<Verdict | undefined> {
     const missing = config.manageHosts === true ? undefined : await missingMirrorEntries(config, registries)
     const apart = missing === undefined ? await wildcardGaps(config, registries) : undefined
-    return missing ?? (apart === undefined ? undefined : warning(apart, 'passed-by'))
+    return missing ?? (apart === undefined ? undefined : warning('HOSTS_INCOMPLETE', apart, 'passed-by'))
   }
 
   async function update(config: NodeConfig, registries: RegistriesPlan): Promise<void> {

@@ -1,7 +1,7 @@
 import type { NodeView } from '../../core/ops-view.ts'
 import type { Activity } from '../activity.ts'
 import { type ExplainSources, explainView } from './explain.ts'
-import type { StatusSources } from './node-status.ts'
+import type { StatusSources } from './status-sources.ts'
 
 /** The ops API views for transfers, history, events and explanations. */
 export function activityViews(

@@ -1,16 +1,17 @@
 import type { NodeConfig } from '../../core/config.ts'
+import { type Problem, problem } from '../../core/problems.ts'
 import { kubeletRenewalHint } from '../../trust/kubelet-files.ts'
 
 const dayMs = 86_400_000
 const soonMs = 14 * dayMs
 
-/** Returns a warning, with the renewal procedure, for each certificate that has expired or expires soon. */
+/** Returns a problem, with the renewal procedure, for each certificate that has expired or expires soon. */
 export function certificateLines(
   certificates: readonly { readonly name: string; readonly notAfterMs: number }[],
   config: Pick<NodeConfig, 'node' | 'trustAuthority' | 'trustKubelet'>,
   isJoined: boolean,
   nowMs: number,
-): string[] {
+): Problem[] {
   return certificates.flatMap(({ name, notAfterMs }) => {
     const leftMs = notAfterMs - nowMs
     if (leftMs >= soonMs) return []
@@ -22,7 +23,8 @@ export function certificateLines(
       leftMs < 0
         ? `has expired, and other nodes refuse this one`
         : `expires in ${Math.floor(leftMs / dayMs)} days`
-    return [`${what} ${when}: ${remedy(isAuthority, config, isJoined)}`]
+    const code = leftMs < 0 ? 'CERTIFICATE_INVALID' : 'CERTIFICATE_EXPIRING'
+    return [problem(code, `${what} ${when}: ${remedy(isAuthority, config, isJoined)}`)]
   })
 }
 

@@ -1,4 +1,5 @@
 import { isReachable, type Member } from '../../core/peer.ts'
+import { type Problem, type ProblemCode, problem, problemsOf } from '../../core/problems.ts'
 import { someOf } from '../../core/some-of.ts'
 import { type ConnectionTrouble, ownIdentity } from '../../network/connection-trouble.ts'
 
@@ -25,7 +26,7 @@ export interface Contacts {
 }
 
 /** Describes missing and rejected peers, with the likely cause and the fix. The number of lines is limited. */
-export function contactLines(contacts: Contacts): string[] {
+export function contactLines(contacts: Contacts): Problem[] {
   const { members, troubles, asked, isJoined, isRevoked, nowMs } = contacts
   const others = members.filter((member) => !member.self && !isRevoked(member))
   const live = new Set(others.filter(({ state }) => isReachable(state)).flatMap(hostsOf))
@@ -35,14 +36,14 @@ export function contactLines(contacts: Contacts): string[] {
     troubles.filter((trouble) => !out.has(trouble.host) && (!live.has(trouble.host) || isSplit(trouble))),
     ({ host }) => host,
   )
-  const refusals = new Map<string, string>()
+  const refusals = new Map<string, Problem>()
   for (const [host, all] of hosts) {
     const member = others.find((other) => hostsOf(other).includes(host))
     const who = member === undefined ? host : `${member.record.name} (${host})`
     // A local rejection has a precise reason, so it ranks above a connection that the peer closed.
     const lines = all.flatMap((trouble) => refusalLine(who, trouble, member !== undefined, isJoined) ?? [])
     const [line] = lines.sort((a, b) => a.rank - b.rank)
-    if (line !== undefined) refusals.set(host, line.text)
+    if (line !== undefined) refusals.set(host, problem(line.code, line.text))
   }
   const missing = others
     .filter(
@@ -50,14 +51,14 @@ export function contactLines(contacts: Contacts): string[] {
     )
     .filter((member) => !hostsOf(member).some((host) => refusals.has(host)))
   const lines = [
-    ...shortened([...refusals.values()], 'other nodes are refused as well'),
-    ...missingLines(missing, contacts),
+    ...shortened([...refusals.values()]),
+    ...problemsOf('PEER_DOWN', ...missingLines(missing, contacts)),
   ]
   if (live.size > 0 || lines.length > 0) return lines
   // Without `bootstrap`, a node dials cached peers, some of which may have left on purpose.
   const left = new Set(others.filter(({ state }) => state === 'left').flatMap(hostsOf))
   const vain = troubles.filter((trouble) => isVain(trouble) && (asked.length > 0 || !left.has(trouble.host)))
-  return asked.length > 0 || vain.length > 0 ? aloneLines(vain, asked) : []
+  return asked.length > 0 || vain.length > 0 ? problemsOf('NO_PEERS', ...aloneLines(vain, asked)) : []
 }
 
 /** Whether an outbound TCP connection failed to open. */
@@ -81,13 +82,16 @@ function hostsOf({ record, endpoints }: Member): string[] {
   return [...endpoints, ...record.p2p].map(({ host }) => host)
 }
 
-function shortened(lines: readonly string[], rest: string): string[] {
-  const more = lines.length - maxLines
-  return more > 0 ? [...lines.slice(0, maxLines), `${more} ${rest}`] : [...lines]
+function shortened(refusals: readonly Problem[]): readonly Problem[] {
+  const next = refusals[maxLines]
+  if (next === undefined) return refusals
+  const rest = problem(next.code, `${refusals.length - maxLines} other nodes are refused as well`)
+  return [...refusals.slice(0, maxLines), rest]
 }
 
 interface Ranked {
   readonly rank: number
+  readonly code: ProblemCode
   readonly text: string
 }
 
@@ -99,40 +103,54 @@ function refusalLine(
   isJoined: boolean,
 ): Ranked | undefined {
   if (reason === ownIdentity)
-    return { rank: 0, text: `${who} has a copy of the keys of this node: set a unique node.name` }
+    return {
+      rank: 0,
+      code: 'NODE_CLONED',
+      text: `${who} has a copy of the keys of this node: set a unique node.name`,
+    }
   const isKnown = isMember || direction === 'outbound' || times >= minKnocks
   if (!isKnown || reason === 'revoked' || peerReason === 'revoked') return undefined
   if (gate === 'psk' && reason === 'wrong-key') {
     const remedy = isJoined
       ? 'it was revoked or cannot reach a server; run starling status there'
       : 'use the same psk file on both nodes'
-    return { rank: 0, text: `${who} has another PSK and is refused here: ${remedy}` }
+    return {
+      rank: 0,
+      code: 'PEER_PSK_MISMATCH',
+      text: `${who} has another PSK and is refused here: ${remedy}`,
+    }
   }
   if (gate === 'psk' && reason === 'closed' && direction === 'outbound') {
     const remedy = isJoined
       ? 'one of the two nodes cannot reach a server'
       : 'use the same psk file on both nodes'
     const text = `${who} closes the connection during the PSK handshake, probably because its PSK differs (starling status there confirms it); ${remedy}`
-    return { rank: 2, text }
+    return { rank: 2, code: 'PEER_PSK_MISMATCH', text }
   }
   if (gate === 'psk' && reason === 'silent' && direction === 'outbound') {
     return {
       rank: 3,
+      code: 'PEER_DOWN',
       text: `${who} accepts connections but does not respond: check whether another program uses its p2p port`,
     }
   }
   if (isChoked({ gate, reason, detail })) {
     const text = `${who} responds, but large packets are lost: set the interfaces of both machines to the MTU of the network between them`
-    return { rank: 2, text }
+    return { rank: 2, code: 'PEER_MTU_MISMATCH', text }
   }
   if (gate !== 'certificate' || reason === 'silent' || reason === 'closed') return undefined
   if (reason === 'refused-by-peer') {
     return {
       rank: 1,
+      code: 'PEER_CERTIFICATE_REJECTED',
       text: `${who} refuses the certificate of this node (${peerReason}): ${remedyOf(peerReason, 'this node')}`,
     }
   }
-  return { rank: 0, text: `${who} is refused here: ${detail}; ${remedyOf(reason, 'that node')}` }
+  return {
+    rank: 0,
+    code: 'PEER_CERTIFICATE_REJECTED',
+    text: `${who} is refused here: ${detail}; ${remedyOf(reason, 'that node')}`,
+  }
 }
 
 /** Returns the fix for a rejected certificate that belongs to `whose`. */

@@ -4,6 +4,7 @@ import type { ContainerdWatch } from '../../containerd-config/containerd-watch.t
 import { type CheckLine, type Cost, type Verdict, warning } from '../../core/check-line.ts'
 import type { Credentials } from '../../core/credentials.ts'
 import type { Clock } from '../../core/ports.ts'
+import { type Problem, problem } from '../../core/problems.ts'
 import type { Mirror } from '../mirror.ts'
 import { mirrorCertificateFault } from './mirror-certificate.ts'
 
@@ -42,10 +43,11 @@ export function containerdView({
   ]
 }
 
-/** `problem`: why blobs can't be read from files. */
-export const slowContent = (problem: string): Verdict =>
+/** @param reason why blobs cannot be read from files */
+export const slowContent = (reason: string): Verdict =>
   warning(
-    `${problem}; blobs are read over containerd's socket, which is slower, and running downloads cannot be shared: let the service read that directory (as root, with ProtectHome=read-only below /home), or mount it into the container`,
+    'CONTENT_UNREADABLE',
+    `${reason}; blobs are read over containerd's socket, which is slower, and running downloads cannot be shared: let the service read that directory (as root, with ProtectHome=read-only below /home), or mount it into the container`,
     'slower',
   )
 
@@ -61,15 +63,17 @@ const effects: Readonly<Record<Cost, Readonly<Record<'warning' | 'wrong', string
   slower: { wrong: 'images are shared slowly', warning: 'images are shared slowly' },
 }
 
-/** Formats the findings that affect pulls. */
-export function costLines(lines: readonly CheckLine[] = []): string[] {
+/** Converts the findings that affect pulls to problems. */
+export function costProblems(lines: readonly CheckLine[] = []): Problem[] {
   return lines.flatMap((line) => {
-    const { cost, verdict } = line
-    return cost === undefined || verdict === 'ok' ? [] : [`${effects[cost][verdict]}: ${line.detail}`]
+    const { cost, code, verdict } = line
+    if (cost === undefined || code === undefined || verdict === 'ok') return []
+    return problem(code, `${effects[cost][verdict]}: ${line.detail}`)
   })
 }
 
 /** Returns the reason if containerd certainly bypasses this mirror. */
 export function passedBy(lines: readonly CheckLine[] = []): string | undefined {
-  return costLines(lines.filter(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))[0]
+  return costProblems(lines.filter(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))[0]
+    ?.message
 }

@@ -2,15 +2,17 @@
 
 import type { NodeView } from '../../core/ops-view.ts'
 import type { Metrics } from '../../core/ports.ts'
+import type { ProblemCode } from '../../core/problems.ts'
 import type { RecentRequests } from '../../routing/recent-requests.ts'
 import type { SpreadService } from '../../spread/service.ts'
 import type { Activity } from '../activity.ts'
 import { activityViews } from './activity-views.ts'
 import { drainView, thoroughDrainView } from './drain-view.ts'
 import { listViews } from './list-views.ts'
-import { readyView, type StatusSources, statusView } from './node-status.ts'
+import { readyView, statusView } from './node-status.ts'
 import { imageViews, peerViews, whereView } from './node-view.ts'
 import { setStateMetrics } from './state-metrics.ts'
+import type { StatusSources } from './status-sources.ts'
 
 export interface NodeViewSources extends StatusSources {
   readonly activity: Activity
@@ -23,6 +25,7 @@ export interface NodeViewSources extends StatusSources {
 
 export function createNodeView(sources: NodeViewSources): NodeView {
   const { mirror, settings, clock } = sources
+  const exportedProblems = new Set<ProblemCode>()
   const shared = () => {
     const network = mirror.network()
     return network && { ...network, connector: network.host }
@@ -53,7 +56,7 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     request: (id) => sources.requests.get(id),
     ...activityViews(sources.activity, sources, where, () => sources.spread.view().fetching),
     metrics() {
-      setStateMetrics(sources.metrics, sources)
+      setStateMetrics(sources.metrics, sources, exportedProblems)
       return sources.metricsText()
     },
   }

@@ -1,6 +1,6 @@
 import type { ExplainView } from '../../core/activity-view.ts'
 import type { Reference } from '../../core/reference.ts'
-import type { StatusSources } from './node-status.ts'
+import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]
 

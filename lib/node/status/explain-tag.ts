@@ -8,7 +8,7 @@ import { isMirrored } from '../../core/cluster.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { formatReference, type Reference } from '../../core/reference.ts'
 import { majorityDigest } from '../../routing/majority.ts'
-import type { StatusSources } from './node-status.ts'
+import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]
 

@@ -15,7 +15,7 @@ import { type ExplainedHosts, explainHosts } from './explain-hosts.ts'
 import { explainPrivate } from './explain-private.ts'
 import { explainRule, explainTag } from './explain-tag.ts'
 import { explainUpstream } from './explain-upstream.ts'
-import type { StatusSources } from './node-status.ts'
+import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]
 

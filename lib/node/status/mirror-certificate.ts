@@ -31,7 +31,7 @@ export function mirrorCertificateFault(
     chainProblem(serving.certPem, serverCaPem, serverAuthUsage, nowMs) ??
     chainProblem(client.certPem, clientCaPem, clientAuthUsage, nowMs) ??
     addressProblem(serving.certPem, new URL(url).hostname.replace(/^\[|\]$/g, ''))
-  return problem === undefined ? undefined : wrong(problem, 'passed-by')
+  return problem === undefined ? undefined : wrong('CERTIFICATE_INVALID', problem, 'passed-by')
 }
 
 /** Loaded credentials always contain a certificate. */

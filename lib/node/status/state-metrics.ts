@@ -1,18 +1,23 @@
 import { costs } from '../../core/check-line.ts'
 import type { Metrics } from '../../core/ports.ts'
 import { privateProblemReasons } from '../../core/private-problem.ts'
+import { type ProblemCode, problemCatalog } from '../../core/problems.ts'
 import { setAvoidedMetrics } from './avoided-peers.ts'
-import { readyView, type StatusSources, statusView } from './node-status.ts'
+import { readyView, statusView } from './node-status.ts'
+import type { StatusSources } from './status-sources.ts'
 
-/** Updates the gauges for the node's state. It runs on each scrape. */
-export function setStateMetrics(metrics: Metrics, sources: StatusSources): void {
+/**
+ * Updates the gauges for the node's state. It runs on each scrape.
+ * @param exported the problem codes that have a series, which this function extends
+ */
+export function setStateMetrics(metrics: Metrics, sources: StatusSources, exported: Set<ProblemCode>): void {
   const {
     name,
     version,
     role,
     zone,
     certificates,
-    problems,
+    problemDetails: problems = [],
     containerd,
     privateProblems = [],
   } = statusView(sources)
@@ -20,6 +25,11 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources): void 
   const isReady = sources.mirror.network() !== undefined && readyView(sources).ready
   metrics.set('starling_ready', isReady ? 1 : 0)
   metrics.set('starling_problems', problems.length)
+  for (const { code } of problems) exported.add(code)
+  for (const code of exported) {
+    const { length } = problems.filter((problem) => problem.code === code)
+    metrics.set('starling_problems_by_code', length, { code, severity: problemCatalog[code].severity })
+  }
   metrics.set('starling_config_rejected', sources.settings.problem() === undefined ? 0 : 1)
   metrics.set('starling_silent_peers', sources.mirror.network()?.silence().peers.length ?? 0)
   const network = sources.mirror.network()

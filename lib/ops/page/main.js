@@ -66,7 +66,15 @@ function showAttention(status) {
     byId('attention'),
     items.length === 0
       ? h('li.good', {}, h('b', {}, 'No problems detected.'))
-      : items.map(({ level, what, rest }) => h(`li.${level}`, { 'data-key': what }, h('b', {}, what), rest)),
+      : items.map(({ level, what, rest, code, fix }) =>
+          h(
+            `li.${level}`,
+            { 'data-key': what },
+            h('b', {}, what),
+            rest,
+            code === undefined ? null : h('p.quiet', {}, h('code', {}, code), ` ${fix}.`),
+          ),
+        ),
   )
 }
 

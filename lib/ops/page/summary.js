@@ -33,7 +33,9 @@ export function headline(status, peers, activity) {
     return { level: 'bad', nodes, traffic }
   }
   const state = length === 0 ? 'no problems' : counted(length, 'problem')
-  return { level: length === 0 ? 'good' : 'warning', nodes: `${counted(all, 'node')}, ${state}.`, traffic }
+  const hasError = status.problemDetails?.some(({ severity }) => severity === 'error')
+  const level = hasError ? 'bad' : length === 0 ? 'good' : 'warning'
+  return { level, nodes: `${counted(all, 'node')}, ${state}.`, traffic }
 }
 
 /** @param {TrafficView} activity */
@@ -46,21 +48,24 @@ function trafficSentence({ here, neighbours, upstream }) {
 }
 
 /**
- * Splits each of the node's problems into a summary (`what`) and its cause or fix (`rest`).
+ * Lists the node's problems, the most serious first. Each is split into a summary (`what`) and its details (`rest`).
  * @param {StatusView} status
- * @returns {{ readonly level: Level, readonly what: string, readonly rest: string }[]}
+ * @returns {{ readonly level: Level, readonly what: string, readonly rest: string, readonly code?: string, readonly fix?: string }[]}
  */
-export function attention({ name, sharing, problems, contacts = [] }) {
-  const away = new Set(contacts)
+export function attention({ name, sharing, problems, problemDetails = [], contacts = [] }) {
   const isReasonListed = sharing.active || problems.some((problem) => problem.includes(sharing.reason))
   const all = isReasonListed ? problems : [`${name} is not sharing images: ${sharing.reason}`, ...problems]
   return all
-    .toSorted((a, b) => Number(away.has(b)) - Number(away.has(a)))
     .map((problem) => {
       const text = withLocalTimes(problem)
       const end = endOfWhat(text)
-      return { level: away.has(problem) ? 'bad' : 'warning', what: text.slice(0, end), rest: text.slice(end) }
+      const details = problemDetails.find(({ message }) => message === problem)
+      /** @type {Level} */
+      const level = details?.severity === 'error' || contacts.includes(problem) ? 'bad' : 'warning'
+      const coded = details && { code: details.code, fix: details.fix }
+      return { level, what: text.slice(0, end), rest: text.slice(end), ...coded }
     })
+    .sort((a, b) => Number(b.level === 'bad') - Number(a.level === 'bad'))
 }
 
 /**

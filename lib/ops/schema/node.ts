@@ -20,6 +20,7 @@ import type {
   WhereView,
 } from '../../core/ops-view.ts'
 import { type PrivateProblem, privateProblemReasons } from '../../core/private-problem.ts'
+import { type Problem, problemCodes, severities } from '../../core/problems.ts'
 import {
   choice,
   flag,
@@ -141,11 +142,20 @@ const privateImages: Schema<NonNullable<StatusView['private']>['images']> = {
   json: { anyOf: [{ const: 'auto' }, list(text).json] },
 }
 
+const problemCode = choice(...problemCodes)
+
+const problem = object<Problem>(
+  { code: problemCode, severity: choice(...severities), message: text, fix: text },
+  'Problem',
+)
+
 const checkLine = object<CheckLine>(
   {
     what: text,
     verdict: choice('ok', 'warning', 'wrong'),
+    code: optional(problemCode),
     detail: text,
+    fix: optional(text),
     lines: optional(list(text)),
     cost: optional(choice(...costs)),
   },
@@ -203,6 +213,7 @@ export const status = object<StatusView>(
     containerd: optional(list(checkLine)),
     contacts: optional(list(text)),
     problems: list(text),
+    problemDetails: optional(list(problem)),
   },
   'Status',
 )

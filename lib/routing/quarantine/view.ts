@@ -1,4 +1,5 @@
 import type { AccusationView, QuarantineView } from '../../core/ops-view.ts'
+import { type Problem, problemsOf } from '../../core/problems.ts'
 import type { Accusation } from './accusations.ts'
 import { describeEvidence } from './evidence.ts'
 import type { QuarantineRecord } from './list.ts'
@@ -22,11 +23,11 @@ export function quarantineView(record: QuarantineRecord): QuarantineView {
   return { ...accusationView(record), times: record.times }
 }
 
-/** A line for each peer in quarantine, and for each node that has put this one there. */
-export function quarantineLines(
+/** A problem for each peer in quarantine, and for each node that has put this one there. */
+export function quarantineProblems(
   quarantine: Pick<QuarantineService, 'current' | 'accusations'>,
   ownName: string,
-): string[] {
+): Problem[] {
   const peers = quarantine
     .current()
     .map(quarantineView)
@@ -41,7 +42,10 @@ export function quarantineLines(
       ({ name, digest, reason }) =>
         `${name} has quarantined this node for sending corrupt data for ${digest} (${reason}); after repairing this node, run on ${name}: starling peers release ${ownName}`,
     )
-  return [...bounded(peers, 'peers are in quarantine'), ...bounded(by, 'nodes have quarantined this node')]
+  return [
+    ...problemsOf('PEER_QUARANTINED', ...bounded(peers, 'peers are in quarantine')),
+    ...problemsOf('NODE_QUARANTINED', ...bounded(by, 'nodes have quarantined this node')),
+  ]
 }
 
 function bounded(lines: readonly string[], what: string): string[] {

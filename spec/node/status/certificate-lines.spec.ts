@@ -18,36 +18,12 @@ const rows: readonly (readonly [
     'serving',
     13.5,
     {},
-    /^the serving certificate expires in 13 days: run starling trust renew node-1 /,
+    /serving.* 13 days.*trust renew node-1 /,
   ],
-  [
-    'reports an expired certificate',
-    'client',
-    -1,
-    {},
-    /^the client certificate has expired, .*: run starling trust renew/,
-  ],
-  [
-    'reports that a server will renew it',
-    'client',
-    1,
-    { isJoined: true },
-    /renews it as soon as a server responds$/,
-  ],
-  [
-    'names the CA that is needed for renewal',
-    'serving',
-    1,
-    { trustAuthority: '/ca' },
-    /as soon as \/ca can be used$/,
-  ],
-  [
-    'explains how to rotate a CA',
-    'server-ca',
-    1,
-    { isJoined: true },
-    /^the CA of the server certificates .* trust rotate-ca on a server$/,
-  ],
+  ['reports an expired certificate', 'client', -1, {}, /client.*trust renew/],
+  ['reports that a server will renew it', 'client', 1, { isJoined: true }, /a server/],
+  ['names the CA that is needed for renewal', 'serving', 1, { trustAuthority: '/ca' }, / \/ca /],
+  ['explains how to rotate a CA', 'server-ca', 1, { isJoined: true }, /CA.*trust rotate-ca/],
   [
     'explains how to rotate the CA in a Secret',
     'client-ca',
@@ -63,9 +39,9 @@ describe('the certificate warning', () => {
     it(title, () => {
       const certificates = [{ name, notAfterMs: days * dayMs }]
       const config = { node, ...(trustAuthority === undefined ? {} : { trustAuthority }) }
-      const [line] = certificateLines(certificates, config, isJoined, 0)
-      if (expected === undefined) assert.equal(line, undefined)
-      else assert.match(line ?? '', expected)
+      const [found] = certificateLines(certificates, config, isJoined, 0)
+      assert.equal(found?.code, expected && (days < 0 ? 'CERTIFICATE_INVALID' : 'CERTIFICATE_EXPIRING'))
+      if (expected !== undefined) assert.match(found?.message ?? '', expected)
     })
   }
 })

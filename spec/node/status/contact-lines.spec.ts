@@ -42,7 +42,7 @@ const lines = (changes: Partial<Contacts>) =>
     isRevoked: () => false,
     nowMs,
     ...changes,
-  })
+  }).map(({ code, message }) => `${code} ${message}`)
 
 const wrongKey = { gate: 'psk', reason: 'wrong-key', direction: 'inbound' } as const
 
@@ -61,7 +61,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         troubles: [trouble({ host: '10.0.0.1' })],
         lastSeenAgoMs: () => 350_000,
       },
-      [/^a has not responded since 21:04:10 UTC: its machine is up, but Starling is not running there/],
+      [/^PEER_DOWN a .*21:04:10 UTC.*start it$/],
     ],
     [
       'report a node that has been dead for hours',
@@ -71,7 +71,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
           member('b', '10.0.0.2', 'alive'),
         ],
       },
-      [/^a has not responded since 09:40:00 UTC: check that its machine is up/],
+      [/^PEER_DOWN a .*09:40:00 UTC.*check/],
     ],
     [
       'omit a node that left gracefully or died a day ago',
@@ -81,7 +81,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
     [
       'report a hung process',
       { members: [member('a', '10.0.0.1', 'stalled')] },
-      [/^a has not responded since 21:10:00 UTC: its process hangs/],
+      [/^PEER_DOWN a .*21:10:00 UTC.*hangs/],
     ],
     [
       'report only the PSK mismatch for a dead node that returns with another PSK',
@@ -92,7 +92,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
           trouble({ host: '10.0.0.1', ...wrongKey }),
         ],
       },
-      [/^a \(10\.0\.0\.1\) has another PSK and is refused here: use the same/],
+      [/^PEER_PSK_MISMATCH a \(10\.0\.0\.1\) .*psk file/],
     ],
     [
       'report a live member with another PSK',
@@ -100,7 +100,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         members: [member('a', '10.0.0.1', 'alive')],
         troubles: [trouble({ host: '10.0.0.1', ...wrongKey, times: 3 })],
       },
-      [/^a \(10\.0\.0\.1\) has another PSK/],
+      [/^PEER_PSK_MISMATCH a \(10\.0\.0\.1\)/],
     ],
     [
       'omit a PSK mismatch that has stopped',
@@ -114,12 +114,12 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
     [
       'report repeated attempts by an unauthenticated client',
       { troubles: [trouble({ ...wrongKey, times: 3 })] },
-      [/^10\.0\.0\.9 has another PSK/],
+      [/^PEER_PSK_MISMATCH 10\.0\.0\.9 /],
     ],
     [
       'report a probable PSK mismatch on the refused side',
       { troubles: [trouble({ gate: 'psk', reason: 'closed' })], asked: ['10.0.0.9:5001'] },
-      [/^10\.0\.0\.9 closes the connection during the PSK handshake, probably because its PSK differs/],
+      [/^PEER_PSK_MISMATCH 10\.0\.0\.9 .*probably/],
     ],
     [
       'report which certificate is refused, and why',
@@ -139,8 +139,8 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         ],
       },
       [
-        /^10\.0\.0\.9 refuses the certificate of this node \(expired\): renew/,
-        /^10\.0\.0\.8 is refused here: the certificate "CN=b" is of another CA; both need certificates of the same server CA/,
+        /^PEER_CERTIFICATE_REJECTED 10\.0\.0\.9 .*\(expired\): renew/,
+        /^PEER_CERTIFICATE_REJECTED 10\.0\.0\.8 .*"CN=b".*server CA/,
       ],
     ],
     [
@@ -164,7 +164,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         troubles: [trouble({ ...wrongKey, times: 9 }), trouble({ ...wrongKey, host: '10.0.0.8' })],
         isRevoked: ({ record }) => record.name === 'a',
       },
-      [/^b \(10\.0\.0\.8\) has another PSK/],
+      [/^PEER_PSK_MISMATCH b \(10\.0\.0\.8\)/],
     ],
     [
       'do not advise copying the PSK if servers distribute it, as the peer may be revoked',
@@ -176,8 +176,8 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         isJoined: true,
       },
       [
-        /^10\.0\.0\.9 has another PSK and is refused here: it was revoked or cannot reach a server; run starling status there$/,
-        /^10\.0\.0\.8 closes the connection during the PSK handshake, .*; one of the two nodes cannot reach a server$/,
+        /^PEER_PSK_MISMATCH 10\.0\.0\.9 (?!.*psk file).*server/,
+        /^PEER_PSK_MISMATCH 10\.0\.0\.8 (?!.*psk file).*server/,
       ],
     ],
     [
@@ -188,12 +188,12 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
           trouble({ host, gate: 'tls', reason: 'silent', times: 3 }),
         ),
       },
-      [/^10\.0\.0\.9 responds, but large packets are lost: .* MTU/, /^b \(10\.0\.0\.8\) responds, but large/],
+      [/^PEER_MTU_MISMATCH 10\.0\.0\.9 /, /^PEER_MTU_MISMATCH b \(10\.0\.0\.8\)/],
     ],
     [
       "report a machine with a copy of this node's keys",
       { troubles: [trouble({ gate: 'certificate', reason: 'own-identity', direction: 'inbound' })] },
-      [/^10\.0\.0\.9 has a copy of the keys of this node: set a unique node\.name$/],
+      [/^NODE_CLONED 10\.0\.0\.9 /],
     ],
     [
       'report how each bootstrap address failed',
@@ -201,20 +201,17 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         troubles: [trouble({}), trouble({ host: '10.0.0.8', reason: 'silent' })],
         asked: ['10.0.0.9:5001', '10.0.0.8:5001'],
       },
-      [
-        /10\.0\.0\.9:5001 refuses connections; start Starling/,
-        /cannot connect to 10\.0\.0\.8:5001; check that these machines are up/,
-      ],
+      [/^NO_PEERS .*10\.0\.0\.9:5001 .*start Starling/, /^NO_PEERS .*10\.0\.0\.8:5001;.*firewall/],
     ],
     [
       'report unreachable peers without bootstrap addresses, except those that left',
       { members: [member('a', '10.0.0.9', 'left')], troubles: [trouble({}), trouble({ host: '10.0.0.8' })] },
-      [/^no peer responds: 10\.0\.0\.8:5001 refuses connections/],
+      [/^NO_PEERS .*: 10\.0\.0\.8:5001 /],
     ],
     [
       'report bootstrap names that may not resolve',
       { asked: ['starling.example:5001'] },
-      [/^no peer has responded yet; tried starling\.example:5001: check that these names resolve/],
+      [/^NO_PEERS .*starling\.example:5001: .*resolve/],
     ],
   ]
 
@@ -231,6 +228,6 @@ describe('peer connectivity warnings', () => {
     const members = Array.from({ length: 5000 }, (_, index) => member(`n${index}`, `10.1.0.${index}`, 'dead'))
     const found = lines({ members })
     assert.equal(found.length, 5)
-    assert.match(found[4] ?? '', /^4996 more nodes are unresponsive: n4, n5, n6 and 4993 more$/)
+    assert.match(found[4] ?? '', /^PEER_DOWN 4996 .*: n4, n5, n6 and 4993 more$/)
   })
 })

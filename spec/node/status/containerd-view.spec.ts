@@ -4,7 +4,7 @@ import { ok, warning, wrong } from '../../../lib/core/check-line.ts'
 import {
   type ContainerdSources,
   containerdView,
-  costLines,
+  costProblems,
   passedBy,
 } from '../../../lib/node/status/containerd-view.ts'
 import { makeTestCredentials } from '../../support/test-trust.ts'
@@ -20,8 +20,11 @@ const sources = (type: string, contentProblem?: string, more: object = {}, nowMs
     hosts: { unasked: () => undefined },
     containerd: {
       lines: () => [
-        { what: 'config_path of CRI', ...wrong('config_path is not set in /c.toml; set it', 'passed-by') },
-        { what: 'config_path of transfers', ...warning('it is /a') },
+        {
+          what: 'config_path of CRI',
+          ...wrong('CONFIG_PATH_WRONG', 'config_path is not set in /c.toml; set it', 'passed-by'),
+        },
+        { what: 'config_path of transfers', ...warning('CONFIG_PATH_UNCERTAIN', 'it is /a') },
         { what: 'unpacked layers', ...ok('layers are kept') },
       ],
     },
@@ -30,11 +33,14 @@ const sources = (type: string, contentProblem?: string, more: object = {}, nowMs
 
 it('derives mirror bypass and content access problems from a single list', () => {
   const lines = containerdView(sources('containerd', 'permission denied on /srv/c'))
-  const told = costLines(lines)
-  assert.equal(told[0], 'containerd does not use this mirror: config_path is not set in /c.toml; set it')
-  assert.match(told[1] ?? '', /^images are shared slowly: permission denied on \/srv\/c; blobs are read over/)
-  assert.equal(told.length, 2, 'what costs nothing is for starling check')
-  assert.equal(passedBy(lines), told[0])
+  const told = costProblems(lines)
+  assert.deepEqual(
+    told.map(({ code }) => code),
+    ['CONFIG_PATH_WRONG', 'CONTENT_UNREADABLE'],
+  )
+  assert.match(told[0]?.message ?? '', /\/c\.toml/)
+  assert.match(told[1]?.message ?? '', /\/srv\/c/)
+  assert.equal(passedBy(lines), told[0]?.message)
   assert.equal(passedBy(lines?.slice(1)), undefined)
   assert.equal(containerdView(sources('oci-layout')), undefined)
 })

@@ -1,0 +1,156 @@
+// Collects the problems of a running node. Each is derived from current state, so it disappears with its cause.
+
+import type { CheckLine } from '../../core/check-line.ts'
+import type { ImportView } from '../../core/ops-view.ts'
+import { formatEndpoint, type Member } from '../../core/peer.ts'
+import { type Problem, problem, problemsOf } from '../../core/problems.ts'
+import { someOf } from '../../core/some-of.ts'
+import { quarantineProblems } from '../../routing/quarantine/view.ts'
+import { pinProblem } from '../../stores/containerd/pins.ts'
+import { diskProblems } from '../disk-watch.ts'
+import type { PeerNetwork } from '../peer-network-parts.ts'
+import { certificateLines } from './certificate-lines.ts'
+import { contactLines } from './contact-lines.ts'
+import { costProblems } from './containerd-view.ts'
+import { disputeLines } from './disputes.ts'
+import { sharedKeyLine } from './shared-keys.ts'
+import { silenceLine } from './silence-line.ts'
+import type { StatusSources } from './status-sources.ts'
+
+/** The log and `starling check` show the warnings beyond this limit. */
+const maxFileWarnings = 5
+
+/** The parts of the status from which problems follow. */
+export interface Findings {
+  readonly certificates: readonly { readonly name: string; readonly notAfterMs: number }[]
+  readonly containerd: readonly CheckLine[] | undefined
+  readonly imports: ImportView
+  readonly contacts: readonly Problem[]
+}
+
+export function nodeProblems(sources: StatusSources, findings: Findings): Problem[] {
+  const { clock, settings, mirror } = sources
+  const { config } = settings.current()
+  const network = mirror.network()
+  const isJoined = sources.cluster !== undefined
+  const problems: Problem[] = []
+  const add = (...found: Parameters<typeof problemsOf>) => problems.push(...problemsOf(...found))
+  if (sources.isSelfRevoked()) add('NODE_REVOKED', revokedLine(config.node.name, sources.role))
+  add('NODE_CLONED', sources.copies.problem())
+  add('CONFIG_REJECTED', settings.problem())
+  add('CONFIG_INEFFECTIVE', ...settings.warnings().slice(0, maxFileWarnings))
+  problems.push(...diskProblems(sources.disks.rooms()), ...costProblems(findings.containerd))
+  for (const { registry, problem: reason } of sources.upstream.unreachable()) {
+    add(
+      'REGISTRY_UNREACHABLE',
+      `${registry} cannot be reached from here, so only images in the cluster can be pulled: ${reason}`,
+    )
+  }
+  add('HOSTS_BROKEN', sources.hosts.problem())
+  problems.push(...sources.clusterProblems())
+  add('COPIES_MISSING', ...(sources.keeper?.problems() ?? []))
+  if (config.keep !== undefined && !isJoined) {
+    add(
+      'CONFIG_INEFFECTIVE',
+      'keep has no effect in a cluster without servers: create copies with starling spread --copies',
+    )
+  }
+  if (settings.pending().length > 0)
+    add('RESTART_REQUIRED', `changes of ${settings.pending().join(', ')} in the configuration need a restart`)
+  const inactive = mirror.problem()
+  if (inactive !== undefined) problems.push(inactive)
+  return [
+    ...problems,
+    ...importProblems(findings.imports),
+    ...certificateLines(findings.certificates, config, isJoined, clock.wallMs()),
+    ...(network === undefined ? [] : networkProblems(network, sources, findings)),
+  ]
+}
+
+function importProblems({ folder, files, problem: reason }: ImportView): Problem[] {
+  const problems = problemsOf('IMPORT_FAILED', reason && `the images directory ${folder}: ${reason}`)
+  for (const { file, problem: failure, waiting, missing = [] } of files) {
+    problems.push(...problemsOf('IMPORT_FAILED', failure))
+    if (waiting.length > 0) problems.push(problem('IMPORT_WAITING', waitingLine(file, waiting)))
+    if (missing.length === 0) continue
+    const message = `the store has lost ${someOf(missing, 3)} of ${file}; touch the file or restart Starling to import it again`
+    problems.push(problem('IMPORT_LOST', message))
+  }
+  return problems
+}
+
+function networkProblems(
+  network: PeerNetwork,
+  { settings }: StatusSources,
+  { imports, contacts }: Findings,
+): Problem[] {
+  const { config } = settings.current()
+  const members = network.membership.members()
+  const store = network.store.status()
+  const problems: Problem[] = []
+  const add = (...found: Parameters<typeof problemsOf>) => problems.push(...problemsOf(...found))
+  add('STORE_UNAVAILABLE', store.problem)
+  if (store.kind === 'containerd' && imports.files.some(({ images }) => images.length > 0))
+    add('PINS_UNSUPPORTED', pinProblem(store.version ?? ''))
+  for (const digest of network.integrity.withheld())
+    add('BLOB_CORRUPT', `${digest} is damaged on this node and not offered: remove it and pull it again`)
+  problems.push(...quarantineProblems(network.quarantine, config.node.name))
+  if (config.p2p.udp && !network.udp.available()) {
+    add(
+      'UDP_DEGRADED',
+      'UDP could not be opened, so members are probed over TCP: run starling check to test the port',
+    )
+  }
+  problems.push(...contacts)
+  for (const [name, count] of countNames(members)) {
+    if (count > 1)
+      add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}: set a unique node.name on each`)
+  }
+  if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
+  add('PEER_PORT_BLOCKED', silenceLine(network.silence(), network.membership))
+  add('TAG_DISPUTED', ...disputeLines(network, settings.current()))
+  const leftOut = network.catalog.leftOut()
+  if (leftOut.length > 0) {
+    add(
+      'REGISTRY_LIMIT_REACHED',
+      `"*" has reached its limit of registries and skips ${someOf(leftOut, 3)}; list the important ones under mirrors`,
+    )
+  }
+  return problems
+}
+
+function revokedLine(name: string, role: StatusSources['role']): string {
+  const folders = role === 'server' ? 'the directories trust and server' : 'the directory trust'
+  return `this node was revoked, and its peers reject it: to rejoin, run "starling node forget ${name}" on a server, remove ${folders} in its dataDir, and start it with a valid token`
+}
+
+/** Explains missing peers. A revoked node reports only its revocation. */
+export function contactsOf(sources: StatusSources): Problem[] {
+  const { mirror, settings, clock, credentials, cluster } = sources
+  const network = mirror.network()
+  if (network === undefined || sources.isSelfRevoked()) return []
+  const revoked = new Set(credentials.current().revocations?.map(({ peerId }) => peerId))
+  return contactLines({
+    members: network.membership.members(),
+    troubles: network.host.troubles(),
+    asked: settings.current().config.bootstrap.map(formatEndpoint),
+    lastSeenAgoMs: ({ record }) => network.heard.agoMs(record.peerId),
+    isJoined: cluster !== undefined,
+    isRevoked: ({ record }) => revoked.has(record.peerId),
+    nowMs: clock.wallMs(),
+  })
+}
+
+function waitingLine(file: string, waiting: readonly { name: string; reason: string }[]): string {
+  const names = waiting.map(({ name }) => name)
+  return `${file} waits for ${someOf(names, 3)}: ${waiting[0]?.reason}; pull it on any node, or import an archive of it`
+}
+
+function countNames(members: readonly Member[]): Map<string, number> {
+  const counts = new Map<string, number>()
+  for (const { record, state } of members) {
+    if (state !== 'alive' && state !== 'suspect') continue
+    counts.set(record.name, (counts.get(record.name) ?? 0) + 1)
+  }
+  return counts
+}

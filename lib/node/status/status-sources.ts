@@ -1,0 +1,33 @@
+import type { HostsTomlSync } from '../../config/hosts/hosts-toml-sync.ts'
+import type { SettingsWatcher } from '../../config/settings-watcher.ts'
+import type { Problem } from '../../core/problems.ts'
+import type { ImagesFolder } from '../../import/images-folder.ts'
+import type { Keeper } from '../../spread/keeper.ts'
+import type { ClusterAgent } from '../../supervisor/cluster-agent.ts'
+import type { UpstreamReach } from '../../upstream/upstream-reach.ts'
+import type { CopyGuard } from '../copy-guard.ts'
+import type { DiskWatch } from '../disk-watch.ts'
+import type { Mirror } from '../mirror.ts'
+import type { ContainerdSources } from './containerd-view.ts'
+
+/** The running services that the status reads. */
+export interface StatusSources extends ContainerdSources {
+  readonly startedMs: number
+  readonly imports: ImagesFolder
+  readonly settings: SettingsWatcher
+  readonly hosts: Pick<HostsTomlSync, 'problem' | 'unasked'>
+  readonly role: 'agent' | 'server'
+  /** Present where the node has joined servers or is one. */
+  readonly cluster: Pick<ClusterAgent, 'view' | 'sharingAllowed'> | undefined
+  /** Problems with joining, replication and certificate renewal. */
+  readonly clusterProblems: () => readonly Problem[]
+  /** Reports whether this node is a clone of another one. */
+  readonly copies: Pick<CopyGuard, 'problem'>
+  /** Present on a server. */
+  readonly keeper: Pick<Keeper, 'view' | 'problems'> | undefined
+  /** Whether a server or the revocation list reports this node as revoked. */
+  readonly isSelfRevoked: () => boolean
+  readonly disks: Pick<DiskWatch, 'rooms'>
+  readonly upstream: Pick<UpstreamReach, 'unreachable'>
+  readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem'>
+}
