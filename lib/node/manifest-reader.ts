@@ -6,7 +6,7 @@ import type { CatalogService } from '../core/cluster.ts'
 import type { BlobReader, ContentStore } from '../core/content-store.ts'
 import type { CredentialSet, Credentials } from '../core/credentials.ts'
 import type { Digest } from '../core/digest.ts'
-import type { RegistryControl } from '../core/lookup.ts'
+import type { TransferControl } from '../core/lookup.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { isReachable, type Member } from '../core/peer.ts'
 import type { Clock } from '../core/ports.ts'
@@ -21,12 +21,10 @@ const maxPeers = 3
 const timeoutMs = 2000
 
 /** Discards transfer reports, so that inspecting an image does not affect peer selection. */
-const unmoved: RegistryControl = {
-  lookup: () => Promise.reject(new Error('the manifest reader performs no lookups')),
-  list: () => Promise.reject(new Error('the manifest reader lists nothing')),
+const unmoved: TransferControl = {
+  transferStarted: () => {},
+  progressed: async () => ({ action: 'stay', isFlowing: false }),
   transferred: () => {},
-  requested: () => {},
-  missing: () => {},
 }
 
 export interface BlobPlace {

@@ -48,13 +48,13 @@ export interface PeerNetworkOptions {
   /** Tests whether a registry serves an image without credentials. */
   readonly probeAnonymously: OpenRepositoriesOptions['ask']
   readonly measureRegistry: SourceJudgeOptions['measure']
-  readonly observer?: NetworkObserver | undefined
+  readonly observer: NetworkObserver
   /** The registry API, which receives the content's location and requests to verify blobs. */
   readonly registry: Pick<RegistryService, 'setSource' | 'inspect'>
 }
 
 /** Observes requests, store changes and membership changes. */
-export interface NetworkObserver extends Pick<Required<RegistryControl>, 'requested' | 'answering'> {
+export interface NetworkObserver extends Pick<RegistryControl, 'requested' | 'answering'> {
   stored(change: StoreChange): void
   memberChanged(change: MemberChange): void
   /** Gets the connections of each new network. */

@@ -116,7 +116,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     endpointsOf: (record) => addresses.of(record),
     snapshotPath: join(config.dataDir, 'members'),
   })
-  options.observer?.connected({ membership, datagrams: datagrams.activity, rpc: host })
+  options.observer.connected({ membership, datagrams: datagrams.activity, rpc: host })
   const store = await createStore({ ...options, filter })
   const catalog = createCatalogService({
     bus: host,
@@ -221,9 +221,9 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     isListing: () => !hasInventory && clock.monotonicMs() - createdMs < maxListingMs,
     requested(report) {
       tagSource.requested(report)
-      options.observer?.requested(report)
+      options.observer.requested(report)
     },
-    answering: options.observer?.answering,
+    answering: options.observer.answering,
     onMissing: () => audit(),
     onDamaged: (digest) => integrity.damaged(digest),
     onRight: (digest) => integrity.right(digest),
@@ -258,7 +258,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     // A peer on a congested link refutes one suspicion after another without recovering.
     if (state === 'alive' && change.from !== 'suspect') judge.sources.peers.recovered(peerId)
     flights.memberChanged(change)
-    options.observer?.memberChanged(change)
+    options.observer.memberChanged(change)
   })
   catalog.onRegistriesChanged((registries) => membership.setRegistries(registries))
 
@@ -274,7 +274,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     integrity.storeChanged(change)
     judge.storeChanged(change)
     tagSource.storeChanged(change)
-    options.observer?.stored(change)
+    options.observer.stored(change)
     if (change.type !== 'snapshot') return
     hasInventory = true
     registry.setSource(store.source())

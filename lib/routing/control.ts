@@ -7,14 +7,12 @@ import { createLookups, type LookupOptions } from './lookups.ts'
 import type { QuarantineService } from './quarantine/service.ts'
 
 export interface RegistryControlOptions extends LookupOptions {
-  /** If absent, no peer is quarantined. */
-  readonly quarantine?: Pick<QuarantineService, 'condemn'>
-  /** If absent, downloads are not shared. */
-  readonly flights?: Pick<FlightsService, 'holdersFor' | 'note' | 'serves' | 'watch' | 'commitEarly'>
-  readonly isOffline?: (registry: string) => boolean
+  readonly quarantine: Pick<QuarantineService, 'condemn'>
+  readonly flights: Pick<FlightsService, 'holdersFor' | 'note' | 'serves' | 'watch' | 'commitEarly'>
+  readonly isOffline: (registry: string) => boolean
   /** Called for each finished request. */
-  readonly requested?: ((report: RequestReport) => void) | undefined
-  readonly answering?: RegistryControl['answering'] | undefined
+  readonly requested: (report: RequestReport) => void
+  readonly answering: RegistryControl['answering']
   /** The store lost a blob that the catalog still offers. */
   readonly onMissing: (digest: Digest) => void
   readonly onDamaged: (digest: Digest) => void
@@ -42,11 +40,11 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
   const { membership, judge, flights, quarantine, log, metrics } = options
   return {
     ...createLookups(options),
-    flight: async (note) => flights?.note(note),
-    commitEarly: async (blob) => flights?.commitEarly(blob),
-    isOffline: async (registry) => options.isOffline?.(registry) ?? false,
+    flight: async (note) => flights.note(note),
+    commitEarly: async (blob) => flights.commitEarly(blob),
+    isOffline: async (registry) => options.isOffline(registry),
     async progressed(progress) {
-      const parent = flights?.watch(progress, judge.sources.uploadRate(progress.peerId))
+      const parent = flights.watch(progress, judge.sources.uploadRate(progress.peerId))
       if (parent === 'lost') return { action: 'leave', reason: 'the shared download made no progress' }
       return await judge.progressed(progress, parent)
     },
@@ -61,7 +59,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
         const name = membership.get(report.peerId)?.record.name
         const fields = { peer: name, peerId: report.peerId, ...report.wrong }
         log.error(fields, 'a peer sent bytes that do not match their digest')
-        if (report.wrong !== undefined) quarantine?.condemn(report.peerId, report.wrong)
+        if (report.wrong !== undefined) quarantine.condemn(report.peerId, report.wrong)
       }
     },
     requested(report) {
@@ -77,7 +75,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
         source: report.source,
       })
       if (report.incomplete) metrics.count('starling_requests_incomplete_total')
-      options.requested?.(report)
+      options.requested(report)
     },
     missing(digest) {
       log.warn({ digest }, 'a blob in the catalog is missing from the store; rescanning the store')
@@ -85,7 +83,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     },
     damaged: options.onDamaged,
     right: options.onRight,
-    answering: (thread, requests) => options.answering?.(thread, requests),
+    answering: options.answering,
   }
 }
 

@@ -30,38 +30,34 @@ export interface LookupOptions {
   readonly catalog: CatalogService
   readonly membership: MembershipService
   readonly mirrors: () => MirrorSet
-  /** By default, a tag is resolved only if all holders agree. */
-  readonly tagRules?: (registry: string) => TagRules
-  /** If absent, no image is private. */
-  readonly privateRule?: (registry: string) => PrivateRule | undefined
+  readonly tagRules: (registry: string) => TagRules
+  /** Returns undefined if all of the registry's images are public. */
+  readonly privateRule: (registry: string) => PrivateRule | undefined
   /** Classifies repositories for `private: auto`. */
-  readonly openness?: Pick<OpenRepositories, 'isOpen' | 'isKnownOpen' | 'isOpenImport'>
-  /** Used by `resolveTags: fresh`. If absent, registries count as unreachable. */
-  readonly upstream?: Pick<UpstreamReach, 'isReachable'>
-  /** If absent, tags are resolved without regard to the platform. */
-  readonly machineTags?: Pick<MachineTags, 'find'>
-  /** If absent, peers resolve a tag even if they cannot serve its image. */
-  readonly tagSource?: Pick<TagSource, 'whyRegistry'>
+  readonly openness: Pick<OpenRepositories, 'isOpen' | 'isKnownOpen' | 'isOpenImport'>
+  /** Used by `resolveTags: fresh`. */
+  readonly upstream: Pick<UpstreamReach, 'isReachable'>
+  readonly machineTags: Pick<MachineTags, 'find'>
+  readonly tagSource: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */
-  readonly bypassedTags?: ReadonlySet<Reference>
+  readonly bypassedTags: ReadonlySet<Reference>
   readonly filter: OfferFilter
   readonly judge: SourceJudge
-  /** If absent, downloads are not shared. */
-  readonly flights?: Pick<FlightsService, 'holdersFor' | 'serves'>
+  readonly flights: Pick<FlightsService, 'holdersFor' | 'serves'>
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
   /** Whether the first scan of the store is still running. */
-  readonly isListing?: (() => boolean) | undefined
+  readonly isListing: () => boolean
 }
 
 /** Creates the lookups. They use the in-memory catalog, but resolving a tag may first read its manifest. */
 export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lookup' | 'list'> {
-  const { catalog, membership, mirrors, filter, judge, clock, log, metrics } = options
+  const { catalog, membership, mirrors, filter, judge, flights, clock, log, metrics } = options
   const pulls = new ExcludedPulls(filter, clock)
   const privates = new PrivateImages({
     catalog,
-    ruleOf: (registry) => options.privateRule?.(registry),
+    ruleOf: options.privateRule,
     originalsOf,
     openness: options.openness,
   })
@@ -73,13 +69,10 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const result = answer.found ? (answer.local ? 'local' : 'peer') : answer.miss
     metrics.observe('starling_lookup_duration_seconds', (clock.monotonicMs() - started) / 1000)
     metrics.count('starling_lookups_total', { result })
-    const { flights } = options
     const { registry } = answer
     if (registry === undefined) return answer
     const share = async (known: LookupAnswer) =>
-      flights === undefined || !mayShareDownload(registry, query)
-        ? known
-        : withSharedDownload(query, known, flights, judge)
+      mayShareDownload(registry, query) ? withSharedDownload(query, known, flights, judge) : known
     const all = await withOtherRegistries(query, await judge.route(query, answer, share))
     if (!all.found || all.local || query.fromPeer) return all
     return privates.guards(registry) ? { ...all, guarded: true } : all
@@ -110,15 +103,15 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (typeof registry !== 'string') return undefined
     const refusal = await privates.refusal(registry, query)
     if (refusal !== undefined) return miss(registry, 'private', refusal)
-    if (options.upstream === undefined || target.kind !== 'tag' || fromPeer || exact) return undefined
+    if (target.kind !== 'tag' || fromPeer || exact) return undefined
     const isRequested = (other: Reference) =>
       other.registry === registry &&
       other.tag === target.tag &&
       originalsOf(registry, target.repository).includes(other.repository)
-    if (options.bypassedTags?.values().some(isRequested)) {
+    if (options.bypassedTags.values().some(isRequested)) {
       return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)
     }
-    if (options.tagRules?.(registry).resolve !== 'fresh') return undefined
+    if (options.tagRules(registry).resolve !== 'fresh') return undefined
     if (!(await options.upstream.isReachable(registry))) return undefined
     const detail = `${registry} is reachable and resolves its tags: resolveTags is fresh`
     return miss(registry, 'upstream-decides', detail)
@@ -134,7 +127,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const isHere = catalog.hasLocal(registry, digest)
     const local = isHere && privates.canServe(registry, target.repository, digest)
     if (fromPeer) {
-      if (!local && options.isListing?.() === true)
+      if (!local && options.isListing())
         return miss(registry, 'still-listing', 'this node has just started and is still scanning its store')
       return local
         ? { found: true, registry, digest, local, candidates: [], holders: 0 }
@@ -193,7 +186,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
 
   async function findTag(registry: string, asked: string, tag: string, query: LookupQuery) {
     const { fromPeer, exact = false, platform } = query
-    const rules = options.tagRules?.(registry)
+    const rules = options.tagRules(registry)
     const [repository, ...others] = fromPeer || exact ? [asked] : originalsOf(registry, asked)
     if (repository === undefined || others.length > 0) {
       const which =
@@ -209,15 +202,15 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       const detail = `${name} is never resolved by peers: ${why}`
       return miss(registry, 'excluded', detail)
     }
-    if (rules?.resolve === false) {
+    if (rules.resolve === false) {
       return miss(registry, 'excluded', `tags of ${registry} are not resolved by peers: resolveTags is off`)
     }
-    const majority = rules?.disputed === 'majority'
+    const majority = rules.disputed === 'majority'
     const startedMs = clock.monotonicMs()
     const ifServable = async (digest: Digest) => {
       // With `fresh`, the registry has had its turn already.
-      if (fromPeer || exact || rules?.resolve === 'fresh') return digest
-      const why = await options.tagSource?.whyRegistry({
+      if (fromPeer || exact || rules.resolve === 'fresh') return digest
+      const why = await options.tagSource.whyRegistry({
         registry,
         repository,
         tag,
@@ -227,10 +220,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       })
       return why === undefined ? digest : miss(registry, 'upstream-decides', why)
     }
-    const found =
-      options.machineTags === undefined || fromPeer
-        ? catalog.findTag(registry, repository, tag)
-        : await options.machineTags.find({ registry, repository, tag }, { platform, majority })
+    const found = fromPeer
+      ? catalog.findTag(registry, repository, tag)
+      : await options.machineTags.find({ registry, repository, tag }, { platform, majority })
     if (found.state === 'agreed') return ifServable(found.digest)
     if (found.state === 'foreign') return miss(registry, 'other-platform', found.detail)
     if (found.state === 'unknown') {
@@ -251,7 +243,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
 
   /** The original repositories that a rewritten name may stand for. */
   function originalsOf(registry: string, asked: string): readonly string[] {
-    const originals = options.tagRules?.(registry).originals
+    const originals = options.tagRules(registry).originals
     return originals?.(asked, catalog.repositories(registry)) ?? [asked]
   }
 

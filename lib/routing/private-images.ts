@@ -10,8 +10,8 @@ export interface PrivateImagesOptions {
   readonly ruleOf: (registry: string) => PrivateRule | undefined
   /** The original repositories that a rewritten name may stand for. */
   readonly originalsOf: (registry: string, asked: string) => readonly string[]
-  /** For `private: auto`; absent: no repository is known to be open. */
-  readonly openness?: Pick<OpenRepositories, 'isOpen' | 'isKnownOpen' | 'isOpenImport'> | undefined
+  /** Classifies repositories for `private: auto`. */
+  readonly openness: Pick<OpenRepositories, 'isOpen' | 'isKnownOpen' | 'isOpenImport'>
 }
 
 /**
@@ -47,8 +47,7 @@ export class PrivateImages {
 
   async #isOpen(registry: string, target: LookupTarget): Promise<boolean> {
     const { openness, ruleOf, originalsOf } = this.#options
-    if (openness === undefined || ruleOf(registry) !== 'ask')
-      return !this.isPrivate(registry, target.repository)
+    if (ruleOf(registry) !== 'ask') return !this.isPrivate(registry, target.repository)
     const reference = target.kind === 'tag' ? target.tag : target.digest
     const names = originalsOf(registry, target.repository)
     const results = await Promise.all(names.map((name) => openness.isOpen(registry, name, reference)))
@@ -62,7 +61,7 @@ export class PrivateImages {
   canServe(registry: string, asked: string, digest: Digest): boolean {
     const { openness, ruleOf } = this.#options
     if (!this.guards(registry)) return true
-    if (ruleOf(registry) === 'ask' && openness?.isOpenImport(registry, digest) === true) return true
+    if (ruleOf(registry) === 'ask' && openness.isOpenImport(registry, digest)) return true
     const names = [asked, ...this.#options.originalsOf(registry, asked)]
     return this.#options.catalog
       .localRepositories(registry, digest)
@@ -80,6 +79,6 @@ export class PrivateImages {
     const rule = this.#options.ruleOf(registry)
     if (rule !== 'ask') return rule?.(repository) === true
     const { openness, catalog } = this.#options
-    return openness?.isKnownOpen(registry, repository, catalog.tags(registry, repository)[0]) !== true
+    return !openness.isKnownOpen(registry, repository, catalog.tags(registry, repository)[0])
   }
 }

@@ -86,18 +86,18 @@ export class FlightControl extends SpecControl {
     return parent === undefined ? answer : { ...found, candidates: [parent], flight: 'follow' }
   }
 
-  async flight(note: FlightNote): Promise<void> {
+  override async flight(note: FlightNote): Promise<void> {
     this.notes.push(note)
   }
 
-  async progressed(progress: TransferProgress): Promise<TransferVerdict> {
+  override async progressed(progress: TransferProgress): Promise<TransferVerdict> {
     this.progress.push(progress)
     return this.lostParents.has(progress.peerId)
       ? { action: 'leave', reason: 'lost' }
       : { action: 'stay', isFlowing: false }
   }
 
-  async commitEarly(): Promise<number | undefined> {
+  override async commitEarly(): Promise<number | undefined> {
     return this.earlySizeBytes
   }
 }

@@ -7,9 +7,12 @@ import type { Digest } from '../../lib/core/digest.ts'
 import type {
   Candidate,
   CandidatePeer,
+  FlightNote,
   RegistryControl,
   RequestReport,
+  TransferProgress,
   TransferReport,
+  TransferVerdict,
 } from '../../lib/core/lookup.ts'
 import type { Endpoint } from '../../lib/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../lib/core/ports.ts'
@@ -148,6 +151,20 @@ export class SpecControl implements RegistryControl {
       : { found: true, registry, names: tags.sort() }
   }
 
+  async flight(_note: FlightNote): Promise<void> {}
+
+  async progressed(_progress: TransferProgress): Promise<TransferVerdict> {
+    return { action: 'stay', isFlowing: false }
+  }
+
+  async commitEarly(): Promise<number | undefined> {
+    return undefined
+  }
+
+  async isOffline(): Promise<boolean> {
+    return false
+  }
+
   transferStarted(): void {
     this.running++
   }
@@ -164,6 +181,12 @@ export class SpecControl implements RegistryControl {
   missing(digest: Digest): void {
     this.lost.push(digest)
   }
+
+  answering(): void {}
+
+  damaged(_digest: Digest): void {}
+
+  right(_digest: Digest): void {}
 }
 
 export interface TestPlane extends AsyncDisposable {

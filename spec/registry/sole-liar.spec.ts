@@ -3,29 +3,13 @@ import { randomBytes } from 'node:crypto'
 import { after, before, test } from 'node:test'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
 import type { RegistryControl, TransferReport } from '../../lib/core/lookup.ts'
-import { OfferFilter } from '../../lib/core/reference.ts'
-import { createRegistryControl } from '../../lib/routing/control.ts'
 import { QuarantineList } from '../../lib/routing/quarantine/list.ts'
 import { eventually } from '../support/eventually.ts'
-import {
-  fakeCatalog,
-  fakeMember,
-  fakeMembership,
-  recordingLog,
-  recordingMetrics,
-} from '../support/fake-cluster.ts'
+import { fakeCatalog, fakeMember, fakeMembership, recordingLog } from '../support/fake-cluster.ts'
+import { testControl } from '../support/registry-control.ts'
 import { testJudge } from '../support/source-judge.ts'
 import { makeTestCluster } from '../support/test-trust.ts'
-import {
-  blobPath,
-  digestOf,
-  fetchFrom,
-  peerOf,
-  registry,
-  SpecControl,
-  startPlane,
-  systemClock,
-} from './harness.ts'
+import { blobPath, digestOf, fetchFrom, peerOf, registry, SpecControl, startPlane } from './harness.ts'
 import { misbehaviours, startHostilePeer } from './hostile-peer.ts'
 
 const body = randomBytes(6_000_000)
@@ -82,11 +66,10 @@ test('after the only holder sends corrupt data, a retry gets 404 without contact
   const catalog = fakeCatalog({ registries: [registry], holders: { [`${registry} ${digest}`]: [member] } })
   const membership = fakeMembership([fakeMember('self', { self: true }), member])
   const control = new RealLookups(
-    createRegistryControl({
+    testControl({
       catalog,
       membership,
       mirrors: () => ({ names: [registry], wildcard: false }),
-      filter: new OfferFilter(),
       judge: testJudge({
         catalog,
         membership,
@@ -95,12 +78,7 @@ test('after the only holder sends corrupt data, a retry gets 404 without contact
       quarantine: {
         condemn: (peerId, wrong) => void list.add({ peerId, name: 'liar' }, wrong, Date.now(), 600_000),
       },
-      clock: systemClock,
       log,
-      metrics: recordingMetrics(),
-      onMissing: () => {},
-      onDamaged: () => {},
-      onRight: () => {},
     }),
   )
   const asking = open.use(await startPlane(node('asking'), { host: '127.0.11.112', control }))

@@ -1,10 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { LookupQuery } from '../../lib/core/lookup.ts'
-import { OfferFilter } from '../../lib/core/reference.ts'
 import type { TagRules } from '../../lib/core/settings.ts'
-import { createRegistryControl } from '../../lib/routing/control.ts'
-import { systemClock } from '../../lib/system/clock.ts'
 import {
   fakeCatalog,
   fakeDigest,
@@ -13,6 +10,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../support/fake-cluster.ts'
+import { testControl } from '../support/registry-control.ts'
 import { testJudge } from '../support/source-judge.ts'
 
 const self = fakeMember('self', { self: true })
@@ -54,22 +52,18 @@ function setUp(
       [`docker.io ${lost}`]: [dead],
     },
   })
-  const control = createRegistryControl({
+  const control = testControl({
     catalog,
     membership,
     mirrors: () => mirrors,
     ...(tagRules === undefined ? {} : { tagRules }),
     ...(isReachable === undefined ? {} : { upstream: { isReachable } }),
-    filter: new OfferFilter(),
     judge: testJudge({ catalog, membership, quarantine: { has: (peerId) => inQuarantine.includes(peerId) } }),
     quarantine: {
       condemn: (peerId, { evidence }) => void condemned.push(`${peerId} ${evidence}`),
     },
-    clock: systemClock,
     log,
     metrics,
-    onDamaged: () => {},
-    onRight: () => {},
     onMissing: (digest) => void missing.push(digest),
     isListing: () => isListing,
   })

@@ -2,16 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { LookupTarget } from '../../lib/core/lookup.ts'
 import { OfferFilter } from '../../lib/core/reference.ts'
-import { createRegistryControl } from '../../lib/routing/control.ts'
-import {
-  fakeCatalog,
-  fakeDigest,
-  fakeMember,
-  fakeMembership,
-  recordingLog,
-  recordingMetrics,
-} from '../support/fake-cluster.ts'
-import { testJudge } from '../support/source-judge.ts'
+import { fakeCatalog, fakeDigest, fakeMember, fakeMembership } from '../support/fake-cluster.ts'
+import { noFlights, testControl } from '../support/registry-control.ts'
 
 const registry = 'a.io'
 
@@ -19,7 +11,7 @@ function setUp() {
   const claimed: string[] = []
   const expected: boolean[] = []
   let nowMs = 0
-  const control = createRegistryControl({
+  const control = testControl({
     catalog: {
       ...fakeCatalog({ registries: [registry] }),
       expect: (_registry, _digest, { isExcluded = false } = {}) => void expected.push(isExcluded),
@@ -27,23 +19,14 @@ function setUp() {
     membership: fakeMembership([fakeMember('self', { self: true })]),
     mirrors: () => ({ names: [registry], wildcard: false }),
     filter: new OfferFilter({ excluded: [/^a\.io\/secret\//, /:nightly$/] }),
-    judge: testJudge(),
     flights: {
+      ...noFlights,
       holdersFor: async ({ digest }, { holders }) => {
         claimed.push(digest)
         return holders
       },
-      serves: () => false,
-      note: async () => {},
-      watch: () => undefined,
-      commitEarly: () => undefined,
     },
     clock: { monotonicMs: () => nowMs, wallMs: () => nowMs },
-    log: recordingLog(),
-    metrics: recordingMetrics(),
-    onMissing: () => {},
-    onDamaged: () => {},
-    onRight: () => {},
   })
   const ask = (target: LookupTarget) =>
     control.lookup({ registry, target, fromPeer: false, claim: { lost: [] } })

@@ -4,17 +4,8 @@ import { LocalInventory } from '../../lib/catalog/replica/local-inventory.ts'
 import type { StoreBlob } from '../../lib/core/content-store.ts'
 import type { LookupQuery, LookupTarget } from '../../lib/core/lookup.ts'
 import { OfferFilter } from '../../lib/core/reference.ts'
-import { createRegistryControl } from '../../lib/routing/control.ts'
-import { systemClock } from '../../lib/system/clock.ts'
-import {
-  fakeCatalog,
-  fakeDigest,
-  fakeMember,
-  fakeMembership,
-  recordingLog,
-  recordingMetrics,
-} from '../support/fake-cluster.ts'
-import { testJudge } from '../support/source-judge.ts'
+import { fakeCatalog, fakeDigest, fakeMember, fakeMembership } from '../support/fake-cluster.ts'
+import { noFlights, testControl } from '../support/registry-control.ts'
 
 const hub = 'docker.io'
 const isSecret = (repository: string) => repository.startsWith('secret/')
@@ -32,7 +23,7 @@ function setUp(growing: readonly string[] = []) {
     holders: { [`${hub} ${fakeDigest('elsewhere')}`]: [other] },
   })
   const membership = fakeMembership([fakeMember('self', { self: true }), other])
-  const control = createRegistryControl({
+  const control = testControl({
     catalog: {
       ...catalog,
       hasLocal: (registry, digest) => local.hasDigest(registry, digest),
@@ -48,21 +39,10 @@ function setUp(growing: readonly string[] = []) {
       // Simulates a K3s rewrite that adds the prefix "p/".
       originals: (asked, known) => known.filter((name) => asked === name || asked === `p/${name}`),
     }),
-    filter: new OfferFilter(),
-    judge: testJudge({ catalog, membership }),
     flights: {
-      holdersFor: async (_, { holders }) => holders,
+      ...noFlights,
       serves: ({ digest }) => growing.some((name) => fakeDigest(name) === digest),
-      note: async () => {},
-      watch: () => undefined,
-      commitEarly: () => undefined,
     },
-    clock: systemClock,
-    log: recordingLog(),
-    metrics: recordingMetrics(),
-    onMissing: () => {},
-    onDamaged: () => {},
-    onRight: () => {},
   })
   const ask = async (
     repository: string,

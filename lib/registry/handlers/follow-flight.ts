@@ -75,7 +75,7 @@ function note(
   what: FlightNote['what'],
   bytes: number,
 ): void {
-  control.flight?.({ registry, digest, parent, what, bytes }).catch(() => {})
+  control.flight({ registry, digest, parent, what, bytes }).catch(() => {})
 }
 
 /** Asks for another source after the `lost` ones have failed. Undefined means the registry. It may requeue the request. */

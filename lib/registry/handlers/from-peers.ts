@@ -18,7 +18,7 @@ import type { Needs } from './services.ts'
 import { type BlobRequest, peerPath } from './sources.ts'
 import { untilOnline } from './until-online.ts'
 
-export type PeerDeps = Needs<'limits' | 'passing' | 'recentSizes' | 'verifiedCopy'> &
+export type PeerDeps = Needs<'control' | 'limits' | 'passing' | 'recentSizes' | 'verifiedCopy'> &
   OpenBlobDeps &
   TransferDeps
 
@@ -78,7 +78,7 @@ async function transfer(
   if (found.flight === 'follow') {
     const commitEarly = async () => {
       const blob = { registry: found.registry, digest, isResume: wanted.kind !== 'span' || wanted.start > 0 }
-      const sizeBytes = exchange.canRequeue ? await services.control.commitEarly?.(blob) : undefined
+      const sizeBytes = exchange.canRequeue ? await services.control.commitEarly(blob) : undefined
       const body = sizeBytes === undefined ? undefined : resolveWanted(wanted, sizeBytes)
       if (body === undefined || out.headSent || out.signal.aborted) return
       begin(body)

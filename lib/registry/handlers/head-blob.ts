@@ -7,7 +7,7 @@ import { allHoldersFailed, fromPeersReason, peerNames } from './reasons.ts'
 import type { Needs } from './services.ts'
 import { type BlobRequest, openLocal, peerPath } from './sources.ts'
 
-export type HeadDeps = Needs<'cache' | 'recentSizes' | 'store'> & TransferDeps
+export type HeadDeps = Needs<'control' | 'cache' | 'recentSizes' | 'store'> & TransferDeps
 
 /** Responds with the blob's size, from a cache, the store or a peer. */
 export async function headBlob({ exchange, name, found }: BlobRequest, services: HeadDeps): Promise<void> {

@@ -16,7 +16,7 @@ import { type DownloadDeps, isCommitted } from './serve-partial-blob.ts'
 import type { Needs } from './services.ts'
 import { openLocal, peerPath } from './sources.ts'
 
-type ManifestDeps = Needs<'cache'> & DownloadDeps & TransferDeps
+type ManifestDeps = Needs<'control' | 'cache'> & DownloadDeps & TransferDeps
 type ManifestRoute = Extract<RegistryRoute, { kind: 'manifest' }>
 
 /**

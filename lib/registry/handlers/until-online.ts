@@ -14,5 +14,5 @@ export async function untilOnline(
   registry: string,
   signal: AbortSignal,
 ): Promise<void> {
-  while (!signal.aborted && (await control.isOffline?.(registry).catch(() => false))) await delay(pollMs)
+  while (!signal.aborted && (await control.isOffline(registry).catch(() => false))) await delay(pollMs)
 }

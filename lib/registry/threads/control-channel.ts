@@ -25,15 +25,13 @@ type Question =
   | { readonly ask: 'flight'; readonly id: number; readonly query: FlightNote }
 
 type Notice =
-  | { readonly tell: 'transferStarted'; readonly value: Parameters<Started>[0] }
+  | { readonly tell: 'transferStarted'; readonly value: PeerId }
   | { readonly tell: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
   | { readonly tell: 'missing'; readonly value: Parameters<RegistryControl['missing']>[0] }
   | { readonly tell: 'damaged'; readonly value: Digest }
   | { readonly tell: 'right'; readonly value: Digest }
   | { readonly tell: 'answering'; readonly value: readonly RequestReport[]; readonly thread: string }
   | { readonly tell: 'requested'; readonly values: readonly RequestReport[]; readonly dropped: number }
-
-type Started = NonNullable<RegistryControl['transferStarted']>
 
 type Result = boolean | number | undefined | LookupAnswer | ListAnswer | TransferVerdict
 
@@ -59,7 +57,6 @@ export interface ControlClientOptions {
 }
 
 export interface ControlClient extends RegistryControl {
-  transferStarted: Started
   close(): void
 }
 
@@ -183,12 +180,11 @@ export function serveControl(
 
   async function find(question: Question): Promise<Result> {
     if (question.ask === 'lookup') return control.lookup(question.query)
-    if (question.ask === 'progressed')
-      return control.progressed?.(question.query) ?? { action: 'stay', isFlowing: false }
-    if (question.ask === 'commitEarly') return control.commitEarly?.(question.query)
-    if (question.ask === 'isOffline') return (await control.isOffline?.(question.query)) ?? false
+    if (question.ask === 'progressed') return control.progressed(question.query)
+    if (question.ask === 'commitEarly') return control.commitEarly(question.query)
+    if (question.ask === 'isOffline') return control.isOffline(question.query)
     if (question.ask === 'list') return control.list(question.query)
-    return void (await control.flight?.(question.query))
+    return void (await control.flight(question.query))
   }
 
   async function answer(question: Question): Promise<void> {
@@ -204,16 +200,16 @@ export function serveControl(
     if ('ask' in message) void answer(message)
     else if (message.tell === 'transferStarted') {
       countRunning(message.value, 1)
-      control.transferStarted?.(message.value)
+      control.transferStarted(message.value)
     } else if (message.tell === 'transferred') {
       countRunning(message.value.peerId, -1)
       control.transferred(message.value)
     } else if (message.tell === 'missing') control.missing(message.value)
-    else if (message.tell === 'damaged') control.damaged?.(message.value)
-    else if (message.tell === 'right') control.right?.(message.value)
+    else if (message.tell === 'damaged') control.damaged(message.value)
+    else if (message.tell === 'right') control.right(message.value)
     else if (message.tell === 'answering') {
       thread = message.thread
-      control.answering?.(thread, message.value)
+      control.answering(thread, message.value)
     } else {
       if (message.dropped > 0) onDropped(message.dropped)
       for (const report of message.values) control.requested(report)
@@ -234,6 +230,6 @@ export function serveControl(
       }
     }
     running.clear()
-    if (thread !== undefined) control.answering?.(thread, [])
+    if (thread !== undefined) control.answering(thread, [])
   }
 }

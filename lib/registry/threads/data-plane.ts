@@ -72,8 +72,8 @@ export class DataPlane {
             folder: new MapFolder(options.mapsPath),
             clock,
             metrics,
-            onDamaged: (digest) => control.damaged?.(digest),
-            onRight: (digest) => control.right?.(digest),
+            onDamaged: (digest) => control.damaged(digest),
+            onRight: (digest) => control.right(digest),
           })
     const blocks = new BufferPool(blockSizeBytes, maxIdleBlocks)
     this.#services = {

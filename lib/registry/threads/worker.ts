@@ -59,7 +59,7 @@ function followInFlight(plane: DataPlane, worker: string, control: RegistryContr
   let told = -1
   const tell = (): void => {
     const now = plane.requestsInFlight()
-    if (now > 0 || told > 0) control.answering?.(String(threadId), plane.runningRequests())
+    if (now > 0 || told > 0) control.answering(String(threadId), plane.runningRequests())
     if (now === told) return
     told = now
     metrics.set('starling_registry_requests_in_flight', now, { worker })

@@ -165,7 +165,7 @@ export class HolderAnswer {
     const { control, metrics } = this.#deps
     const { name, canFallBack = false } = this.#job
     this.#parkIfUnread()
-    if (name === undefined || control.progressed === undefined) return
+    if (name === undefined) return
     const place = { peerId: this.holder.peer.peerId, offset: this.#next, sizeBytes: this.#sizeBytes }
     const verdict = await control.progressed({ ...name, ...place, ...this.#takeMeasurements(), canFallBack })
     if (this.#isEnded) return

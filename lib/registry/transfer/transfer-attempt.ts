@@ -1,11 +1,11 @@
-import type { CandidatePeer, RegistryControl, TransferReport, WrongBytes } from '../../core/lookup.ts'
+import type { CandidatePeer, TransferControl, TransferReport, WrongBytes } from '../../core/lookup.ts'
 
 /** One attempt to fetch data from a peer. Reports its start and, exactly once, its end to the control plane. */
 export class TransferAttempt {
   readonly peer: CandidatePeer
   /** Supplies the measurements that no progress report has included. */
   rest: (() => NonNullable<TransferReport['rest']>) | undefined
-  readonly #control: RegistryControl
+  readonly #control: TransferControl
   readonly #now: () => number
   readonly #startedMs: number
   #firstByteMs: number | undefined
@@ -13,12 +13,12 @@ export class TransferAttempt {
   #outcome: TransferReport['outcome'] | undefined
   #reason = ''
 
-  constructor(peer: CandidatePeer, deps: { control: RegistryControl; now: () => number }) {
+  constructor(peer: CandidatePeer, deps: { control: TransferControl; now: () => number }) {
     this.peer = peer
     this.#control = deps.control
     this.#now = deps.now
     this.#startedMs = deps.now()
-    deps.control.transferStarted?.(peer.peerId)
+    deps.control.transferStarted(peer.peerId)
   }
 
   received(bytes: number): void {

@@ -1,6 +1,6 @@
 import type { RequestedRange } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
-import type { CandidatePeer, RegistryControl } from '../../core/lookup.ts'
+import type { CandidatePeer, TransferControl } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Metrics } from '../../core/ports.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
@@ -63,7 +63,7 @@ export interface TransferJob extends Pick<HoldersOptions, 'candidates' | 'refres
 
 export interface TransferDeps {
   readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs' | 'isCrowded'>>
-  readonly control: RegistryControl
+  readonly control: TransferControl
   readonly limits: { readonly stallTimeoutMs: number; readonly openBudgetMs: number }
   /** Memory for ranges ahead, shared by all transfers. */
   readonly budget?: TransferBudget

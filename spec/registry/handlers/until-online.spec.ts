@@ -7,7 +7,7 @@ import { blobPath, candidateOf, digestOf, fetchFrom, SpecControl, startPlane } f
 class OfflineControl extends SpecControl {
   queries = 0
 
-  async isOffline(): Promise<boolean> {
+  override async isOffline(): Promise<boolean> {
     return ++this.queries <= 3
   }
 }

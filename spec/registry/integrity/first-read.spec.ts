@@ -31,7 +31,7 @@ const fromPeer = { 'starling-hop': '1' }
 class RecordingControl extends SpecControl {
   readonly damagedBlobs = new Set<Digest>()
 
-  damaged(one: Digest): void {
+  override damaged(one: Digest): void {
     this.damagedBlobs.add(one)
   }
 }

@@ -104,15 +104,12 @@ async function pull(holders: readonly (readonly Deed[])[]) {
         },
       },
       control: {
-        lookup: async () => assert.fail('nothing is looked up'),
-        list: async () => assert.fail('nothing is listed'),
+        progressed: async () => assert.fail('a transfer without a name reports no progress'),
         transferStarted: () => void running++,
         transferred: (report) => {
           running--
           reports.push(report)
         },
-        requested: () => {},
-        missing: () => {},
       },
       limits,
       now: () => performance.now(),

@@ -27,7 +27,7 @@ class FastRegistryControl extends SpecControl {
     })
   }
 
-  progressed(progress: TransferProgress) {
+  override progressed(progress: TransferProgress) {
     return this.judge.progressed(progress, undefined)
   }
 

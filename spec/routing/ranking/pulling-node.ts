@@ -13,7 +13,6 @@ import { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { FlightKey } from '../../../lib/flights/planner/flight-key.ts'
 import type { FlightMessage } from '../../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../../lib/flights/planner/settings.ts'
-import { createRegistryControl } from '../../../lib/routing/control.ts'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
 import {
@@ -24,6 +23,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../../support/fake-cluster.ts'
+import { noFlights, testControl } from '../../support/registry-control.ts'
 import { testJudge } from '../../support/source-judge.ts'
 
 export const megabyte = 1_000_000
@@ -125,15 +125,12 @@ export function pullingNode(options: NodeOptions = {}) {
     isHeld: () => false,
     sources: judge,
   })
-  const control = createRegistryControl({
+  const control = testControl({
     ...{ catalog, membership, clock, judge, log: recordingLog(), metrics: recordingMetrics() },
-    ...{ onMissing: () => {}, onDamaged: () => {}, onRight: () => {} },
     mirrors: () => ({ names: [registry], wildcard: false }),
     filter: new OfferFilter(),
     flights: {
-      holdersFor: async (_, known) => known.holders,
-      serves: () => false,
-      note: async () => {},
+      ...noFlights,
       watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, state.nowMs),
       commitEarly: (key) => claimant.commitEarly(key),
     },
@@ -190,7 +187,7 @@ export function pullingNode(options: NodeOptions = {}) {
     for (const request of requests) {
       await lookup(request.blob, sizeBytes)
       if (status !== undefined) follow({ registry, digest: fakeDigest(request.blob) }, name, sizeBytes)
-      control.transferStarted?.(peerId)
+      control.transferStarted(peerId)
     }
     await wait(progressIntervalMs - progressIntervalMs / streams)
     let result = 'stayed'
@@ -205,13 +202,13 @@ export function pullingNode(options: NodeOptions = {}) {
       const sentBytes = ((typeof rate === 'number' ? rate : rate(elapsedMs)) * waitedMs) / 1000 / streams
       const bytes = Math.min(Math.round(sentBytes), sizeBytes - request.offset)
       request.offset += bytes
-      const verdict = await control.progressed?.({
+      const verdict = await control.progressed({
         ...{ registry, repository, digest: fakeDigest(request.blob), peerId, sizeBytes, bytes, waitedMs },
         ...{ offset: request.offset, load: request.load, isParent: status !== undefined, canFallBack: true },
       })
-      request.load = verdict?.action === 'ask-load' ? laterLoad : undefined
-      if (verdict?.action === 'leave') result = 'left'
-      if (verdict?.action === 'switch') result = verdict.to.peer.name
+      request.load = verdict.action === 'ask-load' ? laterLoad : undefined
+      if (verdict.action === 'leave') result = 'left'
+      if (verdict.action === 'switch') result = verdict.to.peer.name
     }
     const afterMs = state.nowMs - startedMs
     const outcome = result === 'stayed' ? 'complete' : 'slow'

@@ -14,11 +14,11 @@ import type { Logger, Metrics } from '../../../lib/core/ports.ts'
 import type { OfferFilter } from '../../../lib/core/reference.ts'
 import { createFlightsService, type FlightsService } from '../../../lib/flights/service.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
-import { createRegistryControl } from '../../../lib/routing/control.ts'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { SourceJudge } from '../../../lib/routing/source-judge.ts'
 import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
 import { peer } from '../../flights/planner/support.ts'
+import { testControl } from '../../support/registry-control.ts'
 import { Containerd } from './containerd.ts'
 import { Connection, Link } from './links.ts'
 import type { Download, Fault, Machine, World } from './machine.ts'
@@ -112,9 +112,8 @@ export class SimNode implements Machine {
         isStalled: () => this.fault === 'paused' && time.nowMs - this.faultAtMs >= stalledAfterMs,
       },
     })
-    this.control = createRegistryControl({
+    this.control = testControl({
       ...{ ...common, judge: this.judge, flights: this.flights },
-      ...{ onMissing: ignore, onDamaged: ignore, onRight: ignore },
       mirrors: () => ({ names: [imageName.registry], wildcard: false }),
       filter: { excludesAny: false } as OfferFilter,
     })

@@ -147,7 +147,7 @@ export class MirrorRequest {
   async #commitEarly(): Promise<void> {
     if (this.#isClosed || !this.canRequeue) return
     const blob = { registry: imageName.registry, digest: this.download.digest, isResume: this.#start > 0 }
-    if ((await this.node.control.commitEarly?.(blob)) !== undefined) this.hasHeaders = true
+    if ((await this.node.control.commitEarly(blob)) !== undefined) this.hasHeaders = true
   }
 }
 
@@ -292,13 +292,13 @@ class PeerAnswer implements Flow {
       offset,
       sizeBytes: this.#hasHeaders ? download.sizeBytes : undefined,
     }
-    const verdict = await control.progressed?.({
+    const verdict = await control.progressed({
       ...imageName,
       ...place,
       ...this.#takeMeasurements(),
       canFallBack: true,
     })
-    if (verdict === undefined || this.#attempt.outcome !== undefined) return
+    if (this.#attempt.outcome !== undefined) return
     if (verdict.action === 'leave') this.#fail('failed', 'slow', verdict.reason)
     else if (verdict.action !== 'switch') this.#isFlowing = verdict.isFlowing
     else if (this.#holders.prefer(verdict.to, this.#holder))

@@ -1,0 +1,57 @@
+import type { RegistryControl } from '../../lib/core/lookup.ts'
+import { OfferFilter } from '../../lib/core/reference.ts'
+import { createRegistryControl, type RegistryControlOptions } from '../../lib/routing/control.ts'
+import { MachineTags } from '../../lib/routing/machine-tags.ts'
+import { TagSource } from '../../lib/routing/tag-source.ts'
+import { systemClock } from '../../lib/system/clock.ts'
+import { recordingLog, recordingMetrics } from './fake-cluster.ts'
+import { testJudge } from './source-judge.ts'
+
+type TestControlOptions = Pick<RegistryControlOptions, 'catalog' | 'membership' | 'mirrors'> &
+  Partial<RegistryControlOptions>
+
+/** No download is in progress, and a claim gets the known holders. */
+export const noFlights: RegistryControlOptions['flights'] = {
+  holdersFor: async (_, { holders }) => holders,
+  serves: () => false,
+  note: async () => {},
+  watch: () => undefined,
+  commitEarly: () => undefined,
+}
+
+/** An image without layers that suits every platform. */
+const artifact = Buffer.from(JSON.stringify({ schemaVersion: 2, layers: [] }))
+
+const ignore = () => {}
+
+/**
+ * The real control plane with default settings. Unless specified, no registry is reachable, no image is private, and every
+ * tag names an artifact.
+ */
+export function testControl(options: TestControlOptions): RegistryControl {
+  const { catalog, membership, clock = systemClock } = options
+  const machine = { os: 'linux', architecture: 'amd64', variant: undefined }
+  const machineTags = new MachineTags({ catalog, membership, machine, read: async () => artifact })
+  return createRegistryControl({
+    tagRules: () => ({ resolve: true, disputed: 'refuse' }),
+    privateRule: () => undefined,
+    openness: { isOpen: async () => false, isKnownOpen: () => false, isOpenImport: () => false },
+    upstream: { isReachable: async () => false },
+    machineTags,
+    tagSource: new TagSource({
+      ...{ catalog, machineTags, clock },
+      quarantine: { has: () => false, size: () => 0 },
+      probe: async () => 'no-upstream',
+    }),
+    bypassedTags: new Set(),
+    filter: new OfferFilter(),
+    judge: options.judge ?? testJudge({ catalog, membership }),
+    flights: noFlights,
+    quarantine: { condemn: ignore },
+    isListing: () => false,
+    isOffline: () => false,
+    ...{ clock, log: recordingLog(), metrics: recordingMetrics() },
+    ...{ requested: ignore, answering: ignore, onMissing: ignore, onDamaged: ignore, onRight: ignore },
+    ...options,
+  })
+}
