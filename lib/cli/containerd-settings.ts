@@ -137,20 +137,22 @@ async function openSettings(socket: string, certsDir: string, options: Options) 
   }
 }
 
-/** Reverts the changes made by `configureContainerd`. */
+/** Reverts the changes made by `configureContainerd`. @returns whether there were any */
 export async function cleanupContainerd(
   context: CliContext,
   store: NodeConfig['store'] | undefined,
   certsDir: string,
   options: Options,
-): Promise<void> {
-  if (store?.type === 'oci-layout') return
+): Promise<boolean> {
+  if (store?.type === 'oci-layout') return false
   const { restoreConfigPath } = await import('../containerd-config/registry-change.ts')
   const file = await configFile(store?.socket ?? defaultSocket, options.containerdConfig)
   const dryRun = options.dryRun === true
-  for (const change of await restoreConfigPath(file, certsDir, dryRun)) {
+  const changes = await restoreConfigPath(file, certsDir, dryRun)
+  for (const change of changes) {
     if (dryRun) show(context, change, options)
     else
       context.note(`${change.path}: original configuration restored; restart containerd to apply the change`)
   }
+  return changes.length > 0
 }

@@ -47,14 +47,14 @@ export function mustBeRoot(): void {
 export async function readMachine(ownPorts: ReadonlySet<number>): Promise<MachineFacts> {
   const all = Object.values(ports).flat()
   const taken = await Promise.all(all.map(async (port) => !ownPorts.has(port) && (await isTaken(port))))
-  let distribution: Distribution = 'plain'
-  let registriesFile: string | undefined
-  for (const [name, folder, file] of rancher) {
-    if (distribution !== 'plain' || !(await exists(folder))) continue
-    distribution = name
-    if (await exists(file)) registriesFile = file
+  return { ...(await readDistribution()), takenPorts: new Set(all.filter((_, index) => taken[index])) }
+}
+
+async function readDistribution(): Promise<Omit<MachineFacts, 'takenPorts'>> {
+  for (const [distribution, folder, file] of rancher) {
+    if (await exists(folder)) return { distribution, registriesFile: (await exists(file)) ? file : undefined }
   }
-  return { distribution, registriesFile, takenPorts: new Set(all.filter((_, index) => taken[index])) }
+  return { distribution: 'plain', registriesFile: undefined }
 }
 
 /**
@@ -150,6 +150,35 @@ export async function systemctl(...args: string[]): Promise<void> {
       cause,
     })
   }
+}
+
+/** The systemd services that may run containerd. K3s and RKE2 have one for servers and one for agents. */
+const containerdServices: Readonly<Record<Distribution, readonly string[]>> = {
+  plain: ['containerd'],
+  k3s: ['k3s', 'k3s-agent'],
+  rke2: ['rke2-server', 'rke2-agent'],
+}
+
+/** Returns the active systemd service that runs containerd, if there is one. */
+export async function containerdService(): Promise<string | undefined> {
+  const { distribution } = await readDistribution()
+  for (const name of containerdServices[distribution]) if (await succeeds('is-active', name)) return name
+  return undefined
+}
+
+/** Stops and disables the service. An interrupted installation may have no unit yet. */
+export async function removeService(): Promise<void> {
+  if (!(await succeeds('cat', 'starling'))) return
+  await systemctl('disable', '--now', 'starling')
+  // systemd would keep listing a service that had failed.
+  await succeeds('reset-failed', 'starling')
+}
+
+function succeeds(...args: string[]): Promise<boolean> {
+  return systemctl(...args).then(
+    () => true,
+    () => false,
+  )
 }
 
 /** Returns the fatal error that the service logged since `fromMs` (wall clock), if any. */

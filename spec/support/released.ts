@@ -9,42 +9,47 @@ import { skipWithout } from './requirements.ts'
 import type { TempFolder } from './temp-folder.ts'
 
 /** The first release. Later versions must understand its files and messages as long as clusters upgrade from it. */
-const releasedCommit = 'da9c491'
+const firstRelease = 'da9c491'
+/** The release before this version. */
+export const previousRelease = '9a04654'
+
 /** The build is cached, because it is slow and a commit never changes. */
-const builtDir = join(projectDir, 'node_modules', '.cache', `starling-${releasedCommit}`)
+const builtDirOf = (commit: string) => join(projectDir, 'node_modules', '.cache', `starling-${commit}`)
 
 /** For the `skip` option of tests that start released nodes: `false`, or why there are none. */
-export function skipWithoutReleased(): string | false {
-  if (existsSync(builtDir)) return false
+export function skipWithoutReleased(commit = firstRelease): string | false {
+  if (existsSync(builtDirOf(commit))) return false
   const missing = skipWithout('git', 'tar')
   if (missing !== false) return missing
-  const found = spawnSync('git', ['cat-file', '-e', `${releasedCommit}^{commit}`], { cwd: projectDir })
-  return found.status === 0 ? false : `the history of this clone has no commit ${releasedCommit}`
+  const found = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: projectDir })
+  return found.status === 0 ? false : `the history of this clone has no commit ${commit}`
 }
 
-/** The `starling` of the released version, built from the history once for this clone. Returns the path of the program. */
-export async function releasedBin(): Promise<string> {
-  if (!existsSync(builtDir)) await build()
+/** The `starling` of a released commit, built from the history once for this clone. Returns the path of the program. */
+export async function releasedBin(commit = firstRelease): Promise<string> {
+  const builtDir = builtDirOf(commit)
+  if (!existsSync(builtDir)) await build(commit, builtDir)
   return join(builtDir, 'bin', 'starling.js')
 }
 
-async function build(): Promise<void> {
-  await using source = await releasedSource()
+async function build(commit: string, builtDir: string): Promise<void> {
+  await using source = await releasedSource(commit)
   const built = join(source.path, 'dist')
-  await runOrFail(process.execPath, [join('spec', 'support', 'build.ts'), built], { cwd: source.path })
+  const script = commit === firstRelease ? 'spec/support/build.ts' : 'scripts/build.ts'
+  await runOrFail(process.execPath, [script, built], { cwd: source.path })
   await mkdir(dirname(builtDir), { recursive: true })
   // Another test file may have been faster.
   if (!existsSync(builtDir)) await rename(built, builtDir)
 }
 
 /** Extracts the released sources, with their dependencies, into a directory that is removed on disposal. */
-export async function releasedSource(): Promise<TempFolder> {
-  const path = join(projectDir, '.tmp', `released-${process.pid}`)
+export async function releasedSource(commit = firstRelease): Promise<TempFolder> {
+  const path = join(projectDir, '.tmp', `released-${commit}-${process.pid}`)
   const remove = () => rmSync(path, { recursive: true, force: true })
   const forget = onEarlyExit(remove)
   await mkdir(path, { recursive: true })
   const archive = join(path, 'source.tar')
-  await runOrFail('git', ['archive', '--output', archive, releasedCommit], { cwd: projectDir })
+  await runOrFail('git', ['archive', '--output', archive, commit], { cwd: projectDir })
   await runOrFail('tar', ['-xf', archive, '-C', path])
   if (await hasSameDependencies(path)) {
     await symlink(join(projectDir, 'node_modules'), join(path, 'node_modules'))

@@ -3,10 +3,10 @@ import type { NodeConfig } from '../../core/config.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { FileState } from '../../install/machine.ts'
 import type { PlannedFile, Role } from '../../install/plan.ts'
-import { confirm } from '../confirm.ts'
 import { configureContainerd } from '../containerd-settings.ts'
 import { type CliContext, examples } from '../context.ts'
 import { plannedConfig } from '../planned-config.ts'
+import { restartContainerd, restartContainerdOption } from '../restart-containerd.ts'
 
 interface Options {
   readonly server?: string
@@ -17,13 +17,6 @@ interface Options {
 
 const readyWithinMs = 90_000
 const pollMs = 500
-
-/** The systemd services that run containerd. Only active ones are restarted. */
-const containerdServices = {
-  plain: ['containerd'],
-  k3s: ['k3s', 'k3s-agent'],
-  rke2: ['rke2-server', 'rke2-agent'],
-} as const
 
 /** `starling install server|agent` */
 export function addInstallCommand(program: Command, context: CliContext): void {
@@ -42,9 +35,7 @@ export function addInstallCommand(program: Command, context: CliContext): void {
       ),
     )
   const common = (command: Command) =>
-    command
-      .option('--dry-run', 'show the changes without applying them')
-      .option('--restart-containerd', 'restart containerd without prompting if its configuration changed')
+    command.option('--dry-run', 'show the changes without applying them').addOption(restartContainerdOption())
   common(install.command('server'))
     .summary('Install the first server of a new cluster')
     .description(
@@ -154,11 +145,12 @@ async function run(context: CliContext, role: Role, options: Options): Promise<v
     output: 'table',
   })
   if (containerd !== 'ready') {
-    const services = containerdServices[facts.distribution]
-    const question = `Containerd must restart to apply the change; containers keep running. Restart ${services[0]} now?`
-    if (options.restartContainerd === true || (await confirm(question))) {
-      await machine.systemctl('try-restart', ...services)
-    } else context.write(`To finish, run: systemctl restart ${services[0]}\n`)
+    const isRestarted = await restartContainerd(context, options.restartContainerd === true)
+    // The node's findings describe containerd before this change, and the summary must describe it afterwards.
+    if (isRestarted || containerd === 'changed') {
+      await machine.systemctl('restart', 'starling')
+      await waitUntilReady(config.ops.socket, startedMs)
+    }
   }
   await summarise(context, role, config, dataDir)
 }

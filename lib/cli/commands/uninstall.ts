@@ -3,6 +3,7 @@ import { StarlingError } from '../../core/errors.ts'
 import { cleanupContainerd } from '../containerd-settings.ts'
 import { type CliContext, examples } from '../context.ts'
 import { isNodeRunning, readRemovalConfig } from '../removal-config.ts'
+import { restartContainerd, restartContainerdOption } from '../restart-containerd.ts'
 
 /** @throws StarlingError USAGE if a manually started node is still running */
 async function assertStopped(socket: string): Promise<void> {
@@ -19,10 +20,11 @@ export function addUninstallCommand(program: Command, context: CliContext): void
     .description(
       'Undo "starling install": remove the service, the containerd mirror settings, the configuration and the data directory. Images remain in containerd. Requires root.',
     )
+    .addOption(restartContainerdOption())
     .addHelpText('after', examples(['starling uninstall', 'Remove Starling from this host']))
-    .action(async () => {
+    .action(async (options: { readonly restartContainerd?: boolean }) => {
       const { configFile } = await import('../../install/plan.ts')
-      const { hasSystemd, mustBeRoot, systemctl } = await import('../../install/machine.ts')
+      const { hasSystemd, mustBeRoot, removeService, systemctl } = await import('../../install/machine.ts')
       const { dataDir, readRecord, removeRecorded } = await import('../../install/record.ts')
       const { cleanupHosts } = await import('../../config/hosts/configure.ts')
       const { refusedPulls } = await import('../../config/hosts/hosts-sight.ts')
@@ -37,18 +39,19 @@ export function addUninstallCommand(program: Command, context: CliContext): void
       }
       const config = await readRemovalConfig(context, configFile)
       const withSystemd = await hasSystemd()
-      if (withSystemd) await systemctl('disable', '--now', 'starling')
+      if (withSystemd) await removeService()
       else await assertStopped(config.ops.socket)
       const { refused } = await cleanupHosts({ certsDir: config.certsDir, dryRun: false })
       for (const { folder, reason, hint } of refused)
         context.note(`${config.certsDir}/${folder}: ${reason}; ${hint}`)
-      await cleanupContainerd(context, config.store, config.certsDir, { output: 'table' })
+      const isChanged = await cleanupContainerd(context, config.store, config.certsDir, { output: 'table' })
       await removeRecorded(record)
       await rm(dataDir, { recursive: true, force: true })
       // A hosts.toml written by K3s or a user may still refer to the certificates that were just removed.
       const left = await refusedPulls(config.certsDir, emptyRegistries(configFile))
       if (left !== undefined) context.note(`warning: ${left.reason}`)
       if (withSystemd) await systemctl('daemon-reload')
+      if (withSystemd && isChanged) await restartContainerd(context, options.restartContainerd === true)
       context.write('Starling is uninstalled. The program files were not removed.\n')
     })
 }

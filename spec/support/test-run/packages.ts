@@ -19,6 +19,7 @@ const packages: Readonly<Record<string, string>> = {
   zsh: 'zsh',
   fish: 'fish',
   prometheus: 'promtool',
+  mmdebstrap: 'mmdebstrap',
   chromium: 'chromium',
 }
 
