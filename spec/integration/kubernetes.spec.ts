@@ -135,6 +135,9 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     const reasons = /violates PodSecurity "baseline:latest": (.*)/.exec(stderr)?.[1] ?? ''
     const named = [...reasons.matchAll(/(?:^|, )([a-zA-Z ]+) \(/g)].map(([, name]) => name)
     assert.deepEqual(named, ['host namespaces', 'hostPath volumes', 'hostPort', 'seLinuxOptions'], stderr)
+    const remedy = /kubectl (label .*pod-security.*)/.exec(notes)?.[1] ?? ''
+    await kubectl(...remedy.replace('starling', 'baseline').split(' '))
+    assert.equal((await cluster.control.run('kubectl', words, JSON.stringify(pod))).code, 0)
   })
 
   it('provides the starling command in its pods', async () => {
@@ -277,7 +280,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   describe('with a startup taint, zones and a private registry', () => {
     const privatePort = 5444
     const values = () => [
-      ...['--set', `startupTaint=true,zoneFromNode=true,private={registry.test:${privatePort}}`],
+      ...['--set', `startupTaint=true,private={registry.test:${privatePort}}`],
       ...['--set', 'updateStrategy.rollingUpdate.maxUnavailable=100%'],
     ]
     before(async () => {

@@ -158,6 +158,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     const words = ['install', 'starling', chart, '--namespace', 'starling', '--dry-run=client', ...given]
     const notes = (await run(...words)).stdout.split('\nNOTES:\n')[1] ?? ''
     assert.match(notes, /kubectl rollout status -n starling daemonset\/starling\n/)
+    assert.match(notes, /namespace starling pod-security\.kubernetes\.io\/enforce=privileged\n/)
     assert.match(notes, /docker build --tag starling:\d+\.\d+\.\d+ \.\n/)
     assert.match(notes, / \/etc\/containerd\/certs\.d\/\*\/hosts\.toml/)
   })
@@ -247,6 +248,16 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.match(taint, /--startup-taint=example\.com\/wait\n/)
     assert.match(taint, /taint\.key != 'example\.com\/wait'/)
     assert.match(taint, /tolerations:\s+- key: example\.com\/wait\s+operator: Exists/)
+  })
+
+  it('reads the zone from the Node if there is a startup taint, unless zones are disabled', async () => {
+    const zoneArguments = async (values: string) =>
+      (await render('--set', values)).stdout.match(/--zone-label=[^"]*|--startup-taint=/g)
+    assert.deepEqual(await zoneArguments('startupTaint=true'), [
+      '--startup-taint=',
+      '--zone-label=topology.kubernetes.io/zone',
+    ])
+    assert.deepEqual(await zoneArguments('startupTaint=true,zoneLabel='), ['--startup-taint='])
   })
 
   it('rejects a startup taint that the admission policy could not restrict', async () => {

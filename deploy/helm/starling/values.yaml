@@ -71,7 +71,8 @@ startupTaintTimeout: 30s
 
 # The node label that contains the zone. Kubernetes 1.35 and later copy the default label to pods.
 zoneLabel: topology.kubernetes.io/zone
-# Read zoneLabel from the Node, for older clusters or a custom label. This allows the pods to get Nodes.
+# Read zoneLabel from the Node, for older clusters, a custom label, or new nodes that are labelled after their pods are
+# scheduled. This allows the pods to get Nodes. startupTaint implies it.
 zoneFromNode: false
 
 # Overrides the release namespace, for use as a subchart.
@@ -86,14 +87,15 @@ nodeSelector: {kubernetes.io/os: linux}
 affinity: {}
 updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 10%}}
 terminationGracePeriodSeconds: 30
+# Reported memory use includes the page cache of served layers, which the kernel reclaims at the limit.
 resources:
-  requests: {cpu: 50m, memory: 192Mi}
+  requests: {cpu: 50m, memory: 256Mi}
   limits: {memory: 512Mi}
 # A VerticalPodAutoscaler, created only if its CRD is installed.
 verticalPodAutoscaler:
   enabled: false
   updateMode: Initial
-  minAllowed: {memory: 192Mi}
+  minAllowed: {memory: 256Mi}
   maxAllowed: {}
 podAnnotations: {}
 podLabels: {}

@@ -71,6 +71,18 @@ async function extractChart({ dir }: KubeCluster, commit: string): Promise<strin
 /** Tests of the keys across Helm operations. They need a running release in the namespace `starling`. */
 export function helmKeysTests(getCluster: () => KubeCluster): void {
   describe('and its keys', { concurrency: true }, () => {
+    it('an administrator of one namespace can install and upgrade the chart', async () => {
+      const cluster = getCluster()
+      const { helm, kubectl, keys } = releaseIn(cluster, 'helm', 'tenant')
+      await kubectl('create', 'namespace', 'tenant')
+      await kubectl('create', 'rolebinding', 'tenant', '--clusterrole=admin', '--user=tenant')
+      const values = [...clusterValues(cluster), '--set', 'priorityClassName=', '--kube-as-user=tenant']
+      await helm('install', 'starling', chart, ...values)
+      await eventually(keys, { timeoutMs: 90_000, intervalMs: 1000, what: 'the Job creates the Secret' })
+      await helm('upgrade', 'starling', chart, ...values)
+      await helm('uninstall', 'starling', '--kube-as-user=tenant')
+    })
+
     for (const [program, name] of [
       ['helm3', 'Helm 3'],
       ['helm', 'Helm 4'],

@@ -10,7 +10,7 @@ import { pushImage, sleepingImage } from '../../support/kube/images.ts'
 const startupTaint = { key: 'startup-taint.cluster-autoscaler.kubernetes.io/starling', effect: 'NoSchedule' }
 const gpuTaint = { key: 'nvidia.com/gpu', effect: 'NoSchedule' }
 
-/** Tests of a release with `startupTaint` and `zoneFromNode`. They add node-3, in zone b and with a GPU taint. */
+/** Tests of a release with `startupTaint`, which implies `zoneFromNode`. They add node-3, in zone b and with a GPU taint. */
 export function newNodeTests(getCluster: () => KubeCluster): void {
   const kubectl = (...args: readonly string[]) => getCluster().control.kubectl(...args)
   const taints = async () => JSON.parse(await kubectl('get', 'node/node-3', '-o=jsonpath={.spec.taints}'))

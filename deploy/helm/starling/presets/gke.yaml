@@ -1,5 +1,6 @@
 # Google Kubernetes Engine configures mirrors only through the node pool's containerd configuration.
 # Add http://127.0.0.1:5004 there as a host with the pull and resolve capabilities.
+# GKE also discards layers after unpacking by default, which prevents sharing. See docs/kubernetes.md#gke.
 containerd:
   manageHosts: false
 ports: {plain: 5004}

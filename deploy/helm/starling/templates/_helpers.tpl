@@ -73,6 +73,11 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- with .Values.startupTaint }}{{ kindIs "string" . | ternary . "startup-taint.cluster-autoscaler.kubernetes.io/starling" }}{{ end }}
 {{- end }}
 
+{{- /* Not empty if the pods read the zone from their Node. A startup taint implies new nodes, whose label may come late. */}}
+{{- define "starling.zoneFromNode" -}}
+{{- if or .Values.zoneFromNode (and .Values.startupTaint .Values.zoneLabel) }}true{{ end }}
+{{- end }}
+
 {{- define "starling.tolerations" -}}
 {{- $tolerations := .Values.tolerations | default list }}
 {{- with include "starling.startupTaint" . }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}

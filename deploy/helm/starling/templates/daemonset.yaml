@@ -97,7 +97,7 @@ spec:
             - --startup-taint-timeout={{ . }}
             {{- end }}
             {{- end }}
-            {{- if .Values.zoneFromNode }}
+            {{- if include "starling.zoneFromNode" . }}
             - {{ printf "--zone-label=%s" .Values.zoneLabel | quote }}
             {{- end }}
           env:
