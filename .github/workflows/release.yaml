@@ -33,9 +33,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-      - uses: azure/setup-helm@v4
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
+      - uses: azure/setup-helm@v5
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
 
       # Registries accept only lower-case repository names.
       - name: Derive the version and repository names
