@@ -1,3 +1,4 @@
+import { backoffMs } from '../core/backoff.ts'
 import { describeError } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
@@ -134,7 +135,7 @@ export class SyncSchedule {
     }
     const { rounds, failures } = plan
     const firstMs = hasGap(mirrored.state) ? gapIntervalMs : rounds > 0 ? catchUpIntervalMs : idleIntervalMs
-    const intervalMs = Math.min(idleIntervalMs, firstMs * 2 ** Math.min(failures, 10))
+    const intervalMs = backoffMs(failures, { firstMs, maxMs: idleIntervalMs })
     this.#soon(plan, 0.7 * intervalMs, 1.3 * intervalMs)
   }
 

@@ -20,3 +20,26 @@ export async function forEachBounded<T>(
   const rejected = outcomes.find((outcome) => outcome.status === 'rejected')
   if (rejected !== undefined) throw rejected.reason
 }
+
+/** Reads a stream to its end. Returns undefined, and closes the stream, if it exceeds the limit. */
+export async function readAtMost(
+  stream: AsyncIterable<Uint8Array>,
+  maxSizeBytes: number,
+): Promise<Buffer | undefined> {
+  const chunks: Uint8Array[] = []
+  let sizeBytes = 0
+  for await (const chunk of stream) {
+    sizeBytes += chunk.length
+    if (sizeBytes > maxSizeBytes) return undefined
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks)
+}
+
+/** Limits a collection that is read in insertion order, or that is too small to justify `createLru`. */
+export function evictOldest<K>(entries: Map<K, unknown> | Set<K>, maxEntries: number): void {
+  for (const key of entries.keys()) {
+    if (entries.size <= maxEntries) return
+    entries.delete(key)
+  }
+}

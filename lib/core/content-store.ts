@@ -112,8 +112,11 @@ export interface ContentStore {
   start(listener: (change: StoreChange) => void | Promise<void>): Promise<void>
   stop(): Promise<void>
   status(): StoreStatus
-  /** Whether the store's process is connected but does not respond. Each call may start a check, which a later call reports. */
-  isStalled?(): boolean
+  /**
+   * Starts a check of the store's process if one is due, and returns whether the running check is overdue. Only a caller that
+   * keeps polling detects a stall, so an idle node sends no checks.
+   */
+  pollStalled?(): boolean
   /** Rescans the store, and reports a snapshot if anything differs. */
   audit(): Promise<void>
   reader(): BlobReader

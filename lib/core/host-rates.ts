@@ -1,3 +1,4 @@
+import { createLru } from './lru.ts'
 import type { Clock } from './ports.ts'
 
 export interface HostRateLimits {
@@ -29,9 +30,9 @@ interface Window {
 export class HostRates {
   readonly #limits: HostRateLimits
   readonly #clock: Clock
-  readonly #hosts = new Map<string, Window>()
+  readonly #hosts = createLru<string, Window>(maxHosts)
   readonly #strangers: Window = { sinceMs: Number.NEGATIVE_INFINITY, count: 0 }
-  readonly #metMs = new Map<string, number>()
+  readonly #metMs = createLru<string, number>(maxHosts)
 
   constructor(limits: HostRateLimits, clock: Clock) {
     this.#limits = limits
@@ -42,13 +43,13 @@ export class HostRates {
   refusal(address: string): RateRefusal | undefined {
     const host = hostKey(address)
     const nowMs = this.#clock.monotonicMs()
-    let window = this.#hosts.get(host)
+    let window = this.#hosts.peek(host)
     if (window === undefined || nowMs - window.sinceMs >= windowMs) {
       window = { sinceMs: nowMs, count: 0 }
-      keepNewest(this.#hosts, host, window)
+      this.#hosts.set(host, window)
     }
     if (++window.count > this.#limits.maxPerHostPerSecond) return 'rate'
-    const metMs = this.#metMs.get(host)
+    const metMs = this.#metMs.peek(host)
     if (metMs !== undefined && nowMs - metMs < knownForMs) return undefined
     if (window.count > (this.#limits.maxPerUnknownHostPerSecond ?? Number.POSITIVE_INFINITY)) return 'rate'
     if (nowMs - this.#strangers.sinceMs >= windowMs) {
@@ -60,7 +61,7 @@ export class HostRates {
 
   /** Records a successful authentication from this host. */
   met(address: string): void {
-    keepNewest(this.#metMs, hostKey(address), this.#clock.monotonicMs())
+    this.#metMs.set(hostKey(address), this.#clock.monotonicMs())
   }
 }
 
@@ -72,14 +73,4 @@ export function plainHost(host: string): string {
 /** Removes the zone from a link-local address, because not every caller knows it. */
 function hostKey(address: string): string {
   return plainHost(address).replace(/%.*$/, '')
-}
-
-function keepNewest<V>(map: Map<string, V>, key: string, value: V): void {
-  map.delete(key)
-  map.set(key, value)
-  if (map.size <= maxHosts) return
-  for (const oldest of map.keys()) {
-    map.delete(oldest)
-    return
-  }
 }

@@ -8,7 +8,7 @@ export interface DownloadStore {
   reader(): BlobReader
   source(): BlobSource
   status(): Pick<StoreStatus, 'problem'>
-  isStalled?(): boolean
+  pollStalled?(): boolean
 }
 
 /** A complete but uncommitted download up to this size is hashed, to learn whether it was corrupt. */
@@ -41,7 +41,7 @@ export class Downloads {
       const { state, reachedBytes, sizeBytes } = await blob.look()
       // A containerd that dies or stops leaves its downloads in place, where they look like those on a slow link.
       const isRunning =
-        state === 'open' && this.#store.status().problem === undefined && this.#store.isStalled?.() !== true
+        state === 'open' && this.#store.status().problem === undefined && this.#store.pollStalled?.() !== true
       if (isRunning || state === 'done') return { state, offset: reachedBytes, sizeBytes }
       const isWhole =
         state === 'gone' && sizeBytes !== undefined && sizeBytes > 0 && reachedBytes === sizeBytes

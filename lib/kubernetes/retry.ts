@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { retryDelayMs } from '../core/backoff.ts'
 import { describeError } from '../core/errors.ts'
 import type { Logger, Rng } from '../core/ports.ts'
-import { retryDelayMs } from '../system/retry-delay.ts'
 
 /** On a new node, the API server's service address starts to work as soon as kube-proxy runs. */
 const backoff = { firstMs: 100, maxMs: 5_000, growth: 1.5 }

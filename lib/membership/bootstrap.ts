@@ -1,3 +1,4 @@
+import { backoffMs } from '../core/backoff.ts'
 import type { PeerConnector } from '../core/cluster.ts'
 import { describeError } from '../core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../core/peer.ts'
@@ -20,8 +21,7 @@ const maxUnanswered = 32
 /** Pause after a successful exchange, to let the member records arrive. */
 const recordArrivalMs = 1_000
 const maxRemembered = 8
-const firstRetryMs = 500
-const maxRetryMs = 6_000
+const aloneBackoff = { firstMs: 500, maxMs: 6_000 }
 /** Interval for retrying bootstrap addresses. This heals partitions that outlast the retention of dead members. */
 const retryIntervalMs = 60_000
 
@@ -82,8 +82,8 @@ export class Bootstrap {
    */
   #later(isAlone: boolean, hasReached: boolean): void {
     const { rng, hasLivePeers } = this.#parts
-    const backoffMs = Math.min(maxRetryMs, firstRetryMs * 2 ** Math.max(0, this.#attempt - 1))
-    const waitMs = (isAlone ? backoffMs : retryIntervalMs) * (0.5 + rng.next())
+    const waitMs =
+      (isAlone ? backoffMs(this.#attempt - 1, aloneBackoff) : retryIntervalMs) * (0.5 + rng.next())
     this.#timer = setTimeout(() => {
       if (isAlone && hasReached && hasLivePeers()) this.#later(false, true)
       else this.start()

@@ -1,3 +1,4 @@
+import { retryDelayMs } from '../core/backoff.ts'
 import type { PeerConnector } from '../core/cluster.ts'
 import { describeError } from '../core/errors.ts'
 import type { Member } from '../core/peer.ts'
@@ -19,8 +20,7 @@ const dialBackoffMs = 10_000
  * until one succeeds. Otherwise, nodes that start together waste their CPU on handshakes that time out.
  */
 const slowDialMs = 2_000
-const firstPauseMs = 1_000
-const maxPauseMs = 4_000
+const pauseBackoff = { firstMs: 1_000, maxMs: 4_000 }
 /** Age at which a connection is closed if the peer is not a live member. */
 const nonMemberGraceMs = 60_000
 /** Minimum lifetime of a connection, so that exchanges and fetches can finish. */
@@ -42,7 +42,7 @@ export class Connections {
   readonly #dropped = new Set<PeerId>()
   readonly #seenMs = new Map<PeerId, number>()
   #nextFillUpMs = Number.NEGATIVE_INFINITY
-  #pauseMs = 0
+  #slowFailures = 0
   #pausedUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(parts: ConnectionsParts) {
@@ -92,13 +92,12 @@ export class Connections {
   }
 
   #hasRoom(nowMs: number): boolean {
-    return nowMs >= this.#pausedUntilMs && this.#dialling.size < (this.#pauseMs > 0 ? 1 : maxDialling)
+    return nowMs >= this.#pausedUntilMs && this.#dialling.size < (this.#slowFailures > 0 ? 1 : maxDialling)
   }
 
   #failed(nowMs: number, tookMs: number): void {
     if (tookMs < slowDialMs) return
-    this.#pauseMs = Math.min(maxPauseMs, Math.max(firstPauseMs, 2 * this.#pauseMs))
-    this.#pausedUntilMs = nowMs + this.#pauseMs * (0.5 + this.#parts.rng.next())
+    this.#pausedUntilMs = nowMs + retryDelayMs(this.#slowFailures++, pauseBackoff, this.#parts.rng)
   }
 
   async #dial(member: Member): Promise<void> {
@@ -108,7 +107,7 @@ export class Connections {
     const startedMs = clock.monotonicMs()
     try {
       await connector.connectPeer(peerId, member.endpoints, dialTimeoutMs)
-      this.#pauseMs = 0
+      this.#slowFailures = 0
     } catch (error) {
       const nowMs = clock.monotonicMs()
       this.#failedMs.set(peerId, nowMs)

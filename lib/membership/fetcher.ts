@@ -1,4 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { backoffMs } from '../core/backoff.ts'
 import { describeError } from '../core/errors.ts'
 import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
@@ -17,8 +18,8 @@ import { defaultSettings } from './machine/settings.ts'
 const coalesceMs = 30
 /** Delay before querying a connected peer, which may not have received the record yet. */
 const spreadMs = 300
-/** Initial retry delay after a peer lacked the record. It doubles with each attempt. */
-const firstRetryMs = 250
+/** The retry delay after a peer lacked the record. */
+const backoff = { firstMs: 250, maxMs: 4_000 }
 /** Number of attempts at connected peers before dialling the sender of the update. */
 const connectedAttempts = 4
 const maxAttempts = 6
@@ -138,7 +139,7 @@ export class RecordFetcher {
     this.#inFlight--
     for (const want of batch) {
       if (got.has(want.hash) || want.attempts + 1 >= maxAttempts) this.#asked.delete(want.hash)
-      else this.#enqueueAfter(firstRetryMs * 2 ** want.attempts, { ...want, attempts: want.attempts + 1 })
+      else this.#enqueueAfter(backoffMs(want.attempts, backoff), { ...want, attempts: want.attempts + 1 })
     }
     if (this.#waiting.size > 0) this.#schedule()
   }

@@ -1,4 +1,5 @@
 import { describeError } from '../core/errors.ts'
+import { createLru } from '../core/lru.ts'
 import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Logger } from '../core/ports.ts'
@@ -10,11 +11,6 @@ const maxInFlight = 4
 const maxLists = 1024
 const retryAfterMs = 10_000
 
-interface KnownList {
-  readonly names: readonly string[]
-  usedMs: number
-}
-
 /**
  * Resolves the registry list hashes in member records. Most nodes mirror the same registries, so each list is fetched
  * once and cached.
@@ -24,7 +20,8 @@ export class RegistryLists {
   readonly #logger: Logger
   readonly #nowMs: () => number
   readonly #onKnown: (hash: string) => void
-  readonly #known = new Map<string, KnownList>()
+  readonly #known = createLru<string, readonly string[]>(maxLists)
+  readonly #emptyHash = Buffer.from(hashRegistries([])).toString('hex')
   readonly #askedMs = new Map<string, number>()
   #inFlight = 0
 
@@ -46,16 +43,15 @@ export class RegistryLists {
     const sorted = [...names].sort()
     const hash = Buffer.from(hashRegistries(sorted)).toString('hex')
     if (!this.#known.has(hash)) {
-      if (this.#known.size >= maxLists) this.#forgetOldest()
-      this.#known.set(hash, { names: Object.freeze(sorted), usedMs: this.#nowMs() })
+      // The empty list must never be evicted.
+      this.#known.get(this.#emptyHash)
+      this.#known.set(hash, Object.freeze(sorted))
     }
     return hash
   }
 
   get(hash: string): readonly string[] | undefined {
-    const known = this.#known.get(hash)
-    if (known !== undefined) known.usedMs = this.#nowMs()
-    return known?.names
+    return this.#known.get(hash)
   }
 
   /** Fetches a list from a peer, unless it is cached or was requested recently. */
@@ -88,17 +84,5 @@ export class RegistryLists {
     } finally {
       this.#inFlight--
     }
-  }
-
-  #forgetOldest(): void {
-    let oldest: string | undefined
-    let usedMs = Number.POSITIVE_INFINITY
-    for (const [hash, known] of this.#known) {
-      if (known.usedMs < usedMs && known.names.length > 0) {
-        oldest = hash
-        usedMs = known.usedMs
-      }
-    }
-    if (oldest !== undefined) this.#known.delete(oldest)
   }
 }

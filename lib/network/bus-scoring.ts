@@ -1,3 +1,4 @@
+import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
 
 const halfLifeMs = 30_000
@@ -10,7 +11,7 @@ const maxPeers = 1024
  */
 export class BusScoring {
   readonly #clock: Clock
-  readonly #strikes = new Map<string, { count: number; atMs: number }>()
+  readonly #strikes = createLru<string, { count: number; atMs: number }>(maxPeers)
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -18,10 +19,7 @@ export class BusScoring {
 
   strike(peer: string): void {
     const count = Math.min(maxStrikes, this.#current(peer) + 1)
-    this.#strikes.delete(peer)
     this.#strikes.set(peer, { count, atMs: this.#clock.monotonicMs() })
-    const oldest = this.#strikes.size > maxPeers ? this.#strikes.keys().next().value : undefined
-    if (oldest !== undefined) this.#strikes.delete(oldest)
   }
 
   /** Returns the negated, decayed count of the peer's rejected messages, or 0 for a well-behaved peer. */
@@ -35,7 +33,7 @@ export class BusScoring {
   }
 
   #current(peer: string): number {
-    const known = this.#strikes.get(peer)
+    const known = this.#strikes.peek(peer)
     if (known === undefined) return 0
     return known.count * 2 ** (-(this.#clock.monotonicMs() - known.atMs) / halfLifeMs)
   }

@@ -1,3 +1,4 @@
+import { evictOldest } from '../core/bounded.ts'
 import type { Clock } from '../core/ports.ts'
 
 /** Failure reason: the remote process has this node's identity, so one machine is a clone of the other. */
@@ -49,8 +50,7 @@ export class ConnectionTroubles {
     const times = (this.#all.get(key)?.times ?? 0) + 1
     this.#all.delete(key)
     this.#all.set(key, { ...trouble, host, times, lastMs: this.#clock.monotonicMs() })
-    const [oldest] = this.#all.keys()
-    if (this.#all.size > maxKept && oldest !== undefined) this.#all.delete(oldest)
+    evictOldest(this.#all, maxKept)
   }
 
   /** Clears a host's failures after a successful connection. */

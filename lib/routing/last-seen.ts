@@ -1,3 +1,4 @@
+import { createLru } from '../core/lru.ts'
 import type { DatagramTransport } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
@@ -7,7 +8,7 @@ const maxPeers = 16_384
 /** The time of the last message from each peer. The oldest entries are evicted first. */
 export class LastSeen {
   readonly #clock: Clock
-  readonly #times = new Map<PeerId, number>()
+  readonly #times = createLru<PeerId, number>(maxPeers)
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -27,15 +28,12 @@ export class LastSeen {
   }
 
   heard(peerId: PeerId): void {
-    this.#times.delete(peerId)
     this.#times.set(peerId, this.#clock.monotonicMs())
-    const [oldest] = this.#times.keys()
-    if (this.#times.size > maxPeers && oldest !== undefined) this.#times.delete(oldest)
   }
 
   /** Milliseconds since the peer's last message, if there was one. */
   agoMs(peerId: PeerId): number | undefined {
-    const atMs = this.#times.get(peerId)
+    const atMs = this.#times.peek(peerId)
     return atMs === undefined ? undefined : this.#clock.monotonicMs() - atMs
   }
 }

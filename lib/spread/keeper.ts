@@ -1,3 +1,4 @@
+import { backoffMs } from '../core/backoff.ts'
 import type { KeepConfig } from '../core/config.ts'
 import type { Digest } from '../core/digest.ts'
 import { describeError } from '../core/errors.ts'
@@ -15,8 +16,7 @@ const checkIntervalMs = 60_000
 /** The pause between orders lets new copies reach the catalog. */
 const orderPauseMs = 5_000
 /** The wait before replicating, long enough for a restarting node to return. It doubles after each order. */
-const backoffMs = 300_000
-const maxBackoffMs = 3_600_000
+const backoff = { firstMs: 300_000, maxMs: 3_600_000 }
 /** A longer order is cancelled so that other images get a turn. It resumes later. */
 const maxOrderMs = 3 * 3_600_000
 const maxListed = 5
@@ -95,7 +95,7 @@ export class Keeper {
     const few = all.filter(({ holders, copies }) => holders.size < copies)
     const found = few.map((image): [string, Shortfall] => {
       const known = this.#shortfalls.get(image.name)
-      return [image.name, { orders: 0, dueMs: nowMs + backoffMs, reason: undefined, ...known, image }]
+      return [image.name, { orders: 0, dueMs: nowMs + backoff.firstMs, reason: undefined, ...known, image }]
     })
     this.#shortfalls = new Map(found)
     const due = new Set(found.flatMap(([name, { dueMs }]) => (dueMs <= nowMs ? [name] : [])))
@@ -169,7 +169,7 @@ export class Keeper {
       signal,
     ).then(failureOf, describeError)
     const orders = (this.#shortfalls.get(name)?.orders ?? 0) + 1
-    const dueMs = clock.monotonicMs() + Math.min(maxBackoffMs, backoffMs * 2 ** orders)
+    const dueMs = clock.monotonicMs() + backoffMs(orders, backoff)
     const noEffectReason =
       orders > 1 ? 'nodes pulled the image but do not advertise all of its layers' : undefined
     this.#note(name, { orders, dueMs, reason: reason ?? noEffectReason })

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { backoffMs } from '../core/backoff.ts'
 import type { BlobReader, StoreChange, StoreStatus } from '../core/content-store.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
@@ -101,20 +102,19 @@ export abstract class FollowedStore {
 
   async #run(): Promise<void> {
     const { signal } = this.#stopping
-    const { firstRetryMs, maxRetryMs } = this.#retries
-    let retryMs = firstRetryMs
+    const backoff = { firstMs: this.#retries.firstRetryMs, maxMs: this.#retries.maxRetryMs }
+    let failures = 0
     while (!signal.aborted) {
       try {
         await this.follow(signal)
       } catch (error) {
         if (signal.aborted) break
         const wasConnected = this.#status.state === 'connected'
-        if (wasConnected) retryMs = firstRetryMs
+        if (wasConnected) failures = 0
         this.setStatus('waiting', undefined, describeError(error))
         await this.onUnavailable(wasConnected)
       }
-      await delay(retryMs, undefined, { signal }).catch(() => {})
-      retryMs = Math.min(retryMs * 2, maxRetryMs)
+      await delay(backoffMs(failures++, backoff), undefined, { signal }).catch(() => {})
     }
   }
 }

@@ -1,6 +1,6 @@
+import { retryDelayMs } from '../core/backoff.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import type { Logger, Metrics, Rng, Service, Subscribable } from '../core/ports.ts'
-import { retryDelayMs } from '../system/retry-delay.ts'
 import { identityOfServer, serverOf } from '../trust/cluster-changes.ts'
 import { mergeStates } from '../trust/cluster-merge.ts'
 import type { Identity } from '../trust/identity.ts'

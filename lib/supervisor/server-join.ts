@@ -1,7 +1,7 @@
+import { retryDelayMs } from '../core/backoff.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import type { Logger, Rng } from '../core/ports.ts'
-import { retryDelayMs } from '../system/retry-delay.ts'
 import type { FolderContent } from '../trust/folder.ts'
 import type { Identity } from '../trust/identity.ts'
 import { tokenSecret } from '../trust/join-token.ts'

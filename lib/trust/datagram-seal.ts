@@ -1,5 +1,6 @@
 import { createCipheriv, createDecipheriv, hash, type KeyObject, sign, verify } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
+import { evictOldest } from '../core/bounded.ts'
 import type { Keyring, Psk } from '../core/credentials.ts'
 import { StarlingError } from '../core/errors.ts'
 import { maxDatagramSizeBytes } from '../core/messaging.ts'
@@ -208,8 +209,7 @@ function remember(sender: Sender, header: DatagramHeader, key: Buffer): void {
   boot.window.mark(header.counter)
   sender.boots.delete(salt)
   sender.boots.set(salt, boot)
-  const [oldest] = sender.boots.keys()
-  if (sender.boots.size > maxSaltsPerSender && oldest !== undefined) sender.boots.delete(oldest)
+  evictOldest(sender.boots, maxSaltsPerSender)
 }
 
 function decrypt(datagram: Buffer, key: Buffer): Buffer | undefined {

@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { evictOldest } from '../core/bounded.ts'
 import type { Digest } from '../core/digest.ts'
 import type { Logger } from '../core/ports.ts'
 import { isRegistryHost } from '../core/reference.ts'
@@ -110,8 +111,7 @@ export class Evidence {
 
   #changed(entries: Set<string> | Map<string, Verdict>): void {
     this.#isDirty = true
-    const [oldest = ''] = entries.keys()
-    if (entries.size > maxEntries) entries.delete(oldest)
+    evictOldest(entries, maxEntries)
   }
 }
 

@@ -1,4 +1,5 @@
 import { describeError } from '../core/errors.ts'
+import { createLru } from '../core/lru.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { probeUpstream } from './upstream-probe.ts'
 
@@ -41,10 +42,10 @@ interface Known {
 
 export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReach {
   const { sources, clock, log, metrics, probe = probeUpstream } = options
-  const known = new Map<string, Known>()
+  const known = createLru<string, Known>(maxKnown, (registry) => problems.delete(registry))
   const problems = new Map<string, { readonly problem: string; readonly atMs: number }>()
   /** The time of the first miss for each registry and target. */
-  const misses = new Map<string, number>()
+  const misses = createLru<string, number>(maxKnown)
   const needed = new Map<string, number>()
 
   async function lookUntilBack(registry: string): Promise<void> {
@@ -86,17 +87,11 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
 
   function current(registry: string): Known {
     const nowMs = clock.monotonicMs()
-    const last = known.get(registry)
+    const last = known.peek(registry)
     if (last !== undefined && nowMs < last.untilMs) return last
     // Concurrent callers share the running probe.
     const next: Known = { answer: ask(registry), untilMs: Number.POSITIVE_INFINITY }
-    known.delete(registry)
     known.set(registry, next)
-    for (const name of known.keys()) {
-      if (known.size <= maxKnown) break
-      known.delete(name)
-      problems.delete(name)
-    }
     void next.answer.then((problem) => {
       next.untilMs = clock.monotonicMs() + probeValidMs
       note(registry, problem)
@@ -109,12 +104,9 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
     missed(registry, target) {
       const key = `${registry} ${target}`
       const nowMs = clock.monotonicMs()
-      const beforeMs = misses.get(key)
+      const beforeMs = misses.peek(key)
       if (beforeMs !== undefined && nowMs - beforeMs < nextPullMs) return
-      misses.delete(key)
       misses.set(key, nowMs)
-      const [oldest] = misses.keys()
-      if (misses.size > maxKnown && oldest !== undefined) misses.delete(oldest)
       if (beforeMs === undefined || nowMs - beforeMs >= neededMs) return
       const isWatched = needed.has(registry)
       needed.set(registry, nowMs)

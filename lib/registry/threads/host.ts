@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { createServer } from 'node:net'
+import { backoffMs } from '../../core/backoff.ts'
 import type { BlobSource } from '../../core/content-store.ts'
 import type { CredentialSet, Credentials } from '../../core/credentials.ts'
 import type { Digest } from '../../core/digest.ts'
@@ -55,8 +56,7 @@ export interface RegistryHost extends Service {
   retire(): void
 }
 
-const firstRestartMs = 100
-const maxRestartMs = 5000
+const restartBackoff = { firstMs: 100, maxMs: 5000 }
 const defaultMemoryIntervalMs = 15_000
 /** A worker that ran this long before crashing is replaced without backoff. */
 const stableMs = 60_000
@@ -82,7 +82,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
   let stopping = false
   let memoryTimer: NodeJS.Timeout | undefined
 
-  function startThread(index: number, delayMs = firstRestartMs): Promise<void> {
+  function startThread(index: number, earlierExits = 0): Promise<void> {
     const startedMs = performance.now()
     const thread = new RegistryThread(
       {
@@ -102,12 +102,13 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
         onExit(reason) {
           threads.delete(index)
           if (stopping) return
-          const wait = performance.now() - startedMs >= stableMs ? firstRestartMs : delayMs
+          const exits = performance.now() - startedMs >= stableMs ? 0 : earlierExits
+          const wait = backoffMs(exits, restartBackoff)
           metrics.count('starling_registry_workers_replaced_total')
           log.error({ worker: index, reason, restartInMs: wait }, 'a registry worker ended; it is replaced')
           const again = (): void => {
             restarts.delete(index)
-            startThread(index, Math.min(wait * 2, maxRestartMs)).catch(() => {})
+            startThread(index, exits + 1).catch(() => {})
           }
           restarts.set(index, setTimeout(again, wait))
         },

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../core/backoff.ts'
 import type { WrongBytes } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 
@@ -23,7 +24,7 @@ const rememberMs = 7 * dayMs
 
 /** How long the `times`th quarantine of a peer is: twice as long each time, and bounded. */
 export function quarantineLengthMs(baseMs: number, times: number): number {
-  return Math.min(baseMs * 2 ** Math.min(times - 1, 30), Math.max(baseMs, dayMs))
+  return backoffMs(times - 1, { firstMs: baseMs, maxMs: Math.max(baseMs, dayMs) })
 }
 
 /** Peers in quarantine, and those that were. Pure bookkeeping. */

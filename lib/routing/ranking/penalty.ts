@@ -1,3 +1,4 @@
+import { backoffMs } from '../../core/backoff.ts'
 import type { AvoidCause } from '../../core/lookup.ts'
 import { sourcePolicy } from './policy.ts'
 
@@ -25,7 +26,7 @@ export class Penalty {
     this.#count = Math.max(this.#count + 1, isSevere(cause) ? 2 : 1)
     this.#cause = cause
     this.sinceMs = nowMs
-    this.untilMs = nowMs + Math.min(maxPenaltyMs, penaltyMs * 2 ** (this.#count - 1))
+    this.untilMs = nowMs + backoffMs(this.#count - 1, { firstMs: penaltyMs, maxMs: maxPenaltyMs })
   }
 
   /** A new pull begins. The fault may be over, so the source is only ranked last until it delays this pull too. */

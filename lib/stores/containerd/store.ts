@@ -73,7 +73,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     return this.#contentProblem === undefined ? status : { ...status, contentProblem: this.#contentProblem }
   }
 
-  isStalled(): boolean {
+  pollStalled(): boolean {
     const nowMs = this.#options.clock.monotonicMs()
     const ageMs = nowMs - this.#check.startedMs
     if (this.#check.isRunning) return ageMs >= stalledAfterMs

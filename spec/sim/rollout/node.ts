@@ -109,7 +109,7 @@ export class SimNode implements Machine {
         reader: () => reader as Partial<BlobReader> as BlobReader,
         source: () => ({}) as BlobSource,
         status: () => ({ problem: undefined }),
-        isStalled: () => this.fault === 'paused' && time.nowMs - this.faultAtMs >= stalledAfterMs,
+        pollStalled: () => this.fault === 'paused' && time.nowMs - this.faultAtMs >= stalledAfterMs,
       },
     })
     this.control = testControl({

@@ -1,4 +1,5 @@
 import type { FlowConfig } from '../../../core/config.ts'
+import { createLru } from '../../../core/lru.ts'
 import { chargeBytes, localCell, type RateCell } from './rate-limit.ts'
 
 /** Requests and bytes in one direction, counted by all threads of a node together. */
@@ -98,7 +99,7 @@ const maxPeers = 4096
 /** The state of a node with a single thread. */
 export class LocalFlow implements FlowState {
   readonly #taken = new Map<string, number>()
-  readonly #cells = new Map<string, RateCell>()
+  readonly #cells = createLru<string, RateCell>(maxPeers)
   readonly #all = localCell()
   #total = 0
 
@@ -117,10 +118,7 @@ export class LocalFlow implements FlowState {
   charged(peer?: string): RateCell {
     if (peer === undefined) return this.#all
     const cell = this.#cells.get(peer) ?? localCell()
-    this.#cells.delete(peer)
     this.#cells.set(peer, cell)
-    const [oldest] = this.#cells.keys()
-    if (this.#cells.size > maxPeers && oldest !== undefined) this.#cells.delete(oldest)
     return cell
   }
 }
