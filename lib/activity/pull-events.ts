@@ -1,5 +1,6 @@
 import type { RequestReport } from '../core/lookup.ts'
 import type { Clock } from '../core/ports.ts'
+import { isRoutineMiss } from '../core/request-reason.ts'
 import { someOf } from '../core/some-of.ts'
 import { formatSize } from '../core/units.ts'
 import { contentRequestOf, isMiss } from './content-request.ts'
@@ -9,22 +10,26 @@ import type { NewEvent } from './event-log.ts'
 const quietMs = 5000
 const maxPulls = 256
 
+type Reason = Pick<RequestReport, 'reason' | 'reasonCode'>
+
 interface Pull {
   readonly repository: string
   tag: string | undefined
   lastMs: number
   bytes: number
   missed: number
+  /** An event has reported a miss that a fault caused. */
+  hasFault: boolean
   /** Why the tag lookup fell back to the upstream registry. The image content may still come from the cluster. */
-  tagReason: string | undefined
+  tagReason: Reason | undefined
   /** Failure reason by digest, for blobs whose last response was incomplete. */
-  readonly broken: Map<string, string>
+  readonly broken: Map<string, Reason>
   readonly from: Set<string>
 }
 
 /**
- * Summarizes the requests of a pull in up to two events: one at the first fallback to the upstream registry, and one at
- * the end.
+ * Summarizes the requests of a pull in up to three events: the first download from the registry, the first one that a fault
+ * caused, and the end. An event includes a reason only if something is wrong.
  */
 export class PullEvents {
   readonly #clock: Clock
@@ -48,17 +53,14 @@ export class PullEvents {
     const pull = this.#known(report) ?? this.#pullOf(report, content.repository, isTag ? target : undefined)
     if (report.running !== undefined) this.#running.delete(report.running)
     if (isMiss(report)) {
-      if (isTag) pull.tagReason = report.reason
-      else if (report.method === 'GET' && pull.missed++ === 0) {
-        const text = `${nameOf(pull)} is falling back to the upstream registry for some or all content: ${report.reason}`
-        this.#emit({ kind: 'pull', code: 'missed', subject: nameOf(pull), text })
-      }
+      if (isTag) pull.tagReason = report
+      else if (report.method === 'GET') this.#missed(pull, report)
       return
     }
     if (report.method !== 'GET') return
     pull.bytes += report.bytes
     for (const peer of report.peers) pull.from.add(peer)
-    if (report.incomplete || report.status === 0) pull.broken.set(target, report.reason)
+    if (report.incomplete || report.status === 0) pull.broken.set(target, report)
     else pull.broken.delete(target)
   }
 
@@ -80,6 +82,13 @@ export class PullEvents {
       this.#pulls.delete(key)
       this.#finish(pull)
     }
+  }
+
+  #missed(pull: Pull, why: Reason): void {
+    const isFault = !isRoutineMiss(why.reasonCode)
+    const isNews = pull.missed++ === 0 || (isFault && !pull.hasFault)
+    pull.hasFault ||= isFault
+    if (isNews) this.#emit(missedEvent(pull, 'downloaded from the registry', why))
   }
 
   #known({ running = '' }: RequestReport): Pull | undefined {
@@ -105,7 +114,7 @@ export class PullEvents {
     }
     const [oldest] = this.#pulls.keys()
     if (this.#pulls.size >= maxPulls && oldest !== undefined) this.#pulls.delete(oldest)
-    const pull = { repository: name, tag, lastMs, bytes: 0, missed: 0, tagReason: undefined }
+    const pull = { repository: name, tag, lastMs, bytes: 0, missed: 0, hasFault: false, tagReason: undefined }
     const made: Pull = { ...pull, broken: new Map(), from: new Set() }
     this.#pulls.set(name, made)
     return made
@@ -116,23 +125,27 @@ export class PullEvents {
     for (const [key, owner] of this.#running) if (owner === pull) this.#running.delete(key)
     const { bytes, missed, tagReason, broken, from } = pull
     const subject = nameOf(pull)
-    const [reason] = broken.values()
-    if (reason !== undefined) {
+    const [failure] = broken.values()
+    if (failure !== undefined) {
+      const { reason, reasonCode } = failure
       const text = `${subject} was interrupted after ${formatSize(bytes)}: ${reason}`
-      this.#emit({ kind: 'pull', code: 'broken', subject, text })
+      this.#emit({ kind: 'pull', code: 'broken', subject, reasonCode, text })
     } else if (bytes > 0) {
       const sources = from.size === 0 ? 'this node' : someOf([...from], 3)
       const rest =
-        missed === 0
-          ? ''
-          : `; ${missed} ${missed === 1 ? 'request' : 'requests'} fell back to the upstream registry`
+        missed === 0 ? '' : `; ${missed} ${missed === 1 ? 'part' : 'parts'} downloaded from the registry`
       const text = `${subject}: ${formatSize(bytes)} from ${sources}${rest}`
       this.#emit({ kind: 'pull', code: 'done', subject, text })
     } else if (missed === 0 && tagReason !== undefined) {
-      const text = `${subject} fell back to the upstream registry: ${tagReason}`
-      this.#emit({ kind: 'pull', code: 'missed', subject, text })
+      this.#emit(missedEvent(pull, 'tag requested from the registry', tagReason))
     }
   }
+}
+
+function missedEvent(pull: Pull, action: string, { reason, reasonCode }: Reason): NewEvent {
+  const subject = nameOf(pull)
+  const text = `${subject}: ${action}${isRoutineMiss(reasonCode) ? '' : `; ${reason}`}`
+  return { kind: 'pull', code: 'missed', subject, reasonCode, text }
 }
 
 function nameOf({ repository, tag }: Pull): string {

@@ -100,7 +100,7 @@ function transferView(
   report: RequestReport,
   atMs: number,
 ): TransferView {
-  const { registry = null, source, peers, fromPeer, client = '', durationMs, reason } = report
+  const { registry = null, source, peers, fromPeer, client = '', durationMs, reason, reasonCode } = report
   const { repository = '', target = '' } = contentRequestOf(report) ?? {}
   const hasContent = report.status < 400
   return {
@@ -117,5 +117,6 @@ function transferView(
     startedAt: new Date(atMs - durationMs).toISOString(),
     durationMs: Math.round(durationMs * 10) / 10,
     reason,
+    reasonCode,
   }
 }

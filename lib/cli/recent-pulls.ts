@@ -1,4 +1,5 @@
 import type { TransferView } from '../core/activity-view.ts'
+import { isRoutineMiss, type RequestReason } from '../core/request-reason.ts'
 
 /** Requests for the same repository belong to one pull if the gap between them is shorter than this. */
 const quietMs = 10_000
@@ -18,8 +19,10 @@ export interface RecentPull {
   /** Number of manifests and blobs requested. `missed` counts those that fell back to the registry. */
   readonly parts: number
   readonly missed: number
-  /** The reason for the first miss or failure, or otherwise for the last request's source. */
+  /** The reason for a miss, preferably one that a fault caused. Otherwise that of a failure, or of the last request. */
   readonly reason: string
+  /** Null if the node is older than 0.3.0. */
+  readonly reasonCode: RequestReason | null
   /** Why the registry resolved the tag, or null if it did not. Tag resolution does not count as a download. */
   readonly tagReason: string | null
 }
@@ -63,6 +66,8 @@ function pullOf(requests: readonly TransferView[]): RecentPull {
   const missed = parts.filter(({ state }) => state === 'missed')
   const open = parts.find(({ state }) => state === 'running')
   const broken = parts.find(({ state }) => state === 'broken')
+  const fault = missed.find(({ reasonCode }) => !isRoutineMiss(reasonCode))
+  const decisive = fault ?? missed[0] ?? broken ?? parts.at(-1)
   const [first] = requests
   const { registry = null, repository = '', target = '', startedAt = '' } = first ?? {}
   return {
@@ -80,6 +85,7 @@ function pullOf(requests: readonly TransferView[]): RecentPull {
       content.length === 0
         ? null
         : (last.find((one) => isTag(one) && one.state === 'missed')?.reason ?? null),
-    reason: (missed[0] ?? broken ?? parts.at(-1))?.reason ?? '',
+    reason: decisive?.reason ?? '',
+    reasonCode: decisive?.reasonCode ?? null,
   }
 }

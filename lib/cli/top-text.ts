@@ -1,7 +1,7 @@
 import type { ClusterActivityView, TransfersView, TransferView } from '../core/activity-view.ts'
-import type { Page, PeerView, StatusView } from '../core/ops-view.ts'
+import type { FlightView, Page, PeerView, StatusView } from '../core/ops-view.ts'
 import { formatSize } from '../core/units.ts'
-import { formatTable, printable } from './output.ts'
+import { formatTable, printable, shortDigest } from './output.ts'
 import { wrapWords } from './table.ts'
 import { type Paint, painted, terminalWidth } from './terminal.ts'
 
@@ -31,7 +31,7 @@ export function paragraph(text: string, paint?: Paint): string[] {
 
 /** Renders one screen. Transfer rates are computed against the previous snapshot, `before`. */
 export function topText(snapshot: Snapshot, before: Snapshot | undefined, rows: number): string {
-  const { status, activity, atMs, transfers } = snapshot
+  const { status, activity, atMs } = snapshot
   const { alive, suspect, stalled, dead } = status.members
   const all = alive + suspect + stalled + dead
   const time = new Date(atMs).toISOString().slice(11, 19)
@@ -47,24 +47,47 @@ export function topText(snapshot: Snapshot, before: Snapshot | undefined, rows: 
     ),
     ...status.problems.slice(0, maxProblems).flatMap((problem) => paragraph(problem, 'yellow')),
   ]
-  const pulls = pullsTable(transfers.running, before)
+  const pulls = pullsTable(snapshot, before)
   const used = [...head, ...pulls.split('\n')].length + 4
   return `${head.join('\n')}\n\n${pulls}\n${nodesTable(snapshot, Math.max(1, rows - used))}`
 }
 
-function pullsTable(running: readonly TransferView[], before: Snapshot | undefined): string {
-  if (running.length === 0) return 'no active pulls\n'
-  const rows = running
-    .slice(0, maxPulls)
-    .map((transfer) => [
-      `${transfer.repository}${transfer.target.includes(':') ? '' : `:${transfer.target}`}`,
-      transfer.client ?? 'this node',
-      `${formatSize(Math.round(rateOf(transfer, before)))}/s`,
-      transfer.from.length > 0 ? transfer.from.join(',') : transfer.source === 'local' ? 'this node' : '-',
-      `${formatSize(transfer.bytes)}${transfer.sizeBytes === null ? '' : ` of ${formatSize(transfer.sizeBytes)}`}`,
-    ])
-  const more = running.length - rows.length
+function pullsTable(snapshot: Snapshot, before: Snapshot | undefined): string {
+  const mirrored = snapshot.transfers.running.map((transfer) => [
+    `${transfer.repository}${transfer.target.includes(':') ? '' : `:${transfer.target}`}`,
+    transfer.client ?? 'this node',
+    `${formatSize(Math.round(rateOf(transfer, before)))}/s`,
+    transfer.from.length > 0 ? transfer.from.join(',') : transfer.source === 'local' ? 'this node' : '-',
+    progressText(transfer.bytes, transfer.sizeBytes),
+  ])
+  const all = [...registryRows(snapshot, before), ...mirrored]
+  if (all.length === 0) return 'no active pulls\n'
+  const rows = all.slice(0, maxPulls)
+  const more = all.length - rows.length
   return `${formatTable(['image', 'client', 'rate', 'source', 'progress'], rows, { quiet: true })}${more > 0 ? `and ${more} more\n` : ''}`
+}
+
+/** Containerd's downloads from the registry are not requests to the mirror, but this node leads their flights. */
+function registryRows({ status, transfers, atMs }: Snapshot, before: Snapshot | undefined): string[][] {
+  const isLed = ({ role, state }: FlightView) => role === 'lead' && (state === 'open' || state === 'absent')
+  return (status.flights ?? []).filter(isLed).map(({ digest, reachedBytes, sizeBytes }) => {
+    const known = before?.status.flights?.find((flight) => flight.digest === digest && isLed(flight))
+    const passedMs = atMs - (before?.atMs ?? atMs)
+    const gainedBytes = Math.max(0, reachedBytes - (known?.reachedBytes ?? 0))
+    return [
+      transfers.recent.find(({ target }) => target === digest)?.repository ?? shortDigest(digest),
+      'this node',
+      known === undefined || passedMs <= 0
+        ? '-'
+        : `${formatSize(Math.round((gainedBytes * 1000) / passedMs))}/s`,
+      'the registry',
+      progressText(reachedBytes, sizeBytes),
+    ]
+  })
+}
+
+function progressText(bytes: number, sizeBytes: number | null): string {
+  return `${formatSize(bytes)}${sizeBytes === null ? '' : ` of ${formatSize(sizeBytes)}`}`
 }
 
 /** Returns bytes per second since the previous snapshot, or since the start of a new transfer. */

@@ -1,4 +1,6 @@
+import type { ExplainOutcome, StepCode } from './explain-codes.ts'
 import type { RequestSource, WhereCode } from './lookup.ts'
+import type { RequestReason } from './request-reason.ts'
 
 /** The JSON types of the ops API for `explain`, `transfers`, `history` and `events`. */
 
@@ -57,6 +59,8 @@ export interface TransferView {
   readonly durationMs: number
   /** The routing decision and its reason, in one line. */
   readonly reason: string
+  /** Absent before 0.3.0. */
+  readonly reasonCode?: RequestReason
 }
 
 export interface TransfersView {
@@ -69,13 +73,17 @@ export interface TransfersView {
 export interface ExplainView {
   readonly query: string
   readonly digest: string | null
+  /** Which nodes hold the digest. */
   readonly code: WhereCode
+  /** The machine-readable verdict. Absent before 0.3.0, like the code of a step. */
+  readonly outcome?: ExplainOutcome
   /** One line: where the bytes would come from, and why. */
   readonly verdict: string
   readonly steps: readonly {
     /** `hosts`: the hosts.toml in use. `rule`: the matching configuration rule. `order`: the ranking of holders. */
     readonly step: 'hosts' | 'rule' | 'tag' | 'content' | 'order' | 'fallback'
     readonly state: 'good' | 'warning' | 'bad'
+    readonly code?: StepCode
     readonly text: string
   }[]
   /** The image's manifests, config and layers. Empty if no node serves the manifest. */
@@ -113,6 +121,8 @@ export interface EventView {
     | 'cleared'
   /** A node name, reference or digest. For a warning, its first words. */
   readonly subject: string
+  /** For a pull that is `missed` or `broken`: the code of the request that caused the event. */
+  readonly reasonCode?: RequestReason
   /** A one-line description. */
   readonly text: string
 }

@@ -13,6 +13,7 @@ import type { AvoidCause, PeerShare, RequestSource, WhereCode } from './lookup.t
 import type { MemberState } from './peer.ts'
 import type { PrivateProblem } from './private-problem.ts'
 import type { Problem } from './problems.ts'
+import type { RequestReason } from './request-reason.ts'
 import type { SpreadsView } from './spread.ts'
 
 export type { WhereCode }
@@ -297,6 +298,8 @@ export interface RequestView {
   readonly source: RequestSource
   /** The decision and its reason in one line. */
   readonly reason: string
+  /** Absent before 0.3.0. */
+  readonly reasonCode?: RequestReason
   /** The bytes that each peer served. */
   readonly shares: readonly PeerShare[]
   readonly bytes: number

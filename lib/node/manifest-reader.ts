@@ -60,8 +60,8 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
   let reader: BlobReader | undefined
   const peers = new PeerClient(registryCredentials(credentials.current()), defaultRegistryLimits, clock)
   const unsubscribe = credentials.subscribe((next) => peers.setCredentials(registryCredentials(next)))
-  /** Caches manifests from peers, because the same image is often inspected repeatedly. */
-  const fetched = new LRUCache<Digest, Uint8Array>({
+  /** Caches manifests from peers, because the same image is often inspected repeatedly. A peer may refuse it under another name. */
+  const fetched = new LRUCache<string, Uint8Array>({
     maxSize: 4 * 2 ** 20,
     sizeCalculation: (bytes) => bytes.length + 1,
   })
@@ -120,13 +120,14 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
 
   return {
     async read(place) {
-      const { registry, digest } = place
+      const { registry, repository, digest } = place
       if (catalog.hasLocal(registry, digest)) {
         const bytes = await readLocal(digest).catch(() => undefined)
         if (bytes !== undefined) return bytes
       }
-      const known = fetched.get(digest) ?? (await readRemote(place))
-      if (known !== undefined) fetched.set(digest, known)
+      const key = `${registry}/${repository}@${digest}`
+      const known = fetched.get(key) ?? (await readRemote(place))
+      if (known !== undefined) fetched.set(key, known)
       return known
     },
     close() {

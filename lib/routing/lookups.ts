@@ -142,7 +142,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (local || candidates.length > 0) return { found: true, registry, digest, local, candidates, holders }
     if (holders > 0) {
       const detail = `${holders === 1 ? 'the node that holds' : `the ${holders} nodes that hold`} ${digest} of ${registry} cannot be used now: in quarantine for corrupt data (see starling peers), or not reachable`
-      return miss(registry, 'no-holder', detail)
+      return { ...miss(registry, 'no-holder', detail), cause: 'holders-unusable' }
     }
     const mirroring = catalog.summaries().find((summary) => summary.registry === registry)?.origins ?? 0
     const who = `${mirroring} ${mirroring === 1 ? 'node shares' : 'nodes share'} it`

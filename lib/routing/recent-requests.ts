@@ -9,10 +9,10 @@ export class RecentRequests {
   readonly #views = new Map<string, RequestView>()
 
   add(report: RequestReport): void {
-    const { id, status, source, reason, shares = [], bytes, durationMs, fromPeer } = report
+    const { id, status, source, reason, reasonCode, shares = [], bytes, durationMs, fromPeer } = report
     if (id === undefined || fromPeer) return
     this.#views.delete(id)
-    this.#views.set(id, { id, status, source, reason, shares, bytes, durationMs })
+    this.#views.set(id, { id, status, source, reason, reasonCode, shares, bytes, durationMs })
     for (const oldest of this.#views.keys()) {
       if (this.#views.size <= maxRequests) break
       this.#views.delete(oldest)

@@ -214,6 +214,7 @@ export class SourceJudge implements SourceModel {
         found: false,
         registry,
         miss: 'no-holder',
+        cause: 'holders-avoided',
         detail: `falling back to ${registry} for ${digest}: ${names}`,
       }
     }

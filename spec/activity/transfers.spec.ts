@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { NewEvent } from '../../lib/activity/event-log.ts'
 import { PullEvents } from '../../lib/activity/pull-events.ts'
 import { PulledContent } from '../../lib/activity/pulled-content.ts'
 import { Traffic } from '../../lib/activity/traffic.ts'
@@ -20,6 +21,7 @@ function reportOf(changes: Partial<RequestReport> = {}): RequestReport {
     status: 200,
     source: 'local',
     reason: 'from the local store',
+    reasonCode: 'local',
     peers: [],
     bytes: 1000,
     durationMs: 5,
@@ -140,12 +142,10 @@ describe('events', () => {
     pulls.ended(reportOf({ method: 'HEAD', path: '/v2/team/app/manifests/1?ns=registry.test' }))
     for (const peer of ['node-2', 'node-3'])
       pulls.ended(reportOf({ source: 'peer', peers: [peer], bytes: 1024 }))
-    pulls.ended(reportOf({ status: 404, reason: 'nobody has it' }))
-    pulls.ended(reportOf({ status: 404, reason: 'nobody has it' }))
+    pulls.ended(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
+    pulls.ended(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
     pulls.sweep()
-    assert.deepEqual(told, [
-      'missed: registry.test/team/app:1 is falling back to the upstream registry for some or all content: nobody has it',
-    ])
+    assert.deepEqual(told, ['missed: registry.test/team/app:1: downloaded from the registry'])
     clock.pass(10_000)
     pulls.answering([reportOf()])
     pulls.sweep()
@@ -154,7 +154,21 @@ describe('events', () => {
     pulls.sweep()
     assert.equal(
       told[1],
-      'done: registry.test/team/app:1: 2 KiB from node-2, node-3; 2 requests fell back to the upstream registry',
+      'done: registry.test/team/app:1: 2 KiB from node-2, node-3; 2 parts downloaded from the registry',
+    )
+  })
+
+  it('report the first fault of a pull with its reason, even after a routine miss', () => {
+    const events: NewEvent[] = []
+    const pulls = new PullEvents(handClock(), (event) => events.push(event))
+    for (const reasonCode of ['no-holder', 'holders-failed', 'holders-unusable', 'no-holder'] as const)
+      pulls.ended(reportOf({ status: 404, reason: 'node-2', reasonCode }))
+    assert.deepEqual(
+      events.map(({ code, reasonCode, text }) => [code, reasonCode, text.includes('node-2')]),
+      [
+        ['missed', 'no-holder', false],
+        ['missed', 'holders-failed', true],
+      ],
     )
   })
 
@@ -165,12 +179,12 @@ describe('events', () => {
     pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
     pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
     const next = { path: '/v2/team/app/manifests/2?ns=registry.test', status: 404, reason: 'nobody knows it' }
-    pulls.ended(reportOf(next))
+    pulls.ended(reportOf({ ...next, reasonCode: 'unknown-tag' }))
     clock.pass(10_000)
     pulls.sweep()
     assert.deepEqual(told, [
       'registry.test/team/app:1: 1 KiB from node-2',
-      'registry.test/team/app:2 fell back to the upstream registry: nobody knows it',
+      'registry.test/team/app:2: tag requested from the registry',
     ])
   })
 

@@ -94,7 +94,14 @@ describe('recent pulls', () => {
   it('group related local requests, newest first', () => {
     const pulls = recentPulls([
       request(100, { target: '3', state: 'missed', reason: 'again' }),
-      request(3, { target: digest('b'), state: 'missed', reason: 'nobody has it', from: [], sizeBytes: 50 }),
+      request(3, {
+        target: digest('b'),
+        state: 'missed',
+        reason: 'nobody has it',
+        reasonCode: 'no-holder',
+        from: [],
+        sizeBytes: 50,
+      }),
       request(2, { target: digest('a'), bytes: 70, from: ['node-2', 'node-3'] }),
       request(2, { target: digest('c'), bytes: 9, client: 'node-4' }),
       request(1, { target: digest('a'), bytes: 30, from: ['node-2'], state: 'broken' }),
@@ -112,6 +119,7 @@ describe('recent pulls', () => {
           parts: 1,
           missed: 1,
           reason: 'again',
+          reasonCode: null,
           tagReason: null,
         },
         {
@@ -123,6 +131,7 @@ describe('recent pulls', () => {
           parts: 2,
           missed: 1,
           reason: 'nobody has it',
+          reasonCode: 'no-holder',
           tagReason: null,
         },
       ],

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { errorCodes } from '../../lib/core/errors.ts'
+import { explainOutcomes } from '../../lib/core/explain-codes.ts'
+import { isRoutineMiss, requestReasons } from '../../lib/core/request-reason.ts'
 
 const page = readFileSync(new URL('../../docs/errors.md', import.meta.url), 'utf8')
 const rows = [...page.matchAll(/^\| `([A-Z_]+)` +\| (.+?) +\| (.+?) +\|$/gm)]
@@ -19,6 +21,18 @@ describe('the error reference', () => {
       const expected = errorCodes[code as keyof typeof errorCodes]
       assert(meaning.startsWith(expected), `${code}: ${meaning} does not begin with ${expected}`)
     }
+  })
+
+  it('lists exactly the request reasons and the outcomes of explain, and marks the routine misses', () => {
+    const listed = [...page.matchAll(/^\| `([a-z-]+)` \| (.+?) \|/gm)]
+    assert.deepEqual(
+      listed.map(([, code]) => code),
+      [...requestReasons, ...explainOutcomes],
+    )
+    assert.deepEqual(
+      listed.filter(([, , result]) => result === 'Routine miss').map(([, code]) => code),
+      requestReasons.filter(isRoutineMiss),
+    )
   })
 
   it('gives a remedy for each code', () => {

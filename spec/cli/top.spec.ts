@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { TransferView } from '../../lib/core/activity-view.ts'
-import type { NodeView } from '../../lib/core/ops-view.ts'
+import type { FlightView, NodeView } from '../../lib/core/ops-view.ts'
 import { createOpsServer, type OpsServer } from '../../lib/ops/server.ts'
-import { fakeNodeView } from '../ops/fake-node-view.ts'
+import { fakeNodeView, testDigest } from '../ops/fake-node-view.ts'
 import { recordingLog } from '../ops/recording-log.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
@@ -34,7 +34,17 @@ describe('starling top', () => {
       }
       return { running: [{ ...running, durationMs: (1000 * bytes) / mib } as TransferView], recent: [] }
     }
-    server = createOpsServer({ view: { ...view, transfers, ...changes }, socket, log: recordingLog() })
+    const flight: FlightView = {
+      ...{ registry: 'docker.io', digest: testDigest, role: 'lead', state: 'open', tree: [] },
+      ...{ steward: null, leader: 'node-1', parent: null, participants: 1 },
+      ...{ reachedBytes: mib, sizeBytes: 2 * mib, savedBytes: 0 },
+    }
+    const status = () => ({ ...view.status(), flights: [flight] })
+    server = createOpsServer({
+      view: { ...view, status, transfers, ...changes },
+      socket,
+      log: recordingLog(),
+    })
     await server.start()
   }
 
@@ -55,6 +65,11 @@ describe('starling top', () => {
     assert.match(stdout, /^library\/alpine:3 +this node +1 MiB\/s +node-2 +\d+ MiB of 90 MiB$/m)
     assert.match(stdout, /^node-1\* +alive +13 B\/s/m)
     assert.ok(!stdout.includes('\u001b'))
+  })
+
+  it('lists a download from the registry, which is not a request to the mirror', async () => {
+    const { stdout } = await runCli('top', '--socket', socket)
+    assert.match(stdout, /^sha256:\w+ +this node +- +the registry +1 MiB of 2 MiB$/m)
   })
 
   it('exits with code 3 if the node is unreachable', async () => {

@@ -50,7 +50,7 @@ describe('node activity', () => {
     const states = recent.map(({ state, source, target }) => `${state} ${source} ${target}`)
     assert.equal(states.at(-1), 'done local 1')
     assert.equal(states[0], `missed none ${other.layers[0]?.digest}`)
-    assert.match(recent[0]?.reason ?? '', /^no live node of the cluster holds/)
+    assert.deepEqual([recent[0]?.reasonCode, recent.at(-1)?.reasonCode], ['no-holder', 'local'])
     const layer = recent.find(({ target }) => target === own.layers[0]?.digest)
     assert.deepEqual([layer?.bytes, layer?.sizeBytes], [own.layers[0]?.size, own.layers[0]?.size])
   })
@@ -99,6 +99,11 @@ describe('node activity', () => {
     )
     const done = events.find(({ code }) => code === 'done')
     assert.match(done?.text ?? '', /^registry\.test\/team\/app:1: 30\d KiB from this node$/)
+    const missed = events.find(({ code }) => code === 'missed')
+    assert.deepEqual(
+      [missed?.reasonCode, missed?.text],
+      ['no-holder', `${elsewhere}: downloaded from the registry`],
+    )
   })
 
   it('shows a running request, which keeps its ID when it ends', async () => {

@@ -10,6 +10,7 @@ const report: RequestReport = {
   status: 200,
   source: 'peer',
   reason: '',
+  reasonCode: 'peer',
   peers: ['node-2'],
   bytes: 5000,
   durationMs: 20,

@@ -268,6 +268,7 @@ describe('registry control', () => {
       status: 200,
       source: 'peer',
       reason: 'from node-a',
+      reasonCode: 'peer',
       peers: ['node-a'],
       bytes: 10,
       durationMs: 1.234,

@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { type Command, Option } from 'commander'
 import type { EventView } from '../../core/activity-view.ts'
 import { StarlingError } from '../../core/errors.ts'
+import { isRoutineMiss } from '../../core/request-reason.ts'
 import type { OpsClient } from '../../ops/client.ts'
 import { type CliContext, examples } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
@@ -53,8 +54,9 @@ export function addEventsCommand(program: Command, context: CliContext): void {
 
 function eventLine(event: EventView, output: Options['output']): string {
   if (output === 'json') return jsonLine(event)
-  const { at, kind, code, text } = event
-  return `${at}  ${painted(paints[code], kind.padEnd(7))}  ${printable(text)}\n`
+  const { at, kind, code, reasonCode, text } = event
+  const paint = code === 'missed' && isRoutineMiss(reasonCode) ? undefined : paints[code]
+  return `${at}  ${painted(paint, kind.padEnd(7))}  ${printable(text)}\n`
 }
 
 /** Streams events and reconnects indefinitely. Only the first connection failure is thrown. */

@@ -133,10 +133,7 @@ function pullsText(pulls: readonly RecentPull[]): string {
     sourcesOf(pull),
     pull.missed > 0 ? pull.reason : (pull.tagReason ?? pull.reason),
   ])
-  return formatTable(['started', 'image', 'size', 'source', 'reason'], rows, {
-    wrap: true,
-    paint: (cell, column) => (column === 3 && cell.includes('the registry') ? 'yellow' : undefined),
-  })
+  return formatTable(['started', 'image', 'size', 'source', 'reason'], rows, { wrap: true })
 }
 
 function sourcesOf({ from, parts, missed, bytes, tagReason }: RecentPull): string {

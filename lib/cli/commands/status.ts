@@ -143,7 +143,7 @@ function flightsText(flights: readonly FlightView[]): string | readonly string[]
     const { role, parent, leader, digest, reachedBytes, sizeBytes, savedBytes, participants } = flight
     const led = leader === null ? '' : `, led by ${leader}`
     const what = {
-      lead: 'from upstream as the leader',
+      lead: 'downloaded from the registry',
       follow: parent === null ? 'waiting for a source' : `from ${parent}`,
       steward: `coordinating ${participants} ${participants === 1 ? 'node' : 'nodes'}${led}`,
     }[role]

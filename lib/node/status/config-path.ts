@@ -16,6 +16,13 @@ export async function adjustForConfigPath(
   const { step } = explained
   const text = doubt.detail
   return doubt.verdict === 'wrong'
-    ? { step: { ...step, state: 'bad', text }, next: [registryUrl(registry)], asksMirror: false }
-    : { ...explained, step: { ...step, state: 'warning', text: `${step.text}; ${text}` } }
+    ? {
+        step: { ...step, state: 'bad', code: 'config-path', text },
+        next: [registryUrl(registry)],
+        asksMirror: false,
+      }
+    : {
+        ...explained,
+        step: { ...step, state: 'warning', code: 'config-path', text: `${step.text}; ${text}` },
+      }
 }

@@ -6,6 +6,7 @@ import { type AskedHosts, readHostsToml } from '../../config/hosts/hosts-read.ts
 import { isK3sCertsDir } from '../../config/hosts/k3s-rules.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
 import type { NodeConfig } from '../../core/config.ts'
+import type { StepCode } from '../../core/explain-codes.ts'
 import { withoutPassword } from '../../core/secret-text.ts'
 
 type Step = ExplainView['steps'][number]
@@ -21,13 +22,14 @@ export interface ExplainedHosts {
 export async function explainHosts(config: NodeConfig, registry: string): Promise<ExplainedHosts> {
   const { certsDir } = config
   const alone = [registryUrl(registry)]
-  const without = (state: Step['state'], text: string): ExplainedHosts => {
-    return { step: { step: 'hosts', state, text }, next: alone, asksMirror: false }
+  const without = (state: Step['state'], code: StepCode, text: string): ExplainedHosts => {
+    return { step: { step: 'hosts', state, code, text }, next: alone, asksMirror: false }
   }
   const folder = await firstFolder(certsDir, registry)
   if (folder === undefined) {
     return without(
       'bad',
+      'no-directory',
       `${certsDir} has no directory for ${registry} and no _default, so containerd pulls directly from the registry; run starling configure`,
     )
   }
@@ -35,13 +37,14 @@ export async function explainHosts(config: NodeConfig, registry: string): Promis
   const text = await readFile(file, 'utf8').catch(() => undefined)
   if (text === undefined) {
     const text = `containerd uses the directory ${join(certsDir, folder)}, whose hosts.toml is missing or unreadable`
-    return without('warning', `${text}; run starling configure`)
+    return without('warning', 'hosts-unusable', `${text}; run starling configure`)
   }
   const read = readHostsToml(text, isK3sCertsDir(certsDir))
   if ('problem' in read) {
     const line = read.line === undefined ? '' : ` in line ${read.line}`
     return without(
       'bad',
+      'hosts-unusable',
       `containerd ignores ${file}: ${read.problem}${line}; it pulls directly from the registry`,
     )
   }
@@ -72,16 +75,21 @@ function inOrder(
   const took = `containerd uses ${file}, ${whose}`
   if (at === -1) {
     const text = `${took}: it does not list this node, so containerd tries ${next.join(', then ')}; run starling configure`
-    return { step: { step: 'hosts', state: 'bad', text }, next, asksMirror: false }
+    return { step: { step: 'hosts', state: 'bad', code: 'mirror-absent', text }, next, asksMirror: false }
   }
   if (at === 0) {
     return {
-      step: { step: 'hosts', state: 'good', text: `${took}: this node is the first host` },
+      step: {
+        step: 'hosts',
+        state: 'good',
+        code: 'mirror-first',
+        text: `${took}: this node is the first host`,
+      },
       next,
       asksMirror: true,
     }
   }
   const before = [...new Set(all.slice(0, at))].map(withoutPassword).join(', then ')
   const text = `${took}: it lists ${before} before this node`
-  return { step: { step: 'hosts', state: 'warning', text }, next, asksMirror: true }
+  return { step: { step: 'hosts', state: 'warning', code: 'mirror-later', text }, next, asksMirror: true }
 }

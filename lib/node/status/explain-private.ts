@@ -16,13 +16,13 @@ export async function explainPrivate(
   const rule = settings.current().privateRule?.(registry)
   const openness = mirror.network()?.openness
   if (rule === undefined || openness === undefined) return undefined
-  const told = (state: Step['state'], text: string): Step => ({ step: 'rule', state, text })
+  const told = (state: Step['state'], text: string): Step => ({ step: 'rule', state, code: 'private', text })
   const isOpen =
     rule === 'ask' ? await openness.isOpen(registry, repository, digest ?? tag) : !rule(repository)
   if (isOpen) {
-    return openness.absent().includes(registry)
-      ? told('warning', `any pod can pull it: private is auto, and ${registry} counts as air-gapped`)
-      : undefined
+    if (!openness.absent().includes(registry)) return undefined
+    const text = `any pod can pull it: private is auto, and ${registry} counts as air-gapped`
+    return { step: 'rule', state: 'warning', code: 'air-gapped', text }
   }
   const why = rule === 'ask' ? 'it is not known to be public' : 'it matches the private setting'
   const who = `${registry} authorizes each pull using the pod's credentials: ${why}`

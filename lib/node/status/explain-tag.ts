@@ -5,6 +5,8 @@ import type { NodeSettings } from '../../config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../../config/tag-policy.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
 import { isMirrored } from '../../core/cluster.ts'
+import type { Digest } from '../../core/digest.ts'
+import type { StepCode } from '../../core/explain-codes.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { formatReference, type Reference } from '../../core/reference.ts'
 import { majorityDigest } from '../../routing/majority.ts'
@@ -15,14 +17,27 @@ type Step = ExplainView['steps'][number]
 /** Explains which configuration rule applies to an image. */
 export function explainRule(reference: Reference, { config, registries, mirrors }: NodeSettings): Step {
   const { registry, repository, tag = 'latest', digest } = reference
-  const told = (state: Step['state'], text: string): Step => ({ step: 'rule', state, text })
+  const told = (state: Step['state'], code: StepCode, text: string): Step => ({
+    step: 'rule',
+    state,
+    code,
+    text,
+  })
   if (!isMirrored(mirrors, registry)) {
-    return told('bad', `${registry} is not mirrored: ${registries.file} does not list it under mirrors`)
+    return told(
+      'bad',
+      'not-mirrored',
+      `${registry} is not mirrored: ${registries.file} does not list it under mirrors`,
+    )
   }
   const name = `${registry}/${repository}:${digest === undefined ? tag : ''}`
   const pattern = config.excludeReferences.find((text) => compileReferencePattern(text).test(name))
   if (pattern !== undefined) {
-    return told('warning', `${JSON.stringify(pattern)} of excludeReferences matches: it is not shared`)
+    return told(
+      'warning',
+      'excluded',
+      `${JSON.stringify(pattern)} of excludeReferences matches: it is not shared`,
+    )
   }
   const rewrites = rewritesOfMirror(registries, registry, mirrorUrl(config.registry.listen)) ?? []
   const rewrite = rewrites.find(({ pattern }) => matchesName(pattern, repository))
@@ -31,10 +46,11 @@ export function explainRule(reference: Reference, { config, registries, mirrors 
     const where = place === undefined ? registries.file : `${registries.file}:${place.line}`
     return told(
       'good',
+      'rewritten',
       `the rewrite ${JSON.stringify(pattern)} → ${JSON.stringify(replacement)} (${where}) changes its repository name`,
     )
   }
-  return told('good', `${registry} is mirrored, and no pattern of excludeReferences matches`)
+  return told('good', 'mirrored', `${registry} is mirrored, and no pattern of excludeReferences matches`)
 }
 
 function matchesName(pattern: string, repository: string): boolean {
@@ -45,48 +61,79 @@ function matchesName(pattern: string, repository: string): boolean {
   }
 }
 
-/** Explains whether peers or the registry resolve the tag. */
+/** Returns the digest that the mirror serves for a disputed tag, or undefined if the registry decides. */
+export function majorityOf(
+  { registry, repository, tag = 'latest' }: Reference,
+  { settings, mirror }: StatusSources,
+): Digest | undefined {
+  if (settings.current().tagRules?.(registry).disputed !== 'majority') return undefined
+  const known = mirror.network()?.machineTags.known({ registry, repository, tag }, { majority: true })
+  if (known?.state === 'disputed') return majorityDigest(known.sides)
+  return known?.state === 'agreed' ? known.digest : undefined
+}
+
+/**
+ * Explains whether peers or the registry resolve the tag.
+ * @param pull `hasFallback`: containerd has another host, which is not known to be unreachable
+ */
 export function explainTag(
   reference: Reference,
   found: WhereView,
-  { settings, mirror, upstream }: StatusSources,
-  isComplete = true,
+  { settings, mirror }: StatusSources,
+  { isComplete, hasFallback }: { isComplete: boolean; hasFallback: boolean },
 ): Step | undefined {
   const { registry, repository, tag = 'latest' } = reference
   const network = mirror.network()
   if (network === undefined || found.code === 'not-mirrored') return undefined
   const { config, tagRules } = settings.current()
   const name = formatReference({ ...reference, tag })
-  const told = (state: Step['state'], text: string): Step => ({ step: 'tag', state, text })
+  const told = (state: Step['state'], code: StepCode, text: string): Step => ({
+    step: 'tag',
+    state,
+    code,
+    text,
+  })
   if (!offerFilter(config).offers(registry, repository, tag)) {
     const why = tag === 'latest' && config.shareLatest !== true ? 'shareLatest is off' : 'it is excluded'
-    return told('warning', `the registry resolves ${name}: ${why}; its content can still come from peers`)
+    return told(
+      'warning',
+      'excluded',
+      `the registry resolves ${name}: ${why}; its content can still come from peers`,
+    )
   }
   const resolve = resolveTagsOf(config, registry)
   if (resolve === false)
-    return told('warning', `the registry resolves ${name}: resolveTags is off for ${registry}`)
+    return told('warning', 'excluded', `the registry resolves ${name}: resolveTags is off for ${registry}`)
   const majority = tagRules?.(registry).disputed === 'majority'
   const known = network.machineTags.known({ registry, repository, tag }, { majority })
-  const isDown = upstream.unreachable().some((one) => one.registry === registry)
-  if (resolve === 'fresh' && isDown && known.state === 'agreed') {
-    return told('warning', `${registry} cannot be reached now, so peers resolve ${name}: ${known.digest}`)
+  if (resolve === 'fresh' && !hasFallback && known.state === 'agreed') {
+    return told(
+      'warning',
+      'outage',
+      `${registry} cannot be reached now, so peers resolve ${name}: ${known.digest}`,
+    )
   }
-  if (resolve === 'fresh') {
+  if (resolve === 'fresh' && hasFallback) {
     const else_ = known.state === 'agreed' ? `; during an outage, peers resolve it to ${known.digest}` : ''
-    return told('good', `the registry resolves ${name} while it is reachable: resolveTags is fresh${else_}`)
+    return told(
+      'good',
+      'fresh',
+      `the registry resolves ${name} while it is reachable: resolveTags is fresh${else_}`,
+    )
   }
   if (known.state === 'agreed' && !isComplete) {
     const text = `the cluster lacks parts of ${name}, so peers resolve it to ${known.digest} only if the registry cannot`
-    return told('warning', text)
+    return told('warning', 'incomplete', text)
   }
   if (known.state === 'agreed')
-    return told('good', `${name} is ${known.digest}: the nodes that have it agree`)
+    return told('good', 'agreed', `${name} is ${known.digest}: the nodes that have it agree`)
   if (known.state === 'foreign')
-    return told('warning', `${known.detail}; containerd falls back to the registry`)
+    return told('warning', 'other-platform', `${known.detail}; containerd falls back to the registry`)
   if (known.state === 'unknown')
-    return told('warning', `no live node knows ${name}: containerd falls back to the registry`)
+    return told('warning', 'unknown-tag', `no live node knows ${name}: containerd falls back to the registry`)
   const sides = known.sides.map(({ digest, holders }) => `${digest.slice(0, 19)} on ${holders}`).join(', ')
   const chosen = majority ? majorityDigest(known.sides) : undefined
   const verdict = chosen === undefined ? 'the registry decides' : `${chosen.slice(0, 19)} is served`
-  return told('warning', `the nodes disagree on ${name} (${sides}): ${verdict}`)
+  const code = chosen === undefined ? 'tag-disputed' : 'majority'
+  return told('warning', code, `the nodes disagree on ${name} (${sides}): ${verdict}`)
 }

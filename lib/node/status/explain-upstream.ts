@@ -1,7 +1,8 @@
 import { tagHosts } from '../../config/hosts/asked-hosts.ts'
 import type { NodeSettings } from '../../config/settings-watcher.ts'
-import type { TransferView } from '../../core/activity-view.ts'
+import type { ExplainView, TransferView } from '../../core/activity-view.ts'
 import { isMirrored } from '../../core/cluster.ts'
+import type { StepCode } from '../../core/explain-codes.ts'
 import type { Reference } from '../../core/reference.ts'
 import { manifestStatus } from '../../upstream/ask-openly.ts'
 
@@ -15,7 +16,7 @@ export async function explainUpstream(
   { registry, repository, tag = 'latest', digest }: Reference,
   { config, registries, mirrors }: NodeSettings,
   recent: readonly TransferView[],
-): Promise<string | undefined> {
+): Promise<ExplainView['steps'][number] | undefined> {
   const wasMissed = recent.some(
     (request) =>
       request.state === 'missed' &&
@@ -28,13 +29,26 @@ export async function explainUpstream(
   const hosts = (await tagHosts(config, registries, registry)).filter(
     ({ rewrites }) => rewrites === undefined,
   )
-  const problems = await Promise.all(
-    hosts.map(async (host) => {
-      const status = await manifestStatus(host, repository, digest ?? tag, 'GET')
-      return status === 200 ? undefined : `${URL.parse(host.url)?.host} ${describeStatus(status)}`
-    }),
+  const statuses = await Promise.all(
+    hosts.map((host) => manifestStatus(host, repository, digest ?? tag, 'GET')),
   )
-  return problems.length === 0 || problems.includes(undefined) ? undefined : problems.join('; ')
+  if (statuses.length === 0 || statuses.includes(200)) return undefined
+  const text = statuses
+    .map((status, index) => `${URL.parse(hosts[index]?.url ?? '')?.host} ${describeStatus(status)}`)
+    .join('; ')
+  const codes = statuses.map(codeOf)
+  // A host that has the image says more about the pull than one that lacks it or is down.
+  const code =
+    (['credentials-required', 'rate-limited', 'registry-error', 'not-found'] as const).find((one) =>
+      codes.includes(one),
+    ) ?? 'unreachable'
+  return { step: 'fallback', state: 'warning', code, text }
+}
+
+function codeOf(status: number | string): StepCode {
+  if (typeof status === 'string') return 'unreachable'
+  if (status === 401 || status === 403) return 'credentials-required'
+  return status === 404 ? 'not-found' : status === 429 ? 'rate-limited' : 'registry-error'
 }
 
 function describeStatus(status: number | string): string {

@@ -1,6 +1,8 @@
 import type { Transfers } from '../../activity/transfers.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
+import { isMirrored } from '../../core/cluster.ts'
 import type { Digest } from '../../core/digest.ts'
+import type { BlobName } from '../../core/lookup.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { isReachable, type Member } from '../../core/peer.ts'
 import { formatReference, type Reference, tryParseReference } from '../../core/reference.ts'
@@ -8,12 +10,13 @@ import { someOf } from '../../core/some-of.ts'
 import type { SpreadsView } from '../../core/spread.ts'
 import { hostPlatform } from '../../import/platform.ts'
 import { enforcesRules } from '../../routing/other-registries.ts'
-import { type ImagePart, imageParts } from '../image-parts.ts'
+import { imageParts } from '../image-parts.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
 import { type ExplainedHosts, explainHosts } from './explain-hosts.ts'
+import { conclude } from './explain-outcome.ts'
 import { explainPrivate } from './explain-private.ts'
-import { explainRule, explainTag } from './explain-tag.ts'
+import { explainRule, explainTag, majorityOf } from './explain-tag.ts'
 import { explainUpstream } from './explain-upstream.ts'
 import type { StatusSources } from './status-sources.ts'
 
@@ -35,114 +38,109 @@ export interface ExplainSources extends StatusSources {
  */
 export async function explainView(query: string, sources: ExplainSources): Promise<ExplainView> {
   const network = sources.mirror.network()
+  const settings = sources.settings.current()
   const reference = tryParseReference(query)
-  if (reference !== undefined && reference.digest === undefined)
-    await network?.machineTags.find({ ...reference, tag: reference.tag ?? 'latest' })
-  const found = sources.where(query)
+  const found = await locate(query, reference, sources)
   const registry = reference?.registry ?? found.holders[0]?.registry
-  const { config } = sources.settings.current()
+  const digest = found.digest as Digest | null
   const hosts =
     registry === undefined
       ? undefined
-      : await adjustForConfigPath(await explainHosts(config, registry), sources.containerd, registry)
-  const steps: Step[] = hosts === undefined ? [] : [hosts.step]
-  const rule = reference && explainRule(reference, sources.settings.current())
-  const privateStep =
-    rule?.state === 'good' && reference !== undefined
-      ? await explainPrivate(reference, hosts?.next.length === 0, sources)
-      : undefined
-  if (rule !== undefined) steps.push(privateStep ?? rule)
-  const { digest } = found
-  const parts =
-    network === undefined || registry === undefined || digest === null
-      ? []
-      : await imageParts(digest as Digest, hostPlatform(), (part) =>
-          network.manifests.read({
-            registry,
-            repository: reference?.repository ?? 'unknown',
-            digest: part,
-          }),
-        )
-  const content =
-    network === undefined || registry === undefined ? [] : contentOf(parts, registry, network, sources)
+      : await adjustForConfigPath(await explainHosts(settings.config, registry), sources.containerd, registry)
+  const fallback = hosts && registry !== undefined ? fallbackStep(hosts, registry, sources) : undefined
+  const hasFallback = fallback?.code === 'available'
+  const rule = reference && (await ruleStep(reference, hosts, sources))
+  const isLocated = network !== undefined && registry !== undefined && digest !== null
+  const content = isLocated
+    ? await contentOf({ registry, repository: reference?.repository ?? 'unknown', digest }, network, sources)
+    : []
   const isComplete = content.every((part) => part.here || part.holdersCount > 0)
-  const tag =
-    reference?.digest === undefined && reference !== undefined && privateStep === undefined
-      ? explainTag(reference, found, sources, isComplete)
-      : undefined
-  if (tag !== undefined) steps.push(tag)
-  if (content.length > 0) steps.push(contentStep(content))
-  steps.push(...orderedSteps(reference, digest, sources.fetching()))
-  if (network !== undefined && registry !== undefined && digest !== null) {
-    const wanted = content.find((part) => !part.here)?.digest ?? digest
-    steps.push(orderStep(registry, wanted as Digest, network))
-  }
-  if (hosts !== undefined && registry !== undefined) steps.push(fallbackStep(hosts, registry, sources))
-  const fallback = steps.at(-1)
-  const isHeld = (found.code === 'here' || found.code === 'peers') && isComplete
-  // Peers serve the content of `latest`, but only the registry resolves it.
-  const isWhole = isHeld && (reference === undefined || !needsRegistryForTag(reference, network))
-  const verdict =
-    privateStep?.state === 'bad'
-      ? `a pull here fails: ${privateStep.text}`
-      : isWhole || fallback?.step !== 'fallback' || fallback.state === 'good'
-        ? verdictOf(found, hosts, tag)
-        : `a pull here fails: ${isHeld ? 'peers do not resolve the tag' : 'the cluster lacks parts of the image'}, and ${fallback.text}`
-  const upstreamProblem =
-    reference === undefined || isWhole || fallback?.state !== 'good' || hosts?.asksMirror !== true
-      ? undefined
-      : await explainUpstream(reference, sources.settings.current(), sources.transfers.recent())
-  if (upstreamProblem !== undefined) steps.push({ step: 'fallback', state: 'warning', text: upstreamProblem })
+  const wanted = (content.find((part) => !part.here)?.digest ?? digest) as Digest
+  const steps = [
+    hosts?.step,
+    rule,
+    reference !== undefined && reference.digest === undefined && rule?.code !== 'private'
+      ? explainTag(reference, found, sources, { isComplete, hasFallback })
+      : undefined,
+    content.length > 0 ? contentStep(content) : undefined,
+    ...orderedSteps(reference, digest, sources.fetching()),
+    isLocated ? orderStep(holdingRegistry(registry, wanted, network, sources), wanted, network) : undefined,
+    fallback,
+  ].filter((step) => step !== undefined)
+  const asksMirror = hosts?.asksMirror !== false
+  const { outcome, verdict } = conclude({ reference, found, steps, content, asksMirror })
+  const last = lastOf(reference, digest, content, sources)
+  const view = { query, digest, code: found.code, outcome, verdict, steps, content, last }
+  if (reference === undefined || outcome === 'cluster' || !hasFallback || !asksMirror) return view
+  const refusal = await explainUpstream(reference, settings, sources.transfers.recent())
+  if (refusal === undefined) return view
+  const needsCredentials = refusal.code === 'credentials-required'
   return {
-    query,
-    digest,
-    code: found.code,
-    verdict: upstreamProblem === undefined ? verdict : `${verdict}; ${upstreamProblem}`,
-    steps,
-    content,
-    last: lastOf(reference, digest, content, sources),
+    ...view,
+    outcome: needsCredentials ? 'credentials-required' : outcome,
+    verdict: needsCredentials && rule?.code === 'private' ? verdict : `${verdict}; ${refusal.text}`,
+    steps: [...steps, refusal],
   }
 }
 
-function needsRegistryForTag(
-  { registry, repository, tag = 'latest', digest }: Reference,
-  network: PeerNetwork | undefined,
-) {
-  return digest === undefined && network?.catalog.findTag(registry, repository, tag).state === 'unknown'
+/** Finds the holders of the digest that the mirror would serve. For a disputed tag, that may be the majority's. */
+async function locate(query: string, reference: Reference | undefined, sources: ExplainSources) {
+  if (reference === undefined || reference.digest !== undefined) return sources.where(query)
+  const majority = sources.settings.current().tagRules?.(reference.registry).disputed === 'majority'
+  await sources.mirror
+    .network()
+    ?.machineTags.find({ ...reference, tag: reference.tag ?? 'latest' }, { majority })
+  const found = sources.where(query)
+  const digest = found.code === 'disputed' ? majorityOf(reference, sources) : undefined
+  return digest === undefined ? found : sources.where(formatReference({ ...reference, digest }))
 }
 
-/** A step that bypasses the mirror takes precedence over the list of holders. */
-function verdictOf(found: WhereView, hosts: ExplainedHosts | undefined, tag: Step | undefined): string {
-  if (hosts !== undefined && !hosts.asksMirror)
-    return `containerd does not use this mirror: ${hosts.step.text}`
-  if (found.code === 'nobody' && tag !== undefined && tag.state !== 'good') return tag.text
-  return found.verdict
+/** Authorization comes first, because the mirror declines a private image whatever the other rules specify. */
+async function ruleStep(reference: Reference, hosts: ExplainedHosts | undefined, sources: ExplainSources) {
+  const rule = explainRule(reference, sources.settings.current())
+  if (rule.code === 'not-mirrored') return rule
+  const access = await explainPrivate(reference, hosts?.next.length === 0, sources)
+  if (access === undefined || rule.code !== 'excluded') return access ?? rule
+  return access.code === 'private' ? { ...access, text: `${access.text}; ${rule.text}` } : rule
 }
 
-function contentOf(
-  parts: readonly ImagePart[],
+/** The requested registry, or another one if the cluster holds the digest only there. */
+function holdingRegistry(
   registry: string,
-  network: PeerNetwork,
+  digest: Digest,
+  { catalog, membership }: PeerNetwork,
   { settings }: ExplainSources,
-): ExplainView['content'] {
-  const { catalog, membership } = network
+): string {
+  const { mirrors, privateRule } = settings.current()
+  const holders = (name: string) => catalog.findHolders(name, digest, maxHolders).peers
+  if (!isMirrored(mirrors, registry) || catalog.hasLocal(registry, digest) || holders(registry).length > 0)
+    return registry
+  const isHeld = (name: string) =>
+    catalog.hasLocal(name, digest) || holders(name).some((peerId) => enforcesRules(peerId, false, membership))
   // Only a holder knows whether it shares content of a registry that has private images.
-  const others = catalog
-    .registries()
-    .filter((name) => name !== registry && !settings.current().privateRule?.(name))
-  const elsewhere = (digest: Digest) => {
-    const all = others.flatMap((name) => catalog.findHolders(name, digest, maxHolders).peers)
-    const peers = [...new Set(all)].filter((peerId) => enforcesRules(peerId, false, membership))
-    return { peers, holders: peers.length }
-  }
+  return catalog.registries().find((name) => !privateRule?.(name) && isHeld(name)) ?? registry
+}
+
+/** Lists the parts of an image with their holders, except those in quarantine. */
+async function contentOf(
+  image: BlobName,
+  network: PeerNetwork,
+  sources: ExplainSources,
+): Promise<ExplainView['content']> {
+  const { catalog, membership, manifests, quarantine } = network
+  const registryOf = (digest: Digest) => holdingRegistry(image.registry, digest, network, sources)
+  const parts = await imageParts(image.digest, hostPlatform(), (digest) =>
+    manifests.read({ ...image, registry: registryOf(digest), digest }),
+  )
   return parts.map((part) => {
-    const own = catalog.findHolders(registry, part.digest, maxHolders)
-    const { peers, holders } = own.holders > 0 ? own : elsewhere(part.digest)
+    const registry = registryOf(part.digest)
+    const { peers, holders } = catalog.findHolders(registry, part.digest, maxHolders)
+    const usable = peers.filter((peerId) => !quarantine.has(peerId))
     return {
       ...part,
       here: catalog.hasLocal(registry, part.digest),
-      holders: peers.map((peerId) => membership.get(peerId)?.record.name ?? peerId).sort(),
-      holdersCount: holders,
+      holders: usable.map((peerId) => membership.get(peerId)?.record.name ?? peerId).sort(),
+      holdersCount: holders - (peers.length - usable.length),
     }
   })
 }
@@ -157,7 +155,10 @@ function contentStep(content: ExplainView['content']): Step {
     ...(nowhere > 0 ? [`${nowhere} on no live node`] : []),
   ]
   const parts = content.length === 1 ? '1 part' : `${content.length} parts`
-  return { step: 'content', state: nowhere > 0 ? 'warning' : 'good', text: `${parts}: ${told.join(', ')}` }
+  const text = `${parts}: ${told.join(', ')}`
+  return nowhere > 0
+    ? { step: 'content', state: 'warning', code: 'incomplete', text }
+    : { step: 'content', state: 'good', code: 'complete', text }
 }
 
 /** Describes the running or failed pre-pulls of the image. */
@@ -172,9 +173,23 @@ function orderedSteps(
     if (image === undefined || image.state === 'done') return []
     const { state, bytes, sizeBytes = 0, reason } = image
     if (state === 'failed')
-      return [{ step: 'content', state: 'warning', text: `the pre-pull ordered by ${by} failed: ${reason}` }]
+      return [
+        {
+          step: 'content',
+          state: 'warning',
+          code: 'pre-pull-failed',
+          text: `the pre-pull ordered by ${by} failed: ${reason}`,
+        },
+      ]
     const share = sizeBytes === 0 ? '' : `: ${Math.floor((100 * bytes) / sizeBytes)}% complete`
-    return [{ step: 'content', state: 'good', text: `a pre-pull ordered by ${by} is running${share}` }]
+    return [
+      {
+        step: 'content',
+        state: 'good',
+        code: 'pre-pull-running',
+        text: `a pre-pull ordered by ${by} is running${share}`,
+      },
+    ]
   })
 }
 
@@ -185,6 +200,7 @@ function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step
     return {
       step: 'order',
       state: 'good',
+      code: 'local',
       text: 'this node serves it from its own store',
     }
   }
@@ -198,7 +214,8 @@ function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step
   if (first === undefined) {
     const why =
       holders.length === 0 ? 'no other live node has it' : 'its holders are unavailable; see starling status'
-    return { step: 'order', state: 'warning', text: `no peer can serve it: ${why}` }
+    const code = holders.length === 0 ? 'no-holder' : 'holders-unusable'
+    return { step: 'order', state: 'warning', code, text: `no peer can serve it: ${why}` }
   }
   const then =
     others.length === 0
@@ -213,7 +230,12 @@ function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step
     return until === undefined ? [] : `${record.name} is avoided until ${until}: ${reason}`
   })
   const state = avoided.length === usable.length ? 'warning' : 'good'
-  return { step: 'order', state, text: [text, ...avoided.slice(0, 3)].join('; ') }
+  const isOutranked = ({ record }: Member) => {
+    const cause = network.avoidedOf(record.peerId)?.cause
+    return cause === 'slower-than-registry' || cause === 'unresponsive'
+  }
+  const code = usable.every(isOutranked) ? 'holders-avoided' : 'peer'
+  return { step: 'order', state, code, text: [text, ...avoided.slice(0, 3)].join('; ') }
 }
 
 function whyFirst({ record }: Member, usable: readonly Member[], self: Member): string {
@@ -232,7 +254,7 @@ function fallbackStep(hosts: ExplainedHosts, registry: string, sources: StatusSo
     const why = settings.current().config.disableDefaultRegistryEndpoint
       ? `: disable-default-registry-endpoint is on, and ${registry} has neither an endpoint nor an entry under configs`
       : ''
-    return { step, state: 'warning', text: `containerd has no fallback${why}` }
+    return { step, state: 'warning', code: 'no-fallback', text: `containerd has no fallback${why}` }
   }
   const next = hosts.next.join(', then ')
   const down = upstream.unreachable().find((known) => known.registry === registry)
@@ -240,10 +262,16 @@ function fallbackStep(hosts: ExplainedHosts, registry: string, sources: StatusSo
     return {
       step,
       state: 'bad',
+      code: 'unreachable',
       text: `the rest would come from ${next}, which cannot be reached now: ${down.problem}`,
     }
   }
-  return { step, state: 'good', text: `anything that the mirror cannot serve comes from ${next}` }
+  return {
+    step,
+    state: 'good',
+    code: 'available',
+    text: `anything that the mirror cannot serve comes from ${next}`,
+  }
 }
 
 function lastOf(

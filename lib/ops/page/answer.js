@@ -22,7 +22,8 @@ const maxLayers = 40
  */
 export function answer(where, explained) {
   const { code, holders, disputed } = where
-  const level = code === 'here' || code === 'peers' ? 'good' : 'warning'
+  const outcome = explained?.outcome ?? (code === 'here' || code === 'peers' ? 'cluster' : 'registry')
+  const level = outcome === 'cluster' || outcome === 'tag-from-registry' ? 'good' : 'warning'
   const verdict = explained?.verdict ?? where.verdict
   const sentence = `${verdict.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase())}.`
   return [

@@ -6,8 +6,9 @@ import type {
   TransfersView,
   TransferView,
 } from '../../core/activity-view.ts'
-import { choice, flag, list, nullable, number, object, text, time } from './shape.ts'
-import { requestSource, whereCode } from './words.ts'
+import { explainOutcomes, stepCodes } from '../../core/explain-codes.ts'
+import { choice, flag, list, nullable, number, object, optional, text, time } from './shape.ts'
+import { requestReason, requestSource, whereCode } from './words.ts'
 
 const traffic = { here: number, neighbours: number, upstream: number, given: number }
 
@@ -26,6 +27,7 @@ const transfer = object<TransferView>(
     startedAt: time,
     durationMs: number,
     reason: text,
+    reasonCode: optional(requestReason),
   },
   'Transfer',
 )
@@ -67,11 +69,13 @@ export const explain = object<ExplainView>(
     query: text,
     digest: nullable(text),
     code: whereCode,
+    outcome: optional(choice(...explainOutcomes)),
     verdict: text,
     steps: list(
       object<ExplainView['steps'][number]>({
         step: choice('hosts', 'rule', 'tag', 'content', 'order', 'fallback'),
         state: choice('good', 'warning', 'bad'),
+        code: optional(choice(...new Set(Object.values(stepCodes).flat()))),
         text,
       }),
     ),
@@ -110,6 +114,7 @@ export const event = object<EventView>(
       'cleared',
     ),
     subject: text,
+    reasonCode: optional(requestReason),
     text,
   },
   'Event',

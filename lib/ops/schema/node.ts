@@ -34,7 +34,7 @@ import {
   text,
   time,
 } from './shape.ts'
-import { memberState, requestSource, whereCode } from './words.ts'
+import { memberState, requestReason, requestSource, whereCode } from './words.ts'
 
 const registry = object<RegistrySummary>(
   {
@@ -328,6 +328,7 @@ export const request = object<RequestView>(
     status: number,
     source: requestSource,
     reason: text,
+    reasonCode: optional(requestReason),
     shares: list(object<RequestView['shares'][number]>({ peer: text, bytes: number })),
     bytes: number,
     durationMs: number,

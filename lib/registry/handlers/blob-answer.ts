@@ -1,9 +1,11 @@
 import { type ByteRange, contentRange, rangeLength } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
 import { mediaTypes } from '../../core/media-types.ts'
-import { abortReason, type Exchange } from './exchange.ts'
+import { abortReason, type Exchange, type Reason } from './exchange.ts'
 
 export const acceptRanges = { 'accept-ranges': 'bytes' } as const
+
+const noSourceLeft: Reason = { code: 'holders-failed', text: 'no peer can serve the rest' }
 
 /** Sends the response headers for a blob, or for a range if `partial` is set. */
 export function beginBody(
@@ -23,8 +25,8 @@ export function beginBody(
 export function finishBody(exchange: Exchange): void {
   if (exchange.out.incomplete) {
     const { signal } = exchange.out
-    const why = signal.aborted ? abortReason(signal) : 'no peer can serve the rest'
-    exchange.reason = `${exchange.reason}; ended early: ${why}`
+    const why = signal.aborted ? abortReason(signal) : noSourceLeft
+    exchange.reason = { code: why.code, text: `${exchange.reason.text}; ended early: ${why.text}` }
   }
   exchange.out.finish()
 }
@@ -34,6 +36,7 @@ export function unsatisfiable(exchange: Exchange, sizeBytes: number | undefined)
   exchange.fail({
     status: 416,
     code: 'RANGE_INVALID',
+    reason: 'invalid-request',
     message: `the blob${sizeBytes === undefined ? '' : ` of ${sizeBytes} bytes`} has no such range`,
     headers: sizeBytes === undefined ? {} : { 'content-range': contentRange(undefined, sizeBytes) },
   })

@@ -2,6 +2,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
 import { parseRange, wholeBody } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { LookupAnswer, LookupTarget, PeerShare, RequestSource } from '../../core/lookup.ts'
+import type { RequestReason } from '../../core/request-reason.ts'
 import { isContainerd, isContainerd21OrLater, streamsWithoutLength } from '../../core/user-agent.ts'
 import type { ClientResponse } from '../http/client-response.ts'
 import { etagOf } from '../http/conditional.ts'
@@ -20,6 +21,12 @@ import { untilOnline } from './until-online.ts'
 
 export type Found = Extract<LookupAnswer, { found: true }>
 
+/** How a request was handled, as a code and as one line for users. */
+export interface Reason {
+  readonly code: RequestReason
+  readonly text: string
+}
+
 const commonHeaders = { 'docker-distribution-api-version': 'registry/2.0' } as const
 
 /** One request, its response, and the fields for its log line. */
@@ -28,7 +35,8 @@ export class Exchange {
   readonly headers: IncomingHttpHeaders
   readonly out: ClientResponse
   source: RequestSource = 'none'
-  reason = ''
+  /** The latest decision about the request. */
+  reason: Reason = { code: 'pending', text: '' }
   registry: string | undefined
   peers: readonly string[] = []
   shares: readonly PeerShare[] = []
@@ -78,7 +86,7 @@ export class Exchange {
     if (wanted && subject === 'blob' && answer.registry !== undefined)
       await untilOnline(services.control, answer.registry, this.out.signal)
     if (answer.found) return void this.requeue()
-    const failure = missFailure(answer.miss, answer.detail, subject, answer.registry)
+    const failure = missFailure(answer, subject)
     // A peer can retry, but a redirected containerd must not be made to wait.
     const isPeer = answer.miss === 'still-listing' && this.headers[hopHeader] === '1'
     this.fail(isPeer ? { ...failure, ...askAgain } : failure)
@@ -92,8 +100,9 @@ export class Exchange {
   /** Makes containerd free its download slot and repeat the request; lib/flights/planner/download-queue.ts has the reason. */
   requeue(): void {
     this.isRequeued = true
-    this.reason =
+    const text =
       'requeued: the peer that downloads this blob has not started yet, so other downloads go first'
+    this.reason = { code: 'requeued', text }
     const range = parseRange(this.headers.range)
     // The announced byte never arrives, so the body counts as truncated with or without a length.
     const length = streamsWithoutLength(this.headers['user-agent']) ? {} : { 'content-length': 1 }
@@ -107,10 +116,8 @@ export class Exchange {
   /** Sends an error response. For an aborted request, the reason for the abort replaces it. */
   fail(failure: OciFailure): void {
     const { signal } = this.out
-    const answer: OciFailure = signal.aborted
-      ? { status: 503, code: 'UNAVAILABLE', message: abortReason(signal) }
-      : failure
-    this.reason = answer.message
+    const answer = signal.aborted ? unavailable(abortReason(signal)) : failure
+    this.reason = { code: answer.reason, text: answer.message }
     const { back, route, registry = '' } = this.request
     if (back === undefined || route.kind !== 'blob' || signal.aborted) {
       // Containerd does not read the body of a 404. It closes the connection instead, which costs a TLS handshake.
@@ -149,7 +156,7 @@ export class Exchange {
   }
 
   notModified(digest: Digest): void {
-    this.reason = 'the client has it already'
+    this.reason = { code: 'not-modified', text: 'the client has it already' }
     this.source = 'memory'
     this.out.head(304, contentHeaders(digest), 0)
     this.out.finish()
@@ -168,16 +175,20 @@ export class Exchange {
 }
 
 /** Describes why a request was aborted. */
-export function abortReason(signal: AbortSignal): string {
-  if (signal.reason === 'shutdown') return 'this node is shutting down'
-  return 'the client disconnected'
+export function abortReason(signal: AbortSignal): Reason {
+  if (signal.reason === 'shutdown') return { code: 'shutdown', text: 'this node is shutting down' }
+  return { code: 'disconnected', text: 'the client disconnected' }
+}
+
+export function unavailable({ code, text }: Reason): OciFailure {
+  return { status: 503, code: 'UNAVAILABLE', reason: code, message: text }
 }
 
 function contentHeaders(digest: Digest): OutgoingHttpHeaders {
   return { ...commonHeaders, 'docker-content-digest': digest, etag: etagOf(digest) }
 }
 
-/** Sends an OCI error. The message is also in a header, for responses without a body. */
+/** Sends an OCI error. The message and its code are also in headers, for responses without a body. */
 export function sendFailure(
   out: ClientResponse,
   failure: OciFailure,
@@ -191,6 +202,7 @@ export function sendFailure(
     'content-type': 'application/json',
     'content-length': body.length,
     'starling-reason': reasonHeader(failure.message),
+    'starling-reason-code': failure.reason,
   }
   out.head(failure.status, headers, headOnly ? 0 : body.length)
   if (!headOnly) out.write(body)

@@ -105,7 +105,10 @@ async function fromVerifiedCopy(request: BlobRequest, services: PeerDeps): Promi
   if (copy === undefined) return false
   try {
     exchange.source = 'peer'
-    exchange.reason = 'its holders disagree; from a copy that was downloaded and verified first'
+    exchange.reason = {
+      code: 'peer',
+      text: 'its holders disagree; from a copy that was downloaded and verified first',
+    }
     await sendOpenBlob(request, services, copy, undefined)
     finishBody(exchange)
   } finally {
@@ -125,7 +128,8 @@ function finish({ exchange, found }: BlobRequest, services: PeerDeps, result: Tr
   }
   if (out.headSent) {
     exchange.source = exchange.peers.length > 0 ? 'peer' : exchange.source
-    exchange.reason = `${found.flight === 'follow' ? 'in flight ' : ''}${fromPeersReason(found, result.attempts)}`
+    const { code, text } = fromPeersReason(found, result.attempts)
+    exchange.reason = { code, text: found.flight === 'follow' ? `in flight ${text}` : text }
     finishBody(exchange)
   } else if (result.outcome === 'unsatisfiable') unsatisfiable(exchange, result.sizeBytes)
   else exchange.fail(allHoldersFailed(found, result.attempts, 'BLOB_UNKNOWN'))

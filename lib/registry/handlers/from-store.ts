@@ -2,6 +2,7 @@ import type { LocalBlob } from '../local/local-store.ts'
 import { finishBody } from './blob-answer.ts'
 import { fromPeers, type PeerDeps } from './from-peers.ts'
 import { sendOpenBlob } from './open-blob.ts'
+import { fromLocalStore } from './reasons.ts'
 import type { Needs } from './services.ts'
 import { type BlobRequest, openLocal } from './sources.ts'
 
@@ -23,7 +24,7 @@ async function send(request: BlobRequest, services: StoreDeps, blob: LocalBlob):
   const { exchange, found } = request
   const { out } = exchange
   exchange.source = 'local'
-  exchange.reason = 'from the local store'
+  exchange.reason = fromLocalStore
   const integrity = services.limits.transfer.verify === 'full' ? services.integrity : undefined
   const sent = await sendOpenBlob(request, services, blob, integrity)
   if (sent === undefined) return
@@ -34,7 +35,8 @@ async function send(request: BlobRequest, services: StoreDeps, blob: LocalBlob):
   }
   services.recentSizes.forget(found.digest)
   if (!damaged) services.control.missing(found.digest)
-  exchange.reason = `the local copy is ${damaged ? 'damaged' : 'unreadable'} after ${reached - range.start} bytes`
+  const text = `the local copy is ${damaged ? 'damaged' : 'unreadable'} after ${reached - range.start} bytes`
+  exchange.reason = { code: 'store-failed', text }
   const resume = { range: { start: reached, end: range.end }, sizeBytes: blob.sizeBytes }
   await fromPeers(out.headSent ? { ...request, resume } : request, services)
 }

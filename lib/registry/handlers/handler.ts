@@ -9,7 +9,7 @@ import { askAgain, type OciFailure } from '../http/oci-error.ts'
 import { hopHeader, parseRequest, type RegistryRequest, requestIdOf } from '../http/request.ts'
 import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { formatUploadLoad, uploadLoadHeader } from '../transfer/plan/upload-load.ts'
-import { Exchange, sendFailure } from './exchange.ts'
+import { Exchange, sendFailure, unavailable } from './exchange.ts'
 import { peerNames } from './reasons.ts'
 import { serveBlob } from './serve-blob.ts'
 import { serveList } from './serve-list.ts'
@@ -108,7 +108,8 @@ export class RegistryHandler {
       registry: exchange?.registry,
       status: out.status,
       source: exchange?.source ?? 'none',
-      reason: exchange?.reason ?? refusal?.message ?? '',
+      reason: exchange?.reason.text ?? refusal?.message ?? '',
+      reasonCode: exchange?.reason.code ?? refusal?.reason ?? 'pending',
       peers: exchange?.peers ?? [],
       bytes: out.sentBytes,
       durationMs: this.#services.now() - startedMs,
@@ -176,7 +177,7 @@ export class RegistryHandler {
     switch (route.kind) {
       case 'base':
         exchange.source = 'memory'
-        exchange.reason = 'the registry API is here'
+        exchange.reason = { code: 'metadata', text: 'the registry API is here' }
         exchange.json({})
         return
       case 'catalog':
@@ -196,18 +197,19 @@ export class RegistryHandler {
     const message = describeError(error)
     this.#log.error({ error: message, path: exchange.request.route.kind }, 'a request failed')
     if (exchange.out.headSent) exchange.out.finish()
-    else exchange.fail({ status: 503, code: 'UNAVAILABLE', message })
+    else exchange.fail(unavailable({ code: 'internal', text: message }))
   }
 }
 
 const tooBusy: OciFailure = {
   ...askAgain,
+  reason: 'busy',
   message: 'this node has reached its limit of concurrent uploads',
 }
 
 /** A redirected containerd tries its next host after this response. */
-const tooBusyForContainerd: OciFailure = { status: 503, code: 'UNAVAILABLE', message: tooBusy.message }
+const tooBusyForContainerd: OciFailure = unavailable({ code: 'busy', text: tooBusy.message })
 
 function refusedClient(reason: string): OciFailure {
-  return { status: 403, code: 'DENIED', message: reason, headers: { connection: 'close' } }
+  return { status: 403, code: 'DENIED', reason: 'denied', message: reason, headers: { connection: 'close' } }
 }

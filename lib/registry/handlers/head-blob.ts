@@ -3,7 +3,8 @@ import { mediaTypes } from '../../core/media-types.ts'
 import { askPeersForSize } from '../transfer/peer-head.ts'
 import type { TransferDeps } from '../transfer/transfer-job.ts'
 import { acceptRanges } from './blob-answer.ts'
-import { allHoldersFailed, fromPeersReason, peerNames } from './reasons.ts'
+import type { Reason } from './exchange.ts'
+import { allHoldersFailed, fromLocalStore, fromPeersReason, peerNames } from './reasons.ts'
 import type { Needs } from './services.ts'
 import { type BlobRequest, openLocal, peerPath } from './sources.ts'
 
@@ -12,7 +13,7 @@ export type HeadDeps = Needs<'control' | 'cache' | 'recentSizes' | 'store'> & Tr
 /** Responds with the blob's size, from a cache, the store or a peer. */
 export async function headBlob({ exchange, name, found }: BlobRequest, services: HeadDeps): Promise<void> {
   const { digest } = found
-  const respond = (sizeBytes: number, source: RequestSource, reason: string): void => {
+  const respond = (sizeBytes: number, source: RequestSource, reason: Reason): void => {
     exchange.source = source
     exchange.reason = reason
     exchange.contentHead(digest, mediaTypes.octetStream, sizeBytes, acceptRanges)
@@ -20,14 +21,14 @@ export async function headBlob({ exchange, name, found }: BlobRequest, services:
   }
   const known = services.cache.descriptor(digest)?.sizeBytes ?? services.recentSizes.get(digest)
   if (known !== undefined && found.guarded !== true) {
-    respond(known, 'memory', 'from the size cache')
+    respond(known, 'memory', { code: 'cached', text: 'from the size cache' })
     return
   }
   const blob = await openLocal(exchange, services, found)
   if (blob !== undefined) {
     blob.close()
     services.recentSizes.put(digest, blob.sizeBytes)
-    respond(blob.sizeBytes, 'local', 'from the local store')
+    respond(blob.sizeBytes, 'local', fromLocalStore)
     return
   }
   const path = peerPath('blobs', name, found)

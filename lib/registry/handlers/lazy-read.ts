@@ -12,10 +12,10 @@ import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
 import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
-import type { Exchange, Found } from './exchange.ts'
+import { type Exchange, type Found, unavailable } from './exchange.ts'
 import type { StoreDeps } from './from-store.ts'
 import { sendLocalBlob } from './local-blob.ts'
-import { allHoldersFailed, fromPeersReason, peerNames } from './reasons.ts'
+import { allHoldersFailed, fromLocalStore, fromPeersReason, peerNames } from './reasons.ts'
 import { openLocal, peerPath } from './sources.ts'
 
 const retryMs = 250
@@ -33,13 +33,14 @@ export async function serveSnapshotter(
     if (kind === 'read') return false
     const message =
       'lazy mounts are declined, so that no running container depends on this mirror; see transfer.lazyPulls'
-    exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', message })
+    exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', reason: 'lazy-declined', message })
     return true
   }
   const wanted = parseRange(exchange.headers.range)
   if (wanted === wholeBody || wanted === 'unsatisfiable') {
     // Snapshotters repeat the request with a single range after a 400.
-    exchange.fail({ status: 400, code: 'RANGE_INVALID', message: 'only one range per request is served' })
+    const message = 'only one range per request is served'
+    exchange.fail({ status: 400, code: 'RANGE_INVALID', reason: 'invalid-request', message })
     return true
   }
   await new LazyRead(exchange, deps, name, digest, wanted).serve(kind === 'read')
@@ -79,7 +80,7 @@ class LazyRead {
     for (;;) {
       const sentBytes = out.sentBytes
       const isSettled = await this.#try().catch((error: unknown) => {
-        exchange.reason = describeError(error)
+        exchange.reason = { code: 'internal', text: describeError(error) }
         return false
       })
       if (out.sentBytes > sentBytes) untilMs = now() + limits.headersAfterMs
@@ -88,8 +89,8 @@ class LazyRead {
     }
     if (this.#body !== undefined) finishBody(exchange)
     else if (out.headSent) return
-    else if (isMounted) exchange.fail({ status: 503, code: 'UNAVAILABLE', message: exchange.reason })
-    else exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', message: exchange.reason })
+    else if (isMounted) exchange.fail(unavailable(exchange.reason))
+    else exchange.fail({ ...unavailable(exchange.reason), status: 404, code: 'BLOB_UNKNOWN' })
   }
 
   /** Returns false if another attempt may help. */
@@ -101,7 +102,7 @@ class LazyRead {
     exchange.registry = found.registry
     exchange.local = found.found && found.local
     if (found.found) return (await this.#fromStore(found)) || this.#fromPeers(found)
-    exchange.reason = found.detail
+    exchange.reason = { code: found.cause ?? found.miss, text: found.detail }
     return found.miss === 'private'
   }
 
@@ -114,7 +115,7 @@ class LazyRead {
       const range = resolveWanted(this.#rest(), blob.sizeBytes)
       if (range === undefined) return this.#unsatisfiable(blob.sizeBytes)
       exchange.source = 'local'
-      exchange.reason = 'from the local store'
+      exchange.reason = fromLocalStore
       const { reached } = await sendLocalBlob({
         ...{ digest: found.digest, blob, range, out: exchange.out, slabs, hot, canRetry: false },
         integrity: limits.transfer.verify === 'full' ? integrity : undefined,
@@ -145,7 +146,7 @@ class LazyRead {
     if (exchange.peers.length > 0) exchange.source = 'peer'
     exchange.reason = out.headSent
       ? fromPeersReason(found, attempts)
-      : allHoldersFailed(found, attempts, 'BLOB_UNKNOWN').message
+      : { code: 'holders-failed', text: allHoldersFailed(found, attempts, 'BLOB_UNKNOWN').message }
     return outcome === 'finished'
   }
 

@@ -3,6 +3,7 @@ import { askAgain } from '../http/oci-error.ts'
 import { hopHeader } from '../http/request.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import { beginBody, unsatisfiable } from './blob-answer.ts'
+import { unavailable } from './exchange.ts'
 import { type LocalSent, sendLocalBlob } from './local-blob.ts'
 import type { Needs, RegistryServices } from './services.ts'
 import type { BlobRequest } from './sources.ts'
@@ -28,7 +29,10 @@ export async function sendOpenBlob(
   const checks = { integrity, canRetry, expectedSizeBytes: services.cache.likelySize(digest) }
   const sent = await sendLocalBlob({ digest, blob, range, out: exchange.out, slabs, hot, begin, ...checks })
   if (sent.verifying !== true) return { range, ...sent }
-  const message = `this node is still verifying its copy of ${digest}`
-  exchange.fail(canRetry ? { ...askAgain, message } : { status: 503, code: 'UNAVAILABLE', message })
+  const failure = unavailable({
+    code: 'verifying',
+    text: `this node is still verifying its copy of ${digest}`,
+  })
+  exchange.fail(canRetry ? { ...failure, ...askAgain } : failure)
   return undefined
 }

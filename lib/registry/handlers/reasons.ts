@@ -1,9 +1,16 @@
+import { describeError } from '../../core/errors.ts'
 import type { PeerShare } from '../../core/lookup.ts'
 import type { OciFailure } from '../http/oci-error.ts'
 import type { TransferAttempt } from '../transfer/transfer-attempt.ts'
-import type { Found } from './exchange.ts'
+import type { Found, Reason } from './exchange.ts'
 
 const maxNamed = 5
+
+export const fromLocalStore: Reason = { code: 'local', text: 'from the local store' }
+
+export function storeFailed(error: unknown): Reason {
+  return { code: 'store-failed', text: `the local store failed: ${describeError(error)}` }
+}
 
 /** The names of the peers that served data, in order. */
 export function peerNames(attempts: readonly TransferAttempt[]): string[] {
@@ -21,7 +28,7 @@ export function sharesOf(attempts: readonly TransferAttempt[]): PeerShare[] {
 }
 
 /** Formats a log reason such as `from node-2 (1 of 3 holders)`, followed by any failed attempts. */
-export function fromPeersReason(found: Found, attempts: readonly TransferAttempt[]): string {
+export function fromPeersReason(found: Found, attempts: readonly TransferAttempt[]): Reason {
   const sourcePeers = peerNames(attempts)
   const failed = lastOfEach(
     attempts.filter(({ outcome }) => outcome !== 'complete' && outcome !== 'cancelled'),
@@ -31,7 +38,10 @@ export function fromPeersReason(found: Found, attempts: readonly TransferAttempt
     found.flight === 'follow'
       ? '(still downloading)'
       : `(${sourcePeers.length} of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
-  return failed.length === 0 ? `${from} ${of}` : `${from} ${of}; failed: ${list(failed)}`
+  return {
+    code: found.flight === 'follow' ? 'shared-download' : 'peer',
+    text: failed.length === 0 ? `${from} ${of}` : `${from} ${of}; failed: ${list(failed)}`,
+  }
 }
 
 /** The error for content that none of its holders served. */
@@ -48,7 +58,8 @@ export function allHoldersFailed(
       : failed.length === 1
         ? `the peer that was tried did not serve ${what}: ${list(failed)}`
         : `none of the ${failed.length} peers that were tried served ${what}: ${list(failed)}`
-  return { status: 404, code, message, detail: { reason: 'holders-failed', registry: found.registry } }
+  const reason = 'holders-failed'
+  return { status: 404, code, reason, message, detail: { reason, registry: found.registry } }
 }
 
 /** The last failed attempt of each peer. */

@@ -44,7 +44,8 @@ export async function fromRedirect(
   if (peer === undefined || 'proxied' in verdict) return false
   const host = formatEndpoint({ host: verdict.address, port: peer.registryPort })
   exchange.peers = [peer.name]
-  exchange.reason = `sent to ${peer.name} (1 of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
+  const text = `sent to ${peer.name} (1 of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
+  exchange.reason = { code: 'redirected', text }
   exchange.redirect(found.digest, `https://${host}${pathAt(peer, path)}&hop=1`)
   return true
 }

@@ -15,13 +15,13 @@ export async function serveList(
   const answer = await services.control.list({ registry, repository, ...(anonymous ? { anonymous } : {}) })
   exchange.registry = answer.registry
   if (!answer.found) {
-    exchange.fail(missFailure(answer.miss, answer.detail, 'list', answer.registry))
+    exchange.fail(missFailure(answer, 'list'))
     return
   }
   const path = repository === undefined ? '/v2/_catalog' : `/v2/${repository}/tags/list`
   const { names, link } = pageOf(answer.names, page, path, registry)
   exchange.source = 'memory'
-  exchange.reason = `${names.length} of ${answer.names.length} names`
+  exchange.reason = { code: 'metadata', text: `${names.length} of ${answer.names.length} names` }
   exchange.json(
     repository === undefined ? { repositories: names } : { name: repository, tags: names },
     link === undefined ? {} : { link },

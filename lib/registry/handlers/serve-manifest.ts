@@ -11,7 +11,7 @@ import type { TransferDeps } from '../transfer/transfer-job.ts'
 import type { Exchange, Found } from './exchange.ts'
 import { hasExternalUrls } from './external-urls.ts'
 import { followFlight } from './follow-flight.ts'
-import { allHoldersFailed, fromPeersReason, peerNames, sharesOf } from './reasons.ts'
+import { allHoldersFailed, fromLocalStore, fromPeersReason, peerNames, sharesOf } from './reasons.ts'
 import { type DownloadDeps, isCommitted } from './serve-partial-blob.ts'
 import type { Needs } from './services.ts'
 import { openLocal, peerPath } from './sources.ts'
@@ -43,7 +43,7 @@ export async function serveManifest(
   const known = found.guarded === true ? undefined : services.cache.descriptor(digest)
   if (exchange.request.head && known?.manifestType !== undefined) {
     exchange.source = 'memory'
-    exchange.reason = 'from the manifest cache'
+    exchange.reason = { code: 'cached', text: 'from the manifest cache' }
     exchange.contentHead(digest, known.manifestType, known.sizeBytes)
     exchange.out.finish()
     return
@@ -65,7 +65,7 @@ async function findManifest(
   const cached = found.guarded === true ? undefined : services.cache.manifest(found.digest)
   if (cached !== undefined) {
     exchange.source = 'memory'
-    exchange.reason = 'verified earlier, from memory'
+    exchange.reason = { code: 'cached', text: 'verified earlier, from memory' }
     return cached
   }
   const here = found.flight === 'serve' && (await isCommitted(exchange, services, found.digest))
@@ -102,7 +102,7 @@ async function readLocal(
       `sha256:${createHash('sha256').update(bytes).digest('hex')}` === found.digest
     ) {
       exchange.source = 'local'
-      exchange.reason = 'from the local store'
+      exchange.reason = fromLocalStore
       return bytes
     }
   } catch {
@@ -145,6 +145,7 @@ async function readFromPeers(
     exchange.fail({
       status: 404,
       code: 'MANIFEST_UNKNOWN',
+      reason: 'external-urls',
       message: `${found.digest} lists external URLs or embeds manifests, so it must come from ${found.registry} instead of a peer`,
       detail: { reason: 'external-urls', registry: found.registry },
     })
@@ -161,6 +162,7 @@ function notManifest(exchange: Exchange, found: Found): void {
   exchange.fail({
     status: 404,
     code: 'MANIFEST_UNKNOWN',
+    reason: 'not-a-manifest',
     message: `${found.digest} of ${found.registry} is not a manifest; request it under blobs/`,
     detail: { reason: 'not-a-manifest', registry: found.registry },
   })

@@ -19,12 +19,12 @@ export async function serveChunkMap(
   blob?.close()
   if (map === undefined) {
     const message = `this node has no chunk map of ${digest}`
-    exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', message })
+    exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', reason: 'not-local', message })
     return
   }
   const bytes = encodeChunkMap(map)
   exchange.source = 'local'
-  exchange.reason = 'its chunk map'
+  exchange.reason = { code: 'metadata', text: 'its chunk map' }
   exchange.contentHead(digest, chunkMapType, bytes.length)
   if (!exchange.request.head) exchange.out.write(bytes)
   exchange.out.finish()

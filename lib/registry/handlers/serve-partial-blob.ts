@@ -1,10 +1,10 @@
 import { type ByteRange, parseRangeHeader, rangeLength } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
-import { describeError } from '../../core/errors.ts'
 import type { BufferPool } from '../buffer-pool.ts'
 import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
-import type { Exchange, Found } from './exchange.ts'
+import { type Exchange, type Found, unavailable } from './exchange.ts'
 import { PartialBlob } from './partial-blob.ts'
+import { storeFailed } from './reasons.ts'
 import type { Needs } from './services.ts'
 import type { BlobRequest } from './sources.ts'
 
@@ -87,13 +87,13 @@ async function send(
     }
     const range: ByteRange = asked === 'whole' ? { start: 0, end: sizeBytes - 1 } : asked
     exchange.source = 'local'
-    exchange.reason = 'from the download of this node, in flight'
+    exchange.reason = { code: 'shared-download', text: 'from the download of this node, in flight' }
     beginBody(exchange, digest, sizeBytes, range, asked !== 'whole')
     await services.slabs.use(rangeLength(range), (pool) => stream(exchange, pool, growth, range))
   } catch (error) {
-    exchange.reason = `the local store failed: ${describeError(error)}`
+    exchange.reason = storeFailed(error)
     if (!out.headSent) {
-      exchange.fail({ status: 503, code: 'UNAVAILABLE', message: exchange.reason })
+      exchange.fail(unavailable(exchange.reason))
       return
     }
   }
@@ -146,6 +146,7 @@ function notHere(exchange: Exchange, { digest, registry }: Found, why: string): 
   exchange.fail({
     status: 404,
     code: 'BLOB_UNKNOWN',
+    reason: 'not-local',
     message: `this node does not hold ${digest} of ${registry}: ${why}`,
   })
 }

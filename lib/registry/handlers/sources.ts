@@ -1,7 +1,7 @@
 import type { ByteRange } from '../../core/byte-range.ts'
-import { describeError } from '../../core/errors.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import type { Exchange, Found } from './exchange.ts'
+import { storeFailed } from './reasons.ts'
 import type { Needs } from './services.ts'
 
 /** A blob request whose lookup succeeded. */
@@ -40,9 +40,9 @@ export async function openLocal(
   try {
     const blob = await services.store.open(found.digest)
     if (blob !== undefined) return blob
-    exchange.reason = 'the blob is missing from the local store'
+    exchange.reason = { code: 'store-failed', text: 'the blob is missing from the local store' }
   } catch (error) {
-    exchange.reason = `the local store failed: ${describeError(error)}`
+    exchange.reason = storeFailed(error)
   }
   services.control.missing(found.digest)
   return undefined

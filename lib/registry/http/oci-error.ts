@@ -1,4 +1,5 @@
-import type { LookupMiss } from '../../core/lookup.ts'
+import type { LookupAnswer, LookupMiss } from '../../core/lookup.ts'
+import type { RequestReason } from '../../core/request-reason.ts'
 
 /** The applicable codes of the OCI distribution specification ("Error Codes"), and a few of Starling's own. */
 export type OciErrorCode =
@@ -18,6 +19,7 @@ export type OciErrorCode =
 export interface OciFailure {
   readonly status: number
   readonly code: OciErrorCode
+  readonly reason: RequestReason
   readonly message: string
   readonly detail?: Readonly<Record<string, unknown>>
   readonly headers?: Readonly<Record<string, string>>
@@ -77,12 +79,10 @@ const missAnswers: Record<LookupMiss, { status: number; code: OciErrorCode | 'un
     'not-local': { status: 404, code: 'unknown', sentence: 'this node does not hold the digest' },
   }
 
-/** The error for a failed lookup. The control plane's `sentence` replaces the generic message. */
+/** The error for a failed lookup. The control plane's `detail` replaces the generic message. */
 export function missFailure(
-  miss: LookupMiss,
-  sentence: string,
+  { miss, cause, detail: sentence, registry }: Extract<LookupAnswer, { found: false }>,
   subject: MissSubject,
-  registry: string | undefined,
 ): OciFailure {
   const answer = missAnswers[miss]
   const unknown =
@@ -90,6 +90,7 @@ export function missFailure(
   return {
     status: answer.status,
     code: answer.code === 'unknown' ? unknown : answer.code,
+    reason: cause ?? miss,
     message: sentence === '' ? answer.sentence : sentence,
     detail: { reason: miss, ...(registry === undefined ? {} : { registry }) },
   }

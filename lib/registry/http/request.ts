@@ -63,7 +63,7 @@ export function requestIdOf(headers: IncomingHttpHeaders): string | undefined {
 }
 
 function failure(status: number, code: OciFailure['code'], message: string): { failure: OciFailure } {
-  return { failure: { status, code, message } }
+  return { failure: { status, code, reason: 'invalid-request', message } }
 }
 
 function shown(text: string): string {
@@ -102,6 +102,7 @@ export function parseRequest(
       failure: {
         status: 405,
         code: 'UNSUPPORTED',
+        reason: 'invalid-request',
         message: `this mirror is read-only: ${method.slice(0, 20)} is not served`,
         headers: { allow: 'GET, HEAD' },
       },

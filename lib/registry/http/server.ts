@@ -226,6 +226,7 @@ export class RegistryServer {
     const body = errorBody({
       status: 400,
       code: 'UNSUPPORTED',
+      reason: 'invalid-request',
       message: overflow
         ? `the request headers are larger than ${maxHeaderSizeBytes} bytes`
         : 'that is not an HTTP request',

@@ -26,6 +26,7 @@ const report: RequestReport = {
   status: 200,
   source: 'none',
   reason: '',
+  reasonCode: 'metadata',
   peers: [],
   bytes: 0,
   durationMs: 0,

@@ -1,0 +1,96 @@
+import type { ExplainView } from '../../core/activity-view.ts'
+import type { ExplainOutcome, StepCode } from '../../core/explain-codes.ts'
+import type { WhereView } from '../../core/ops-view.ts'
+import type { Reference } from '../../core/reference.ts'
+import { someOf } from '../../core/some-of.ts'
+
+type Step = ExplainView['steps'][number]
+
+export interface PullFacts {
+  /** Undefined if the query is a bare digest. */
+  readonly reference: Reference | undefined
+  readonly found: Pick<WhereView, 'code' | 'verdict'>
+  readonly steps: readonly Step[]
+  readonly content: ExplainView['content']
+  readonly asksMirror: boolean
+}
+
+export interface Conclusion {
+  readonly outcome: ExplainOutcome
+  readonly verdict: string
+}
+
+/** A conclusion that holds while the registry is available. `needs` is why the pull fails without it. */
+interface Plan extends Conclusion {
+  readonly needs?: string
+}
+
+const resolvedByPeers: readonly (StepCode | undefined)[] = ['agreed', 'majority', 'outage', 'incomplete']
+
+/** Combines the steps in the order in which a pull meets them: containerd's hosts, authorization, the tag and the content. */
+export function conclude(facts: PullFacts): Conclusion {
+  const { needs, ...conclusion } = planOf(facts)
+  const fallback = stepOf(facts, 'fallback')
+  if (needs === undefined || fallback === undefined || fallback.code === 'available') return conclusion
+  return { outcome: 'fails', verdict: `a pull here fails: ${needs}, and ${fallback.text}` }
+}
+
+function planOf(facts: PullFacts): Plan {
+  const [hosts, rule, tag] = (['hosts', 'rule', 'tag'] as const).map((name) => stepOf(facts, name))
+  const registry = facts.reference?.registry
+  if (!facts.asksMirror) {
+    const needs = 'containerd does not use this mirror'
+    return { outcome: 'bypassed', verdict: `${needs}: ${hosts?.text}`, needs }
+  }
+  const plan = contentPlan(facts)
+  if (rule?.code === 'private') {
+    const refusal =
+      'it refuses a pod without valid imagePullSecrets, which containerd may report as "not found"'
+    return {
+      outcome: 'credentials-required',
+      verdict: `${registry} requires credentials: ${refusal}; with them, ${plan.verdict}`,
+      needs: `${registry} must authorize it`,
+    }
+  }
+  if (tag === undefined || resolvedByPeers.includes(tag.code)) return plan
+  if (plan.outcome === 'registry')
+    return facts.found.code === 'nobody' ? { ...plan, verdict: tag.text } : plan
+  // The verdict on an unshared `latest` already names the registry.
+  const verdict = plan.verdict.startsWith('the registry resolves')
+    ? plan.verdict
+    : `the registry resolves the tag; unless it has moved: ${plan.verdict}`
+  if (plan.outcome !== 'cluster') return { ...plan, verdict }
+  return { outcome: 'tag-from-registry', verdict, needs: 'peers do not resolve the tag' }
+}
+
+function contentPlan(facts: PullFacts): Plan {
+  const { reference, found, content } = facts
+  const needs = 'the cluster lacks parts of the image'
+  const isHeld = found.code === 'here' || found.code === 'peers'
+  if (content.length === 0) {
+    if (!isHeld) return { outcome: 'registry', verdict: found.verdict, needs }
+    // A bare digest may be a layer, which has no parts.
+    if (reference === undefined) return { outcome: 'cluster', verdict: found.verdict }
+    const verdict = 'no holder served its manifest under this name: containerd falls back to the registry'
+    return { outcome: 'registry', verdict, needs }
+  }
+  const remote = content.filter(({ here }) => !here)
+  const lacking = remote.filter(({ holdersCount }) => holdersCount === 0).length
+  if (lacking === content.length) return { outcome: 'registry', verdict: found.verdict, needs }
+  if (lacking > 0) {
+    const verdict = `${lacking} of ${content.length} parts would come from the registry, because no usable node holds them`
+    return { outcome: 'partly-registry', verdict, needs }
+  }
+  const order = stepOf(facts, 'order')
+  if (order?.code === 'holders-avoided' && stepOf(facts, 'fallback')?.code === 'available')
+    return { outcome: 'registry', verdict: `a pull here prefers the registry: ${order.text}` }
+  if (found.code === (remote.length === 0 ? 'here' : 'peers'))
+    return { outcome: 'cluster', verdict: found.verdict }
+  const names = [...new Set(remote.flatMap(({ holders }) => holders))]
+  const source = remote.length === 0 ? 'this node' : someOf(names, 3)
+  return { outcome: 'cluster', verdict: `a pull here comes from ${source}` }
+}
+
+function stepOf({ steps }: PullFacts, name: Step['step']): Step | undefined {
+  return steps.find(({ step }) => step === name)
+}
