@@ -1,8 +1,8 @@
 import { createSocket } from 'node:dgram'
-import { request } from 'node:https'
 import { connect, createServer } from 'node:net'
 import { connectionProblem, describeError, systemErrorCode } from '../core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../core/peer.ts'
+import { httpRequest } from '../system/http-request.ts'
 
 const timeoutMs = 3000
 
@@ -51,34 +51,21 @@ export interface RegistryProbe {
 /**
  * Requests `/v2/` from a peer with this node's client certificate, and derives the clock skew from the `Date` header.
  */
-export function probeRegistry(
+export async function probeRegistry(
   target: RegistryTarget,
   tls: { readonly ca: string; readonly cert: string; readonly key: string },
 ): Promise<RegistryProbe> {
   const { host, port, name } = target
-  return new Promise((resolve) => {
-    const fail = (error: unknown) => {
-      resolve({ problem: `${formatEndpoint({ host, port })} ${connectionProblem(error)}`, skewMs: undefined })
-    }
-    const options = {
-      ...tls,
-      host,
-      port,
-      path: '/v2/',
-      method: 'HEAD',
-      agent: false,
-      servername: name,
-    } as const
-    const outgoing = request({ ...options, signal: AbortSignal.timeout(timeoutMs) }, (response) => {
-      response.resume()
-      const toldMs = Date.parse(response.headers.date ?? '')
-      const problem =
-        response.statusCode === 200
-          ? undefined
-          : `${formatEndpoint({ host, port })} responded ${response.statusCode}`
-      resolve({ problem, skewMs: Number.isNaN(toldMs) ? undefined : toldMs + 500 - Date.now() })
-    })
-    outgoing.once('error', fail)
-    outgoing.end()
-  })
+  const address = formatEndpoint({ host, port })
+  try {
+    const options = { ...tls, method: 'HEAD', agent: false, servername: name }
+    const signal = AbortSignal.timeout(timeoutMs)
+    const response = await httpRequest({ host, port, path: '/v2/' }, { ...options, signal })
+    response.resume()
+    const toldMs = Date.parse(response.headers.date ?? '')
+    const problem = response.statusCode === 200 ? undefined : `${address} responded ${response.statusCode}`
+    return { problem, skewMs: Number.isNaN(toldMs) ? undefined : toldMs + 500 - Date.now() }
+  } catch (error) {
+    return { problem: `${address} ${connectionProblem(error)}`, skewMs: undefined }
+  }
 }

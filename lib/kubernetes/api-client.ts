@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
-import type { IncomingMessage } from 'node:http'
-import { request } from 'node:https'
 import { join } from 'node:path'
+import { readAtMost } from '../core/bounded.ts'
+import { httpRequest } from '../system/http-request.ts'
 
 const requestTimeoutMs = 5_000
 /** Well above the largest object that etcd stores by default. */
@@ -44,29 +44,18 @@ export function createApiClient(
     const timeout = AbortSignal.timeout(requestTimeoutMs)
     const signal = AbortSignal.any([cancel, timeout])
     try {
-      const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        request({ host, port, path, method, headers, ca, signal, agent: false }, resolve)
-          .on('error', reject)
-          .end(body)
-      })
-      return { status: response.statusCode, text: await readBody(response) }
+      const response = await httpRequest(
+        { host, port, path },
+        { method, headers, body, ca, signal, agent: false },
+      )
+      const bytes = await readAtMost(response, maxResponseBytes)
+      if (bytes === undefined) throw new Error(`the API server's response exceeds ${maxResponseBytes} bytes`)
+      return { status: response.statusCode, text: bytes.toString() }
     } catch (cause) {
       if (!timeout.aborted) throw cause
       throw new Error(`the API server at ${host} did not respond within ${requestTimeoutMs} ms`, { cause })
     }
   }
-}
-
-async function readBody(response: AsyncIterable<Buffer>): Promise<string> {
-  const chunks: Buffer[] = []
-  let sizeBytes = 0
-  for await (const chunk of response) {
-    sizeBytes += chunk.length
-    if (sizeBytes > maxResponseBytes)
-      throw new Error(`the API server's response exceeds ${maxResponseBytes} bytes`)
-    chunks.push(chunk)
-  }
-  return Buffer.concat(chunks).toString()
 }
 
 export function responseError({ status, text }: ApiResponse): Error {

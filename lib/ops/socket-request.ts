@@ -1,6 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import { readAtMost } from '../core/bounded.ts'
 import { StarlingError, systemErrorCode } from '../core/errors.ts'
-import { request } from '../system/http.ts'
+import { httpRequest, jsonBody } from '../system/http-request.ts'
+import { TimeoutError } from '../system/within.ts'
 
 const defaultTimeoutMs = 10_000
 const maxResponseSizeBytes = 64 * 1024 * 1024
@@ -26,8 +28,7 @@ export function unavailable(socket: string, why: string, hint: string, cause?: u
 
 /** Converts a transport error into a user-facing error with a hint. */
 function failureOf(socket: string, error: unknown, timeoutMs = defaultTimeoutMs): StarlingError {
-  if (error instanceof StarlingError) return error
-  if (error instanceof Error && (error.name === 'AbortError' || error.name === 'TimeoutError')) {
+  if (error instanceof TimeoutError || (error instanceof Error && error.name === 'AbortError')) {
     return unavailable(socket, `no response within ${timeoutMs / 1000}s`, 'check its log')
   }
   const code = systemErrorCode(error) ?? ''
@@ -55,26 +56,10 @@ export function openResponse(
     signal,
   }: RequestOptions & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<IncomingMessage> {
-  const sent = body === undefined ? undefined : Buffer.from(JSON.stringify(body))
-  const post = {
-    method: 'POST',
-    headers: { 'content-type': 'application/json', 'content-length': sent?.length ?? 0 },
-  }
-  return new Promise((resolve, reject) => {
-    const outgoing = request(
-      { ...(sent === undefined ? {} : post), socketPath: socket, path, agent: false, signal },
-      (incoming) => {
-        clearTimeout(timer)
-        resolve(incoming)
-      },
-    )
-    const late = (): void => void outgoing.destroy(new DOMException('the request timed out', 'TimeoutError'))
-    const timer = setTimeout(late, timeoutMs)
-    outgoing.once('error', (error) => {
-      clearTimeout(timer)
-      reject(failureOf(socket, error, timeoutMs))
-    })
-    outgoing.end(sent)
+  const method = body === undefined ? 'GET' : 'POST'
+  const options = { ...jsonBody(body), method, agent: false, signal, headTimeoutMs: timeoutMs }
+  return httpRequest({ socketPath: socket, path }, options).catch((error: unknown) => {
+    throw failureOf(socket, error, timeoutMs)
   })
 }
 
@@ -87,28 +72,16 @@ export async function readBody(
   incoming: IncomingMessage,
   timeoutMs?: number,
 ): Promise<OpsResponse> {
-  const chunks: Buffer[] = []
-  let sizeBytes = 0
-  try {
-    for await (const chunk of incoming as AsyncIterable<Buffer>) {
-      sizeBytes += chunk.length
-      if (sizeBytes > maxResponseSizeBytes) {
-        throw unavailable(
-          socket,
-          'the response is larger than 64 MiB',
-          "check that this is Starling's ops socket",
-        )
-      }
-      chunks.push(chunk)
-    }
-  } catch (error) {
+  const bytes = await readAtMost(incoming, maxResponseSizeBytes).catch((error: unknown) => {
     throw failureOf(socket, error, timeoutMs)
-  }
-  return {
-    status: incoming.statusCode ?? 0,
-    headers: incoming.headers,
-    body: Buffer.concat(chunks).toString('utf8'),
-  }
+  })
+  if (bytes === undefined)
+    throw unavailable(
+      socket,
+      'the response is larger than 64 MiB',
+      "check that this is Starling's ops socket",
+    )
+  return { status: incoming.statusCode ?? 0, headers: incoming.headers, body: bytes.toString() }
 }
 
 /**

@@ -1,9 +1,10 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { Agent, request } from 'node:https'
+import { Agent } from 'node:https'
 import type { Readable } from 'node:stream'
-import { text } from 'node:stream/consumers'
+import { readAtMost } from '../core/bounded.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import { formatPlatform, type Platform } from '../core/platform.ts'
+import { httpRequest } from '../system/http-request.ts'
 import { readTrustText } from '../trust/text.ts'
 
 /** The local mirror's URL and the paths of the PEM files that containerd uses to connect. */
@@ -71,24 +72,15 @@ export class MirrorClient {
       ...(isRange ? { range: `bytes=${fromByte}-${lazyToByte ?? ''}` } : {}),
       ...(lazyToByte === undefined ? {} : { 'user-agent': 'starling-layer-copy' }),
     }
-    const message = await new Promise<IncomingMessage>((resolve, reject) => {
-      const outgoing = request(new URL(path, this.url), { method, headers, agent: this.#agent })
-      const timer = setTimeout(() => outgoing.destroy(new Error('no response within 30 s')), headTimeoutMs)
-      outgoing.once('close', () => clearTimeout(timer))
-      outgoing.on('error', reject)
-      outgoing.once('response', (response) => {
-        clearTimeout(timer)
-        response.setTimeout(bodyTimeoutMs, () => response.destroy(new Error('no data received for 60 s')))
-        resolve(response)
-      })
-      outgoing.end()
-    }).catch((error: unknown) => {
+    const options = { method, headers, agent: this.#agent, headTimeoutMs }
+    const message = await httpRequest(new URL(path, this.url), options).catch((error: unknown) => {
       throw new StarlingError(
         'PEER_UNREACHABLE',
         `cannot reach the local mirror at ${this.url}: ${describeError(error)}`,
         { hint: 'check that the node is running and that registries.yaml lists a registry', cause: error },
       )
     })
+    message.setTimeout(bodyTimeoutMs, () => message.destroy(new Error('no data received for 60 s')))
     const status = message.statusCode ?? 0
     if (status === (isRange ? 206 : 200)) return { ok: true, headers: message.headers, body: message }
     return { ok: false, status, reason: await reasonOf(message) }
@@ -105,12 +97,10 @@ export class MirrorClient {
  */
 async function reasonOf(message: IncomingMessage): Promise<string> {
   const header = message.headers['starling-reason']
-  const length = Number(message.headers['content-length'] ?? 0)
-  const body = length > maxErrorBytes ? '' : await text(message).catch(() => '')
-  if (length > maxErrorBytes) message.destroy()
+  const body = await readAtMost(message, maxErrorBytes).catch(() => undefined)
   if (typeof header === 'string' && header !== '') return header
   try {
-    const { errors } = JSON.parse(body) as { errors?: { message?: unknown }[] }
+    const { errors } = JSON.parse(body?.toString() ?? '') as { errors?: { message?: unknown }[] }
     const said = errors?.[0]?.message
     if (typeof said === 'string') return said.replace(/^starling: /, '')
   } catch {

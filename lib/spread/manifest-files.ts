@@ -2,6 +2,7 @@ import { createReadStream, existsSync } from 'node:fs'
 import { glob, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readYamlStream } from '../config/yaml-stream.ts'
+import { readAtMost } from '../core/bounded.ts'
 import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts'
 import { decodeText } from '../system/decode-text.ts'
 
@@ -36,7 +37,7 @@ export async function readManifests(
   for (const path of paths) {
     const file = path === '-' ? 'standard input' : path
     const stream = path === '-' ? process.stdin : createReadStream(path)
-    const content = await readAtMost(stream, remainingBytes, file).catch(rethrowFor(file))
+    const content = await readInput(stream, remainingBytes, file).catch(rethrowFor(file))
     remainingBytes -= content.length
     documents.push(parseManifests(content, file))
   }
@@ -87,20 +88,13 @@ async function manifestsIn(directory: string, recursive: boolean): Promise<strin
     .toSorted()
 }
 
-async function readAtMost(stream: AsyncIterable<Buffer>, limitBytes: number, file: string): Promise<Buffer> {
-  const chunks: Buffer[] = []
-  let sizeBytes = 0
-  for await (const chunk of stream) {
-    sizeBytes += chunk.length
-    if (sizeBytes > limitBytes) {
-      throw new StarlingError('USAGE', `the manifests exceed the limit of ${maxSizeBytes / 2 ** 20} MiB`, {
-        hint: 'pass only the manifests of the workloads',
-        position: { file },
-      })
-    }
-    chunks.push(chunk)
-  }
-  return Buffer.concat(chunks)
+async function readInput(stream: AsyncIterable<Buffer>, limitBytes: number, file: string): Promise<Buffer> {
+  const content = await readAtMost(stream, limitBytes)
+  if (content !== undefined) return content
+  throw new StarlingError('USAGE', `the manifests exceed the limit of ${maxSizeBytes / 2 ** 20} MiB`, {
+    hint: 'pass only the manifests of the workloads',
+    position: { file },
+  })
 }
 
 function rethrowFor(file: string): (cause: unknown) => never {

@@ -1,10 +1,11 @@
 import { X509Certificate } from 'node:crypto'
-import type { IncomingMessage } from 'node:http'
-import { Agent, type RequestOptions, request } from 'node:https'
+import { Agent, type RequestOptions } from 'node:https'
 import type { PeerCertificate, TLSSocket } from 'node:tls'
+import { readAtMost } from '../core/bounded.ts'
 import type { KeyPair, Revocation } from '../core/credentials.ts'
 import { type ErrorCode, errorCodes, StarlingError, systemErrorCode } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
+import { httpRequest, jsonBody } from '../system/http-request.ts'
 import { isServerCertificate } from '../trust/certificate-role.ts'
 import type { Identity } from '../trust/identity.ts'
 import { type JoinRefusal, JoinRefusedError } from '../trust/join-refusal.ts'
@@ -125,52 +126,28 @@ interface SendOptions extends Omit<RequestOptions, 'signal'> {
   readonly expected?: PeerId | undefined
 }
 
-function send(url: string, path: string, options: SendOptions): Promise<Answer> {
+async function send(url: string, path: string, options: SendOptions): Promise<Answer> {
   const { body, timeoutMs, signal, maxSizeBytes, identity, expected, ...http } = options
-  const sent = body === undefined ? undefined : Buffer.from(JSON.stringify(body))
   const deadline = AbortSignal.timeout(timeoutMs)
-  return new Promise((resolve, reject) => {
-    const fail = (error: unknown) => reject(errorOf(url, error, deadline.aborted))
-    const outgoing = request(
-      new URL(path, url),
-      {
-        ...http,
-        headers:
-          sent === undefined ? {} : { 'content-type': 'application/json', 'content-length': sent.length },
-        signal: signal === undefined ? deadline : AbortSignal.any([signal, deadline]),
-      },
-      (incoming: IncomingMessage) => {
-        const shown = incoming.headers[identityHeader]
-        const isChecked = expected !== undefined && incoming.statusCode === 200
-        if (isChecked && provedIdentity(incoming.socket as TLSSocket, 'listener', shown) !== expected) {
-          incoming.destroy()
-          return reject(identityMismatchError(url, expected))
-        }
-        const chunks: Buffer[] = []
-        let sizeBytes = 0
-        incoming.on('data', (chunk: Buffer) => {
-          sizeBytes += chunk.length
-          if (sizeBytes > maxSizeBytes) incoming.destroy(new Error('the response is too large'))
-          else chunks.push(chunk)
-        })
-        incoming.once('error', fail)
-        incoming.once('end', () =>
-          resolve({ status: incoming.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') }),
-        )
-      },
-    )
-    outgoing.once('error', fail)
-    if (identity === undefined) return void outgoing.end(sent)
-    outgoing.once('socket', (socket: TLSSocket) => {
-      const proveAndSend = () => {
-        outgoing.setHeader(identityHeader, proveIdentity(socket, 'dialer', identity))
-        outgoing.end(sent)
-      }
-      // A reused connection does not emit `secureConnect` again.
-      if (socket.authorized) proveAndSend()
-      else socket.once('secureConnect', proveAndSend)
-    })
-  })
+  const fail = (error: unknown): never => {
+    throw errorOf(url, error, deadline.aborted)
+  }
+  const incoming = await httpRequest(new URL(path, url), {
+    ...http,
+    ...jsonBody(body),
+    signal: signal === undefined ? deadline : AbortSignal.any([signal, deadline]),
+    sessionHeaders:
+      identity && ((socket) => ({ [identityHeader]: proveIdentity(socket, 'dialer', identity) })),
+  }).catch(fail)
+  const shown = incoming.headers[identityHeader]
+  const isChecked = expected !== undefined && incoming.statusCode === 200
+  if (isChecked && provedIdentity(incoming.socket as TLSSocket, 'listener', shown) !== expected) {
+    incoming.destroy()
+    throw identityMismatchError(url, expected)
+  }
+  const bytes = await readAtMost(incoming, maxSizeBytes).catch(fail)
+  if (bytes === undefined) throw unreachable(url, 'the response is too large')
+  return { status: incoming.statusCode ?? 0, text: bytes.toString() }
 }
 
 function identityMismatchError(url: string, expected: PeerId): StarlingError {

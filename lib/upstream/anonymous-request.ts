@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http'
-import { request as httpsRequest } from 'node:https'
+import { readAtMost } from '../core/bounded.ts'
 import { systemErrorCode } from '../core/errors.ts'
-import { request as httpRequest } from '../system/http.ts'
+import { httpRequest } from '../system/http-request.ts'
 import { version } from '../system/version.ts'
 import { proxyFor } from './proxy-for.ts'
 import { agentFor, challengeParameter } from './upstream-probe.ts'
@@ -84,18 +84,6 @@ export async function requestAnonymously(
   }
 }
 
-/** Reads a response body. Returns undefined, and closes the connection, if it exceeds the limit. */
-export async function readBody(response: IncomingMessage, maxSizeBytes: number): Promise<Buffer | undefined> {
-  const parts: Buffer[] = []
-  let sizeBytes = 0
-  for await (const part of response as AsyncIterable<Buffer>) {
-    sizeBytes += part.length
-    if (sizeBytes > maxSizeBytes) return undefined
-    parts.push(part)
-  }
-  return Buffer.concat(parts)
-}
-
 async function followRedirects(url: URL, get: (url: URL) => Promise<IncomingMessage>) {
   for (let at = url, redirects = 0; ; redirects++) {
     const response = await get(at)
@@ -128,7 +116,7 @@ function tokenUrl(challenges: string, asked: URL, repository: string): URL | und
 /** Returns undefined for a refusal, a login page or any other response without a token. */
 async function readToken(response: IncomingMessage): Promise<string | undefined> {
   if (response.statusCode !== 200) return void response.destroy()
-  const body = await readBody(response, maxTokenResponseSizeBytes)
+  const body = await readAtMost(response, maxTokenResponseSizeBytes)
   try {
     const document = JSON.parse(body?.toString() ?? '') as Record<string, unknown>
     const token = document.access_token || document.token
@@ -145,18 +133,14 @@ async function senderFor(host: AskedHost, signal: AbortSignal): Promise<Send> {
 
   async function send(...[url, method, headers, tls]: [...Parameters<Send>, { ca?: string[] }]) {
     const agent = await agentFor(url, proxyFor(url, process.env))
-    return new Promise<IncomingMessage>((resolve, reject) => {
-      const options = { ...common, ...tls, method, agent }
-      const outgoing = (url.protocol === 'http:' ? httpRequest : httpsRequest)(url, {
-        ...options,
-        headers: { 'user-agent': `starling/${version}`, ...headers },
-      })
-      // An aborted request also reports its error here, after the response.
-      outgoing.on('error', reject)
-      outgoing.once('response', resolve)
-      outgoing.once('close', () => agent.destroy())
-      outgoing.end()
-    })
+    const all = { 'user-agent': `starling/${version}`, ...headers }
+    try {
+      const response = await httpRequest(url, { ...common, ...tls, method, agent, headers: all })
+      return response.once('close', () => agent.destroy())
+    } catch (error) {
+      agent.destroy()
+      throw error
+    }
   }
 
   if (ca.length === 0) return (...request) => send(...request, {})

@@ -1,9 +1,10 @@
 import { hash } from 'node:crypto'
+import { readAtMost } from '../core/bounded.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
 import { systemErrorCode } from '../core/errors.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../core/media-types.ts'
-import { type AskedHost, readBody, requestAnonymously } from './anonymous-request.ts'
+import { type AskedHost, requestAnonymously } from './anonymous-request.ts'
 
 /** The timeout for all requests of one probe. */
 const timeoutMs = 3_000
@@ -113,7 +114,7 @@ async function requestManifest(
     if (statusCode !== 200 || type === 'text/html') return { status: 401 }
     if (method === 'HEAD' && !(isManifestMediaType(type) && isDigest(declared)))
       return await requestManifest(host, repository, reference, 'GET', signal)
-    const digest = method === 'HEAD' ? declared : digestOf(await readBody(response, maxManifestSizeBytes))
+    const digest = method === 'HEAD' ? declared : digestOf(await readAtMost(response, maxManifestSizeBytes))
     if (!isDigest(digest) || (isDigest(reference) && digest !== reference)) return { status: 401 }
     const isRenamed = !finalPath.endsWith(`/${host.rewrite?.(repository) ?? repository}/${path}`)
     return { status: 200, digest, isRenamed }

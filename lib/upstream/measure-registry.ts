@@ -1,10 +1,9 @@
 import type { ClientRequest, IncomingMessage } from 'node:http'
-import { request as httpsRequest } from 'node:https'
 import { finished } from 'node:stream/promises'
 import { describeError, systemErrorCode } from '../core/errors.ts'
 import type { RegistryMeasurement, RegistryProbe } from '../core/lookup.ts'
 import type { Clock } from '../core/ports.ts'
-import { request as httpRequest } from '../system/http.ts'
+import { httpRequest } from '../system/http-request.ts'
 import { type AskedHost, requestAnonymously } from './anonymous-request.ts'
 import { proxyFor } from './proxy-for.ts'
 import { agentFor, isTlsRefusal } from './upstream-probe.ts'
@@ -112,12 +111,7 @@ async function openRanges(url: URL, first: IncomingMessage, clock: Clock, signal
     const startedMs = clock.monotonicMs()
     const { authorization, 'user-agent': userAgent } = headers
     const all = { ...(authorization && { authorization }), 'user-agent': userAgent, ...rangeOf(lengthBytes) }
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const options = { agent, headers: all, signal, rejectUnauthorized: false }
-      ;(url.protocol === 'http:' ? httpRequest : httpsRequest)(url, options, resolve)
-        .on('error', reject)
-        .end()
-    })
+    const response = await httpRequest(url, { agent, headers: all, signal, rejectUnauthorized: false })
     if (response.statusCode !== 206 || Number(response.headers['content-length']) !== lengthBytes)
       response.destroy(new RangeError('the registry did not return the range'))
     await finished(response.resume())

@@ -1,7 +1,9 @@
 import type { Agent } from 'node:http'
-import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
+import { Agent as HttpsAgent } from 'node:https'
 import { connectionProblem, systemErrorCode } from '../core/errors.ts'
-import { Agent as HttpAgent, request as httpRequest } from '../system/http.ts'
+import { Agent as HttpAgent } from '../system/http.ts'
+import { httpRequest } from '../system/http-request.ts'
+import { TimeoutError } from '../system/within.ts'
 import { proxyFor } from './proxy-for.ts'
 
 /** The timeout for a probe, including the TLS handshake. */
@@ -43,30 +45,21 @@ async function ask(target: URL, name: string): Promise<Answer> {
   const proxy = proxyFor(target, process.env)
   const agent = await agentFor(target, proxy)
   const through = proxy === undefined ? name : `${name} through the proxy ${proxy.host}`
-  let timer: NodeJS.Timeout | undefined
-  return new Promise<Answer>((resolve) => {
-    const options = { agent, timeout: timeoutMs, rejectUnauthorized: false }
-    const request = (target.protocol === 'http:' ? httpRequest : httpsRequest)(target, options)
-    request.once('response', ({ statusCode = 0, headers }) => {
-      // A 407 comes from the proxy, not from the registry.
-      const isAnswer = statusCode < 500 && (proxy === undefined || statusCode !== 407)
-      resolve(
-        isAnswer
-          ? { challenge: headers['www-authenticate'] }
-          : { problem: `${through} responded ${statusCode}` },
-      )
-      request.destroy()
-    })
-    request.on('error', (error) => resolve(answerOf(error, name, proxy)))
-    request.end()
-    timer = setTimeout(() => {
-      resolve({ problem: `${through} does not respond` })
-      request.destroy()
-    }, timeoutMs)
-  }).finally(() => {
-    clearTimeout(timer)
+  try {
+    const limits = { timeout: timeoutMs, headTimeoutMs: timeoutMs }
+    const response = await httpRequest(target, { agent, ...limits, rejectUnauthorized: false })
+    const { statusCode = 0, headers } = response.destroy()
+    // A 407 comes from the proxy, not from the registry.
+    const isAnswer = statusCode < 500 && (proxy === undefined || statusCode !== 407)
+    return isAnswer
+      ? { challenge: headers['www-authenticate'] }
+      : { problem: `${through} responded ${statusCode}` }
+  } catch (error) {
+    if (error instanceof TimeoutError) return { problem: `${through} does not respond` }
+    return answerOf(error as Error, name, proxy)
+  } finally {
     agent.destroy()
-  })
+  }
 }
 
 /** A TLS error, such as a demand for a client certificate, still proves that the registry is reachable. */
