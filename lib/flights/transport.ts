@@ -7,18 +7,25 @@ import {
 } from '../core/messaging.ts'
 import type { Member } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
-import type { Metrics } from '../core/ports.ts'
+import type { Clock, Metrics } from '../core/ports.ts'
 import { decodeFlightMessage, encodeFlightMessage, type FlightMessage } from './planner/messages.ts'
 
 const requestTimeoutMs = 2000
 const maxInFlight = 64
-/** After this many requests without a response, messages go over TCP, because a firewall may block UDP. */
+/**
+ * A firewall may block UDP, so messages go over TCP once this many requests have had no response for this long. The time
+ * grows while other peers respond late, because TCP handshakes would add to the overload that delays them.
+ */
 const lostQuestions = 2
+const lostAfterMs = 450
+/** The weight of earlier response times. A slower response replaces the estimate immediately. */
+const easing = 15 / 16
 
 export interface FlightTransportParts {
   readonly datagrams: DatagramTransport
   readonly rpc: PeerRpc
   readonly memberOf: (peerId: PeerId) => Member | undefined
+  readonly clock: Clock
   readonly metrics: Metrics
   readonly receive: (from: PeerId, message: FlightMessage) => void
 }
@@ -26,8 +33,10 @@ export interface FlightTransportParts {
 /** Sends the messages of flights as datagrams, or over libp2p streams if datagrams don't work. The planner handles losses. */
 export class FlightTransport {
   readonly #parts: FlightTransportParts
-  /** The number of UDP requests to each peer since its last datagram. */
-  readonly #unanswered = new LRUCache<PeerId, number>({ max: 4096 })
+  /** The UDP requests to each peer since its last datagram, and the time of the first. */
+  readonly #unanswered = new LRUCache<PeerId, { count: number; sinceMs: number }>({ max: 4096 })
+  /** The recent response time of the slower peers. */
+  #responseMs = 0
   #inFlight = 0
   /** The peer whose stream request is being handled. Messages for it are returned on that stream. */
   #answering: { readonly to: PeerId; readonly bodies: Uint8Array[] } | undefined
@@ -35,6 +44,9 @@ export class FlightTransport {
   constructor(parts: FlightTransportParts) {
     this.#parts = parts
     parts.datagrams.onDatagram((from, body) => {
+      const nowMs = parts.clock.monotonicMs()
+      const tookMs = nowMs - (this.#unanswered.get(from)?.sinceMs ?? nowMs)
+      this.#responseMs = Math.max(Math.min(tookMs, requestTimeoutMs), easing * this.#responseMs)
       this.#unanswered.delete(from)
       this.#received(from, body)
     })
@@ -42,7 +54,7 @@ export class FlightTransport {
   }
 
   send(to: PeerId, message: FlightMessage): void {
-    const { datagrams, memberOf } = this.#parts
+    const { datagrams, memberOf, clock } = this.#parts
     const body = encodeFlightMessage(message)
     if (this.#answering?.to === to) {
       this.#answering.bodies.push(body)
@@ -51,12 +63,15 @@ export class FlightTransport {
     const member = memberOf(to)
     if (member === undefined) return
     const [endpoint] = member.endpoints
-    const unanswered = this.#unanswered.get(to) ?? 0
-    if (endpoint === undefined || !datagrams.available() || unanswered >= lostQuestions) {
+    const nowMs = clock.monotonicMs()
+    const { count = 0, sinceMs = nowMs } = this.#unanswered.get(to) ?? {}
+    const isBlocked = count >= lostQuestions && nowMs - sinceMs >= lostAfterMs + 2 * this.#responseMs
+    if (endpoint === undefined || !datagrams.available() || isBlocked) {
       void this.#request(to, body)
       return
     }
-    if (message.type === 'claim' || message.type === 'ask') this.#unanswered.set(to, unanswered + 1)
+    if (message.type === 'claim' || message.type === 'ask')
+      this.#unanswered.set(to, { count: count + 1, sinceMs })
     datagrams.send(endpoint, body)
   }
 

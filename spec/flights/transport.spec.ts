@@ -14,7 +14,9 @@ function setUp() {
   const ways: string[] = []
   const received: string[] = []
   let deliver = (_from: PeerId, _body: Uint8Array): void => {}
+  const time = { ms: 0 }
   const transport = new FlightTransport({
+    clock: { monotonicMs: () => time.ms, wallMs: () => time.ms },
     datagrams: {
       available: () => true,
       send: () => void ways.push('datagram'),
@@ -34,18 +36,38 @@ function setUp() {
     metrics: recordingMetrics(),
     receive: (_from, { type }) => void received.push(type),
   })
-  return { transport, ways, received, deliver: (body: Uint8Array) => deliver(peerId, body) }
+  return { transport, time, ways, received, deliver: (body: Uint8Array) => deliver(peerId, body) }
 }
 
 test('falls back to a stream for a peer that datagrams do not reach', async () => {
-  const { transport, ways, received, deliver } = setUp()
-  for (let turn = 0; turn < 4; turn++) transport.send(peerId, question)
+  const { transport, time, ways, received, deliver } = setUp()
+  for (; time.ms < 1000; time.ms += 250) transport.send(peerId, question)
   await new Promise(setImmediate)
   assert.deepEqual(ways, ['datagram', 'datagram', 'stream', 'stream'])
   assert.deepEqual(received, ['word', 'word'])
   deliver(encodeFlightMessage(question))
   transport.send(peerId, question)
   assert.equal(ways.at(-1), 'datagram', 'one came from it: they get through again')
+})
+
+test('sends the requests of many concurrent layers as datagrams', () => {
+  const { transport, ways } = setUp()
+  for (let layer = 0; layer < 14; layer++) transport.send(peerId, question)
+  assert.deepEqual(new Set(ways), new Set(['datagram']))
+})
+
+test('opens no stream while responses are late, but still notices a block', () => {
+  const { transport, time, ways, deliver } = setUp()
+  const askFor = (durationMs: number) => {
+    for (const endMs = time.ms + durationMs; time.ms < endMs; time.ms += 100) transport.send(peerId, question)
+  }
+  for (const responseMs of [400, 1000, 1800, 1500]) {
+    askFor(responseMs)
+    deliver(encodeFlightMessage(answer))
+  }
+  assert.deepEqual(new Set(ways), new Set(['datagram']))
+  askFor(5000)
+  assert.equal(ways.at(-1), 'stream')
 })
 
 test('keeps using datagrams for a peer that responds', () => {
