@@ -30,6 +30,9 @@ export interface ConnectProxy extends AsyncDisposable {
   redirect(user: string, host: string): void
 }
 
+/** Timers fire late on a busy machine. Without this credit, the link would be slower than its stated rate. */
+const creditMs = 100
+
 function userOf(request: IncomingMessage): string {
   const [, text = ''] = (request.headers['proxy-authorization'] ?? '').split(' ')
   return Buffer.from(text, 'base64').toString().split(':')[0] ?? ''
@@ -42,7 +45,7 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
   const refused = new Set<string>()
   const redirected = new Map<string, string>()
   const byUser = new Map<string, Set<Socket>>()
-  const bucket = new Bucket(options.bytesPerSecond ?? Number.POSITIVE_INFINITY)
+  const bucket = new Bucket(options.bytesPerSecond ?? Number.POSITIVE_INFINITY, creditMs)
   const sockets = new Set<Socket>()
   const server: Server = createServer((_request, response) => response.writeHead(405).end())
   server.on('connection', (socket) => {
