@@ -33,8 +33,12 @@ export interface CatalogOptions {
   readonly filter: OfferFilter
   /** Whether a local blob is corrupt and must not be offered. */
   readonly isWithheld?: (digest: Digest) => boolean
-  /** Whether this node is taking part in a shared download. */
-  readonly isInFlight?: () => boolean
+  readonly flights?: {
+    /** Whether this node is taking part in a shared download. */
+    hasRoles(): boolean
+    /** Whether another holder in this zone would make no difference to a pull. */
+    hasEnoughHolders(registry: string, digest: Digest): boolean
+  }
   /** The directory of the epoch file. */
   readonly dataDir: string
   /** The file that caches peers' inventories across restarts. If undefined, they are not persisted. */

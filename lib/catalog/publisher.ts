@@ -15,6 +15,8 @@ const maxDeltasInRow = 4
 const retryMs = 5_000
 /** The interval between announcements of layers during flights. A steward knows a complete node for longer than this. */
 const flightGapMs = 3000
+/** The same for layers that already have enough holders. */
+const redundantGapMs = 5 * flightGapMs
 const flightRecheckMs = 250
 
 /** Announces this node's inventories. It is their only writer and applies changes serially. */
@@ -62,17 +64,27 @@ export class CatalogPublisher {
     const { clock, rng } = this.#context.options
     const waitMs = Math.max(delayMs, this.#context.pace.waitMs(clock.monotonicMs(), sentMs, rng))
     this.#scheduled.add(mirrored)
+    const scheduledMs = clock.monotonicMs()
     this.#context.timers.after(waitMs, () => {
       this.#scheduled.delete(mirrored)
-      if (this.#canWait(mirrored, clock.monotonicMs() - sentMs)) this.schedule(mirrored, flightRecheckMs)
+      if (this.#canWait(mirrored, scheduledMs)) this.schedule(mirrored, flightRecheckMs)
       else this.#enqueue(mirrored, () => this.#announce(mirrored))
     })
   }
 
-  /** In a rollout, every node would announce every layer separately, although the stewards already know who has it. */
-  #canWait({ pending }: MirroredRegistry, sinceSentMs: number): boolean {
-    if (sinceSentMs >= flightGapMs || this.#context.options.isInFlight?.() !== true) return false
-    return pending.values().every((element) => typeof element === 'string')
+  /**
+   * In a rollout, every node would announce every layer separately, although the stewards already know its holders. A node
+   * therefore announces layers only at multiples of an interval on its own clock. The clocks differ, so the first
+   * announcements make the others redundant, as in Trickle (RFC 6206).
+   */
+  #canWait({ name, pending }: MirroredRegistry, scheduledMs: number): boolean {
+    const { flights, clock } = this.#context.options
+    if (flights?.hasRoles() !== true) return false
+    const layers = [...pending.values()].filter((element) => typeof element === 'string')
+    if (layers.length < pending.size) return false
+    const isDue = (gapMs: number) => Math.floor(clock.monotonicMs() / gapMs) > Math.floor(scheduledMs / gapMs)
+    if (!isDue(flightGapMs)) return true
+    return !isDue(redundantGapMs) && layers.every((digest) => flights.hasEnoughHolders(name, digest))
   }
 
   /** Moves to an epoch above `above`, a checkpoint that peers still hold from an earlier run of this node. */
@@ -164,8 +176,10 @@ export class CatalogPublisher {
   #remindOf(mirrored: MirroredRegistry, checkpoint: Checkpoint): void {
     this.#context.timers.after(this.#context.between(reminderMs.min, reminderMs.max), () => {
       if (this.#context.isOver(mirrored) || mirrored.state.origins.self.checkpoint !== checkpoint) return
-      const { clock, metrics } = this.#context.options
-      if (this.#context.pace.isBusy(clock.monotonicMs()))
+      const { clock, metrics, flights } = this.#context.options
+      // A pull announces more, and its next delta reveals a gap just as well.
+      if (flights?.hasRoles() === true) this.#remindOf(mirrored, checkpoint)
+      else if (this.#context.pace.isBusy(clock.monotonicMs()))
         metrics.count('starling_catalog_reminders_left_out_total')
       else this.#broadcast(mirrored, 'reminder', checkpoint)
     })

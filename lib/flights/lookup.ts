@@ -3,8 +3,15 @@ import type { PeerId } from '../core/peer-id.ts'
 import { maxNamedPeers } from './planner/messages.ts'
 import type { FlightsService } from './service.ts'
 
-/** With more healthy holders than this in their zone, nodes download directly instead of forming a tree. */
 const maxArrangedHolders = 3
+
+/** Whether this zone has enough healthy holders for nodes to download directly instead of forming a tree. */
+export function hasEnoughHolders(
+  holders: readonly Candidate[],
+  peers: { isHealthyAndNear(peerId: PeerId): boolean },
+): boolean {
+  return holders.filter(({ peer }) => peers.isHealthyAndNear(peer.peerId)).length > maxArrangedHolders
+}
 
 /**
  * Extends a catalog result with flights. A peer may read a blob that this node is still downloading. For a blob with
@@ -30,9 +37,9 @@ export async function withSharedDownload(
   const { lost } = claim
   const known = answer.found ? answer.candidates.filter(({ peer }) => !lost.includes(peer.peerId)) : []
   const holders = known.map(({ peer }) => peer.peerId)
-  const nearHolders = holders.filter((peerId) => peers.isHealthyAndNear(peerId)).length
-  if (nearHolders > maxArrangedHolders) return answer.found ? { ...answer, candidates: known } : answer
-  const chosen = await flights.holdersFor(key, { ...claim, holders, hasNearHolder: nearHolders > 0 })
+  if (hasEnoughHolders(known, peers)) return answer.found ? { ...answer, candidates: known } : answer
+  const hasNearHolder = holders.some((peerId) => peers.isHealthyAndNear(peerId))
+  const chosen = await flights.holdersFor(key, { ...claim, holders, hasNearHolder })
   const shared = { found: true, registry, digest, local: false, holders: holders.length } as const
   if (chosen === 'requeue') return { ...shared, candidates: [], flight: 'requeue' }
   const [first] = chosen

@@ -13,6 +13,7 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Reference } from '../core/reference.ts'
 import { splitDatagrams } from '../core/split-datagrams.ts'
 import { createNodeFlights } from '../flights/create.ts'
+import { hasEnoughHolders } from '../flights/lookup.ts'
 import { flightsVersion } from '../flights/planner/messages.ts'
 import { hostPlatform } from '../import/platform.ts'
 import type { RunningMembership } from '../membership/options.ts'
@@ -137,7 +138,11 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       return preferConnected(all, new Set(host.connections().map(({ peerId }) => peerId)), isCatchingUp, rng)
     },
     filter,
-    isInFlight: (): boolean => flights.hasRoles(),
+    flights: {
+      hasRoles: (): boolean => flights.hasRoles(),
+      hasEnoughHolders: (name, digest): boolean =>
+        hasEnoughHolders(judge.candidatesFor(name, digest).candidates, judge),
+    },
     isWithheld: (digest) => integrity.isWithheld(digest),
     dataDir: config.dataDir,
     memoryPath: join(config.dataDir, 'catalog'),

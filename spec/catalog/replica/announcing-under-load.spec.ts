@@ -58,28 +58,49 @@ it('batches changes and skips the reminder only under high load', async () => {
   await node.catalog.stop()
 })
 
-it('batches layers during a flight, but announces a tag without delay', async () => {
+/** A node that receives a layer every 400 ms for 12 s, and then completes the image. */
+async function rollOut(hasEnoughHolders: boolean) {
   const time = new ManualTime()
-  const node = makeNode({ clock: time.clock, timers: time.timers, isInFlight: () => true })
+  let isPulling = false
+  const flights = { hasRoles: () => isPulling, hasEnoughHolders: () => hasEnoughHolders }
+  const node = makeNode({ clock: time.clock, timers: time.timers, flights })
   await node.catalog.start()
   await node.catalog.applyStoreChange({ type: 'snapshot', images: [], blobs: [] })
-  await time.pass(5_000)
-  const deltas = () => node.published.filter(({ change }) => change !== undefined).length
+  await time.pass(15_100 - (time.clock.monotonicMs() % 15_000))
   const blobOf = (name: string) => ({
     digest: digestOf(name),
     sizeBytes: 1,
     sources: [registry.split(':')[0] ?? ''],
     children: undefined,
   })
-  const before = deltas()
-  for (let layer = 0; layer < 10; layer++) {
+  const messagesWithin = async (durationMs: number) => {
+    await time.pass(durationMs)
+    return node.published.splice(0).map(({ change }) => (change === undefined ? 'reminder' : 'delta'))
+  }
+  await messagesWithin(0)
+  isPulling = true
+  for (let layer = 0; layer < 30; layer++) {
     await node.catalog.applyStoreChange({ type: 'blob-put', blob: blobOf(`layer ${layer}`) })
     await time.pass(400)
   }
-  assert.equal(deltas() - before, 2)
+  const forLayers = await messagesWithin(400)
   const image = { namespace: 'k8s.io', name: `${registry}/app:1`, target: digestOf('manifest') }
   await node.catalog.applyStoreChange({ type: 'image-put', image, blobs: [blobOf('manifest')] })
-  await time.pass(400)
-  assert.equal(deltas() - before, 3)
+  const forTag = await messagesWithin(400)
+  isPulling = false
+  const afterwards = await messagesWithin(5000)
   await node.catalog.stop()
+  return { forLayers, forTag, afterwards }
+}
+
+it('batches layers during a flight, but announces a tag without delay', async () => {
+  assert.deepEqual(await rollOut(false), {
+    forLayers: ['delta', 'delta', 'delta', 'delta'],
+    forTag: ['delta'],
+    afterwards: ['reminder'],
+  })
+})
+
+it('postpones layers that already have enough holders', async () => {
+  assert.deepEqual(await rollOut(true), { forLayers: [], forTag: ['delta'], afterwards: ['reminder'] })
 })
