@@ -24,6 +24,7 @@ const timeoutMs = 2000
 const unmoved: TransferControl = {
   transferStarted: () => {},
   progressed: async () => ({ action: 'stay', isFlowing: false }),
+  isLastSource: async () => false,
   transferred: () => {},
 }
 

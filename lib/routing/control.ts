@@ -48,6 +48,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
       if (parent === 'lost') return { action: 'leave', reason: 'the shared download made no progress' }
       return await judge.progressed(progress, parent)
     },
+    isLastSource: (request) => judge.isLastSource(request),
     transferStarted: (peerId) => judge.started(peerId),
     transferred(report) {
       judge.finished(report)

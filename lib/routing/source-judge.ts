@@ -5,6 +5,7 @@ import type { Digest } from '../core/digest.ts'
 import {
   type BlobName,
   type Candidate,
+  type HolderRequest,
   type LookupAnswer,
   type LookupQuery,
   type ParentView,
@@ -23,6 +24,7 @@ import type { LastSeen } from './last-seen.ts'
 import type { QuarantineService } from './quarantine/service.ts'
 import { maxCandidates, orderCandidates } from './ranking/order-candidates.ts'
 import { isSevere } from './ranking/penalty.ts'
+import { sourcePolicy } from './ranking/policy.ts'
 import { Sources } from './ranking/sources.ts'
 
 /** Samples of holders grow by this factor until one includes this node's zone. */
@@ -152,11 +154,8 @@ export class SourceJudge implements SourceModel {
 
   /** Decides whether a running transfer stays with its peer. @param parent undefined if the peer is a holder */
   async progressed(progress: TransferProgress, parent: ParentView | undefined): Promise<TransferVerdict> {
-    const { peerId, registry, digest } = progress
-    const healthy = () =>
-      this.candidatesFor(registry, digest).candidates.filter(
-        ({ peer }) => this.penaltyOf(peer.peerId) === undefined,
-      )
+    const { peerId } = progress
+    const healthy = () => this.#healthyHolders(progress)
     const holders = () => healthy().map(({ peer }) => peer.peerId)
     const situation = { progress, parent, holders, timeoutMs: parent?.timeoutMs ?? this.#timeoutMs(peerId) }
     const decision = this.#observe(peerId, () => {
@@ -174,7 +173,7 @@ export class SourceJudge implements SourceModel {
     if (isSevere(cause)) {
       // A follower's steward knows other sources, even if the registry is unusable.
       const isReplaceable = parent !== undefined || healthy().length > 0
-      if (isReplaceable || (progress.canFallBack && (await this.#registryTakes(progress, [peerId]))))
+      if (isReplaceable || (progress.canFallBack && (await this.#canFallBack(progress, [peerId]))))
         return { action: 'leave', reason: `the peer is ${cause}` }
     }
     const quietMs = this.#nowMs - this.sources.peers.of(peerId).receivedAtMs
@@ -182,6 +181,14 @@ export class SourceJudge implements SourceModel {
       action: decision?.action === 'ask-load' ? 'ask-load' : 'stay',
       isFlowing: quietMs <= 1.2 * progressIntervalMs,
     }
+  }
+
+  /** See `RegistryControl.isLastSource`. */
+  async isLastSource({ peerId, ...blob }: HolderRequest): Promise<boolean> {
+    const isPromising =
+      this.#usable(peerId) !== undefined && this.sources.peers.of(peerId).lostMs < sourcePolicy.lastSourceMs
+    if (!isPromising || this.#healthyHolders(blob).some(({ peer }) => peer.peerId !== peerId)) return false
+    return !(await this.#isRegistryUp(blob, [peerId]))
   }
 
   /**
@@ -208,7 +215,7 @@ export class SourceJudge implements SourceModel {
     // A slow holder still resolves a tag, which costs almost no data.
     const isSkipped = (peerId: PeerId) =>
       head ? this.penaltyOf(peerId)?.cause === 'unresponsive' : this.isSkipped(peerId)
-    if (ids.length > 0 && ids.every(isSkipped) && (await this.#registryTakes(blob, ids))) {
+    if (ids.length > 0 && ids.every(isSkipped) && (await this.#canFallBack(blob, ids))) {
       const names = peers.map(({ name, peerId }) => `${name} is ${this.penaltyOf(peerId)?.cause}`).join(', ')
       answer = {
         found: false,
@@ -229,26 +236,35 @@ export class SourceJudge implements SourceModel {
   }
 
   /** The last usable source is never removed, so peers are skipped only for a registry that is known to work. */
-  async #registryTakes(blob: BlobName, peers: readonly PeerId[]): Promise<boolean> {
+  async #canFallBack(blob: BlobName, peers: readonly PeerId[]): Promise<boolean> {
+    if (peers.every((peerId) => this.penaltyOf(peerId)?.cause === 'unresponsive'))
+      return this.#isRegistryUp(blob, peers)
+    const repository = this.sources.registries.repository(blob)
+    const access = repository.access(this.#nowMs)
+    const check =
+      repository.largest && this.sources.checkAccess({ ...blob, ...repository.largest }, this.#nowMs)
+    if (check !== undefined) this.#probe(check)
+    return access === 'serves' || access === 'denied'
+  }
+
+  /** Whether the registry can replace peers that do not respond. */
+  async #isRegistryUp(blob: BlobName, peers: readonly PeerId[]): Promise<boolean> {
     const { registries } = this.sources
     const repository = registries.repository(blob)
-    const access = repository.access(this.#nowMs)
-    if (peers.some((peerId) => this.penaltyOf(peerId)?.cause !== 'unresponsive')) {
-      const check =
-        repository.largest && this.sources.checkAccess({ ...blob, ...repository.largest }, this.#nowMs)
-      if (check !== undefined) this.#probe(check)
-      return access === 'serves' || access === 'denied'
-    }
     // Containerd may reach the registry through a proxy that Starling does not know.
     const { deliveredAtMs } = registries.registry(blob.registry)
     const failsSinceMs = (peerId: PeerId) =>
-      this.sources.peers.find(peerId)?.silence?.firstMs ?? this.penaltyOf(peerId)?.sinceMs ?? 0
+      this.sources.peers.find(peerId)?.silence?.firstMs ?? this.penaltyOf(peerId)?.sinceMs ?? this.#nowMs
     if (peers.every((peerId) => deliveredAtMs > failsSinceMs(peerId))) return true
-    if (access === 'absent') return false
+    if (repository.access(this.#nowMs) === 'absent') return false
     if (await this.#options.isReachable(blob.registry)) return true
     // Otherwise each layer would wait for the probe's timeout.
     repository.probed('absent', this.#nowMs)
     return false
+  }
+
+  #healthyHolders({ registry, digest }: BlobName): Candidate[] {
+    return this.candidatesFor(registry, digest).candidates.filter(({ peer }) => !this.isAvoided(peer.peerId))
   }
 
   #probe(probe: RegistryProbe): void {

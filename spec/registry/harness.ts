@@ -8,6 +8,7 @@ import type {
   Candidate,
   CandidatePeer,
   FlightNote,
+  HolderRequest,
   RegistryControl,
   RequestReport,
   TransferProgress,
@@ -155,6 +156,10 @@ export class SpecControl implements RegistryControl {
 
   async progressed(_progress: TransferProgress): Promise<TransferVerdict> {
     return { action: 'stay', isFlowing: false }
+  }
+
+  async isLastSource(_request: HolderRequest): Promise<boolean> {
+    return false
   }
 
   async commitEarly(): Promise<number | undefined> {

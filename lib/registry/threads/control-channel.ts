@@ -3,6 +3,7 @@ import type { Digest } from '../../core/digest.ts'
 import { describeError, StarlingError } from '../../core/errors.ts'
 import type {
   FlightNote,
+  HolderRequest,
   ListAnswer,
   ListQuery,
   LookupAnswer,
@@ -19,6 +20,7 @@ import { MessageBatch } from './message-batch.ts'
 type Question =
   | { readonly ask: 'lookup'; readonly id: number; readonly query: LookupQuery }
   | { readonly ask: 'progressed'; readonly id: number; readonly query: TransferProgress }
+  | { readonly ask: 'isLastSource'; readonly id: number; readonly query: HolderRequest }
   | { readonly ask: 'commitEarly'; readonly id: number; readonly query: WaitingRequest }
   | { readonly ask: 'isOffline'; readonly id: number; readonly query: string }
   | { readonly ask: 'list'; readonly id: number; readonly query: ListQuery }
@@ -125,6 +127,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
         query.claim === undefined ? options.timeoutMs : options.claimTimeoutMs,
       ),
     progressed: (query) => ask<TransferVerdict>((id) => ({ ask: 'progressed', id, query })),
+    isLastSource: (query) => ask<boolean>((id) => ({ ask: 'isLastSource', id, query })),
     commitEarly: (query) => ask<number | undefined>((id) => ({ ask: 'commitEarly', id, query })),
     isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
     list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
@@ -181,6 +184,7 @@ export function serveControl(
   async function find(question: Question): Promise<Result> {
     if (question.ask === 'lookup') return control.lookup(question.query)
     if (question.ask === 'progressed') return control.progressed(question.query)
+    if (question.ask === 'isLastSource') return control.isLastSource(question.query)
     if (question.ask === 'commitEarly') return control.commitEarly(question.query)
     if (question.ask === 'isOffline') return control.isOffline(question.query)
     if (question.ask === 'list') return control.list(question.query)

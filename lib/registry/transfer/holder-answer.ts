@@ -77,7 +77,7 @@ export class HolderAnswer {
    * @throws HolderFailure
    */
   async open(wanted: RequestedRange): Promise<BodySpan | number> {
-    const { peers, downloads } = this.#deps
+    const { peers, downloads, now } = this.#deps
     const { digest, path, signal, urgent } = this.#job
     const { peer } = this.holder
     if (downloads !== undefined && urgent !== true) {
@@ -86,6 +86,7 @@ export class HolderAnswer {
     }
     const range = rangeHeader(wanted)
     const request = { peer, path, range, method: 'GET', timeoutMs: this.#stallTimeoutMs } as const
+    const sentMs = now()
     const answer = await this.#withStallTimeout(
       peers.open({ ...request, signal: AbortSignal.any([signal, this.#abort.signal]) }),
       // The handshake and the response headers each have their own timeout.
@@ -94,9 +95,11 @@ export class HolderAnswer {
     signal.throwIfAborted()
     if (!answer.ok && this.#abandoned !== undefined) throw this.#abandoned
     if (!answer.ok && answer.crowded === true) throw noDownloadSlot()
-    if (!answer.ok && (answer.outcome === 'stalled' || answer.outcome === 'unreachable'))
-      this.#retryIfCongested()
-    if (!answer.ok) throw new HolderFailure('failed', answer.outcome, answer.reason)
+    if (!answer.ok) {
+      const failure = new HolderFailure('failed', answer.outcome, answer.reason)
+      const isSilent = answer.outcome === 'stalled' || answer.outcome === 'unreachable'
+      throw isSilent && now() - sentMs >= this.#stallTimeoutMs / 2 ? await this.#timedOut(failure) : failure
+    }
     this.#body = answer.body
     const { status, headers } = answer.head
     this.#load = parseUploadLoad(headers[uploadLoadHeader])
@@ -236,9 +239,14 @@ export class HolderAnswer {
           const isLast = waitedMs >= timeoutMs
           if (!isLast && (this.#isFlowing || !this.#holders.hasFree(this.#next))) continue
           work.catch(() => {})
-          if (isLast) this.#retryIfCongested()
-          else this.#deps.metrics?.count('starling_hedges_total', { outcome: 'sent' })
-          throw new HolderFailure(isLast ? 'broke-off' : 'slow', 'stalled', `no data for ${waitedMs} ms`)
+          const failure = new HolderFailure(
+            isLast ? 'broke-off' : 'slow',
+            'stalled',
+            `no data for ${waitedMs} ms`,
+          )
+          if (isLast) throw await this.#timedOut(failure)
+          this.#deps.metrics?.count('starling_hedges_total', { outcome: 'sent' })
+          throw failure
         }
       }
     } finally {
@@ -247,13 +255,19 @@ export class HolderAnswer {
   }
 
   /**
-   * On a saturated link, packet loss can starve one connection while others keep flowing. Such a timeout is not a failure of the
-   * holder, which may be the only source. @throws HolderFailure
+   * On a saturated link, packet loss can starve a connection. The holder is therefore requested again if its other
+   * connections keep flowing, or if giving it up would fail the pull.
    */
-  #retryIfCongested(): void {
-    if (this.#isParent || !this.#isFlowing) return
-    const retryAfterMs = congestedRetryMs
-    throw new HolderFailure('busy', 'slow', 'the request timed out on a congested link', { retryAfterMs })
+  async #timedOut(failure: HolderFailure): Promise<HolderFailure> {
+    const { name, canFallBack } = this.#job
+    const retry = { retryAfterMs: congestedRetryMs }
+    if (this.#isParent) return failure
+    if (this.#isFlowing)
+      return new HolderFailure('busy', 'slow', 'the request timed out on a congested link', retry)
+    if (name === undefined || canFallBack !== true) return failure
+    const request = { ...name, digest: this.#job.digest, peerId: this.holder.peer.peerId }
+    const isLast = await this.#deps.control.isLastSource(request).catch(() => false)
+    return isLast ? new HolderFailure('busy', failure.outcome, failure.message, retry) : failure
   }
 }
 

@@ -25,6 +25,8 @@ export const sourcePolicy = {
   maxProbations: 2,
   /** A peer is unresponsive after wasting this many timeouts. One can be a CPU spike. */
   toleratedTimeouts: 1.25,
+  /** The last source is requested again until its timeouts have wasted this long. The registry may work after all. */
+  lastSourceMs: 10_000,
   /** If this many peers in a row are unreachable, the fault is probably this node's firewall, and affects every peer. */
   maxUnreachable: 3,
   /** A smaller response does not end a penalty, because it can come from memory while the disk hangs. */

@@ -105,6 +105,7 @@ async function pull(holders: readonly (readonly Deed[])[]) {
       },
       control: {
         progressed: async () => assert.fail('a transfer without a name reports no progress'),
+        isLastSource: async () => false,
         transferStarted: () => void running++,
         transferred: (report) => {
           running--

@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto'
 import { describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
-import type { TransferProgress, TransferReport } from '../../../lib/core/lookup.ts'
+import type { HolderRequest, TransferProgress, TransferReport } from '../../../lib/core/lookup.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
+import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { testJudge } from '../../support/source-judge.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 import { blobPath, candidateOf, digestOf, fetchFrom, SpecControl, startIdle, startPlane } from '../harness.ts'
@@ -14,21 +15,33 @@ const cluster = await makeTestCluster({ nodes: ['puller', 'holder', 'other'].map
 const node = (name: string) => cluster.get(name) as CredentialSet
 const mib = 2 ** 20
 
-/** Applies the real judge, with a registry that sustains any rate. */
+/** Applies the real judge, with a registry that sustains any rate if it is reachable. */
 class FastRegistryControl extends SpecControl {
   readonly judge
 
-  constructor(isMetered = false) {
+  constructor({
+    isMetered = false,
+    isReachable = true,
+    stallTimeoutMs = defaultRegistryLimits.stallTimeoutMs,
+  } = {}) {
     super()
+    const member = fakeMember('holder')
     this.judge = testJudge({
-      settings: () => ({ stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs, isMetered }),
-      isReachable: async () => true,
+      membership: fakeMembership([
+        { ...member, record: { ...member.record, peerId: node('holder').peerId } },
+      ]),
+      settings: () => ({ stallTimeoutMs, isMetered }),
+      isReachable: async () => isReachable,
       measure: async () => ({ access: 'serves', bytesPerSecond: 2 ** 40, isSustained: true, durationMs: 1 }),
     })
   }
 
   override progressed(progress: TransferProgress) {
     return this.judge.progressed(progress, undefined)
+  }
+
+  override isLastSource(request: HolderRequest) {
+    return this.judge.isLastSource(request)
   }
 
   override transferred(report: TransferReport): void {
@@ -68,6 +81,38 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
   assert.equal(control.judge.penaltyOf(node('holder').peerId)?.cause, 'slower-than-registry')
   // The starved request is repeated once per timeout, and not in a loop.
   assert.ok(requests <= 6, `${requests} requests`)
+})
+
+describe('the only holder, if its first three requests stall', { concurrency: true }, () => {
+  const blob = randomBytes(mib)
+  const stallTimeoutMs = 600
+  for (const [index, [where, isReachable, status, requests]] of (
+    [
+      ['before the headers', false, 200, 4],
+      ['in the body', false, 200, 4],
+      ['before the headers', true, 404, 1],
+    ] as const
+  ).entries())
+    it(`${where}, is ${isReachable ? 'left for a reachable registry' : 'retried in a registry outage'}`, async () => {
+      let seen = 0
+      await using holder = await startHostilePeer(
+        node('holder'),
+        `127.0.11.${10 + index}`,
+        blob,
+        ({ head, response }) => {
+          const isStalled = ++seen <= 3
+          if (isStalled && where === 'before the headers') return
+          head()
+          if (isStalled) response.flushHeaders()
+          else response.end(blob)
+        },
+      )
+      const control = new FastRegistryControl({ isReachable, stallTimeoutMs, isMetered: true })
+      await using puller = await startPlane(node('puller'), { control, limits: { stallTimeoutMs } })
+      puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
+      const answer = await fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
+      assert.deepEqual([answer.status, seen], [status, requests])
+    })
 })
 
 describe('a holder that is slow for a good reason', { concurrency: true }, () => {
@@ -110,7 +155,9 @@ describe('a holder that is slow for a good reason', { concurrency: true }, () =>
         response.end(blob.subarray(sent))
       },
     )
-    await using puller = await startPlane(node('puller'), { control: new FastRegistryControl(true) })
+    await using puller = await startPlane(node('puller'), {
+      control: new FastRegistryControl({ isMetered: true }),
+    })
     puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
     const get = () => fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
     for (const { body } of await Promise.all([get(), get()])) assert.ok(body.equals(blob))

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 import { idOf, megabyte, type NodeOptions, pullingNode } from './pulling-node.ts'
 
 function setUp(options: NodeOptions = {}) {
@@ -49,6 +50,25 @@ describe('a peer with an unreachable registry port', () => {
     const { timeOut, sourceOf } = setUp({ isReachable: false, access: 'absent' })
     for (const name of ['a', 'b', 'c']) timeOut(name)
     assert.match(await sourceOf('layer'), /^d /)
+  })
+
+  it('remains the last source in an air gap until its timeouts have wasted ten seconds', async () => {
+    const { timeOut, judge, state } = setUp({ isReachable: false, access: 'absent', holders: ['a', 'b'] })
+    const isLast = () =>
+      judge.isLastSource({
+        registry: 'registry.test',
+        repository: 'team/app',
+        digest: fakeDigest('layer'),
+        peerId: idOf('a'),
+      })
+    assert.deepEqual([await isLast(), state.reachChecks], [false, 0], 'another holder is healthy')
+    const verdicts = []
+    for (let time = 0; time < 6; time++) {
+      timeOut('b')
+      verdicts.push(await isLast())
+      timeOut('a')
+    }
+    assert.deepEqual([verdicts, state.reachChecks], [[true, true, true, true, true, false], 1])
   })
 
   it('is reported with its error, and the view shows when no peer responds', async () => {
