@@ -8,7 +8,7 @@ import { hashOrigins } from './replica/comparison.ts'
 import { planFetch, takeBatch, wantOf, wantOwnProof } from './replica/plan-fetch.ts'
 import { readInventories } from './replica/read-inventories.ts'
 import { decodeAnswer, type OriginSummary } from './replica/sync-answer.ts'
-import { encodeRequest, type SyncRequest, type Want } from './replica/sync-request.ts'
+import { encodeRequest, type InventoryWant, type SyncRequest } from './replica/sync-request.ts'
 
 const timeoutMs = 10_000
 /**
@@ -76,10 +76,10 @@ export class CatalogSynchroniser {
     })
   }
 
-  async #fetch(mirrored: MirroredRegistry, peer: PeerId, wants: readonly Want[]): Promise<number> {
+  async #fetch(mirrored: MirroredRegistry, peer: PeerId, wants: readonly InventoryWant[]): Promise<number> {
     const request = { kind: 'fetch', registry: mirrored.name, wants } as const
     let installed = 0
-    const again: Want[] = []
+    const again: InventoryWant[] = []
     for (const sent of readInventories(await this.#request(peer, request, maxFetchBytes))) {
       await this.#context.timers.turn()
       if (this.#context.isOver(mirrored)) return installed

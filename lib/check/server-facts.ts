@@ -1,6 +1,6 @@
 import { access } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { ConfigFile } from '../config/config-file.ts'
+import type { LoadedConfig } from '../config/config-file.ts'
 import { readConfigFile } from '../config/config-files.ts'
 import { forEachBounded } from '../core/bounded.ts'
 import type { NodeConfig } from '../core/config.ts'
@@ -17,7 +17,7 @@ const concurrency = 8
  * Reads the configuration in the role of the local node. The data directory shows whether that is a server.
  * @throws StarlingError, StarlingErrors CONFIG_INVALID
  */
-export async function readCheckedConfig(file: string): Promise<ConfigFile> {
+export async function readCheckedConfig(file: string): Promise<LoadedConfig> {
   const read = await readConfigFile(file)
   if (!(await hasServerFolder(read.config.dataDir))) return read
   // A former server's file may now be valid only for an agent.

@@ -11,13 +11,13 @@ const kinds: Readonly<Record<string, 'files' | 'nodes' | 'images'>> = {
   query: 'images',
 }
 
-export interface Candidate {
+export interface CompletionWord {
   readonly word: string
   readonly meaning?: string
 }
 
 export interface Completion {
-  readonly candidates: readonly Candidate[]
+  readonly candidates: readonly CompletionWord[]
   /** Whether the shell should complete file names. */
   readonly files: boolean
 }

@@ -44,7 +44,7 @@ export function parseConfig(
   return parseConfigFile(content, file, options).config
 }
 
-export interface ConfigFile {
+export interface LoadedConfig {
   readonly config: NodeConfig
   /** The effective configuration, with the keys and units of the file. */
   readonly document: EffectiveDocument
@@ -55,7 +55,7 @@ export function parseConfigFile(
   content: string | Uint8Array,
   file: string,
   options: ParseConfigOptions,
-): ConfigFile {
+): LoadedConfig {
   const typed = readYaml(content, file, code)
   const filled = fillVariables(typed, options.variables, file, code)
   throwAll(filled.errors)

@@ -6,7 +6,7 @@ import { type ErrorCode, StarlingError, systemErrorCode } from '../core/errors.t
 import { maxTextSizeBytes } from '../system/decode-text.ts'
 import { readIpv6Interfaces } from '../system/ipv6.ts'
 import { isSmallMachine } from '../system/machine-size.ts'
-import { type ConfigFile, parseConfigFile } from './config-file.ts'
+import { type LoadedConfig, parseConfigFile } from './config-file.ts'
 import type { NodeRole } from './join-config.ts'
 import { emptyRegistries, parseRegistries, type RegistriesPlan } from './registries-file.ts'
 
@@ -64,7 +64,7 @@ export async function readConfig(file: string, role?: NodeRole): Promise<NodeCon
 }
 
 /** Like `readConfig`, with the document that `starling config show` prints. */
-export async function readConfigFile(file: string, role?: NodeRole): Promise<ConfigFile> {
+export async function readConfigFile(file: string, role?: NodeRole): Promise<LoadedConfig> {
   if (file.includes('\0') || file === '') {
     throw new StarlingError('CONFIG_INVALID', 'the path of the file is empty or contains a NUL character')
   }

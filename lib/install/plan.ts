@@ -15,7 +15,7 @@ export interface MachineFacts {
   readonly registriesFile: string | undefined
 }
 
-export interface Role {
+export interface InstallRole {
   readonly role: 'server' | 'agent'
   /** For agents: the server to join and the join token. */
   readonly join?: { readonly server: string; readonly token: string }
@@ -67,7 +67,7 @@ function choose(candidates: readonly number[], taken: ReadonlySet<number>): numb
 const head = '# Written by starling install; yours to change. All keys: starling config schema\n'
 
 /** Plans config.yaml, registries.yaml and the token file. Default settings are omitted. */
-export function planFiles(facts: MachineFacts, { role, join }: Role): PlannedFile[] {
+export function planFiles(facts: MachineFacts, { role, join }: InstallRole): PlannedFile[] {
   const listen = (kind: keyof typeof ports) => {
     const port = choose(ports[kind], facts.takenPorts)
     return port === undefined ? undefined : { listen: `*:${port}` }
@@ -102,7 +102,7 @@ export function planFiles(facts: MachineFacts, { role, join }: Role): PlannedFil
 }
 
 /** Fills in the packaged systemd unit with this host's paths and the node's role. */
-export function planUnit(template: string, { node, main }: Program, role: Role['role']): PlannedFile {
+export function planUnit(template: string, { node, main }: Program, role: InstallRole['role']): PlannedFile {
   const quote = (path: string) =>
     /^[\w./-]+$/.test(path) ? path : `"${path.replace(/[\\"]/g, '\\$&').replaceAll('%', '%%')}"`
   const readme = encodeURI(main.replace(/[^/]+\/[^/]+$/, 'README.md')).replaceAll('%', '%%')

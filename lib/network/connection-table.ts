@@ -1,5 +1,5 @@
 import type { Connection } from '@libp2p/interface'
-import type { PeerConnection } from '../core/cluster.ts'
+import type { ClusterConnection } from '../core/cluster.ts'
 import { describeError } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Logger } from '../core/ports.ts'
@@ -70,7 +70,7 @@ export class ConnectionTable {
   }
 
   /** Lists all connections. A peer can appear more than once. */
-  list(): readonly PeerConnection[] {
+  list(): readonly ClusterConnection[] {
     return [...this.#byPeer].flatMap(([peerId, connections]) =>
       connections.map((connection) => ({
         peerId,

@@ -1,13 +1,13 @@
 import type { Connection, Libp2p } from '@libp2p/interface'
 import type { Multiaddr } from '@multiformats/multiaddr'
-import type { PeerConnection, PeerConnector } from '../core/cluster.ts'
+import type { ClusterConnection, PeerConnector } from '../core/cluster.ts'
 import { StarlingError } from '../core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Logger, Metrics } from '../core/ports.ts'
 import { reachedEvent } from './cluster-transport.ts'
 import { type ConnectionListener, ConnectionTable, peerIdOf } from './connection-table.ts'
-import { within } from './deadline.ts'
+import { withDeadline } from './deadline.ts'
 import { isOwnAddressError, toDialError } from './dial-errors.ts'
 import { closeDuplicates } from './duplicate-connections.ts'
 import { toEndpoint, toMultiaddr } from './multiaddrs.ts'
@@ -61,7 +61,7 @@ export class Connector implements PeerConnector {
     if (known !== undefined) return known.peerId
     try {
       const dial = (signal: AbortSignal) => this.#dial([toMultiaddr(endpoint)], signal, onReached)
-      return peerIdOf(await within(timeoutMs, [], dial))
+      return peerIdOf(await withDeadline(timeoutMs, [], dial))
     } catch (error) {
       if (isOwnAddressError(error)) return this.#self
       throw toDialError(error, formatEndpoint(endpoint))
@@ -69,7 +69,7 @@ export class Connector implements PeerConnector {
   }
 
   async connectPeer(peerId: PeerId, endpoints: readonly Endpoint[], timeoutMs: number): Promise<void> {
-    await within(timeoutMs, [], (signal) => this.#connectionTo(peerId, endpoints, signal))
+    await withDeadline(timeoutMs, [], (signal) => this.#connectionTo(peerId, endpoints, signal))
   }
 
   /** Returns an open connection to a peer, dialing the addresses in the address book if necessary. */
@@ -95,7 +95,7 @@ export class Connector implements PeerConnector {
     )
   }
 
-  connections(): readonly PeerConnection[] {
+  connections(): readonly ClusterConnection[] {
     return this.table.list()
   }
 

@@ -3,7 +3,7 @@
  * released on return. `AbortSignal.timeout` and `AbortSignal.any` keep them longer, which costs tens of megabytes at
  * hundreds of unauthenticated connections per second.
  */
-export async function within<T>(
+export async function withDeadline<T>(
   timeoutMs: number,
   signals: readonly (AbortSignal | undefined)[],
   run: (signal: AbortSignal) => Promise<T>,

@@ -4,7 +4,7 @@ import type { PeerRpc, RpcProtocol } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { ThrottledLog } from '../system/throttled-log.ts'
-import { within } from './deadline.ts'
+import { withDeadline } from './deadline.ts'
 import { readFirstFrame, readStream } from './frame-stream.ts'
 import { encodeEnd, encodeFrame } from './frames.ts'
 import { markActive, markIdle } from './kept-streams.ts'
@@ -109,7 +109,7 @@ export class RpcServer {
   }
 
   #within<T>(timeoutMs: number, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    return within(timeoutMs, [this.#stopping.signal], run)
+    return withDeadline(timeoutMs, [this.#stopping.signal], run)
   }
 
   #refuse(protocol: RpcProtocol, peerId: PeerId, reason: Refusal, error?: unknown): void {

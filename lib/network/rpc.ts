@@ -3,7 +3,7 @@ import { describeError, StarlingError } from '../core/errors.ts'
 import type { PeerRpc, RpcOptions, RpcProtocol } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
-import { within } from './deadline.ts'
+import { withDeadline } from './deadline.ts'
 import { readAllFrames } from './frame-stream.ts'
 import { encodeFrame } from './frames.ts'
 import { StreamPool } from './kept-streams.ts'
@@ -76,7 +76,7 @@ export class Rpc implements PeerRpc {
     const leave = this.#inFlight.enter(peer)
     if (leave === undefined) throw unreachable(peer, 'too many requests are in flight')
     try {
-      const answer = await within(options.timeoutMs, [], (signal) =>
+      const answer = await withDeadline(options.timeoutMs, [], (signal) =>
         this.#exchange(peer, protocol, frame, options, signal),
       )
       this.#metrics.count('starling_rpc_requests_total', { protocol, side: 'client' })

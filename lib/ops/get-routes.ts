@@ -10,7 +10,7 @@ import {
 } from './list-query.ts'
 import { clusterActivity, explain, history, transfers } from './schema/activity.ts'
 import { drain, health, images, peers, ready, registries, request, status, where } from './schema/node.ts'
-import type { JsonSchema, Schema } from './schema/shape.ts'
+import type { JsonSchema, TypedSchema } from './schema/shape.ts'
 import { spread } from './schema/spread.ts'
 
 const maxImageLength = 2048
@@ -48,7 +48,7 @@ interface RouteDetails {
 function route<T>(
   path: string,
   summary: string,
-  schema: Schema<T>,
+  schema: TypedSchema<T>,
   answer: (view: NodeView, asked: RouteRequest) => RouteResponse<T> | Promise<RouteResponse<T>>,
   { parameters = [], otherStatuses = [] }: RouteDetails = {},
 ): GetRoute {

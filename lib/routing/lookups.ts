@@ -5,11 +5,11 @@ import { type CatalogService, isMirrored, type MembershipService, type MirrorSet
 import type { Digest } from '../core/digest.ts'
 import type {
   ListAnswer,
-  ListQuery,
   LookupAnswer,
   LookupMiss,
   LookupQuery,
   RegistryControl,
+  RegistryListQuery,
 } from '../core/lookup.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { canonicalRegistry, type OfferFilter, type Reference } from '../core/reference.ts'
@@ -254,7 +254,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     return repository === undefined || others.length > 0 || pulls.has(registry, repository)
   }
 
-  async function list(query: ListQuery): Promise<ListAnswer> {
+  async function list(query: RegistryListQuery): Promise<ListAnswer> {
     const registry = findRegistry(query.registry, query.repository)
     if (typeof registry !== 'string') return registry
     const isHidden = (name: string) => query.anonymous === true && privates.isPrivate(registry, name)

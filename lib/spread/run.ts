@@ -22,7 +22,7 @@ export type SpreadAnswer =
   /** The node rejected the order for this reason. */
   | { readonly refused: string }
 
-export interface RunOptions extends ConductorOptions {
+export interface SpreadRunOptions extends ConductorOptions {
   readonly terms: Omit<SpreadOrder, 'id' | 'untilMs' | 'items'>
   readonly serverCa: Pick<KeyPair, 'keyPem'>
   /** The target nodes, in order of preference. */
@@ -37,7 +37,7 @@ export interface RunOptions extends ConductorOptions {
 /** Runs one order on the coordinating node: polls the target nodes and passes their reports to the `Conductor`. */
 export class SpreadRun {
   readonly id: string = randomUUID()
-  readonly #options: RunOptions
+  readonly #options: SpreadRunOptions
   readonly #conductor: Conductor
   readonly #startedMs: number
   readonly #stopping = new AbortController()
@@ -47,7 +47,7 @@ export class SpreadRun {
   #watchedMs: number
   #last: SpreadView | undefined
 
-  constructor(options: RunOptions) {
+  constructor(options: SpreadRunOptions) {
     this.#options = options
     this.#conductor = new Conductor(options)
     this.#startedMs = options.clock.wallMs()

@@ -30,7 +30,7 @@ const statusOfReason: Partial<Record<JoinRefusal, number>> = {
   busy: 503,
 }
 
-export interface RoutesOptions {
+export interface SupervisorRoutesOptions {
   readonly api: SupervisorApi
   /** The identity that this server proves to other servers. */
   readonly identity: Identity
@@ -50,7 +50,7 @@ const failure = (code: string, message: string, reason?: string): object => ({
 /**
  * Builds the routes defined in openapi.ts. Clients without a certificate or token can read only the CA certificates.
  */
-export function createSupervisorRoutes(options: RoutesOptions): FastifyInstance {
+export function createSupervisorRoutes(options: SupervisorRoutesOptions): FastifyInstance {
   const { api, identity, log, metrics } = options
   const routeOf = (request: FastifyRequest): (RouteSpec & { id: RouteId }) | undefined => {
     const { method, url } = request.routeOptions

@@ -3,13 +3,19 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
-import { configFile, type MachineFacts, planFiles, planUnit, type Role } from '../../lib/install/plan.ts'
+import {
+  configFile,
+  type InstallRole,
+  type MachineFacts,
+  planFiles,
+  planUnit,
+} from '../../lib/install/plan.ts'
 import { projectDir } from '../support/project.ts'
 
 const plain: MachineFacts = { distribution: 'plain', takenPorts: new Set(), registriesFile: undefined }
-const agent: Role = { role: 'agent', join: { server: 'https://192.0.2.1:9345', token: 'secret' } }
+const agent: InstallRole = { role: 'agent', join: { server: 'https://192.0.2.1:9345', token: 'secret' } }
 
-function planned(facts: Partial<MachineFacts>, role: Role) {
+function planned(facts: Partial<MachineFacts>, role: InstallRole) {
   const files = planFiles({ ...plain, ...facts }, role)
   const text = files.find(({ path }) => path === configFile)?.text ?? ''
   const options = { hostname: 'node-1', folder: '/etc/starling', role: role.role }

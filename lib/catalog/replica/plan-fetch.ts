@@ -2,7 +2,7 @@ import { compareAge, sameBytes } from './checkpoint.ts'
 import { bucketsOf, countOf, type ReplicaState } from './replica-state.ts'
 import { shortBucketHashes } from './set-hash.ts'
 import { type OriginSummary, setHashPrefixBytes } from './sync-answer.ts'
-import { maxWants, type Want } from './sync-request.ts'
+import { type InventoryWant, maxWants } from './sync-request.ts'
 
 /** Target response size of one fetch. A single inventory may exceed it. */
 const batchBytes = 2 ** 20
@@ -47,8 +47,8 @@ export function planFetch(
 }
 
 /** Removes from the front of `queue` as many inventories as fit in one request. */
-export function takeBatch(state: ReplicaState, queue: OriginSummary[]): Want[] {
-  const wants: Want[] = []
+export function takeBatch(state: ReplicaState, queue: OriginSummary[]): InventoryWant[] {
+  const wants: InventoryWant[] = []
   let bytes = 0
   for (let next = queue[0]; next !== undefined && wants.length < maxWants; next = queue[0]) {
     const whole = next.count * elementBytes
@@ -64,7 +64,7 @@ export function takeBatch(state: ReplicaState, queue: OriginSummary[]): Want[] {
 }
 
 /** Builds the request for an origin's newer inventory. Set `whole` after a fetch by buckets has failed. */
-export function wantOf(state: ReplicaState, shortId: string, whole = false): Want {
+export function wantOf(state: ReplicaState, shortId: string, whole = false): InventoryWant {
   const entry = state.origins.byShortId(shortId)
   const known = entry?.checkpoint
   const byBuckets = !whole && known !== undefined && countOf(entry!.sets) >= compareBucketsFrom
@@ -78,7 +78,7 @@ export function wantOf(state: ReplicaState, shortId: string, whole = false): Wan
 }
 
 /** Requests the signed checkpoint that a peer holds of this node, to verify that it is newer or conflicting. */
-export function wantOwnProof(state: ReplicaState): Want {
+export function wantOwnProof(state: ReplicaState): InventoryWant {
   const { shortId, checkpoint } = state.origins.self
   const sequence = Math.max(0, (checkpoint?.sequence ?? 0) - 1)
   return { shortId, epoch: checkpoint?.epoch ?? 0, sequence, buckets: undefined, proofOnly: true }

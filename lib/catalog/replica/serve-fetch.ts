@@ -6,7 +6,7 @@ import type { OriginEntry } from './origin-table.ts'
 import { bucketsOf, type ReplicaState } from './replica-state.ts'
 import { differingBuckets, shortBucketHashes } from './set-hash.ts'
 import { encodeAnswer, maxSyncFrameBytes } from './sync-answer.ts'
-import type { Want } from './sync-request.ts'
+import type { InventoryWant } from './sync-request.ts'
 
 /** Once a response reaches this size, no further inventory is added. */
 const answerBytes = 4 * 2 ** 20
@@ -16,7 +16,7 @@ const frameBytes = maxSyncFrameBytes - 256
  * Generates the frames of a fetch response lazily, so that a slow reader holds only one frame in memory. An inventory
  * that changes between frames is truncated, and the reader fetches it again later.
  */
-export function* serveFetch(state: ReplicaState, wants: readonly Want[]): Generator<Uint8Array> {
+export function* serveFetch(state: ReplicaState, wants: readonly InventoryWant[]): Generator<Uint8Array> {
   let sentBytes = 0
   for (const want of wants) {
     const entry = state.origins.byShortId(want.shortId)

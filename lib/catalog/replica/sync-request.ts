@@ -13,7 +13,7 @@ export const maxWants = 2048
 const shortHashesSizeBytes = bucketCount * 8
 
 /** Requests one inventory. It describes the requester's copy, so that only newer, differing content is sent. */
-export interface Want {
+export interface InventoryWant {
   readonly shortId: string
   /** 0 if the requester has no copy. */
   readonly epoch: number
@@ -38,7 +38,7 @@ export type SyncRequest =
       readonly origins: Uint8Array
       readonly answering: boolean
     }
-  | { readonly kind: 'fetch'; readonly registry: string; readonly wants: readonly Want[] }
+  | { readonly kind: 'fetch'; readonly registry: string; readonly wants: readonly InventoryWant[] }
   | { readonly kind: 'registries'; readonly registries: readonly string[] }
 
 const kinds = { compare: 1, fetch: 2, registries: 3 } as const
@@ -72,7 +72,7 @@ export function decodeRequest(bytes: Uint8Array): SyncRequest | undefined {
   let registry = ''
   let origins: Uint8Array | undefined
   let answering = false
-  const wants: Want[] = []
+  const wants: InventoryWant[] = []
   const registries: string[] = []
   readVersioned(bytes, (field) => {
     if (field.number === 1) kind = field.uint()
@@ -90,7 +90,7 @@ export function decodeRequest(bytes: Uint8Array): SyncRequest | undefined {
   return { kind: 'compare', registry, origins, answering }
 }
 
-function readWant(bytes: Uint8Array): Want {
+function readWant(bytes: Uint8Array): InventoryWant {
   let shortId: string | undefined
   let epoch = 0
   let sequence = 0

@@ -1,7 +1,7 @@
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { checkNode } from '../../check/check.ts'
-import type { ConfigFile } from '../../config/config-file.ts'
+import type { LoadedConfig } from '../../config/config-file.ts'
 import { shownYaml } from '../../config/effective-document.ts'
 import type { RegistriesPlan } from '../../config/registries-file.ts'
 import { readContainerdFiles } from '../../containerd-config/containerd-config.ts'
@@ -26,7 +26,7 @@ const maxHostsFileSizeBytes = 65_536
 export interface BundleSources {
   readonly node: OpsClient
   /** Called by each part, so that a configuration error fails only the parts that need the file. */
-  readonly readConfig: () => Promise<ConfigFile>
+  readonly readConfig: () => Promise<LoadedConfig>
   readonly config: NodeConfig | undefined
   readonly readRegistries: () => Promise<RegistriesPlan>
   readonly containerdConfig: string | undefined

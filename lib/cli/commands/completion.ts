@@ -1,5 +1,5 @@
 import { Argument, type Command } from 'commander'
-import type { Candidate, LiveNames } from '../complete-words.ts'
+import type { CompletionWord, LiveNames } from '../complete-words.ts'
 import { type CliContext, examples } from '../context.ts'
 import { findNode } from '../find-node.ts'
 import { printable } from '../output.ts'
@@ -94,7 +94,7 @@ export function addCompletionCommands(program: Command, context: CliContext): vo
     })
 }
 
-function candidateLine({ word, meaning = '' }: Candidate): string {
+function candidateLine({ word, meaning = '' }: CompletionWord): string {
   const [first = ''] = meaning.split(/[:;.] | \(/)
   const short = first.length > maxMeaningLength ? `${first.slice(0, maxMeaningLength - 1)}…` : first
   return `${printable(word)}${short === '' ? '' : `\t${printable(short)}`}\n`

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { NodeConfig } from '../../core/config.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { FileState } from '../../install/machine.ts'
-import type { PlannedFile, Role } from '../../install/plan.ts'
+import type { InstallRole, PlannedFile } from '../../install/plan.ts'
 import { configureContainerd } from '../containerd-settings.ts'
 import { type CliContext, examples } from '../context.ts'
 import { plannedConfig } from '../planned-config.ts'
@@ -87,7 +87,7 @@ async function readToken(file: string): Promise<string> {
   }
 }
 
-async function run(context: CliContext, role: Role, options: Options): Promise<void> {
+async function run(context: CliContext, role: InstallRole, options: Options): Promise<void> {
   const { configFile, planFiles, planUnit } = await import('../../install/plan.ts')
   const machine = await import('../../install/machine.ts')
   const { dataDir, createRecordedDirectory, readRecord, writeRecorded } = await import(
@@ -218,7 +218,7 @@ async function waitUntilReady(socket: string, startedMs: number): Promise<void> 
 
 async function summarise(
   context: CliContext,
-  { role }: Role,
+  { role }: InstallRole,
   config: NodeConfig,
   dataDir: string,
 ): Promise<void> {

@@ -17,7 +17,7 @@ export interface Want extends FlightKey {
 }
 
 /** The outcome of a request. `upstream`: download from the registry without followers. */
-export type Verdict = Role | 'upstream' | 'requeue'
+export type ClaimVerdict = Role | 'upstream' | 'requeue'
 
 export type ClaimantEvent =
   | ({ readonly type: 'want' } & Want)
@@ -36,7 +36,7 @@ export type ClaimantEffect =
       readonly type: 'verdict'
       readonly request: number
       readonly key: FlightKey
-      readonly verdict: Verdict
+      readonly verdict: ClaimVerdict
       readonly parent: PeerId | undefined
     }
   /** Requests a `seen` event for the local download. */

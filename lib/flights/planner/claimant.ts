@@ -1,7 +1,7 @@
 import type { ParentView, TransferProgress, WaitingRequest } from '../../core/lookup.ts'
 import { progressIntervalMs } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import type { ClaimantEffect, ClaimantEvent, ClaimantView, Verdict, Want } from './claimant-events.ts'
+import type { ClaimantEffect, ClaimantEvent, ClaimantView, ClaimVerdict, Want } from './claimant-events.ts'
 import { DownloadQueue, type QueuedDownload } from './download-queue.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
 import { type FlightMessage, maxNamedPeers, type Progress, type Role } from './messages.ts'
@@ -142,7 +142,7 @@ export class Claimant {
     const key: FlightKey = { registry: want.registry, digest: want.digest }
     const text = keyText(key)
     const role = this.#roles.get(text)
-    const verdict = (what: Verdict, parent?: PeerId): void =>
+    const verdict = (what: ClaimVerdict, parent?: PeerId): void =>
       void effects.push({ type: 'verdict', request: want.request, key, verdict: what, parent })
     const { download } = want
     if (role === undefined) this.#busyMs = nowMs
@@ -257,7 +257,7 @@ export class Claimant {
     const key = { registry, digest }
     const text = keyText(key)
     this.#claims.delete(key)
-    let verdict: Verdict
+    let verdict: ClaimVerdict
     if (role === 'none') verdict = this.#leave(key, undefined, nowMs, effects)
     else if (role === 'defer') verdict = this.#leave(key, download, nowMs, effects)
     else {
@@ -281,7 +281,7 @@ export class Claimant {
     download: QueuedDownload | undefined,
     nowMs: number,
     effects: ClaimantEffect[],
-  ): Verdict {
+  ): ClaimVerdict {
     const verdict =
       download !== undefined && this.#queue.requeue(key, download, nowMs) ? 'requeue' : 'upstream'
     this.#end(key, verdict, effects)

@@ -30,7 +30,7 @@ import {
   object,
   optional,
   record,
-  type Schema,
+  type TypedSchema,
   text,
   time,
 } from './shape.ts'
@@ -136,9 +136,9 @@ const cluster = object<ClusterStatusView>(
   'Cluster',
 )
 
-const resolveTags: Schema<ResolveTags> = { json: { enum: [true, false, 'fresh'] } }
+const resolveTags: TypedSchema<ResolveTags> = { json: { enum: [true, false, 'fresh'] } }
 
-const privateImages: Schema<NonNullable<StatusView['private']>['images']> = {
+const privateImages: TypedSchema<NonNullable<StatusView['private']>['images']> = {
   json: { anyOf: [{ const: 'auto' }, list(text).json] },
 }
 

@@ -7,12 +7,12 @@ import { type HeadDeps, headBlob } from './head-blob.ts'
 import { serveSnapshotter } from './lazy-read.ts'
 import { fromRedirect, type RedirectDeps } from './redirect-blob.ts'
 import { type DownloadDeps, fromOwnDownload } from './serve-partial-blob.ts'
-import type { BlobSource } from './sources.ts'
+import type { BlobResponder } from './sources.ts'
 
 type BlobDeps = HeadDeps & DownloadDeps & StoreDeps & RedirectDeps & PeerDeps
 
 /** In order of preference. The last source always responds, if only with the 404 that sends containerd to the registry. */
-const sources: readonly BlobSource<BlobDeps>[] = [fromOwnDownload, fromStore, fromRedirect, fromPeers]
+const sources: readonly BlobResponder<BlobDeps>[] = [fromOwnDownload, fromStore, fromRedirect, fromPeers]
 
 /** `GET|HEAD /v2/<name>/blobs/<digest>` (OCI distribution specification, "Pulling blobs"). */
 export async function serveBlob(

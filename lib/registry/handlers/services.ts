@@ -12,7 +12,7 @@ import type { TransferLimiter } from '../transfer/plan/transfer-limiter.ts'
 import type { RecentBytes } from '../transfer/recent-bytes.ts'
 import type { TransferBudget } from '../transfer/transfer-budget.ts'
 import type { StartCheck } from '../transfer/transfer-check.ts'
-import type { Suspicion } from '../transfer/transfer-job.ts'
+import type { CorruptionSuspicion } from '../transfer/transfer-job.ts'
 import type { RecentSizes } from './recent-sizes.ts'
 
 /** Services shared by all requests of a worker. */
@@ -23,7 +23,7 @@ export interface RegistryServices {
   readonly integrity: LocalIntegrity | undefined
   /** Starts verification by pieces. If absent, only the complete digest is verified. */
   readonly startCheck?: StartCheck
-  readonly suspect?: (suspicion: Suspicion) => void
+  readonly suspect?: (suspicion: CorruptionSuspicion) => void
   /** Downloads and verifies a complete copy of a blob whose holders disagree. */
   readonly verifiedCopy?: (digest: Digest, signal: AbortSignal) => Promise<LocalBlob | undefined>
   readonly peers: Pick<PeerClient, 'open' | 'namedAddress' | 'slabs' | 'isCrowded'>

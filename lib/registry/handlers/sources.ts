@@ -17,7 +17,7 @@ export interface BlobRequest {
 }
 
 /** Responds to a blob request, or returns false without having sent anything. */
-export type BlobSource<Deps> = (request: BlobRequest, deps: Deps) => Promise<boolean>
+export type BlobResponder<Deps> = (request: BlobRequest, deps: Deps) => Promise<boolean>
 
 /** The path and query of the request to a peer. */
 export function peerPath(

@@ -16,7 +16,7 @@ interface Connection {
  * Drains a server's connections without failing a request, including the first request of a new connection. Node's own
  * `close` destroys connections whose responses are still buffered.
  */
-export class Connections {
+export class ServerConnections {
   readonly #now: () => number
   readonly #open = new Map<Socket, Connection>()
   #handshakes = 0

@@ -12,7 +12,7 @@ import { ClientCheck, type ClientVerdict } from '../../trust/client-check.ts'
 import type { RegistryCredentials, RegistryLimits } from '../limits.ts'
 import { bindAddress } from './bind-address.ts'
 import { closeGracefully } from './close-gracefully.ts'
-import { Connections } from './connections.ts'
+import { ServerConnections } from './connections.ts'
 import { errorBody } from './oci-error.ts'
 
 export type RequestListener = (
@@ -68,7 +68,7 @@ export class RegistryServer {
   readonly #options: RegistryServerOptions
   readonly #clients: ClientCheck
   readonly #servers: (Server | PlainServer)[] = []
-  readonly #connections: Connections
+  readonly #connections: ServerConnections
   #arrivals = 0
   readonly #guard: ConnectionGuard
   #credentials: RegistryCredentials
@@ -78,7 +78,7 @@ export class RegistryServer {
   constructor(options: RegistryServerOptions) {
     this.#options = options
     this.#credentials = options.credentials
-    this.#connections = new Connections(() => options.clock.monotonicMs())
+    this.#connections = new ServerConnections(() => options.clock.monotonicMs())
     this.#guard = new ConnectionGuard({
       bounds: options.limits,
       clock: options.clock,

@@ -8,7 +8,7 @@ import type { LocalBlob } from '../local/local-store.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
 import { TransferAttempt } from '../transfer/transfer-attempt.ts'
 import type { ReceivedPiece } from '../transfer/transfer-check.ts'
-import type { Suspicion } from '../transfer/transfer-job.ts'
+import type { CorruptionSuspicion } from '../transfer/transfer-job.ts'
 import { fetchCopy } from './checked-copy.ts'
 import { KeptCopies } from './kept-copies.ts'
 
@@ -96,7 +96,7 @@ export class Disputes {
     this.#begin(digest, dispute)
   }
 
-  suspect({ digest, path, peers, piece }: Suspicion): void {
+  suspect({ digest, path, peers, piece }: CorruptionSuspicion): void {
     const dispute = this.#open(digest, path)
     for (const peer of peers) {
       const party = partyOf(dispute, peer)

@@ -3,7 +3,7 @@ import type { Digest } from '../../core/digest.ts'
 import type { ParsedManifest } from '../../core/manifest.ts'
 
 /** Content that was checked against its digest. It never gets stale, because a digest names its content. */
-export interface Descriptor {
+export interface VerifiedContent {
   readonly sizeBytes: number
   /** Undefined where it is not a manifest. */
   readonly manifestType: string | undefined
@@ -21,7 +21,7 @@ const maxCachedManifestSizeBytes = 256 * 2 ** 10
 
 /** Sizes and media types for HEAD, and small manifests, because a GET follows each HEAD. Bounded. */
 export class VerifiedCache {
-  readonly #descriptors = new LRUCache<Digest, Descriptor>({ max: maxDescriptors })
+  readonly #descriptors = new LRUCache<Digest, VerifiedContent>({ max: maxDescriptors })
   readonly #claimedSizes = new LRUCache<Digest, number>({ max: maxDescriptors })
   readonly #manifests = new LRUCache<Digest, Manifest>({
     maxSize: maxManifestBytes,
@@ -29,7 +29,7 @@ export class VerifiedCache {
     sizeCalculation: ({ bytes }) => bytes.length + 256,
   })
 
-  descriptor(digest: Digest): Descriptor | undefined {
+  descriptor(digest: Digest): VerifiedContent | undefined {
     return this.#descriptors.get(digest)
   }
 
@@ -49,7 +49,7 @@ export class VerifiedCache {
     return this.#manifests.get(digest)
   }
 
-  putDescriptor(digest: Digest, descriptor: Descriptor): void {
+  putDescriptor(digest: Digest, descriptor: VerifiedContent): void {
     this.#descriptors.set(digest, descriptor)
   }
 

@@ -5,10 +5,10 @@ import type {
   FlightNote,
   HolderRequest,
   ListAnswer,
-  ListQuery,
   LookupAnswer,
   LookupQuery,
   RegistryControl,
+  RegistryListQuery,
   RequestReport,
   TransferProgress,
   TransferVerdict,
@@ -23,7 +23,7 @@ type Question =
   | { readonly ask: 'isLastSource'; readonly id: number; readonly query: HolderRequest }
   | { readonly ask: 'commitEarly'; readonly id: number; readonly query: WaitingRequest }
   | { readonly ask: 'isOffline'; readonly id: number; readonly query: string }
-  | { readonly ask: 'list'; readonly id: number; readonly query: ListQuery }
+  | { readonly ask: 'list'; readonly id: number; readonly query: RegistryListQuery }
   | { readonly ask: 'flight'; readonly id: number; readonly query: FlightNote }
 
 type Notice =

@@ -19,7 +19,7 @@ export interface ReceivedPiece {
   readonly sha256: Uint8Array
 }
 
-export interface WrongBytes {
+export interface FailedCheck {
   /** The offset from which the data must be fetched again. Undefined if corrupt data may already have reached the client. */
   readonly from: number | undefined
   readonly reason: string
@@ -31,7 +31,7 @@ export interface WrongBytes {
 /** The chunks that may be sent to the client, in order, and any corruption found after them. */
 export interface CheckOutcome {
   readonly free: readonly Buffer[]
-  readonly wrong?: WrongBytes
+  readonly wrong?: FailedCheck
 }
 
 /** Verifies a body on its way to the client. Chunks must arrive in order, and are retained without copying. */

@@ -19,7 +19,7 @@ export interface BodySink {
 }
 
 /** A group of peers, one of which may have sent corrupt data. */
-export interface Suspicion {
+export interface CorruptionSuspicion {
   readonly digest: Digest
   /** Path and query of the blob. */
   readonly path: string
@@ -72,7 +72,7 @@ export interface TransferDeps {
   readonly metrics?: Metrics
   readonly startCheck?: StartCheck
   /** Called when data is corrupt but its sender is not proven. */
-  readonly suspect?: (suspicion: Suspicion) => void
+  readonly suspect?: (suspicion: CorruptionSuspicion) => void
   /** Monotonic milliseconds. */
   readonly now: () => number
 }

@@ -2,7 +2,12 @@ import type { BodySpan } from '../../core/byte-range.ts'
 import { BodyReader, type ReceivedChunk } from './body-reader.ts'
 import { type Holder, NoPeersLeftError } from './holders.ts'
 import { TransferAttempt } from './transfer-attempt.ts'
-import { type CheckOutcome, startDigestCheck, type TransferCheck, type WrongBytes } from './transfer-check.ts'
+import {
+  type CheckOutcome,
+  type FailedCheck,
+  startDigestCheck,
+  type TransferCheck,
+} from './transfer-check.ts'
 import type { BodySink, TransferDeps, TransferJob, TransferResult } from './transfer-job.ts'
 
 type Outcome = TransferResult['outcome']
@@ -137,7 +142,7 @@ class Transfer {
   }
 
   /** Reports and excludes the holders that sent corrupt data. @returns the offset at which to continue @throws NoPeersLeftError */
-  #blame({ from, reason, proven, piece }: WrongBytes, next: number): number {
+  #blame({ from, reason, proven, piece }: FailedCheck, next: number): number {
     const { digest, path, parents } = this.#job
     const last = this.#senders.at(-1)
     if (parents !== undefined && last !== undefined) {

@@ -2,7 +2,7 @@ import type { Meter } from './meter.ts'
 import { sourcePolicy } from './policy.ts'
 
 /** The measurements of the source that a pull is waiting for. */
-export interface Evidence {
+export interface RateEvidence {
   /** Everything that this node receives, because its own link may be the bottleneck. */
   readonly meter: Meter
   /** The source has shown at least this rate in another way. */
@@ -29,7 +29,7 @@ const windowGrowth = 1.5
  *
  * @returns the rate in bytes per second from which an alternative satisfies this, which is infinite if none can
  */
-export function requiredRate(evidence: Evidence, costMs: number): number {
+export function requiredRate(evidence: RateEvidence, costMs: number): number {
   const { meter, unseenBytes, sharers, remainingBytes, minWindowMs } = evidence
   // A source that has recovered is not blamed for its past.
   const latest = Math.max(1, evidence.minBytesPerSecond, meter.rate(minWindowMs) ?? 0)

@@ -15,7 +15,7 @@ import { Meter } from './meter.ts'
 import { type PeerRecord, PeerRecords } from './peer-records.ts'
 import { sourcePolicy } from './policy.ts'
 import { RegistryRecords } from './registry-records.ts'
-import { type Evidence, requiredRate } from './required-rate.ts'
+import { type RateEvidence, requiredRate } from './required-rate.ts'
 
 /** The circumstances of a running transfer. */
 export interface Situation {
@@ -191,7 +191,7 @@ export class Sources {
     { progress, parent, timeoutMs }: Situation,
     record: PeerRecord,
     nowMs: number,
-  ): Evidence | undefined {
+  ): RateEvidence | undefined {
     if (parent?.bottleneck === 'elsewhere') return undefined
     const running = [...this.#running.values()].filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
     const remainingBytes = running.reduce((sum, one) => sum + one.remainingBytes, 0)
@@ -249,7 +249,7 @@ export class Sources {
   /** A fallback cannot be undone, so it needs a fresh probe. Only without anonymous access does an older rate suffice. */
   #registryVerdict(
     situation: Situation,
-    evidence: Evidence,
+    evidence: RateEvidence,
     required: number,
     nowMs: number,
   ): Verdict | undefined {
@@ -292,7 +292,7 @@ export class Sources {
 
   #unprobedVerdict(
     { progress, parent, holders }: Situation,
-    evidence: Evidence,
+    evidence: RateEvidence,
     required: number,
     nowMs: number,
   ): Verdict | undefined {

@@ -5,7 +5,7 @@ import { type Digest, isDigest } from '../../core/digest.ts'
 import { systemErrorCode } from '../../core/errors.ts'
 import { blobsFolder } from './layout.ts'
 
-export interface FolderWatchListener {
+export interface LayoutFolderListener {
   /** The layout changed. `written` is set if a blob file was modified in place. */
   changed(written: Digest | undefined): void
   /** Watching failed. Periodic audits still detect changes. */
@@ -18,14 +18,14 @@ const layoutNames: ReadonlySet<string> = new Set(['oci-layout', 'index.json', 'b
  * Watches an image layout and its blob directories. Call `attach` again whenever a directory may have been created or
  * replaced.
  */
-export class FolderWatch {
+export class LayoutFolderWatch {
   readonly #folders: readonly string[]
   readonly #blobs: string
-  readonly #listener: FolderWatchListener
+  readonly #listener: LayoutFolderListener
   readonly #watchers = new Map<string, { readonly watcher: FSWatcher; readonly inode: number }>()
   #closed = false
 
-  constructor(path: string, listener: FolderWatchListener) {
+  constructor(path: string, listener: LayoutFolderListener) {
     this.#blobs = blobsFolder(path)
     this.#folders = [path, join(path, 'blobs'), this.#blobs]
     this.#listener = listener

@@ -5,7 +5,7 @@ import { describeError, StarlingError, systemErrorCode } from '../../core/errors
 import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import type { StoreView } from '../../core/store-view.ts'
 import { differenceOf } from './difference.ts'
-import { FolderWatch } from './folder-watch.ts'
+import { LayoutFolderWatch } from './folder-watch.ts'
 import { indexStamp, readIndex, readLayoutVersion } from './layout.ts'
 import { emptyScan, type Scan, scanBlobs } from './scan.ts'
 
@@ -45,7 +45,7 @@ export class LayoutWatch {
   async run(signal: AbortSignal): Promise<void> {
     const { path, log } = this.#options
     await readLayoutVersion(path)
-    const watch = new FolderWatch(path, {
+    const watch = new LayoutFolderWatch(path, {
       changed: (written) => this.#onEvent(written),
       failed: (problem) =>
         log.warn({ problem }, 'cannot watch the image layout; relying on periodic rescans'),
