@@ -1,3 +1,4 @@
+import { evictOldest } from '../core/bounded.ts'
 import type { RequestReport } from '../core/lookup.ts'
 import type { Clock } from '../core/ports.ts'
 import { isRoutineMiss } from '../core/request-reason.ts'
@@ -112,11 +113,10 @@ export class PullEvents {
       if ([...this.#running.values()].includes(known)) this.#overtaken.add(known)
       else this.#finish(known)
     }
-    const [oldest] = this.#pulls.keys()
-    if (this.#pulls.size >= maxPulls && oldest !== undefined) this.#pulls.delete(oldest)
     const pull = { repository: name, tag, lastMs, bytes: 0, missed: 0, hasFault: false, tagReason: undefined }
     const made: Pull = { ...pull, broken: new Map(), from: new Set() }
     this.#pulls.set(name, made)
+    evictOldest(this.#pulls, maxPulls)
     return made
   }
 

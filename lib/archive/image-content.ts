@@ -1,6 +1,7 @@
 import type { Digest } from '../core/digest.ts'
 import { isIndexMediaType, treeBounds } from '../core/image-tree.ts'
 import type { ImageIntake, ImageTarget, Labels } from '../core/image-writer.ts'
+import { isObject } from '../core/is-object.ts'
 import { isManifestMediaType, maxManifestSizeBytes } from '../core/media-types.ts'
 import { matches, type Platform, readPlatform } from '../core/platform.ts'
 import {
@@ -130,10 +131,9 @@ async function readDocument(node: Descriptor, source: Source): Promise<Record<st
   const bytes = await source.readSmall(node.digest)
   if (bytes === undefined) throw new Error(`the referenced manifest ${node.digest} is missing`)
   const document = parseJson(bytes)
-  const isDocument = typeof document === 'object' && document !== null && !Array.isArray(document)
-  if (!isDocument || !(isManifestMediaType(node.mediaType) || isIndexMediaType(node.mediaType)))
+  if (!isObject(document) || !(isManifestMediaType(node.mediaType) || isIndexMediaType(node.mediaType)))
     throw new Error(`${node.digest} is not a valid manifest`)
-  return document as Record<string, unknown>
+  return document
 }
 
 function descriptors(value: unknown, of: Digest): Descriptor[] {

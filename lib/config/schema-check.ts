@@ -1,5 +1,6 @@
 import { Ajv2020, type ErrorObject } from 'ajv/dist/2020.js'
 import { type ErrorCode, StarlingError } from '../core/errors.ts'
+import { isObject } from '../core/is-object.ts'
 import { parseDurationMs } from '../core/units.ts'
 import { textFormats } from './formats.ts'
 import { describeSchemaError, type SchemaProblem } from './schema-error.ts'
@@ -84,10 +85,6 @@ function neededFor(schema: Schema, value: unknown): Schema {
     Object.hasOwn(value, key) ? neededFor(part as Schema, value[key]) : true,
   ])
   return { ...schema, properties: Object.fromEntries(parts) }
-}
-
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 function located(problem: SchemaProblem, source: YamlSource, file: string, code: ErrorCode): StarlingError {

@@ -1,4 +1,5 @@
 import { type Alias, isAlias, isMap, isNode, isScalar, isSeq, type Node, type Pair, type Scalar } from 'yaml'
+import { isObject } from '../core/is-object.ts'
 import { oddCharacter } from '../system/lookalikes.ts'
 import { starProblem } from './yaml-problem.ts'
 
@@ -233,8 +234,4 @@ export function isSection(pointer: string): boolean {
 
 function isMerge({ key }: Pair): boolean {
   return isScalar(key) && key.source === '<<' && key.type === 'PLAIN'
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

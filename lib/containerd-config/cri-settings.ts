@@ -1,3 +1,5 @@
+import { isObject } from '../core/is-object.ts'
+
 /**
  * Computes the effective CRI image settings from containerd's configuration files. The result depends on containerd's
  * version and on each file's `version` (containerd's `LoadConfig` and plugin migrations). Tests compare this model with
@@ -6,10 +8,7 @@
 
 export type Table = Readonly<Record<string, unknown>>
 
-const isTable = (value: unknown): value is Table =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
-
-export const table = (value: unknown): Table => (isTable(value) ? value : {})
+export const table = (value: unknown): Table => (isObject(value) ? value : {})
 
 /** One parsed file. */
 export interface ConfigFile {
@@ -60,7 +59,7 @@ export const criPlugins = {
 function deepMerge(to: Table, from: Table): Table {
   const merged: Record<string, unknown> = { ...to }
   for (const [key, value] of Object.entries(from)) {
-    const both = isTable(value) && isTable(merged[key])
+    const both = isObject(value) && isObject(merged[key])
     merged[key] = both ? deepMerge(table(merged[key]), value) : value
   }
   return merged

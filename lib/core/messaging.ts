@@ -17,6 +17,22 @@ export interface DatagramTransport {
   available(): boolean
 }
 
+/** Wraps a transport, so that `observe` sees the sender of each datagram before the listener does. */
+export function observeSenders(
+  datagrams: DatagramTransport,
+  observe: (from: PeerId, replyTo: Endpoint) => void,
+): DatagramTransport {
+  return {
+    send: (to, body) => datagrams.send(to, body),
+    available: () => datagrams.available(),
+    onDatagram: (listener) =>
+      datagrams.onDatagram((from, body, replyTo) => {
+        observe(from, replyTo)
+        listener(from, body, replyTo)
+      }),
+  }
+}
+
 /** The protocols of `PeerRpc`, one libp2p protocol each. */
 export const rpcProtocols = {
   membership: '/starling/membership/1',

@@ -37,6 +37,14 @@ export function publicKeyFromPeerId(peerId: string): Uint8Array {
   return bytes.subarray(prefix.length)
 }
 
+export function isPeerId(text: string): text is PeerId {
+  try {
+    return publicKeyFromPeerId(text).length > 0
+  } catch {
+    return false
+  }
+}
+
 /** The first 8 bytes of the SHA-256 of the public key, as hex: names a node in compact rumours. */
 export function shortIdOf(publicKey: Uint8Array): string {
   return hash('sha256', publicKey, 'hex').slice(0, 2 * shortIdSizeBytes)

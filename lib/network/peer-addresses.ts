@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { PeerConnector } from '../core/cluster.ts'
-import type { DatagramTransport } from '../core/messaging.ts'
+import { type DatagramTransport, observeSenders } from '../core/messaging.ts'
 import type { Endpoint, MemberRecord } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { endpointsToTry } from '../core/reach.ts'
@@ -67,15 +67,9 @@ export class PeerAddresses {
     datagrams: DatagramTransport,
     recordOf: (peerId: PeerId) => MemberRecord | undefined,
   ): DatagramTransport {
-    return {
-      send: (to, body) => datagrams.send(to, body),
-      available: () => datagrams.available(),
-      onDatagram: (listener) =>
-        datagrams.onDatagram((from, body, replyTo) => {
-          if ((recordOf(from)?.p2p.length ?? 0) > 1) this.#recordSource(from, replyTo.host)
-          listener(from, body, replyTo)
-        }),
-    }
+    return observeSenders(datagrams, (from, replyTo) => {
+      if ((recordOf(from)?.p2p.length ?? 0) > 1) this.#recordSource(from, replyTo.host)
+    })
   }
 
   /** Learns peer addresses from open connections. Returns a function that unsubscribes. */

@@ -1,5 +1,5 @@
 import { createLru } from '../core/lru.ts'
-import type { DatagramTransport } from '../core/messaging.ts'
+import { type DatagramTransport, observeSenders } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
 
@@ -16,15 +16,7 @@ export class LastSeen {
 
   /** Wraps a transport to record the sender of each datagram. */
   listenTo(datagrams: DatagramTransport): DatagramTransport {
-    return {
-      send: (to, body) => datagrams.send(to, body),
-      available: () => datagrams.available(),
-      onDatagram: (listener) =>
-        datagrams.onDatagram((from, body, replyTo) => {
-          this.heard(from)
-          listener(from, body, replyTo)
-        }),
-    }
+    return observeSenders(datagrams, (from) => this.heard(from))
   }
 
   heard(peerId: PeerId): void {

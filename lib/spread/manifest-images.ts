@@ -1,3 +1,4 @@
+import { isObject } from '../core/is-object.ts'
 import { tryParseReference } from '../core/reference.ts'
 import { oddCharacter } from '../system/lookalikes.ts'
 import type { ManifestDocument } from './manifest-files.ts'
@@ -77,7 +78,7 @@ class ImageScanner {
   scan(value: unknown, field: string, isFreeForm: boolean): void {
     if (typeof value === 'string') this.#searchText(value, field)
     else if (Array.isArray(value)) for (const item of value) this.scan(item, field, isFreeForm)
-    else if (isFields(value) && !ignoredKinds.has(value.kind)) this.#scanFields(value, field, isFreeForm)
+    else if (isObject(value) && !ignoredKinds.has(value.kind)) this.#scanFields(value, field, isFreeForm)
   }
 
   #scanFields(fields: Fields, parent: string, isFreeForm: boolean): void {
@@ -92,7 +93,7 @@ class ImageScanner {
 
   #readImageField(owner: Fields, parent: string): void {
     const splitReason = 'the name and the tag are in separate fields'
-    const { reference, registry, repository, tag }: Fields = isFields(owner.image)
+    const { reference, registry, repository, tag }: Fields = isObject(owner.image)
       ? owner.image
       : { reference: owner.image }
     if (typeof repository === 'string') {
@@ -129,15 +130,11 @@ function hasVersion(text: string): boolean {
 }
 
 function describeSource({ file, line, value: { kind, metadata } }: ManifestDocument): string {
-  return `${file}:${line} ${joinTexts([kind, isFields(metadata) ? metadata.name : undefined], '/')}`.trimEnd()
+  return `${file}:${line} ${joinTexts([kind, isObject(metadata) ? metadata.name : undefined], '/')}`.trimEnd()
 }
 
 function joinTexts(parts: readonly unknown[], separator: string): string {
   return parts
     .flatMap((part) => (typeof part === 'string' && part !== '' ? part.slice(0, maxShownLength) : []))
     .join(separator)
-}
-
-function isFields(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

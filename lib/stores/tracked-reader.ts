@@ -1,6 +1,6 @@
 import type { BlobHandle, BlobReader, GrowingBlob } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
-import { StarlingError } from '../core/errors.ts'
+import { StarlingError, systemErrorCode } from '../core/errors.ts'
 
 interface Closable {
   close(): Promise<void>
@@ -45,4 +45,9 @@ export function trackHandles(reader: BlobReader): BlobReader {
 
 export function closedError(): StarlingError {
   return new StarlingError('STORE_UNAVAILABLE', 'cannot open a blob because the reader is closed')
+}
+
+export function unreadable(digest: Digest, error: unknown): StarlingError {
+  const reason = systemErrorCode(error) ?? String(error)
+  return new StarlingError('STORE_UNAVAILABLE', `blob ${digest} cannot be read: ${reason}`, { cause: error })
 }

@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto'
-import { isSelfSigned, readCertificates } from './certificate-chain.ts'
+import { isIssuedBy, isSelfSigned, readCertificates } from './certificate-chain.ts'
 import { rootHashOf } from './join-token.ts'
 
 /**
@@ -37,13 +37,5 @@ function certificatesIn(bundlePem: string): readonly X509Certificate[] {
     return readCertificates(bundlePem)
   } catch {
     return []
-  }
-}
-
-function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
-  try {
-    return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)
-  } catch {
-    return false
   }
 }

@@ -1,7 +1,7 @@
 import { createPrivateKey, sign, verify, X509Certificate } from 'node:crypto'
 import type { KeyPair, Revocation } from '../core/credentials.ts'
 import { StarlingError } from '../core/errors.ts'
-import { type PeerId, publicKeyFromPeerId } from '../core/peer-id.ts'
+import { isPeerId } from '../core/peer-id.ts'
 import { peerIdsNamedBy } from './attestation.ts'
 import { readCertificates } from './certificate-chain.ts'
 import { bearerNameOf, isNameOf } from './common-name.ts'
@@ -142,14 +142,6 @@ function isEntry(value: unknown): value is SignedRevocation {
     Number.isSafeInteger(revokedMs) &&
     typeof peerId === 'string'
   )
-}
-
-function isPeerId(value: string): value is PeerId {
-  try {
-    return publicKeyFromPeerId(value).length > 0
-  } catch {
-    return false
-  }
 }
 
 /** The subject of a certificate, as needed for revocation checks. */

@@ -1,4 +1,5 @@
 import { parse, TomlError } from 'smol-toml'
+import { isObject } from '../../core/is-object.ts'
 import type { Capability, ClientFiles, HostEntry } from './host-entry.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
@@ -127,7 +128,7 @@ function headersOf(value: unknown): Record<string, string | readonly string[]> {
 }
 
 function tableOf(value: unknown, what: string): Table {
-  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as Table
+  if (isObject(value)) return value
   throw new InvalidHostsError(`${what} is not a table`)
 }
 

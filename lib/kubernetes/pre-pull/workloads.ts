@@ -1,3 +1,5 @@
+import { isObject } from '../../core/is-object.ts'
+
 /** Finds the pod specifications in parsed Kubernetes objects. The objects come from users and have not been validated. */
 
 export type Fields = Readonly<Record<string, unknown>>
@@ -16,14 +18,11 @@ export interface WorkloadImage {
   readonly isVolume: boolean
 }
 
-const isFields = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
-
 /** Returns the value if it is a mapping, and an empty mapping otherwise. */
-export const fieldsOf = (value: unknown): Fields => (isFields(value) ? value : {})
+export const fieldsOf = (value: unknown): Fields => (isObject(value) ? value : {})
 
 /** Returns the mappings in a list, and an empty list for any other value. */
-export const itemsOf = (value: unknown): Fields[] => (Array.isArray(value) ? value.filter(isFields) : [])
+export const itemsOf = (value: unknown): Fields[] => (Array.isArray(value) ? value.filter(isObject) : [])
 
 const textOf = (value: unknown) => (typeof value === 'string' && value !== '' ? value : undefined)
 
@@ -39,7 +38,7 @@ export function findWorkloads(object: Fields): Workload[] {
 }
 
 function findPodSpecs(value: unknown): Fields[] {
-  if (isFields(value) && Array.isArray(value.containers)) return [value]
+  if (isObject(value) && Array.isArray(value.containers)) return [value]
   return typeof value === 'object' && value !== null ? Object.values(value).flatMap(findPodSpecs) : []
 }
 

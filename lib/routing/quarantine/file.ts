@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { isDigest } from '../../core/digest.ts'
-import { publicKeyFromPeerId } from '../../core/peer-id.ts'
+import { isPeerId } from '../../core/peer-id.ts'
 import type { Logger } from '../../core/ports.ts'
 import { StateFile } from '../../system/state-file.ts'
 import { evidences } from './evidence.ts'
@@ -24,14 +24,6 @@ export function quarantineFile(dataDir: string, log: Logger): StateFile<readonly
     },
   }
   return new StateFile(join(dataDir, 'quarantine'), format, log)
-}
-
-function isPeerId(text: string): boolean {
-  try {
-    return publicKeyFromPeerId(text).length > 0
-  } catch {
-    return false
-  }
 }
 
 function isRecord(value: unknown): value is QuarantineRecord {

@@ -2,8 +2,8 @@ import { type BigIntStats, constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import type { BlobHandle, BlobReader, BlobSource, GrowingBlob } from '../../core/content-store.ts'
 import { type Digest, parseDigest } from '../../core/digest.ts'
-import { StarlingError, systemErrorCode } from '../../core/errors.ts'
-import { closedError, trackHandles } from '../tracked-reader.ts'
+import { systemErrorCode } from '../../core/errors.ts'
+import { closedError, trackHandles, unreadable } from '../tracked-reader.ts'
 import { blobPath, folderProblem } from './content-folder.ts'
 import type { GrpcBlobs } from './grpc-blobs.ts'
 import { IngestFolder } from './ingest-folder.ts'
@@ -110,9 +110,4 @@ async function fileBlob(file: FileHandle, digest: Digest): Promise<BlobHandle | 
  */
 function isWrittenAfterCommit({ mtimeNs, ctimeNs }: BigIntStats): boolean {
   return mtimeNs === ctimeNs && mtimeNs % 1_000_000_000n !== 0n
-}
-
-function unreadable(digest: Digest, error: unknown): StarlingError {
-  const reason = systemErrorCode(error) ?? String(error)
-  return new StarlingError('STORE_UNAVAILABLE', `blob ${digest} cannot be read: ${reason}`, { cause: error })
 }

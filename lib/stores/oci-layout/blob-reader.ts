@@ -2,8 +2,8 @@ import type { BigIntStats } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import type { BlobHandle, BlobReader, BlobSource } from '../../core/content-store.ts'
 import { type Digest, parseDigest } from '../../core/digest.ts'
-import { StarlingError, systemErrorCode } from '../../core/errors.ts'
-import { trackHandles } from '../tracked-reader.ts'
+import { systemErrorCode } from '../../core/errors.ts'
+import { trackHandles, unreadable } from '../tracked-reader.ts'
 import { blobPath, openFlags } from './layout.ts'
 
 /** Reads blobs directly from the files of an OCI image layout. */
@@ -65,9 +65,4 @@ class FileBlob implements BlobHandle {
   async close(): Promise<void> {
     await this.#file.close()
   }
-}
-
-function unreadable(digest: Digest, error: unknown): StarlingError {
-  const reason = systemErrorCode(error) ?? String(error)
-  return new StarlingError('STORE_UNAVAILABLE', `blob ${digest} cannot be read: ${reason}`, { cause: error })
 }

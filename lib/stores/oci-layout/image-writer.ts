@@ -11,8 +11,9 @@ import type {
   StoredBlob,
 } from '../../core/image-writer.ts'
 import { maxManifestSizeBytes } from '../../core/media-types.ts'
+import { syncFolder } from '../../system/replace-file.ts'
 import { blobPath, blobsFolder, layoutNamespace, nameOf } from './layout.ts'
-import { asStoreError, LayoutWriter, syncFolder, writeAll } from './writer.ts'
+import { asStoreError, LayoutWriter, writeAll } from './writer.ts'
 
 const stagePrefix = 'import-'
 

@@ -5,6 +5,7 @@ import { type Digest, digestHex, isDigest, parseDigest } from '../../core/digest
 import { StarlingError, systemErrorCode } from '../../core/errors.ts'
 import { mediaTypes } from '../../core/media-types.ts'
 import { parseReference } from '../../core/reference.ts'
+import { syncFolder } from '../../system/replace-file.ts'
 import { SerialQueue } from '../../system/serial-queue.ts'
 import { blobPath, blobsFolder, nameAnnotations, nameOf } from './layout.ts'
 
@@ -204,11 +205,6 @@ export async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<v
     const { bytesWritten } = await handle.write(bytes, written)
     written += bytesWritten
   }
-}
-
-export async function syncFolder(folder: string): Promise<void> {
-  await using handle = await open(folder, 'r')
-  await handle.sync()
 }
 
 async function exists(file: string): Promise<boolean> {
