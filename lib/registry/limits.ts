@@ -36,7 +36,10 @@ export interface RegistryLimits extends ConnectionBounds, RegistryTuning {
   readonly lookupTimeoutMs: number
   /** The timeout for any progress in a shared download, including its first byte. */
   readonly flightCeilingMs: number
-  /** A follower sends its response headers after this time, because containerd 2.3 waits only 30 s for them. */
+  /**
+   * Containerd 2.3 waits only 30 s for response headers. After this time, a follower sends them without data, and a
+   * request on a congested link falls back.
+   */
   readonly headersAfterMs: number
   /** The timeout for one read or open of the local store. */
   readonly storeTimeoutMs: number

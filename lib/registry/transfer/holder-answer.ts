@@ -173,8 +173,10 @@ export class HolderAnswer {
     const verdict = await control.progressed({ ...name, ...place, ...this.#takeMeasurements(), canFallBack })
     if (this.#isEnded) return
     if (verdict.action === 'leave') this.#abandon(new HolderFailure('failed', 'slow', verdict.reason))
-    else if (verdict.action !== 'switch') this.#isFlowing = verdict.isFlowing
-    else if (this.#holders.prefer(verdict.to, this.holder)) {
+    else if (verdict.action !== 'switch') {
+      this.#isFlowing = verdict.isFlowing
+      this.attempt.sawFlow ||= verdict.isFlowing
+    } else if (this.#holders.prefer(verdict.to, this.holder)) {
       metrics?.count('starling_hedges_total', { outcome: 'sent' })
       this.#abandon(new HolderFailure('slow', 'slow', 'another holder is faster'))
     }

@@ -5,6 +5,8 @@ export class TransferAttempt {
   readonly peer: CandidatePeer
   /** Supplies the measurements that no progress report has included. */
   rest: (() => NonNullable<TransferReport['rest']>) | undefined
+  /** The peer has sent data to some request of this node during the attempt. */
+  sawFlow = false
   readonly #control: TransferControl
   readonly #now: () => number
   readonly #startedMs: number

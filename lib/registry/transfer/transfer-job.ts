@@ -64,7 +64,7 @@ export interface TransferJob extends Pick<HoldersOptions, 'candidates' | 'refres
 export interface TransferDeps {
   readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs' | 'isCrowded'>>
   readonly control: TransferControl
-  readonly limits: { readonly stallTimeoutMs: number; readonly openBudgetMs: number }
+  readonly limits: Readonly<Record<'stallTimeoutMs' | 'openBudgetMs' | 'headersAfterMs', number>>
   /** Memory for ranges ahead, shared by all transfers. */
   readonly budget?: TransferBudget
   /** Download limits. Unlimited if absent. */

@@ -52,10 +52,15 @@ class Transfer {
   }
 
   async run(): Promise<TransferResult> {
-    // Give up in time for the client to try the registry.
-    const { openBudgetMs, stallTimeoutMs } = this.#deps.limits
+    // Give up in time for the client to try the registry. That would not help if other transfers fill the link.
+    const { openBudgetMs, stallTimeoutMs, headersAfterMs } = this.#deps.limits
     const budgetMs = this.#job.parents?.timeoutMs ?? Math.max(openBudgetMs, stallTimeoutMs)
-    const late = setTimeout(() => this.#begun || this.#stop.abort(), budgetMs)
+    const giveUp = () => this.#begun || this.#stop.abort()
+    let late = setTimeout(() => {
+      const isCongested = this.#reader.attempts.some(({ sawFlow }) => sawFlow)
+      if (isCongested && budgetMs < headersAfterMs) late = setTimeout(giveUp, headersAfterMs - budgetMs)
+      else giveUp()
+    }, budgetMs)
     let outcome: Outcome | 'again' = 'again'
     while (outcome === 'again') outcome = await this.#try()
     clearTimeout(late)

@@ -136,32 +136,35 @@ describe('a holder that is slow for a good reason', { concurrency: true }, () =>
     })
   }
 
-  it('is retried when one connection starves while another keeps flowing', async () => {
-    const blob = randomBytes(mib)
-    let requests = 0
-    await using holder = await startHostilePeer(
-      node('holder'),
-      '127.0.11.2',
-      blob,
-      async ({ head, response }) => {
-        const number = ++requests
-        if (number === 2) return
-        head()
-        let sent = 0
-        for (; number === 1 && requests < 3 && sent < 100; sent++) {
-          response.write(blob.subarray(sent, sent + 1))
-          await delay(50)
-        }
-        response.end(blob.subarray(sent))
-      },
-    )
-    await using puller = await startPlane(node('puller'), {
-      control: new FastRegistryControl({ isMetered: true }),
+  for (const [how, limits] of [
+    ['is retried when one connection starves while another keeps flowing', {}],
+    ['gets more time for its first byte while another connection keeps flowing', { openBudgetMs: 1000 }],
+  ] as const)
+    it(how, async () => {
+      const blob = randomBytes(mib)
+      let requests = 0
+      await using holder = await startHostilePeer(
+        node('holder'),
+        '127.0.11.2',
+        blob,
+        async ({ head, response }) => {
+          const number = ++requests
+          if (number === 2) return
+          head()
+          let sent = 0
+          for (; number === 1 && requests < 3 && sent < 100; sent++) {
+            response.write(blob.subarray(sent, sent + 1))
+            await delay(50)
+          }
+          response.end(blob.subarray(sent))
+        },
+      )
+      const control = new FastRegistryControl({ isMetered: true })
+      await using puller = await startPlane(node('puller'), { control, limits })
+      puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
+      const get = () => fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
+      for (const { body } of await Promise.all([get(), get()])) assert.ok(body.equals(blob))
     })
-    puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
-    const get = () => fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
-    for (const { body } of await Promise.all([get(), get()])) assert.ok(body.equals(blob))
-  })
 
   it('reports how many peers are downloading from it', async () => {
     await using holder = await startPlane(node('holder'))
