@@ -8,6 +8,7 @@ import { type Endpoint, needsIpv6Only, type RegistryEndpoint } from '../../core/
 import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import { ConnectionGuard } from '../../system/connection-guard.ts'
 import { createServer as createPlainServer } from '../../system/http.ts'
+import { ecdhCurve } from '../../system/tls-groups.ts'
 import { ClientCheck, type ClientVerdict } from '../../trust/client-check.ts'
 import type { RegistryCredentials, RegistryLimits } from '../limits.ts'
 import { bindAddress } from './bind-address.ts'
@@ -277,6 +278,7 @@ function secureContextOf(credentials: RegistryCredentials) {
     cert: credentials.serving.certPem,
     key: credentials.serving.keyPem,
     ticketKeys: Buffer.from(credentials.ticketKeys),
+    ecdhCurve,
     minVersion: 'TLSv1.2',
     sessionIdContext: 'starling-registry',
   } as const

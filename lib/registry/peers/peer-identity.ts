@@ -4,6 +4,7 @@ import { type ConnectionOptions, createSecureContext, type SecureContext } from 
 import { LRUCache } from 'lru-cache'
 import type { CandidatePeer } from '../../core/lookup.ts'
 import type { Clock } from '../../core/ports.ts'
+import { ecdhCurve } from '../../system/tls-groups.ts'
 import { kubeletOfServing } from '../../trust/kubelet-names.ts'
 import type { RegistryCredentials } from '../limits.ts'
 import type { PeerConnection } from './peer-connection.ts'
@@ -48,6 +49,7 @@ export class PeerIdentity {
       ca: serverCaPem,
       cert: client.certPem,
       key: client.keyPem,
+      ecdhCurve,
       minVersion: 'TLSv1.3',
     })
     return {

@@ -309,3 +309,16 @@ test('disconnects a client that pipelines too many requests, and keeps serving',
   await raw(server.endpoint, options, get('/v2/').repeat(500))
   assert.equal((await fetchFrom(server.endpoint, node('client'), '/v2/')).status, 200)
 })
+
+test('accepts the key share that a client sends first, and still serves clients with only NIST curves', async () => {
+  for (const [ecdhCurve, name] of [
+    ['X25519:P-256:P-384:P-521', 'X25519'],
+    ['P-256:P-384', 'prime256v1'],
+    ['P-384', 'secp384r1'],
+  ] as const) {
+    const socket = connect({ ...clientTls(node('client')), ...server.endpoint, ecdhCurve })
+    await once(socket, 'secureConnect')
+    assert.equal((socket.getEphemeralKeyInfo() as { name: string }).name, name)
+    socket.destroy()
+  }
+})
