@@ -8,7 +8,7 @@ import {
   bindError,
   connectProblem,
   probeRegistry,
-  type RegistryProbe,
+  type RegistryProbeResult,
   type RegistryTarget,
 } from './probes.ts'
 import type { PeerFacts, PortFacts, UdpFacts } from './verdicts.ts'
@@ -108,7 +108,7 @@ async function p2pProblemOf(places: readonly Endpoint[]): Promise<string | undef
 async function askRegistry(
   targets: readonly RegistryTarget[],
   { serverCaPem: ca, client }: CredentialSet,
-): Promise<RegistryProbe> {
+): Promise<RegistryProbeResult> {
   const problems: string[] = []
   for (const target of targets) {
     const answer = await probeRegistry(target, { ca, cert: client.certPem, key: client.keyPem })

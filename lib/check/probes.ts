@@ -42,7 +42,7 @@ export interface RegistryTarget extends Endpoint {
   readonly name: string
 }
 
-export interface RegistryProbe {
+export interface RegistryProbeResult {
   readonly problem: string | undefined
   /** The peer's clock minus the local one, accurate to a second. */
   readonly skewMs: number | undefined
@@ -54,7 +54,7 @@ export interface RegistryProbe {
 export async function probeRegistry(
   target: RegistryTarget,
   tls: { readonly ca: string; readonly cert: string; readonly key: string },
-): Promise<RegistryProbe> {
+): Promise<RegistryProbeResult> {
   const { host, port, name } = target
   const address = formatEndpoint({ host, port })
   try {

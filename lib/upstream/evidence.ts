@@ -10,7 +10,7 @@ const maxEntries = 8_192
 const maxRegistries = 1_024
 
 /** A registry's latest response to an anonymous request for a repository. */
-export interface Verdict {
+export interface AccessVerdict {
   readonly isPublic: boolean
   /** Wall clock time of the response. */
   readonly atMs: number
@@ -23,7 +23,7 @@ type Document = Readonly<Record<string, unknown>>
 /** The persistent facts on which `private: auto` bases its decisions. */
 export class Evidence {
   readonly #reached = new Set<string>()
-  readonly #verdicts = new Map<string, Verdict>()
+  readonly #verdicts = new Map<string, AccessVerdict>()
   readonly #imported = new Set<string>()
   readonly #registriesFile: StateFile<Document>
   readonly #imagesFile: StateFile<Document>
@@ -55,11 +55,11 @@ export class Evidence {
     void this.#registriesFile.save(() => ({ registries: [...this.#reached] }))
   }
 
-  verdict(registry: string, repository: string): Verdict | undefined {
+  verdict(registry: string, repository: string): AccessVerdict | undefined {
     return this.#verdicts.get(`${registry}/${repository}`)
   }
 
-  setVerdict(registry: string, repository: string, verdict: Verdict): void {
+  setVerdict(registry: string, repository: string, verdict: AccessVerdict): void {
     this.#verdicts.delete(`${registry}/${repository}`)
     this.#changed(this.#verdicts.set(`${registry}/${repository}`, verdict))
   }
@@ -109,7 +109,7 @@ export class Evidence {
     await this.#imagesFile.settled()
   }
 
-  #changed(entries: Set<string> | Map<string, Verdict>): void {
+  #changed(entries: Set<string> | Map<string, AccessVerdict>): void {
     this.#isDirty = true
     evictOldest(entries, maxEntries)
   }

@@ -1,6 +1,6 @@
 import { type Digest, isDigest } from '../core/digest.ts'
 import { FieldWriter, readVersioned } from '../core/wire.ts'
-import type { Verdict } from './evidence.ts'
+import type { AccessVerdict } from './evidence.ts'
 
 /** Requests a peer's evidence about an image. Version 0.1 sends and reads only `registry`. */
 export interface EvidenceQuery {
@@ -14,7 +14,7 @@ export interface EvidenceReport {
   readonly wasReached: boolean
   readonly isImported: boolean
   /** Carries an age instead of a time, so that clock skew cannot reorder verdicts. */
-  readonly verdict: (Omit<Verdict, 'atMs'> & { readonly ageMs: number }) | undefined
+  readonly verdict: (Omit<AccessVerdict, 'atMs'> & { readonly ageMs: number }) | undefined
 }
 
 const queryField = { registry: 1, repository: 2, digest: 3 } as const

@@ -3,7 +3,7 @@ import type { CatalogService } from '../core/cluster.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import type { AnonymousProbeResult } from './ask-openly.ts'
-import type { Evidence, Verdict } from './evidence.ts'
+import type { AccessVerdict, Evidence } from './evidence.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 
 const maxProbes = 1_024
@@ -263,8 +263,8 @@ function imageKey(registry: string, repository: string, reference: string, held:
 }
 
 /** The newer verdict wins, but an unverified "public" loses against any verified verdict. */
-function supersedes(verdict: Verdict, other: Verdict): boolean {
-  const isDoubtful = ({ isPublic, isVerified }: Verdict) => isPublic && !isVerified
+function supersedes(verdict: AccessVerdict, other: AccessVerdict): boolean {
+  const isDoubtful = ({ isPublic, isVerified }: AccessVerdict) => isPublic && !isVerified
   if (isDoubtful(verdict) && other.isVerified) return false
   return (isDoubtful(other) && verdict.isVerified) || verdict.atMs > other.atMs
 }

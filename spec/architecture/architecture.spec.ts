@@ -52,6 +52,17 @@ describe('the architecture', () => {
     assert.deepEqual(barrels(product), [])
   })
 
+  it('gives each exported type and class its own name', () => {
+    const names = product.flatMap(
+      ({ text }) => text.match(/(?<=^export (?:interface|type|(?:abstract )?class) )\w+/gm) ?? [],
+    )
+    assert.ok(names.includes('BlobSource'))
+    assert.deepEqual(
+      names.filter((name, index) => names.indexOf(name) !== index),
+      [],
+    )
+  })
+
   it('exports only lib/index.ts', () => {
     const built = { types: './dist/lib/index.d.ts', default: './dist/lib/index.js' }
     assert.deepEqual(readPackageFile().exports, { '.': built })
