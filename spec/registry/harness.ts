@@ -1,6 +1,7 @@
 import { createHash, randomBytes, X509Certificate } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent, type RequestOptions, request } from 'node:https'
+import { buffer } from 'node:stream/consumers'
 import type { BlobReader } from '../../lib/core/content-store.ts'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
 import type { Digest } from '../../lib/core/digest.ts'
@@ -329,11 +330,7 @@ export async function startIdle(
   message.on('error', () => {})
   return {
     status: message.statusCode,
-    async read() {
-      const chunks: Buffer[] = []
-      for await (const chunk of message as AsyncIterable<Buffer>) chunks.push(chunk)
-      return Buffer.concat(chunks)
-    },
+    read: () => buffer(message),
     async [Symbol.asyncDispose]() {
       message.destroy()
     },
