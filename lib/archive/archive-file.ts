@@ -27,15 +27,22 @@ export class ArchiveFile implements AsyncDisposable {
       // Without O_NONBLOCK the open of a named pipe would wait for a writer.
       handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)
       const stats = await handle.stat()
-      if (!stats.isFile()) throw invalidArchive(path, 'not a regular file', 'specify a regular file')
-      if (stats.size === 0) throw invalidArchive(path, 'the file is empty')
+      if (!stats.isFile())
+        throw invalidArchive(path, 'not-a-file', 'not a regular file', 'specify a regular file')
+      if (stats.size === 0) throw invalidArchive(path, 'empty', 'the file is empty')
       return new ArchiveFile(path, handle, stats.size)
     } catch (error) {
       await handle?.close()
       const code = systemErrorCode(error)
       if (code === undefined || !/^E[A-Z]+$/.test(code)) throw error
       const why = code === 'ENOENT' ? 'there is no such file' : `the file cannot be read (${code})`
-      throw invalidArchive(path, why, 'check the path and its permissions', error)
+      throw invalidArchive(
+        path,
+        code === 'ENOENT' ? 'missing' : 'unreadable',
+        why,
+        'check the path and its permissions',
+        error,
+      )
     }
   }
 

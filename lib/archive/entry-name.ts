@@ -1,11 +1,15 @@
 import { posix } from 'node:path'
+import type { ErrorReason } from '../core/error-reason.ts'
 
 /** Returns the reason why an entry name is unsafe, or undefined if it is safe. */
-export function badNameReason(name: string): string | undefined {
-  if (name === '' || name.length > 4096) return 'its name is empty or too long'
-  if (name.includes('\0')) return 'its name contains a NUL character'
-  if (name.startsWith('/')) return 'its path is absolute'
-  return name.split('/').includes('..') ? 'its path escapes the archive' : undefined
+export function badNameReason(name: string): { reason: ErrorReason; text: string } | undefined {
+  if (name === '' || name.length > 4096)
+    return { reason: 'invalid-name', text: 'its name is empty or too long' }
+  if (name.includes('\0')) return { reason: 'invalid-name', text: 'its name contains a NUL character' }
+  if (name.startsWith('/')) return { reason: 'absolute-path', text: 'its path is absolute' }
+  return name.split('/').includes('..')
+    ? { reason: 'escaping-path', text: 'its path escapes the archive' }
+    : undefined
 }
 
 /** Removes `./` segments, repeated slashes and a trailing slash. */

@@ -1,4 +1,5 @@
 import type { Digest } from '../core/digest.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { isIndexMediaType, treeBounds } from '../core/image-tree.ts'
 import type { ImageIntake, ImageTarget, Labels } from '../core/image-writer.ts'
 import { isObject } from '../core/is-object.ts'
@@ -28,8 +29,18 @@ export interface PlatformImage {
   readonly platform: Platform | undefined
 }
 
+/** A defect of an image, in one line. The caller adds the image's name and origin. */
+export class UnusableImage extends Error {
+  readonly reason: ErrorReason
+
+  constructor(reason: ErrorReason, message: string) {
+    super(message)
+    this.reason = reason
+  }
+}
+
 /** A blob referenced by a manifest is missing. */
-class MissingBlob extends Error {}
+class MissingBlob extends UnusableImage {}
 
 /** Non-distributable layers, as in Windows base images. Containerd downloads them from the URLs in the manifest. */
 const foreignLayer = /\.(?:foreign|nondistributable)\./
@@ -38,7 +49,7 @@ const foreignLayer = /\.(?:foreign|nondistributable)\./
  * Collects the blobs to keep for an image. Index entries are skipped if they do not match `platform`, are absent, or
  * lack a blob (as `docker save` writes them). A missing blob of `hostPlatform` is an error, and at least one entry must
  * be complete.
- * @throws Error with a one-line reason
+ * @throws UnusableImage
  */
 export async function imageContent(
   root: ImageTarget,
@@ -50,27 +61,32 @@ export async function imageContent(
 
   async function keep({ blobs }: Part, blob: ImageTarget, labels: Labels): Promise<void> {
     const sizeBytes = await source.sizeOf(blob.digest)
-    if (sizeBytes === undefined) throw new MissingBlob(`the referenced blob ${blob.digest} is missing`)
+    if (sizeBytes === undefined)
+      throw new MissingBlob('missing-blob', `the referenced blob ${blob.digest} is missing`)
     if (sizeBytes !== blob.sizeBytes)
-      throw new Error(`${blob.digest} has ${sizeBytes} bytes, but its descriptor specifies ${blob.sizeBytes}`)
+      throw new UnusableImage(
+        'size-mismatch',
+        `${blob.digest} has ${sizeBytes} bytes, but its descriptor specifies ${blob.sizeBytes}`,
+      )
     addBlob(blobs, blob.digest, labels)
   }
 
   async function visit(node: Descriptor, depth: number): Promise<Part> {
-    if (depth > treeBounds.maxDepth) throw new Error('its indexes are nested too deeply')
+    if (depth > treeBounds.maxDepth) throw new UnusableImage('too-deep', 'its indexes are nested too deeply')
     const document = await readDocument(node, source)
     const part: Part = { blobs: new Map(), images: [] }
     if (Array.isArray(document.manifests)) {
       const { manifests } = document
       const known = manifests.filter((entry) => !isUnsupportedEntry(entry))
       if (known.length === 0 && manifests.length > 0)
-        throw new Error(`the index ${node.digest} contains no supported image`)
+        throw new UnusableImage('no-supported-image', `the index ${node.digest} contains no supported image`)
       await keep(part, node, await visitAll(descriptors(known, node.digest), part, depth))
       return part
     }
     const [config] = descriptors([document.config], node.digest)
     const layers = descriptors(document.layers, node.digest)
-    if (config === undefined) throw new Error(`${node.digest} is not a valid manifest`)
+    if (config === undefined)
+      throw new UnusableImage('invalid-manifest', `${node.digest} is not a valid manifest`)
     const labels: Record<string, string> = { 'containerd.io/gc.ref.content.config': config.digest }
     for (const [index, layer] of layers.entries()) {
       labels[`containerd.io/gc.ref.content.l.${index}`] = layer.digest
@@ -109,7 +125,7 @@ export async function imageContent(
       }
     }
     if (kept === 0 && children.length > 0)
-      throw missing ?? new Error('it contains none of the requested platforms')
+      throw missing ?? new UnusableImage('other-platform', 'it contains none of the requested platforms')
     return labels
   }
 
@@ -122,27 +138,33 @@ async function configPlatform(config: ImageTarget, source: Source): Promise<Plat
 }
 
 function addBlob(blobs: Map<Digest, Labels>, digest: Digest, labels: Labels): void {
-  if (blobs.size >= treeBounds.maxDigests) throw new Error('an image has too many blobs')
+  if (blobs.size >= treeBounds.maxDigests) throw new UnusableImage('too-many', 'an image has too many blobs')
   blobs.set(digest, { ...blobs.get(digest), ...labels })
 }
 
 async function readDocument(node: Descriptor, source: Source): Promise<Record<string, unknown>> {
-  if (node.sizeBytes > maxManifestSizeBytes) throw new Error(`${node.digest} is too large for a manifest`)
+  if (node.sizeBytes > maxManifestSizeBytes)
+    throw new UnusableImage('too-large', `${node.digest} is too large for a manifest`)
   const bytes = await source.readSmall(node.digest)
-  if (bytes === undefined) throw new Error(`the referenced manifest ${node.digest} is missing`)
+  if (bytes === undefined)
+    throw new UnusableImage('missing-blob', `the referenced manifest ${node.digest} is missing`)
   const document = parseJson(bytes)
   if (!isObject(document) || !(isManifestMediaType(node.mediaType) || isIndexMediaType(node.mediaType)))
-    throw new Error(`${node.digest} is not a valid manifest`)
+    throw new UnusableImage('invalid-manifest', `${node.digest} is not a valid manifest`)
   return document
 }
 
 function descriptors(value: unknown, of: Digest): Descriptor[] {
-  if (!Array.isArray(value)) throw new Error(`${of} is not a valid manifest`)
+  if (!Array.isArray(value)) throw new UnusableImage('invalid-manifest', `${of} is not a valid manifest`)
   return value.map((entry) => {
     const descriptor = parseDescriptor(entry)
     if (hasUnsupportedDigest(entry))
-      throw new MissingBlob(`${of} references a blob with a digest algorithm other than sha256`)
-    if (descriptor === undefined) throw new Error(`${of} contains an invalid descriptor`)
+      throw new MissingBlob(
+        'unsupported-digest',
+        `${of} references a blob with a digest algorithm other than sha256`,
+      )
+    if (descriptor === undefined)
+      throw new UnusableImage('invalid-descriptor', `${of} contains an invalid descriptor`)
     return descriptor
   })
 }

@@ -98,6 +98,7 @@ function withNames(
       : 'it contains several images'
     throw invalidArchive(
       path,
+      'name-conflict',
       `--name requires an archive with a single unnamed image, but ${what}`,
       'omit --name',
     )
@@ -110,7 +111,7 @@ function withNames(
     more.length === 0
       ? `specify a name: starling import --name registry.example.com/app:1 ${path}`
       : 'save the images by name instead of by ID'
-  throw invalidArchive(path, 'no image in the archive has a full name', hint)
+  throw invalidArchive(path, 'unnamed', 'no image in the archive has a full name', hint)
 }
 
 /** Drops the digest from `name:tag@digest`. Every image gets a separate name by digest anyway. */
@@ -134,6 +135,7 @@ async function findRoots(entries: ArchiveEntries, file: ArchiveFile, intake: Ima
   const inner = [...entries.blobs.keys()].filter((name) => compressionOfName(name) !== undefined)
   throw invalidArchive(
     file.path,
+    'unknown-layout',
     'this is neither a docker-archive (manifest.json) nor an OCI archive (oci-layout and index.json)',
     inner.length === 0
       ? undefined
@@ -143,12 +145,15 @@ async function findRoots(entries: ArchiveEntries, file: ArchiveFile, intake: Ima
 
 function ociRoots(index: Uint8Array, path: string): Root[] {
   const list = (parseJson(index) as { manifests?: unknown } | null | undefined)?.manifests
-  if (!Array.isArray(list)) throw invalidArchive(path, 'index.json is not a valid image index')
+  if (!Array.isArray(list))
+    throw invalidArchive(path, 'invalid-index', 'index.json is not a valid image index')
   const known = list.filter((entry) => !isUnsupportedEntry(entry))
-  if (known.length === 0) throw invalidArchive(path, 'index.json contains no image with a sha256 digest')
+  if (known.length === 0)
+    throw invalidArchive(path, 'unsupported-digest', 'index.json contains no image with a sha256 digest')
   return known.map((entry) => {
     const target = parseDescriptor(entry)
-    if (target === undefined) throw invalidArchive(path, 'index.json contains an invalid descriptor')
+    if (target === undefined)
+      throw invalidArchive(path, 'invalid-descriptor', 'index.json contains an invalid descriptor')
     const { mediaType, digest, sizeBytes } = target
     return { name: annotatedName(entry), target: { mediaType, digest, sizeBytes } }
   })
@@ -161,11 +166,16 @@ async function dockerRoots(
   intake: ImageIntake,
 ): Promise<Root[]> {
   const images = parseDockerImages(manifest)
-  if (images === undefined) throw invalidArchive(path, 'manifest.json is not a list of images')
+  if (images === undefined)
+    throw invalidArchive(path, 'invalid-index', 'manifest.json is not a list of images')
   const need = (name: string) => {
     const blob = findBlob(entries, name)
     if (blob === undefined)
-      throw invalidArchive(path, `manifest.json references ${quoteName(name)}, which is missing`)
+      throw invalidArchive(
+        path,
+        'missing-blob',
+        `manifest.json references ${quoteName(name)}, which is missing`,
+      )
     return blob
   }
   const roots: Root[] = []

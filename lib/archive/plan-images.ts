@@ -15,7 +15,7 @@ import { mediaTypes } from '../core/media-types.ts'
 import { bestFor, type Platform } from '../core/platform.ts'
 import { parseReference } from '../core/reference.ts'
 import { invalidArchive } from './archive-error.ts'
-import { type ImageContent, imageContent } from './image-content.ts'
+import { type ImageContent, imageContent, UnusableImage } from './image-content.ts'
 import { joinPlatforms, type NamedContent } from './join-platforms.ts'
 
 /** An image name and its target digest in an archive. */
@@ -65,7 +65,8 @@ export async function planImages(
       content = await imageContent(target, intake, platform, hostPlatform)
     } catch (error) {
       if (error instanceof StarlingError) throw error
-      throw invalidArchive(path, `the image ${name} cannot be used: ${describeError(error)}`)
+      const reason = error instanceof UnusableImage ? error.reason : 'unreadable'
+      throw invalidArchive(path, reason, `the image ${name} cannot be used: ${describeError(error)}`)
     }
     const reference = parseReference(name)
     const [key, repository] = sourceLabel(reference)

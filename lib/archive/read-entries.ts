@@ -45,6 +45,7 @@ export async function readEntries(
     if (!isSame && (blobs.has(entry.name) || links.has(entry.name) || documents.has(entry.name))) {
       throw invalidArchive(
         file.path,
+        'duplicate',
         `the entry ${quoteName(entry.name)} occurs twice, at byte ${entry.offset} of the tar`,
       )
     }
@@ -77,6 +78,7 @@ async function readDocument(
   if (entry.sizeBytes > maxManifestSizeBytes) {
     throw invalidArchive(
       file.path,
+      'too-large',
       `${entry.name} is larger than ${maxManifestSizeBytes} bytes, at byte ${entry.offset} of the tar`,
     )
   }
@@ -110,6 +112,7 @@ async function storeBlob(
   if (expected !== undefined && blob.digest !== expected) {
     throw invalidArchive(
       file.path,
+      'digest-mismatch',
       `the bytes of ${entry.name} have digest ${blob.digest}, at byte ${entry.offset} of the tar`,
     )
   }

@@ -1,5 +1,6 @@
 import { pipeline, Readable } from 'node:stream'
 import { extract } from 'tar-stream'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
 import type { ArchiveFile } from './archive-file.ts'
@@ -35,10 +36,17 @@ export async function* tarEntries(file: ArchiveFile): AsyncGenerator<TarEntry> {
     const cause = failure.error ?? error
     if (cause instanceof StarlingError || failure.error !== undefined) return cause
     const { unpackedBytes } = failure
-    const why = /unexpected end/i.test(String(error))
+    const isTruncated = /unexpected end/i.test(String(error))
+    const why = isTruncated
       ? `it is truncated: it ends at byte ${unpackedBytes}${unpackedBytes < next ? `, within an entry up to byte ${next}` : ''}`
       : `an entry is malformed, at byte ${next}`
-    return invalidArchive(file.path, `the tar cannot be read: ${why}`, undefined, error)
+    return invalidArchive(
+      file.path,
+      isTruncated ? 'truncated' : 'malformed-entry',
+      `the tar cannot be read: ${why}`,
+      undefined,
+      error,
+    )
   }
   try {
     for await (const source of tar) {
@@ -46,17 +54,18 @@ export async function* tarEntries(file: ArchiveFile): AsyncGenerator<TarEntry> {
       const offset = header.byteOffset ?? next
       const sizeBytes = header.size ?? 0
       next = offset + Math.ceil(sizeBytes / 512) * 512
-      const refuse = (why: string): never => {
+      const refuse = (reason: ErrorReason, why: string): never => {
         throw invalidArchive(
           file.path,
+          reason,
           `the entry ${quoteName(header.name)} cannot be used: ${why}, at byte ${offset} of the tar`,
         )
       }
       count += 1
-      if (count > maxEntries) refuse(`the archive has more than ${maxEntries} entries`)
-      if (!Number.isSafeInteger(sizeBytes) || sizeBytes < 0) refuse('its size is invalid')
+      if (count > maxEntries) refuse('too-many', `the archive has more than ${maxEntries} entries`)
+      if (!Number.isSafeInteger(sizeBytes) || sizeBytes < 0) refuse('malformed-entry', 'its size is invalid')
       const problem = badNameReason(header.name)
-      if (problem !== undefined) refuse(problem)
+      if (problem !== undefined) refuse(problem.reason, problem.text)
       const name = entryName(header.name)
       if (header.type === 'file' || header.type === 'contiguous-file') {
         yield { type: 'file', name, sizeBytes, offset, bytes: translateErrors(source, explain) }
@@ -70,9 +79,9 @@ export async function* tarEntries(file: ArchiveFile): AsyncGenerator<TarEntry> {
           type: 'link',
           name,
           offset,
-          target: target ?? refuse(`it links to ${quoteName(to)}, out of the archive`),
+          target: target ?? refuse('escaping-link', `it links to ${quoteName(to)}, out of the archive`),
         }
-      } else if (header.type !== 'directory') refuse(`it is ${kindOf(header.type)}`)
+      } else if (header.type !== 'directory') refuse('special-file', `it is ${kindOf(header.type)}`)
     }
   } catch (error) {
     throw explain(error)

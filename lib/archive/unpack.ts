@@ -20,7 +20,11 @@ export async function* unpackArchive(file: ArchiveFile): AsyncGenerator<Uint8Arr
   if (compression === undefined) {
     const claimed = compressionOfName(file.path)
     const claim = claimed === undefined || claimed === 'none' ? '' : ` or ${claimed} data`
-    throw invalidArchive(file.path, `not a tar archive${claim}: unrecognized file signature at byte 0`)
+    throw invalidArchive(
+      file.path,
+      'not-an-archive',
+      `not a tar archive${claim}: unrecognized file signature at byte 0`,
+    )
   }
   let unpackedBytes = 0
   try {
@@ -30,6 +34,7 @@ export async function* unpackArchive(file: ArchiveFile): AsyncGenerator<Uint8Arr
       if (unpackedBytes > freeBytes && unpackedBytes > file.position * maxRatio) {
         throw invalidArchive(
           file.path,
+          'too-large',
           `the archive expands to more than ${maxRatio} times its size, at byte ${file.position}`,
           'if this is expected, import it uncompressed',
         )
@@ -39,9 +44,11 @@ export async function* unpackArchive(file: ArchiveFile): AsyncGenerator<Uint8Arr
   } catch (error) {
     if (error instanceof StarlingError || /^E[A-Z]+$/.test(systemErrorCode(error) ?? '')) throw error
     const why = describeError(error)
-    const what = /unexpected end/i.test(why) ? 'it is truncated' : why
+    const isTruncated = /unexpected end/i.test(why)
+    const what = isTruncated ? 'it is truncated' : why
     throw invalidArchive(
       file.path,
+      isTruncated ? 'truncated' : 'corrupt-compression',
       `the ${compression} data cannot be unpacked: ${what}, near byte ${file.position}`,
       undefined,
       error,

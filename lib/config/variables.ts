@@ -26,7 +26,13 @@ export function fillVariables(
       if (value !== undefined) return value
       const hint = `set it in the environment of the process, or write \${${name}:-default}`
       const position = { file, ...source.placeOf(pointer, 'value') }
-      errors.push(new StarlingError(code, `the variable ${name} is not set`, { hint, position }))
+      errors.push(
+        new StarlingError(code, `the variable ${name} is not set`, {
+          reason: 'unset-variable',
+          hint,
+          position,
+        }),
+      )
       return ''
     })
   const fill = (value: unknown, pointer: string): unknown => {

@@ -1,7 +1,9 @@
-import { type OddCharacter, oddCharacter } from '../system/lookalikes.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
+import { oddCharacter } from '../system/lookalikes.ts'
 
 /** A YAML syntax problem and its fix. */
 export interface YamlProblem {
+  readonly reason?: ErrorReason
   readonly message: string
   readonly hint: string
 }
@@ -17,6 +19,7 @@ const problems: Readonly<Record<string, YamlProblem>> = {
     hint: 'put a value that has a colon and a space in quotes',
   },
   MISSING_CHAR: {
+    reason: 'unclosed',
     message: 'a quote, bracket or colon is missing',
     hint: 'check this line and the lines above',
   },
@@ -68,16 +71,21 @@ function unquotedStarAt(text: string): number | undefined {
 }
 
 /** Detects foreign content, such as a Markdown fence or a merge conflict. */
-export function misreadText(text: string): Omit<OddCharacter, 'isLocal'> | undefined {
+export function misreadText(text: string): (YamlProblem & { readonly at: number }) | undefined {
   const fence = /^[ \t]*(?:```|~~~)/m.exec(text)
   if (fence !== null) {
     const message = 'a Markdown code fence (```) surrounds the YAML'
-    return { at: fence.index, message, hint: 'remove its two lines' }
+    return { at: fence.index, reason: 'code-fence', message, hint: 'remove its two lines' }
   }
   const conflict = /^(?:<{7}|={7}|>{7})(?: |$)/m.exec(text)
   if (conflict !== null) {
     const message = 'a Git merge conflict was left in the file'
-    return { at: conflict.index, message, hint: 'keep one side and remove the markers' }
+    return {
+      at: conflict.index,
+      reason: 'merge-conflict',
+      message,
+      hint: 'keep one side and remove the markers',
+    }
   }
   const star = unquotedStarAt(text)
   if (star !== undefined) return { at: star, ...starProblem }

@@ -1,4 +1,5 @@
 import { type Alias, isAlias, isMap, isNode, isScalar, isSeq, type Node, type Pair, type Scalar } from 'yaml'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { isObject } from '../core/is-object.ts'
 import { oddCharacter } from '../system/lookalikes.ts'
 import { starProblem } from './yaml-problem.ts'
@@ -23,6 +24,7 @@ const coreTag = /^tag:yaml\.org,2002:(?:str|int|float|bool|null|map|seq)$/
 export interface ReaderProblem {
   /** Offset in the text. */
   readonly at: number
+  readonly reason?: ErrorReason
   readonly message: string
   readonly hint: string
   /** The problem affects only one entry, so the rest remains usable. */
@@ -127,7 +129,14 @@ export class YamlReader {
         const shown = pointer.startsWith('/configs') ? 'a key' : `the key ${JSON.stringify(name)}`
         const message = `${shown} appears twice`
         const instead = isJoined ? 'both are read' : 'the last one is used'
-        this.problems.push({ at: keyAt, message, hint: 'remove one of them', isLocal: true, instead })
+        this.problems.push({
+          at: keyAt,
+          reason: 'duplicate',
+          message,
+          hint: 'remove one of them',
+          isLocal: true,
+          instead,
+        })
       }
       if (!this.#options.isManifest) own.add(name)
       result[name] = isJoined ? Object.assign(before, next) : next
@@ -178,10 +187,10 @@ export class YamlReader {
       const message = `the file holds too many values: aliases (*name) multiply them, and the limit is ${maxValues}`
       // Any other problems are consequences of this one.
       this.problems.length = 0
-      this.problems.push({ at, message, hint: 'write the values out', isLocal: false })
+      this.problems.push({ at, reason: 'too-many', message, hint: 'write the values out', isLocal: false })
     } else if (depth > maxDepth) {
       const message = `values are nested more than ${maxDepth} deep`
-      this.problems.push({ at, message, hint: 'flatten them', isLocal: false })
+      this.problems.push({ at, reason: 'too-deep', message, hint: 'flatten them', isLocal: false })
     } else return true
     return false
   }
@@ -190,8 +199,10 @@ export class YamlReader {
     const target = this.#targets.get(alias)
     if (target !== undefined) return target
     if (alias.source === ':') return this.#refuse(at, starProblem.message, starProblem.hint, isLocal)
+    const message = 'there is no anchor (&name) for this alias (*name)'
     const hint = 'put the value in quotes if it starts with *'
-    return this.#refuse(at, 'there is no anchor (&name) for this alias (*name)', hint, isLocal)
+    this.problems.push({ at, reason: 'missing', message, hint, isLocal })
+    return null
   }
 
   /** Maps each alias to the last preceding node with that anchor. */

@@ -1,7 +1,7 @@
 import { Composer, type Document, isScalar, LineCounter, type Node, Parser } from 'yaml'
 import { type ErrorCode, StarlingError, StarlingErrors } from '../core/errors.ts'
 import { decodeText } from '../system/decode-text.ts'
-import { describeYamlProblem, misreadText } from './yaml-problem.ts'
+import { describeYamlProblem, misreadText, type YamlProblem } from './yaml-problem.ts'
 import { YamlReader } from './yaml-reader.ts'
 
 const maxReported = 20
@@ -65,13 +65,14 @@ export function readYaml(
     const { line, col } = lines.linePos(Math.min(at, text.length))
     return { line: Math.max(1, line), column: Math.max(1, col) }
   }
-  const errorAt = (at: number, message: string, hint: string) =>
-    new StarlingError(code, message, { hint, position: { file, ...placeAt(at) } })
+  const errorAt = (at: number, { reason, message, hint }: YamlProblem) =>
+    new StarlingError(code, message, { reason, hint, position: { file, ...placeAt(at) } })
   let documents: Document.Parsed[]
   try {
     documents = parseDocuments(text, lines)
   } catch {
     throw new StarlingError(code, 'the file is nested too deeply', {
+      reason: 'too-deep',
       hint: 'is it the right file?',
       position: { file },
     })
@@ -80,25 +81,24 @@ export function readYaml(
   const [problem] = document?.errors ?? []
   if (problem !== undefined) {
     const cause = misreadText(text)
-    if (cause !== undefined) throw errorAt(cause.at, cause.message, cause.hint)
+    if (cause !== undefined) throw errorAt(cause.at, cause)
     // Errors after the first syntax error are mostly caused by it.
-    const { message, hint } = describeYamlProblem(problem.code, problem.message)
-    throw errorAt(problem.pos[0], message, hint)
+    throw errorAt(problem.pos[0], { reason: 'syntax', ...describeYamlProblem(problem.code, problem.message) })
   }
   if (second !== undefined) {
-    const message = 'a second YAML document begins'
+    const found = { reason: 'second-document', message: 'a second YAML document begins' } as const
     const hint = 'remove the line with --- or use two files'
-    if (warn === undefined) throw errorAt(second.range[0], message, hint)
-    warn(errorAt(second.range[0], message, `${hint}: only the first is read`))
+    if (warn === undefined) throw errorAt(second.range[0], { ...found, hint })
+    warn(errorAt(second.range[0], { ...found, hint: `${hint}: only the first is read` }))
   }
   const root = (document?.contents ?? null) as Node | null
   const reader = root === null ? undefined : new YamlReader(text, root)
   const value = reader?.read(root, '', 0, 0)
   const errors: StarlingError[] = []
-  for (const { at, message, hint, isLocal, instead } of reader?.problems ?? []) {
+  for (const { at, isLocal, instead, ...found } of reader?.problems ?? []) {
     if (isLocal && warn !== undefined)
-      warn(errorAt(at, message, instead === undefined ? hint : `${hint}: ${instead}`))
-    else errors.push(errorAt(at, message, hint))
+      warn(errorAt(at, instead === undefined ? found : { ...found, hint: `${found.hint}: ${instead}` }))
+    else errors.push(errorAt(at, found))
   }
   throwAll(errors)
   return {

@@ -54,9 +54,9 @@ class SourceText {
     return this.#lines.linePos(at).line
   }
 
-  error(at: number, { message, hint }: YamlProblem): StarlingError {
+  error(at: number, { reason, message, hint }: YamlProblem): StarlingError {
     const { line, col: column } = this.#lines.linePos(at)
-    return new StarlingError('USAGE', message, { hint, position: { file: this.#file, line, column } })
+    return new StarlingError('USAGE', message, { reason, hint, position: { file: this.#file, line, column } })
   }
 
   /** Looks for a likelier cause on this line and the next. Elsewhere, Markdown and templates may be valid content. */

@@ -1,3 +1,4 @@
+import type { ErrorReason } from './error-reason.ts'
 import { withoutSecrets } from './secret-text.ts'
 
 /**
@@ -54,17 +55,25 @@ const unprintable = /[\p{Cc}\p{Zl}\p{Zp}]/gu
  */
 export class StarlingError extends Error {
   readonly code: ErrorCode
+  /** A finer cause, which some errors have: an `ErrorReason`, or a subclass's own. Unlike `code`, it may change between versions. */
+  readonly reason?: string | undefined
   readonly hint: string | undefined
   readonly position: FilePosition | undefined
 
   constructor(
     code: ErrorCode,
     message: string,
-    options: { hint?: string | undefined; position?: FilePosition | undefined; cause?: unknown } = {},
+    options: {
+      reason?: ErrorReason | undefined
+      hint?: string | undefined
+      position?: FilePosition | undefined
+      cause?: unknown
+    } = {},
   ) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause })
     this.name = 'StarlingError'
     this.code = code
+    this.reason = options.reason
     this.hint = options.hint
     this.position = options.position
   }

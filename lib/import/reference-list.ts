@@ -2,6 +2,7 @@ import { constants } from 'node:fs'
 import { open, realpath } from 'node:fs/promises'
 import { dirname, sep } from 'node:path'
 import { fullName } from '../archive/documents.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError, systemErrorCode } from '../core/errors.ts'
 import { decodeText, maxTextSizeBytes } from '../system/decode-text.ts'
 import { oddCharacter } from '../system/lookalikes.ts'
@@ -25,19 +26,23 @@ export function parseReferenceList(content: string | Uint8Array, file: string): 
   for (const [index, line] of lines.entries()) {
     const written = line.trim()
     if (written === '' || written.startsWith('#')) continue
-    const fail = (why: string, hint: string): never => {
-      throw new StarlingError('REFERENCE_INVALID', why, { hint, position: { file, line: index + 1 } })
+    const fail = (reason: ErrorReason, why: string, hint: string): never => {
+      throw new StarlingError('REFERENCE_INVALID', why, { reason, hint, position: { file, line: index + 1 } })
     }
     const name = fullName(referenceLine.exec(written)?.[2] ?? '')
     if (name === undefined) {
       // Never quote the line: the file might not be a list and could contain a secret.
       const odd = oddCharacter(written)
-      if (odd !== undefined) fail(odd.message, odd.hint)
-      return fail('this line is not an image reference', 'write one registry/repository:tag per line')
+      if (odd !== undefined) fail(odd.reason, odd.message, odd.hint)
+      return fail(
+        'syntax',
+        'this line is not an image reference',
+        'write one registry/repository:tag per line',
+      )
     }
     names.add(name)
     if (names.size > maxReferences)
-      fail(`the list has more than ${maxReferences} references`, 'split it into several files')
+      fail('too-many', `the list has more than ${maxReferences} references`, 'split it into several files')
   }
   return [...names]
 }
@@ -54,6 +59,7 @@ export async function rejectEscapingLink(file: string): Promise<void> {
     'REFERENCE_INVALID',
     'the list is a symbolic link to a file outside its directory',
     {
+      reason: 'escaping-link',
       hint: 'copy the file into the directory instead',
       position: { file },
     },
@@ -62,13 +68,14 @@ export async function rejectEscapingLink(file: string): Promise<void> {
 
 /** @throws StarlingError REFERENCE_INVALID if the file is unreadable or has an invalid line */
 export async function readReferenceList(file: string): Promise<string[]> {
-  const fail = (why: string, hint: string, cause?: unknown) =>
-    new StarlingError('REFERENCE_INVALID', why, { hint, position: { file }, cause })
+  const fail = (reason: ErrorReason, why: string, hint: string, cause?: unknown) =>
+    new StarlingError('REFERENCE_INVALID', why, { reason, hint, position: { file }, cause })
   let bytes: Uint8Array
   try {
     // Without O_NONBLOCK the open of a named pipe would wait for a writer.
     await using handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
-    if (!(await handle.stat()).isFile()) throw fail('not a regular file', 'specify a regular file')
+    if (!(await handle.stat()).isFile())
+      throw fail('not-a-file', 'not a regular file', 'specify a regular file')
     const buffer = new Uint8Array(maxTextSizeBytes + 1)
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, 0)
     bytes = buffer.subarray(0, bytesRead)
@@ -76,6 +83,7 @@ export async function readReferenceList(file: string): Promise<string[]> {
     if (error instanceof StarlingError) throw error
     const code = systemErrorCode(error)
     throw fail(
+      code === 'ENOENT' ? 'missing' : 'unreadable',
       code === 'ENOENT' ? 'there is no such file' : `the list cannot be read (${code})`,
       'check the path and its permissions',
       error,

@@ -7,7 +7,7 @@ import type { Gate } from './refusals.ts'
  */
 export class GateError extends StarlingError {
   readonly gate: Gate
-  readonly reason: string
+  override readonly reason: string
 
   constructor(gate: Gate, reason: string, message: string, cause?: unknown) {
     const isRefused = gate === 'certificate' && reason !== unexpectedPeer

@@ -1,3 +1,4 @@
+import type { ErrorReason } from '../core/error-reason.ts'
 import { type ErrorCode, StarlingError } from '../core/errors.ts'
 
 export const maxTextSizeBytes = 1024 * 1024
@@ -57,12 +58,16 @@ export function decodeText(
   code: ErrorCode,
   maxSizeBytes = maxTextSizeBytes,
 ): string {
-  const fail = (message: string, hint: string, place?: Place): never => {
-    throw new StarlingError(code, message, { hint, position: { file, ...place } })
+  const fail = (reason: ErrorReason, message: string, hint: string, place?: Place): never => {
+    throw new StarlingError(code, message, { reason, hint, position: { file, ...place } })
   }
   const sizeBytes = typeof content === 'string' ? Buffer.byteLength(content) : content.length
   if (sizeBytes > maxSizeBytes) {
-    fail(`the file is larger than ${maxSizeBytes / 2 ** 20} MiB`, 'check that the path is correct')
+    fail(
+      'too-large',
+      `the file is larger than ${maxSizeBytes / 2 ** 20} MiB`,
+      'check that the path is correct',
+    )
   }
   // Concatenated files can have a byte order mark at the start of any line.
   const decoded = (typeof content === 'string' ? content : decodeBytes(content, fail)).replaceAll(
@@ -75,31 +80,39 @@ export function decodeText(
     const point = `U+${match[0].charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}`
     const what =
       match[0] === '\r' ? 'a carriage return without a line feed' : `the control character ${point}`
-    fail(`the file contains ${what}`, 'remove it', placeOf(text, match.index))
+    fail('control-character', `the file contains ${what}`, 'remove it', placeOf(text, match.index))
   }
   return text
 }
 
 function decodeBytes(
   content: Uint8Array,
-  fail: (message: string, hint: string, place?: Place) => never,
+  fail: (reason: ErrorReason, message: string, hint: string, place?: Place) => never,
 ): string {
   const mark = encodingMark(content)
   const encoding = mark ?? 'utf-8'
   if (mark === undefined && looksLikeUtf16(content)) {
-    fail('the file is UTF-16 without a byte order mark', 'save it as UTF-8', { line: 1, column: 1 })
+    fail('unmarked-utf-16', 'the file is UTF-16 without a byte order mark', 'save it as UTF-8', {
+      line: 1,
+      column: 1,
+    })
   }
   const bytes = content.subarray(mark === undefined ? 0 : mark === 'utf-8' ? 3 : 2)
   const text = new TextDecoder(encoding, { ignoreBOM: true }).decode(bytes)
   if (!text.includes(replacement)) return text
   if (encoding !== 'utf-8') {
-    fail('the file contains invalid UTF-16', 'save it as UTF-8', placeOf(text, text.indexOf(replacement)))
+    fail(
+      'invalid-utf-16',
+      'the file contains invalid UTF-16',
+      'save it as UTF-8',
+      placeOf(text, text.indexOf(replacement)),
+    )
   }
   const bad = firstBadByte(bytes, text)
   if (bad !== undefined) {
     const hex = bad.byte.toString(16).toUpperCase()
     const hint = `save it as UTF-8: the byte 0x${hex} suggests another encoding, such as Latin-1 or Windows-1252`
-    fail('the file is not UTF-8', hint, placeOf(text, bad.index))
+    fail('not-utf-8', 'the file is not UTF-8', hint, placeOf(text, bad.index))
   }
   return text
 }

@@ -46,6 +46,7 @@ const plainLookalikes: readonly Lookalike[] = [
 export interface OddCharacter {
   /** Offset of the character in the input. */
   readonly at: number
+  readonly reason: 'lookalike'
   readonly message: string
   readonly hint: string
   /** Whether the character affects only this YAML value and not the surrounding structure. */
@@ -66,6 +67,7 @@ export function oddCharacter(typed: string, isPlain = false): OddCharacter | und
     const point = match[0].charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')
     return {
       at: match.index,
+      reason: 'lookalike',
       message: `found ${name} (U+${point})`,
       hint,
       isLocal: !isPlain || replacesSyntax === 'never' || (replacesSyntax === 'at the start' && !atStart),

@@ -42,7 +42,7 @@ export type AttestationRefusal =
 
 /** ATTESTATION_REFUSED with its reason. */
 export class AttestationRefusedError extends StarlingError {
-  readonly reason: AttestationRefusal
+  override readonly reason: AttestationRefusal
 
   constructor(reason: AttestationRefusal, message: string, cause?: unknown) {
     super('ATTESTATION_REFUSED', message, { cause })

@@ -1,5 +1,6 @@
 import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto'
 import type { KeyPair } from '../core/credentials.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { peerIdsNamedBy } from './attestation.ts'
@@ -31,11 +32,16 @@ export function checkCaBundle({ file, text }: TrustText): readonly X509Certifica
   const notCa = certificates.find((certificate) => !certificate.ca)
   if (notCa !== undefined) {
     const hint = 'include only CA certificates in this file'
-    throw invalid(file, `the certificate ${nameOf(notCa)} is not a CA certificate`, hint)
+    throw invalid(file, 'not-a-ca', `the certificate ${nameOf(notCa)} is not a CA certificate`, hint)
   }
   if (!certificates.some(isSelfSigned)) {
     const hint = 'add the root of the chain to this file'
-    throw invalid(file, 'the file contains only intermediate certificates and no self-signed root', hint)
+    throw invalid(
+      file,
+      'no-root',
+      'the file contains only intermediate certificates and no self-signed root',
+      hint,
+    )
   }
   return certificates
 }
@@ -58,13 +64,14 @@ export function checkKeyPair({ kind, cert, key, ca }: KeyPairTexts, nowMs: numbe
   const intermediates = rest.filter((certificate) => !isSelfSigned(certificate))
   if (intermediates.length >= maxChainCertificates) {
     const message = `the chain of the ${kind} certificate has more than ${maxChainCertificates} certificates`
-    throw invalid(cert.file, message, 'include only the intermediates needed to reach the root')
+    throw invalid(cert.file, 'too-many', message, 'include only the intermediates needed to reach the root')
   }
   const privateKey = readPrivateKey(key, kind)
   if (!leaf.checkPrivateKey(privateKey)) {
     const later = rest.some((certificate) => certificate.checkPrivateKey(privateKey))
     throw mismatch(
       cert.file,
+      'key-mismatch',
       `the ${kind} certificate ${nameOf(leaf)} does not match the key ${key.file}`,
       later ? 'put the matching certificate first in the file' : 'use the key that it was issued for',
     )
@@ -89,6 +96,7 @@ export function checkServingNames(
   if (named.length > 0 && !named.includes(node.peerId)) {
     throw mismatch(
       file,
+      'peer-id-mismatch',
       `the serving certificate ${nameOf(leaf)} was issued for the PeerId ${named[0]?.slice(0, 100)}, but ${node.identityFile} is ${node.peerId}`,
       'use the identity that the certificate was issued with, or issue a new certificate',
     )
@@ -97,6 +105,7 @@ export function checkServingNames(
     const known = (leaf.subjectAltName ?? '').slice(0, 200)
     throw mismatch(
       file,
+      'name-mismatch',
       `the serving certificate ${nameOf(leaf)} is not valid for the node name ${JSON.stringify(node.name)}`,
       `set node.name to one of its names (${known === '' ? 'it has none' : known}), or issue one with this name`,
     )
@@ -108,7 +117,7 @@ export function checkIdentity(identity: TrustText): Identity {
   const key = readPrivateKey(identity, 'identity')
   if (key.asymmetricKeyType !== 'ed25519') {
     const message = `the identity key is of type ${key.asymmetricKeyType}, not Ed25519`
-    throw invalid(identity.file, message, 'generate one with: openssl genpkey -algorithm ed25519')
+    throw invalid(identity.file, 'key-type', message, 'generate one with: openssl genpkey -algorithm ed25519')
   }
   return readIdentity(identity.text)
 }
@@ -122,24 +131,46 @@ function certificatesOf({ file, text }: TrustText): readonly X509Certificate[] {
   try {
     certificates = readCertificates(text)
   } catch (error) {
-    throw invalid(file, 'a certificate in the file cannot be read', 'restore the original PEM file', error)
+    throw invalid(
+      file,
+      'invalid-certificate',
+      'a certificate in the file cannot be read',
+      'restore the original PEM file',
+      error,
+    )
   }
   if (certificates.length > 0) return certificates
-  throw invalid(file, 'the file contains no certificate', 'expected PEM: -----BEGIN CERTIFICATE-----')
+  throw invalid(
+    file,
+    'no-certificate',
+    'the file contains no certificate',
+    'expected PEM: -----BEGIN CERTIFICATE-----',
+  )
 }
 
 function readPrivateKey({ file, text }: TrustText, kind: string): KeyObject {
   if (!/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(text)) {
-    throw invalid(file, 'the file contains no private key', 'expected PEM: -----BEGIN PRIVATE KEY-----')
+    throw invalid(
+      file,
+      'no-key',
+      'the file contains no private key',
+      'expected PEM: -----BEGIN PRIVATE KEY-----',
+    )
   }
   if (/-----BEGIN ENCRYPTED PRIVATE KEY-----|^Proc-Type: 4,ENCRYPTED/m.test(text)) {
     const hint = `remove the passphrase with: openssl pkey -in ${file} -out NEW.key`
-    throw invalid(file, `the ${kind} key is protected by a passphrase`, hint)
+    throw invalid(file, 'encrypted-key', `the ${kind} key is protected by a passphrase`, hint)
   }
   try {
     return createPrivateKey(text)
   } catch (error) {
-    throw invalid(file, `the ${kind} key cannot be read`, 'expected an EC, RSA or Ed25519 key in PEM', error)
+    throw invalid(
+      file,
+      'invalid-key',
+      `the ${kind} key cannot be read`,
+      'expected an EC, RSA or Ed25519 key in PEM',
+      error,
+    )
   }
 }
 
@@ -155,23 +186,27 @@ function chainError(
   switch (fault.reason) {
     case 'expired':
       return new StarlingError('CERTIFICATE_EXPIRED', message, {
+        reason: 'expired',
         hint: 'renew it (starling trust renew), or correct the system clock',
         position: { file },
       })
     case 'not-yet-valid':
       return new StarlingError('CERTIFICATE_EXPIRED', message, {
+        reason: 'not-yet-valid',
         hint: 'correct the system clock, or wait until the certificate is valid',
         position: { file },
       })
     case 'untrusted':
       return mismatch(
         file,
+        'untrusted',
         `${message} in ${ca.file}`,
         'use the CA that signed it, and append any missing intermediates to the certificate file',
       )
     default:
       return invalid(
         file,
+        'invalid-certificate',
         message,
         `issue a new ${kind} certificate with a supported key, key usage and extensions`,
       )
@@ -182,10 +217,16 @@ function nameOf(certificate: X509Certificate): string {
   return JSON.stringify(subjectOf(certificate))
 }
 
-function invalid(file: string, message: string, hint: string, cause?: unknown): StarlingError {
-  return new StarlingError('TRUST_FILE_INVALID', message, { hint, position: { file }, cause })
+function invalid(
+  file: string,
+  reason: ErrorReason,
+  message: string,
+  hint: string,
+  cause?: unknown,
+): StarlingError {
+  return new StarlingError('TRUST_FILE_INVALID', message, { reason, hint, position: { file }, cause })
 }
 
-function mismatch(file: string, message: string, hint: string): StarlingError {
-  return new StarlingError('CERTIFICATE_MISMATCH', message, { hint, position: { file } })
+function mismatch(file: string, reason: ErrorReason, message: string, hint: string): StarlingError {
+  return new StarlingError('CERTIFICATE_MISMATCH', message, { reason, hint, position: { file } })
 }

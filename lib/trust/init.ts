@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { maxNodeNameLength } from '../core/config.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { authorityFolder, type FileAuthority, issueNodeCertificates, openAuthority } from './authority.ts'
@@ -64,7 +65,7 @@ export function parseNodeArgument(text: string): TrustNode {
   } catch (error) {
     if (!(error instanceof StarlingError)) throw error
     const hint = 'expected NAME or NAME=address,address'
-    throw new StarlingError('USAGE', `--node ${shown}: ${error.message}`, { hint })
+    throw usage(error.reason as ErrorReason, `--node ${shown}: ${error.message}`, hint)
   }
 }
 
@@ -126,17 +127,19 @@ async function makeNode(
 /** @throws StarlingError USAGE */
 export function checkDays(days: number): void {
   if (!Number.isInteger(days) || days < 1 || days > maxDays)
-    throw usage(`the number of days must be an integer from 1 to ${maxDays}, not ${days}`)
+    throw usage('out-of-range', `the number of days must be an integer from 1 to ${maxDays}, not ${days}`)
 }
 
 function checkOptions(dir: string, nodes: readonly TrustNode[], days: number): void {
-  if (dir === '' || dir.includes('\0')) throw usage('the directory path is empty or contains a NUL character')
-  if (nodes.length === 0) throw usage('no node specified', 'specify at least one with --node NAME=address')
+  if (dir === '' || dir.includes('\0'))
+    throw usage('invalid-path', 'the directory path is empty or contains a NUL character')
+  if (nodes.length === 0)
+    throw usage('missing', 'no node specified', 'specify at least one with --node NAME=address')
   checkDays(days)
   const names = new Set<string>()
   for (const node of nodes) {
     checkNode(node)
-    if (names.has(node.name)) throw usage(`the node ${node.name} is specified twice`)
+    if (names.has(node.name)) throw usage('duplicate', `the node ${node.name} is specified twice`)
     names.add(node.name)
   }
 }
@@ -145,22 +148,25 @@ function checkNode({ name, addresses }: TrustNode): void {
   const shown = JSON.stringify(name.slice(0, 100))
   if (name.length > maxNodeNameLength || !namePattern.test(name)) {
     throw usage(
+      'invalid-name',
       `the node name ${shown} must have 1 to ${maxNodeNameLength} letters, digits, ".", "_" or "-", and start and end with a letter or digit`,
     )
   }
   if (/^[\d.]+$/.test(name) && isIP(name) === 0)
-    throw usage(`the node name ${shown} looks like an IP address but is not a valid one`)
-  if (name === authorityFolder) throw usage(`the node name ${shown} is reserved for the CA directory`)
+    throw usage('numeric-name', `the node name ${shown} looks like an IP address but is not a valid one`)
+  if (name === authorityFolder)
+    throw usage('reserved-name', `the node name ${shown} is reserved for the CA directory`)
   for (const address of addresses) {
     const isAddress = isIP(address) !== 0 && !address.includes('%')
     if (!isAddress && (!hostPattern.test(address) || /^[\d.]+$/.test(address))) {
       throw usage(
+        'invalid-address',
         `${JSON.stringify(address.slice(0, 100))} is neither an IP address nor a host name (without port)`,
       )
     }
   }
 }
 
-function usage(message: string, hint?: string): StarlingError {
-  return new StarlingError('USAGE', message, { hint })
+function usage(reason: ErrorReason, message: string, hint?: string): StarlingError {
+  return new StarlingError('USAGE', message, { reason, hint })
 }

@@ -25,7 +25,7 @@ export function isRevocation(error: unknown): boolean {
 
 /** JOIN_REFUSED with its reason. */
 export class JoinRefusedError extends StarlingError {
-  readonly reason: JoinRefusal
+  override readonly reason: JoinRefusal
 
   constructor(reason: JoinRefusal, message: string, hint?: string) {
     super('JOIN_REFUSED', message, { hint })

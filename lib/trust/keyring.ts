@@ -1,5 +1,6 @@
 import { hash, hkdfSync } from 'node:crypto'
 import type { Keyring, Psk } from '../core/credentials.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import { oddCharacter } from '../system/lookalikes.ts'
 
@@ -17,7 +18,10 @@ export type KeyPurpose = 'datagram' | 'p2p-preamble' | 'p2p-channel'
  */
 export function makePsk(key: Uint8Array): Psk {
   if (key.length < minPskSizeBytes)
-    throw refuse(`the PSK has ${key.length} bytes, but at least ${minPskSizeBytes} are required`)
+    throw refuse(
+      'key-too-short',
+      `the PSK has ${key.length} bytes, but at least ${minPskSizeBytes} are required`,
+    )
   return { id: hash('sha256', key, 'hex').slice(0, 2 * keyIdSizeBytes), key: Uint8Array.from(key) }
 }
 
@@ -36,17 +40,22 @@ export function parseKeyring(text: string, file: string): Keyring {
     const at = { file, line: index + 1 }
     const bytes = decodeKey(written, at)
     if (bytes.length < minPskSizeBytes) {
-      throw refuse(`the PSK has ${bytes.length} bytes, but at least ${minPskSizeBytes} are required`, at)
+      throw refuse(
+        'key-too-short',
+        `the PSK has ${bytes.length} bytes, but at least ${minPskSizeBytes} are required`,
+        at,
+      )
     }
-    if (bytes.length > maxPskSizeBytes) throw refuse(`the PSK is longer than ${maxPskSizeBytes} bytes`, at)
+    if (bytes.length > maxPskSizeBytes)
+      throw refuse('too-large', `the PSK is longer than ${maxPskSizeBytes} bytes`, at)
     const psk = makePsk(bytes)
     if (keys.some((other) => other.id === psk.id))
-      throw refuse('the PSK has the same ID as a key on an earlier line', at)
-    if (keys.length === maxKeys) throw refuse(`there are more than ${maxKeys} PSKs`, at)
+      throw refuse('duplicate', 'the PSK has the same ID as a key on an earlier line', at)
+    if (keys.length === maxKeys) throw refuse('too-many', `there are more than ${maxKeys} PSKs`, at)
     keys.push(psk)
   }
   const [primary, ...older] = keys
-  if (primary === undefined) throw refuse('the file contains no PSK', { file })
+  if (primary === undefined) throw refuse('no-key', 'the file contains no PSK', { file })
   return [primary, ...older]
 }
 
@@ -67,21 +76,28 @@ export function deriveKey(
 
 function decodeKey(written: string, at: { file: string; line: number }): Uint8Array {
   if (/^[0-9a-fA-F]+$/.test(written)) {
-    if (written.length % 2 === 1) throw refuse('the PSK has an odd number of hexadecimal digits', at)
+    if (written.length % 2 === 1)
+      throw refuse('invalid-key', 'the PSK has an odd number of hexadecimal digits', at)
     return Buffer.from(written, 'hex')
   }
   const digits = written.replace(/={0,2}$/, '')
   if (!/^[A-Za-z0-9+/_-]+$/.test(digits) || digits.length % 4 === 1) {
     const odd = oddCharacter(written)
-    throw refuse(odd?.message ?? 'the line is neither hexadecimal digits nor base64', at, odd?.hint)
+    throw refuse(
+      odd?.reason ?? 'syntax',
+      odd?.message ?? 'the line is neither hexadecimal digits nor base64',
+      at,
+      odd?.hint,
+    )
   }
   return Buffer.from(digits, 'base64')
 }
 
 function refuse(
+  reason: ErrorReason,
   message: string,
   position?: { file: string; line?: number },
   hint = 'generate a key with: openssl rand -hex 32',
 ): StarlingError {
-  return new StarlingError('TRUST_FILE_INVALID', message, { hint, position })
+  return new StarlingError('TRUST_FILE_INVALID', message, { reason, hint, position })
 }

@@ -56,6 +56,7 @@ export async function renewTrust(options: RenewTrustOptions): Promise<RenewTrust
   for (const { name, addresses } of nodes) {
     if (!(await exists(join(dir, name)))) {
       throw new StarlingError('USAGE', `${join(dir, name)} does not exist`, {
+        reason: 'missing',
         hint: `create it with starling trust init --dir ${dir} --node ${name}=ADDRESS`,
       })
     }
@@ -99,6 +100,7 @@ async function readOwn(file: string, ca: KeyPair): Promise<X509Certificate> {
     'CERTIFICATE_MISMATCH',
     'the certificate was not issued by the CA in this directory',
     {
+      reason: 'untrusted',
       hint: 'renew it with the CA that issued it',
       position: { file },
     },

@@ -1,5 +1,6 @@
 import { createPrivateKey, sign, verify, X509Certificate } from 'node:crypto'
 import type { KeyPair, Revocation } from '../core/credentials.ts'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import { isPeerId } from '../core/peer-id.ts'
 import { peerIdsNamedBy } from './attestation.ts'
@@ -79,8 +80,9 @@ export function readRevocations(
   serverCaPem: string,
   file: string,
 ): readonly SignedRevocation[] {
-  const invalid = (message: string, cause?: unknown) =>
+  const invalid = (message: string, cause?: unknown, reason: ErrorReason = 'syntax') =>
     new StarlingError('TRUST_FILE_INVALID', `the revocation list ${message}`, {
+      reason,
       hint: 'copy it from a server or another node; without the file, this node accepts revoked nodes',
       position: { file },
       cause,
@@ -105,7 +107,8 @@ export function readRevocations(
     if (before.has(key)) continue
     const signature = Buffer.from(entry.signature, 'base64')
     if (!roots.some((root) => verify('sha256', signedBytes(entry), root, signature))) {
-      throw invalid(`has an entry for ${JSON.stringify(entry.name)} that the server CA has not signed`)
+      const message = `has an entry for ${JSON.stringify(entry.name)} that the server CA has not signed`
+      throw invalid(message, undefined, 'untrusted')
     }
     if (!isPeerId(entry.peerId)) throw invalid(invalidEntries)
   }

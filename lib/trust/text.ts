@@ -1,5 +1,6 @@
 import { constants, type Stats } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
+import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError, systemErrorCode } from '../core/errors.ts'
 import { decodeText, encodingMark, maxTextSizeBytes } from '../system/decode-text.ts'
 import type { TrustText } from './credential-checks.ts'
@@ -22,15 +23,15 @@ export async function readTrustText(
     isForContainerd = false,
   }: { what: string; secret: boolean; maxSizeBytes?: number; isForContainerd?: boolean },
 ): Promise<TrustText> {
-  const invalid = (message: string, hint: string, cause?: unknown): StarlingError =>
-    new StarlingError('TRUST_FILE_INVALID', message, { hint, position: { file }, cause })
+  const invalid = (reason: ErrorReason, message: string, hint: string, cause?: unknown): StarlingError =>
+    new StarlingError('TRUST_FILE_INVALID', message, { reason, hint, position: { file }, cause })
   let handle: FileHandle | undefined
   try {
     handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
     const stats = await handle.stat()
     const kind = kindOf(stats)
     if (kind !== undefined)
-      throw invalid(`${what} is ${kind}, not a file`, 'specify the path of a regular file')
+      throw invalid('not-a-file', `${what} is ${kind}, not a file`, 'specify the path of a regular file')
     const mode = stats.mode & 0o777
     if (secret && (mode & 0o077) !== 0) {
       throw new StarlingError(
@@ -42,14 +43,19 @@ export async function readTrustText(
     const bytes = Buffer.alloc(Math.min(stats.size, maxSizeBytes) + 1)
     const { bytesRead } = await handle.read(bytes, 0, bytes.length, 0)
     if (bytesRead > maxSizeBytes || stats.size > maxSizeBytes) {
-      throw invalid(`${what} is larger than ${maxSizeBytes / 2 ** 20} MiB`, 'check that the path is correct')
+      throw invalid(
+        'too-large',
+        `${what} is larger than ${maxSizeBytes / 2 ** 20} MiB`,
+        'check that the path is correct',
+      )
     }
-    if (bytesRead === 0) throw invalid(`${what} is empty`, 'restore or regenerate the file')
+    if (bytesRead === 0) throw invalid('empty', `${what} is empty`, 'restore or regenerate the file')
     const content = bytes.subarray(0, bytesRead)
     const mark = encodingMark(content)
     if (isForContainerd && mark !== undefined) {
       const begin = mark === 'utf-8' ? 'begins with a byte order mark' : 'is UTF-16'
       throw invalid(
+        'byte-order-mark',
         `${what} ${begin}, which containerd cannot read`,
         'save it as UTF-8 without a byte order mark',
       )
@@ -60,6 +66,7 @@ export async function readTrustText(
   } catch (error) {
     if (error instanceof StarlingError) throw error
     throw invalid(
+      systemErrorCode(error) === 'ENOENT' ? 'missing' : 'unreadable',
       `${what} ${reasonOf(systemErrorCode(error))}`,
       'check the path under trust: in the configuration',
       error,
@@ -73,7 +80,7 @@ export async function readTrustText(
     const hint = isDer
       ? `convert a DER certificate to PEM with: openssl x509 -inform der -in ${file}`
       : 'certificates and keys must be PEM, and the PSK must be hexadecimal or base64'
-    return invalid(`${what} is binary, not text`, hint)
+    return invalid('binary', `${what} is binary, not text`, hint)
   }
 }
 

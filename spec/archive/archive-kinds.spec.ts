@@ -4,6 +4,7 @@ import { describe, it } from 'node:test'
 import { importArchive } from '../../lib/archive/import-archive.ts'
 import { digestHex } from '../../lib/core/digest.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
+import { errorWith } from '../support/errors.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
 import { type Entry, image, nothing, ociEntries, platform, tarBytes, withPlace } from './archive-place.ts'
@@ -71,7 +72,7 @@ describe('archives written by other tools', () => {
         hostPlatform: platform,
         name: 'a.io/b:1',
       } as const
-      await assert.rejects(importArchive(options), /its images already have names/)
+      await assert.rejects(importArchive(options), errorWith({ reason: 'name-conflict', values: ['--name'] }))
     }))
 
   it('accepts a shared layer that occurs twice in the archive', () =>
@@ -106,11 +107,6 @@ describe('archives written by other tools', () => {
   it('reports that an archive contains other archives', () =>
     withPlace(async ({ file, run }) => {
       await writeFile(file, await tarBytes([[{ name: 'web.tar' }, 'x']]))
-      await assert.rejects(
-        run(),
-        (error) =>
-          error instanceof StarlingError &&
-          /other archives: extract it and import "web.tar"/.test(error.format()),
-      )
+      await assert.rejects(run(), errorWith({ reason: 'unknown-layout', values: ['"web.tar"'] }))
     }))
 })

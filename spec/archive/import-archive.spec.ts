@@ -6,6 +6,7 @@ import { importArchive } from '../../lib/archive/import-archive.ts'
 import { digestHex } from '../../lib/core/digest.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
+import { type ExpectedError, errorWith } from '../support/errors.ts'
 import { writeDockerArchive, writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
 import {
@@ -102,38 +103,49 @@ describe('importing an archive', () => {
       for (const digest of image.blobs.keys()) assert.notEqual(await writer.sizeOf(digest), undefined)
     }))
 
-  const hostile: readonly (readonly [title: string, entry: Entry, message: RegExp])[] = [
-    ['an absolute path', [{ name: '/etc/passwd' }, 'x'], /path is absolute, at byte \d+/],
-    ['a path that escapes the archive', [{ name: 'a/../../b' }, 'x'], /escapes the archive, at byte/],
+  const hostile: readonly (readonly [title: string, entry: Entry, expected: ExpectedError])[] = [
+    [
+      'an absolute path',
+      [{ name: '/etc/passwd' }, 'x'],
+      { reason: 'absolute-path', values: ['"/etc/passwd"', /byte \d+/] },
+    ],
+    [
+      'a path that escapes the archive',
+      [{ name: 'a/../../b' }, 'x'],
+      { reason: 'escaping-path', values: ['"a/../../b"', /byte \d+/] },
+    ],
     [
       'a symbolic link that escapes the archive',
       [{ name: 'a', type: 'symlink', linkname: '../../etc' }, ''],
-      /out of the archive/,
+      { reason: 'escaping-link' },
     ],
     [
       'a hard link that escapes the archive',
       [{ name: 'a', type: 'link', linkname: '/etc/shadow' }, ''],
-      /out of the archive/,
+      { reason: 'escaping-link' },
     ],
-    ['a device', [{ name: 'a', type: 'block-device' }, ''], /is a device, at byte/],
-    ['a pipe', [{ name: 'a', type: 'fifo' }, ''], /is a named pipe/],
-    ['a duplicate entry', [{ name: 'index.json' }, '{}'], /occurs twice, at byte/],
+    [
+      'a device',
+      [{ name: 'a', type: 'block-device' }, ''],
+      { reason: 'special-file', values: ['device', /byte \d+/] },
+    ],
+    ['a pipe', [{ name: 'a', type: 'fifo' }, ''], { reason: 'special-file', values: ['pipe'] }],
+    [
+      'a duplicate entry',
+      [{ name: 'index.json' }, '{}'],
+      { reason: 'duplicate', values: ['"index.json"', /byte \d+/] },
+    ],
     [
       'a blob with a digest mismatch',
       [{ name: `blobs/sha256/${'0'.repeat(64)}` }, 'x'],
-      /have digest sha256:[0-9a-f]{64}, at byte/,
+      { reason: 'digest-mismatch', values: [/sha256:[0-9a-f]{64}/, /byte \d+/] },
     ],
   ]
-  for (const [title, entry, message] of hostile) {
+  for (const [title, entry, expected] of hostile) {
     it(`${title} is refused, and nothing is stored`, () =>
       withPlace(async ({ file, run, state }) => {
         await writeFile(file, await tarBytes([...(await ociEntries()), entry]))
-        await assert.rejects(run(), (error) => {
-          assert.ok(error instanceof StarlingError && error.code === 'ARCHIVE_INVALID')
-          assert.match(error.format(), message)
-          assert.doesNotMatch(error.format(), /\n/)
-          return true
-        })
+        await assert.rejects(run(), errorWith({ code: 'ARCHIVE_INVALID', ...expected }))
         assert.deepEqual(await state(), nothing)
       }))
   }
@@ -157,14 +169,14 @@ describe('importing an archive', () => {
       }
     }))
 
-  const bent: readonly (readonly [title: string, (entries: Entry[]) => Entry[], RegExp])[] = [
+  const bent: readonly (readonly [title: string, (entries: Entry[]) => Entry[], ExpectedError])[] = [
     [
       'a layer that is missing',
       (entries) =>
         entries.filter(
           ([header]) => !header.name.endsWith(digestHex(image.layers[0]?.digest ?? image.root.digest)),
         ),
-      /is missing/,
+      { reason: 'missing-blob' },
     ],
     [
       'a wrong descriptor size',
@@ -174,13 +186,13 @@ describe('importing an archive', () => {
             ? [header, String(text).replace(`"size":${image.root.size}`, '"size":7')]
             : [header, text],
         ),
-      /its descriptor specifies 7/,
+      { reason: 'size-mismatch', values: [/\b7\b/] },
     ],
     [
       'an index that is not JSON',
       (entries) =>
         entries.map(([header, text]) => (header.name === 'index.json' ? [header, '{'] : [header, text])),
-      /index.json is not a valid image index/,
+      { reason: 'invalid-index', values: ['index.json'] },
     ],
     [
       'only an image with an unsupported digest algorithm',
@@ -189,12 +201,12 @@ describe('importing an archive', () => {
           header,
           header.name === 'index.json' ? String(text).replace('sha256:', 'sha512:') : text,
         ]),
-      /no image with a sha256 digest/,
+      { reason: 'unsupported-digest' },
     ],
     [
       'no index at all',
       (entries) => entries.filter(([header]) => header.name !== 'index.json'),
-      /neither a docker-archive/,
+      { reason: 'unknown-layout' },
     ],
     [
       'no name',
@@ -202,14 +214,14 @@ describe('importing an archive', () => {
         entries.map(([header, text]) =>
           header.name === 'index.json' ? [header, String(text).replace(name, '!!')] : [header, text],
         ),
-      /no image in the archive has a full name/,
+      { reason: 'unnamed' },
     ],
   ]
-  for (const [title, bend, message] of bent) {
+  for (const [title, bend, expected] of bent) {
     it(`an archive with ${title} is refused, and nothing is stored`, () =>
       withPlace(async ({ file, run, state }) => {
         await writeFile(file, await tarBytes(bend(await ociEntries())))
-        await assert.rejects(run(), (error) => error instanceof StarlingError && message.test(error.format()))
+        await assert.rejects(run(), errorWith({ code: 'ARCHIVE_INVALID', ...expected }))
         assert.deepEqual(await state(), nothing)
       }))
   }

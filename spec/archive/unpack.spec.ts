@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { ArchiveFile } from '../../lib/archive/archive-file.ts'
 import { unpackArchive } from '../../lib/archive/unpack.ts'
-import { StarlingError } from '../../lib/core/errors.ts'
+import { type ExpectedError, errorWith } from '../support/errors.ts'
 import { runOrFail } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -43,8 +43,7 @@ async function unpack(path: string): Promise<string> {
   return hash.digest('hex')
 }
 
-const refused = (pattern: RegExp) => (error: unknown) =>
-  error instanceof StarlingError && error.code === 'ARCHIVE_INVALID' && pattern.test(error.format())
+const refused = (expected: ExpectedError) => errorWith({ code: 'ARCHIVE_INVALID', ...expected })
 
 describe('unpacking archives', () => {
   for (const [ending, [program = '', ...flags]] of tools) {
@@ -75,11 +74,15 @@ describe('unpacking archives', () => {
       const damaged = Buffer.from(whole)
       damaged[Math.floor(damaged.length / 2)] = (damaged[Math.floor(damaged.length / 2)] ?? 0) ^ 0x55
       await writeFile(packed, damaged)
-      await assert.rejects(unpack(packed), refused(/cannot be unpacked: .*byte \d+/))
+      await assert.rejects(unpack(packed), refused({ reason: 'corrupt-compression', values: [/byte \d+/] }))
       await writeFile(packed, whole)
       for (const size of [whole.length - 1, Math.floor(whole.length / 2), 20]) {
         await truncate(packed, size)
-        await assert.rejects(unpack(packed), refused(/truncated.*byte \d+/), `${size} bytes`)
+        await assert.rejects(
+          unpack(packed),
+          refused({ reason: 'truncated', values: [/byte \d+/] }),
+          `${size} bytes`,
+        )
       }
     })
   }
@@ -88,16 +91,16 @@ describe('unpacking archives', () => {
     await using folder = await tempFolder('unpack')
     const path = join(folder.path, 'a.tar.zst')
     await writeFile(path, Buffer.from('ffd8ffe000104a46494600010100000100010000', 'hex'))
-    await assert.rejects(unpack(path), refused(/not a tar archive or zstd data/))
+    await assert.rejects(unpack(path), refused({ reason: 'not-an-archive', values: ['zstd'] }))
   })
 
   it('reports an empty file, a directory and a missing file', async () => {
     await using folder = await tempFolder('unpack')
     const path = join(folder.path, 'a.tar')
-    await assert.rejects(unpack(path), refused(/no such file/))
+    await assert.rejects(unpack(path), refused({ reason: 'missing' }))
     await writeFile(path, '')
-    await assert.rejects(unpack(path), refused(/is empty/))
-    await assert.rejects(unpack(folder.path), refused(/regular file/))
+    await assert.rejects(unpack(path), refused({ reason: 'empty' }))
+    await assert.rejects(unpack(folder.path), refused({ reason: 'not-a-file' }))
   })
 
   it('rejects a decompression bomb', { skip: skipWithout('zstd') }, async () => {
@@ -108,6 +111,6 @@ describe('unpacking archives', () => {
     await writeFile(path, head)
     await truncate(path, 2 ** 30 + 2 ** 22)
     await runOrFail('zstd', ['-q', '-1', path])
-    await assert.rejects(unpack(`${path}.zst`), refused(/expands/))
+    await assert.rejects(unpack(`${path}.zst`), refused({ reason: 'too-large' }))
   })
 })

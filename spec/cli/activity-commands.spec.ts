@@ -7,6 +7,7 @@ import type { NodeView } from '../../lib/core/ops-view.ts'
 import { createOpsServer, type OpsServer } from '../../lib/ops/server.ts'
 import { fakeNodeView, testDigest } from '../ops/fake-node-view.ts'
 import { recordingLog } from '../ops/recording-log.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { endOwned, startOwned } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
@@ -85,7 +86,7 @@ describe('starling explain', () => {
     for (const args of [['explain'], ['explain', 'a:1', '--last']]) {
       const { code, stderr } = await runCli(...args, '--socket', socket)
       assert.equal(code, 2)
-      assert.match(stderr, /^starling: specify either an image or --last; for example /)
+      assertMentions(stderr, 'starling explain --last')
     }
   })
 })

@@ -5,6 +5,7 @@ import { it } from 'node:test'
 import { createOpsServer } from '../../lib/ops/server.ts'
 import { fakeNodeView } from '../ops/fake-node-view.ts'
 import { recordingLog } from '../ops/recording-log.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { endBy, startOwned } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
@@ -16,7 +17,7 @@ it('starling dashboard prints a working URL and an SSH tunnel command, and exits
   const socket = join(folder.path, 'ops.sock')
   const missing = await runCli('dashboard', '--socket', socket)
   assert.deepEqual([missing.code, missing.stdout], [3, ''])
-  assert.match(missing.stderr, /^starling: cannot reach the node at /)
+  assertMentions(missing.stderr, socket)
 
   const node = createOpsServer({ view: fakeNodeView(), socket, log: recordingLog() })
   await node.start()
@@ -35,7 +36,8 @@ it('starling dashboard prints a working URL and an SSH tunnel command, and exits
     assert.ok(text.includes(`ssh -N -L ${port}:127.0.0.1:${port} `), text)
     assert.equal((await fetch(url)).status, 200)
     const taken = await runCli('dashboard', '--socket', socket, '--port', String(port))
-    assert.match(taken.stderr, /^starling: --port 127\.0\.0\.1:\d+ is already in use; /)
+    assert.notEqual(taken.code, 0)
+    assertMentions(taken.stderr, '--port', `127.0.0.1:${port}`)
     child.kill('SIGINT')
     assert.deepEqual(await once(child, 'exit'), [0, null])
   } finally {

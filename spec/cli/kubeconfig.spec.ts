@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { TLSSocket } from 'node:tls'
+import { assertMentions } from '../support/errors.ts'
 import { runToEnd } from '../support/processes.ts'
 import { findProgram } from '../support/requirements.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -22,7 +23,7 @@ describe('starling kubeconfig', () => {
     ]) {
       const run = await runCli('kubeconfig', '--server', server)
       assert.equal(run.code, 2, server)
-      assert.match(run.stderr, /is not a valid server URL; for example/)
+      assertMentions(run.stderr, 'server URL', 'https://')
     }
   })
 

@@ -6,6 +6,7 @@ import { parse as parseYaml } from 'yaml'
 import { createOpsServer, type OpsServer } from '../../lib/ops/server.ts'
 import { fakeNodeView, testDigest } from '../ops/fake-node-view.ts'
 import { recordingLog } from '../ops/recording-log.ts'
+import { assertMentions } from '../support/errors.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { runCli } from './run-cli.ts'
 
@@ -102,7 +103,7 @@ describe('commands that query a node', () => {
     )
     const unknown = await runCli('drain-check', 'node-9', '--socket', socket)
     assert.deepEqual([unknown.code, unknown.stdout], [1, ''])
-    assert.match(unknown.stderr, /no cluster member is named node-9/)
+    assertMentions(unknown.stderr, 'node-9')
   })
 
   it('find the socket in the configuration', async () => {

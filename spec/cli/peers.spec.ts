@@ -6,6 +6,7 @@ import type { QuarantineView } from '../../lib/core/ops-view.ts'
 import { createOpsServer, type OpsServer } from '../../lib/ops/server.ts'
 import { fakeNodeView, testDigest, testPeerId } from '../ops/fake-node-view.ts'
 import { recordingLog } from '../ops/recording-log.ts'
+import { assertMentions } from '../support/errors.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { runCli } from './run-cli.ts'
 
@@ -102,7 +103,7 @@ describe('starling peers', () => {
   it('release rejects a missing argument or a peer that is not quarantined', async () => {
     const unknown = await runCli('peers', 'release', 'node-7', '--socket', socket)
     assert.equal(unknown.code, 1)
-    assert.match(unknown.stderr, /^starling: node-7 is not in quarantine on this node$/m)
+    assertMentions(unknown.stderr, 'node-7', 'quarantine')
     assert.equal((await runCli('peers', 'release', '--socket', socket)).code, 2)
   })
 })

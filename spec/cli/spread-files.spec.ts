@@ -52,9 +52,9 @@ test('spread -f names the file that is too large, or has too many images or none
   await writeFile(join(path, 'huge.yaml'), '')
   await truncate(join(path, 'huge.yaml'), 1_500_000_000)
   for (const [file, message] of [
-    ['many.yaml', /many\.yaml.*5000 images, but the limit is 200/],
+    ['many.yaml', /many\.yaml.*\b5000\b.*\b200\b/],
     ['huge.yaml', /huge\.yaml.*limit of 32 MiB/],
-    ['none.yaml', /warning: .*skipped "auto".*no image found in none\.yaml/s],
+    ['none.yaml', /warning: .*"auto".*\nstarling: .*none\.yaml/s],
   ] as const) {
     const { code, stderr } = await runCliWith({ cwd: path }, 'spread', '-f', file)
     assert.match(stderr, message)

@@ -86,19 +86,16 @@ describe('invalid usage', () => {
     ],
     [
       ['trust', 'init', '--dir', 'x', '--node', 'a=b=c'],
-      /^starling: --node "a=b=c": .*; expected NAME or NAME=address,address$/,
+      /^starling: --node "a=b=c": .*NAME=address,address$/,
     ],
-    [
-      ['trust', 'init', '--dir', 'x', '--node', 'a', '--days', '-1'],
-      /^starling: --days "-1" is not a valid number of days; for example/,
-    ],
+    [['trust', 'init', '--dir', 'x', '--node', 'a', '--days', '-1'], /^starling: --days "-1" .*; /],
     [
       ['config', 'show', '--config', '/nonexistent'],
       /^\/nonexistent: the file does not exist; specify another file/,
     ],
     [
       ['install', 'agent', '--dry-run', '--server', 'https://me:x@a:1', '--token-file', '/nonexistent'],
-      /^starling: --server must be the address of a server such as https:\S+; it must contain only a host and a port$/,
+      /^starling: --server (?!.*me:x).*\bhost\b.*\bport$/,
     ],
     [['config', 'check', '--config', '/'], '/: this is a directory; specify a file instead'],
     [['agent', '--config', '/dev/null'], '/dev/null: this is not a regular file; specify a regular file'],

@@ -249,7 +249,10 @@ describe('an invalid configuration file', () => {
       )
     }
     const started = performance.now()
-    assert.match(linesOf(lines.join('\n'))[0] ?? '', /too many values: aliases \(\*name\) multiply them/)
+    assert.throws(() => parseConfig(lines.join('\n'), 'c.yaml', options), {
+      code: 'CONFIG_INVALID',
+      reason: 'too-many',
+    })
     assert(performance.now() - started < 5000)
   })
 

@@ -5,6 +5,7 @@ import { hostsWarnings } from '../../lib/config/hosts/registries-limits.ts'
 import { desiredHosts } from '../../lib/config/hosts/registry-hosts.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
+import { assertError, type ExpectedError } from '../support/errors.ts'
 
 const readers = {
   'registries.yaml': (content: string | Uint8Array) => void parseRegistries(content, 'f.yaml'),
@@ -20,77 +21,69 @@ const bomb = (key: string) =>
 
 const bytes = (text: string, encoding: BufferEncoding = 'utf8') => Buffer.from(text, encoding)
 
-/** File content, and a pattern for its single error line. */
-const bad: Readonly<Record<string, readonly [content: string | Uint8Array, line: RegExp]>> = {
-  'an alias bomb': [bomb('mirrors'), /^f\.yaml:\d+:\d+: the file holds too many values: aliases/],
-  'a recursive anchor': ['mirrors: &m\n  a.io: *m\n', /^f\.yaml:\d+:\d+: /],
-  'an undefined alias': ['mirrors: *nothing\n', /^f\.yaml:1:10: there is no anchor/],
+/** File content, and its single error. */
+const bad: Readonly<Record<string, readonly [content: string | Uint8Array, expected: ExpectedError]>> = {
+  'an alias bomb': [bomb('mirrors'), { reason: 'too-many', values: [/^f\.yaml:\d+:\d+: /] }],
+  'a recursive anchor': ['mirrors: &m\n  a.io: *m\n', { values: [/^f\.yaml:\d+:\d+: /] }],
+  'an undefined alias': ['mirrors: *nothing\n', { reason: 'missing', line: 1, column: 10 }],
   'a recursive merge key': [
     'mirrors: &m\n  <<: [*m, *m, *m]\n',
-    /^f\.yaml:\d+:\d+: (?:values are nested|the file holds too many)/,
+    { reason: 'too-many', values: [/^f\.yaml:\d+:\d+: /] },
   ],
-  'a tab as indentation': ['mirrors:\n\ta.io:\n', /^f\.yaml:2:\d+: .*tab/],
-  'a NUL': ['mirrors:\n  a\0.io:\n', /^f\.yaml:2:4: the file contains the control character U\+0000/],
+  'a tab as indentation': ['mirrors:\n\ta.io:\n', { reason: 'syntax', line: 2, values: ['tab'] }],
+  'a NUL': ['mirrors:\n  a\0.io:\n', { reason: 'control-character', line: 2, column: 4, values: ['U+0000'] }],
   'a NUL at the end, as after a crash of the machine': [
     'mirrors:\n  a.io:\n\0\0\0\0',
-    /^f\.yaml:3:1: the file contains the control character U\+0000/,
+    { reason: 'control-character', line: 3, column: 1, values: ['U+0000'] },
   ],
-  'UTF-16 without a BOM': [bytes('mirrors:\n', 'utf16le'), /^f\.yaml:1:1: the file is UTF-16 without a byte/],
+  'UTF-16 without a BOM': [bytes('mirrors:\n', 'utf16le'), { reason: 'unmarked-utf-16', line: 1, column: 1 }],
   'truncated UTF-16': [
     bytes('\ufeffmirrors:\n', 'utf16le').subarray(0, -1),
-    /^f\.yaml:1:9: the file contains invalid UTF-16/,
+    { reason: 'invalid-utf-16', line: 1, column: 9 },
   ],
-  'Latin-1': [bytes('mirrors: # \xe9\n', 'latin1'), /^f\.yaml:1:12: the file is not UTF-8/],
-  'a truncated list': [
-    'mirrors:\n  a.io:\n    endpoint: ["https://e"',
-    /^f\.yaml:3:\d+: a quote, bracket or colon is missing/,
-  ],
-  'a truncated string': [
-    'mirrors:\n  a.io:\n    endpoint: ["https://',
-    /^f\.yaml:3:\d+: a quote, bracket or colon is missing/,
-  ],
-  'a tag': ['mirrors: !!js/function "x"\n', /^f\.yaml:1:\d+: YAML tags/],
-  'deep nesting': [`mirrors: ${'['.repeat(50_000)}`, /^f\.yaml(?::\d+:\d+)?: /],
-  'a file over 1 MiB': ['#'.repeat(2 ** 20 + 1), /^f\.yaml: the file is larger than 1 MiB/],
-  'a Markdown code fence': [
-    '```yaml\nmirrors:\n```\n',
-    /^f\.yaml:1:1: a Markdown code fence .* remove its two lines$/,
-  ],
-  'a tilde code fence': ['~~~\nmirrors:\n~~~\n', /^f\.yaml:1:1: a Markdown code fence/],
+  'Latin-1': [bytes('mirrors: # \xe9\n', 'latin1'), { reason: 'not-utf-8', line: 1, column: 12 }],
+  'a truncated list': ['mirrors:\n  a.io:\n    endpoint: ["https://e"', { reason: 'unclosed', line: 3 }],
+  'a truncated string': ['mirrors:\n  a.io:\n    endpoint: ["https://', { reason: 'unclosed', line: 3 }],
+  'a tag': ['mirrors: !!js/function "x"\n', { line: 1, values: ['tags'] }],
+  'deep nesting': [`mirrors: ${'['.repeat(50_000)}`, {}],
+  'a file over 1 MiB': ['#'.repeat(2 ** 20 + 1), { reason: 'too-large', values: ['1 MiB'] }],
+  'a Markdown code fence': ['```yaml\nmirrors:\n```\n', { reason: 'code-fence', line: 1, column: 1 }],
+  'a tilde code fence': ['~~~\nmirrors:\n~~~\n', { reason: 'code-fence', line: 1, column: 1 }],
   'a Git merge conflict': [
     'mirrors:\n<<<<<<< HEAD\n  a.io:\n=======\n  b.io:\n>>>>>>> x\n',
-    /^f\.yaml:2:1: a Git merge conflict/,
+    { reason: 'merge-conflict', line: 2, column: 1 },
   ],
   'a no-break space as indentation': [
     'mirrors:\n\u00a0\u00a0a.io: {}\n',
-    /^f\.yaml:2:1: found a no-break space \(U\+00A0\); replace it with an ordinary space/,
+    { reason: 'lookalike', line: 2, column: 1, values: ['U+00A0', /replace it with an ordinary space/] },
   ],
   'a no-break space after a key': [
     'mirrors: # Spiegel\u00a0: alle\n  a.io:\u00a0{}\n',
-    /^f\.yaml:2:8: found a no-break space/,
+    { reason: 'lookalike', line: 2, column: 8, values: ['U+00A0'] },
   ],
   'a zero-width space in the name of a section': [
     'mirrors\u200b:\n  a.io: {}\n',
-    /^f\.yaml:1:8: found a zero-width space \(U\+200B\)/,
+    { reason: 'lookalike', line: 1, column: 8, values: ['U+200B'] },
   ],
-  'a full-width colon': ['mirrors\uff1a\n  a.io: {}\n', /^f\.yaml:1:8: found a full-width colon/],
-  'a JPEG file': [Buffer.from([0xff, 0xd8, 0xff, 0xe0, 0, 16, 74, 70, 73, 70, 0]), /^f\.yaml:1:1: /],
-  'a bare carriage return': ['mirrors:\r  a.io:\n', /^f\.yaml:1:9: the file contains a carriage return/],
+  'a full-width colon': [
+    'mirrors\uff1a\n  a.io: {}\n',
+    { reason: 'lookalike', line: 1, column: 8, values: ['U+FF1A'] },
+  ],
+  'a JPEG file': [Buffer.from([0xff, 0xd8, 0xff, 0xe0, 0, 16, 74, 70, 73, 70, 0]), { line: 1, column: 1 }],
+  'a bare carriage return': ['mirrors:\r  a.io:\n', { reason: 'control-character', line: 1, column: 9 }],
 }
 
 describe('malformed and hostile YAML', () => {
   for (const [name, read] of Object.entries(readers)) {
-    for (const [what, [content, line]] of Object.entries(bad)) {
+    for (const [what, [content, expected]] of Object.entries(bad)) {
       it(`${name}: ${what} is rejected quickly, in one line with its position`, () => {
         const startedMs = performance.now()
         assert.throws(
           () => read(content),
           (error) => {
             assert.ok(error instanceof StarlingError, String(error))
-            const [first = '', ...more] = error.format().split('\n')
-            assert.match(first, line)
-            assert.deepEqual(more, [])
-            assert.ok(first.length < 600)
+            assertError(error, { file: 'f.yaml', ...expected })
+            assert.ok(error.format().length < 600)
             return true
           },
         )

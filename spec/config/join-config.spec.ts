@@ -43,22 +43,22 @@ describe('the configuration of servers and joining nodes', () => {
   })
 
   for (const [what, text, role, expected] of [
-    ['a URL without https', 'server: http://a:9345', 'agent', /server must be .*must begin with https/],
-    ['a URL with a path', 'server: https://a:9345/x', 'agent', /only a host and a port/],
-    ['a URL with a password', 'server: https://u:p@a:9345', 'agent', /only a host and a port/],
-    ['a token without a server', 'tokenFile: t', 'server', /applies only when server is set/],
+    ['a URL without https', 'server: http://a:9345', 'agent', /:1:9: server .*begin with https/],
+    ['a URL with a path', 'server: https://a:9345/x', 'agent', /:1:9: server .*only a host and a port/],
+    ['a URL with a password', 'server: https://u:p@a:9345', 'agent', /:1:9: server .*\bhost\b.*\bport\b/],
+    ['a token without a server', 'tokenFile: t', 'server', /:1:12: tokenFile .*\bserver\b/],
     ['two tokens', `${joining}token: abcdef.${key}`, 'agent', /mutually exclusive/],
     ['a server-only key on an agent', 'embedded-registry: true', 'agent', /starling server/],
     ['supervisor metrics on an agent', 'supervisor-metrics: true', 'agent', /starling server/],
-    ['static trust files on a server', 'trust: files', 'server', /do not use static trust files/],
+    ['static trust files on a server', 'trust: files', 'server', /:1:8: .*remove trust.*starling agent/],
     [
       'static trust files on a joining node',
       `${joining}trust: files`,
       'agent',
-      /do not use static trust files/,
+      /:3:8: .*remove trust.*starling agent/,
     ],
     ['a trust directory on a joining node', `${joining}trust: {dir: t}`, 'agent', /remove trust/],
-    ['an unknown trust value', 'trust: file', 'agent', /trust cannot be used/],
+    ['an unknown trust value', 'trust: file', 'agent', /:1:8: trust .*\bfiles\b/],
     ['a wildcard as a name', 'supervisor: {names: [0.0.0.0]}', 'server', /wildcard/],
     [
       'a certificate lifetime of one second',

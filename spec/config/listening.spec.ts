@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import { errorWith } from '../support/errors.ts'
 
 const parse = (text: string, ipv6 = false) => parseConfig(text, 'c.yaml', { hostname: 'host-1', ipv6 })
 
@@ -20,5 +21,8 @@ it('`*:PORT` listens on all addresses, including IPv6 if available', () => {
 it('the plain registry port must be on loopback', () => {
   const { registry } = parse('registry: {plainListen: "127.0.0.1:5004"}')
   assert.deepEqual(registry.plainListen, { host: '127.0.0.1', port: 5004 })
-  assert.throws(() => parse('registry: {plainListen: "192.0.2.1:5004"}'), /must be a loopback address/)
+  assert.throws(
+    () => parse('registry: {plainListen: "192.0.2.1:5004"}'),
+    errorWith({ code: 'CONFIG_INVALID', line: 1, column: 25, values: ['registry.plainListen', '127.0.0.1'] }),
+  )
 })

@@ -44,13 +44,10 @@ describe('private', () => {
   })
 
   for (const [written, message] of [
-    [
-      'mycompany',
-      /^c\.yaml:1:10: private must be auto, or a registry .*it has no registry; on Docker Hub it is docker\.io\/mycompany/,
-    ],
-    ['[mycompany/app]', /on Docker Hub it is docker\.io\/mycompany\/app/],
-    ['[auto]', /auto cannot be a list entry; write private: auto/],
-    ['["*"]', /private\[0\] must be a registry or repository prefix such as docker\.io\/mycompany, not "\*"/],
+    ['mycompany', /^c\.yaml:1:10: private .*on Docker Hub it is docker\.io\/mycompany;/],
+    ['[mycompany/app]', /^c\.yaml:1:11: .* docker\.io\/mycompany\/app;/],
+    ['[auto]', /^c\.yaml:1:11: .* private: auto/],
+    ['["*"]', /^c\.yaml:1:11: private\[0\] .*"\*"/],
     ['true', /private must be .*, not true/],
   ] as const) {
     it(`rejects ${written} with a hint`, () =>

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
+import { assertError } from '../support/errors.ts'
 
 const parse = (text: string) => parseRegistries(text, 'r.yaml')
 const warningsOf = (text: string) => parse(text).warnings.map((warning) => warning.format())
@@ -70,17 +71,14 @@ describe('registries.yaml', () => {
       entries.map((entry) => entry.endpoints.map(({ host }) => host)),
       [['a']],
     )
-    assert.match(
-      warnings[0]?.format() ?? '',
-      /^r\.yaml:3:3: "index\.docker\.io" means docker\.io, which is already listed/,
-    )
+    assertError(warnings[0], { line: 3, column: 3, values: ['"index.docker.io"', ' docker.io'] })
   })
 
   for (const host of ['localhost', 'localhost:5000', '127.0.0.1:5000', '"[::1]:5000"']) {
     it(`does not share ${host} and warns`, () => {
       const text = `mirrors:\n  ${host}: {}\n`
       assert.deepEqual(parse(text).mirrors.names, [])
-      assert.match(warningsOf(text)[0] ?? '', /^r\.yaml:2:3: .* is not shared; that name refers to/)
+      assertError(parse(text).warnings[0], { line: 2, column: 3, values: [host.replaceAll('"', '')] })
     })
   }
 
@@ -218,7 +216,7 @@ mirrors:
     assert.deepEqual(warningsOf('---\nmirrors: {a.io: }\n---\n'), [])
     const text = 'mirrors: {a.io: }\n---\nmirrors: {b.io: }\n'
     assert.deepEqual(parse(text).mirrors.names, ['a.io'])
-    assert.match(warningsOf(text).join(), /^r\.yaml:2:1: a second YAML document begins/)
+    assertError(parse(text).warnings[0], { reason: 'second-document', line: 2, column: 1 })
   })
 
   it('uses the last duplicate key, merges duplicate sections, and warns', () => {
@@ -270,6 +268,6 @@ mirrors:
   it('accepts a single endpoint without brackets, with a warning', () => {
     const text = 'mirrors:\n  a.b: {endpoint: "https://m"}\n'
     assert.deepEqual(endpointsOf(text), { 'a.b': ['m'] })
-    assert.match(warningsOf(text).join(), /^r\.yaml:2:19: endpoint takes a list of URLs, not a single value/)
+    assertError(parse(text).warnings[0], { line: 2, column: 19, values: ['endpoint', 'list'] })
   })
 })

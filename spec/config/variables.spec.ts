@@ -1,7 +1,10 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: those are the variables
+
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import type { StarlingErrors } from '../../lib/core/errors.ts'
+import { assertError } from '../support/errors.ts'
 
 const parse = (text: string, variables?: Record<string, string>) =>
   parseConfig(text, 'config.yaml', { hostname: 'machine', folder: '/', ...(variables && { variables }) })
@@ -24,9 +27,9 @@ describe('variables in config.yaml', () => {
   it('are reported with their position if unset', () => {
     assert.throws(
       () => parse('node:\n  name: ${NODE_NAME}\n  zone: ${NODE_ZONE}\n', {}),
-      (error: { format(): string }) =>
-        /config\.yaml:2:9: the variable NODE_NAME is not set/.test(error.format()) &&
-        /config\.yaml:3:9: the variable NODE_ZONE is not set/.test(error.format()),
+      ({ errors: [name, zone] }: StarlingErrors) =>
+        assertError(name, { reason: 'unset-variable', line: 2, column: 9, values: ['NODE_NAME'] }) &&
+        assertError(zone, { reason: 'unset-variable', line: 3, column: 9, values: ['NODE_ZONE'] }),
     )
   })
 })

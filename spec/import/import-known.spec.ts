@@ -5,6 +5,7 @@ import { describe, it } from 'node:test'
 import type { ImportProgress } from '../../lib/archive/import-archive.ts'
 import { digestHex } from '../../lib/core/digest.ts'
 import { type FileOutcome, importUnlessKnown } from '../../lib/import/import-known.ts'
+import { assertMentions } from '../support/errors.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -88,7 +89,7 @@ describe('a file in the images directory', () => {
       await writeFile(path, Buffer.alloc(3000, 'x'))
       const first = await run()
       assert.ok(first.type === 'refused')
-      assert.match(first.problem, /a\.tar: not a tar archive.*at byte 0/)
+      assertMentions(first.problem, 'a.tar: ', /byte 0\b/)
       await utimes(path, new Date(), new Date(Date.now() + 5000))
       assert.deepEqual(await run(first), { type: 'unchanged', sha256: first.sha256 })
     }))
@@ -100,7 +101,7 @@ describe('a file in the images directory', () => {
       await truncate(path, 2 ** 43)
       const outcome = await run()
       assert.ok(outcome.type === 'refused')
-      assert.match(outcome.problem, /a\.tar: not a tar archive.*at byte 0/)
+      assertMentions(outcome.problem, 'a.tar: ', /byte 0\b/)
       assert.equal(outcome.sha256, undefined)
     }))
 

@@ -2,15 +2,14 @@ import assert from 'node:assert/strict'
 import { mkdir, symlink, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { StarlingError } from '../../lib/core/errors.ts'
 import { parseReferenceList, readReferenceList, rejectEscapingLink } from '../../lib/import/reference-list.ts'
+import { type ExpectedError, errorWith } from '../support/errors.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 
 const digest = `sha256:${'ab'.repeat(32)}`
 
-const refused = (pattern: RegExp) => (error: unknown) =>
-  error instanceof StarlingError && error.code === 'REFERENCE_INVALID' && pattern.test(error.format())
+const refused = (expected: ExpectedError) => errorWith({ code: 'REFERENCE_INVALID', ...expected })
 
 describe('a list of references', () => {
   for (const [title, text, names] of [
@@ -37,15 +36,15 @@ describe('a list of references', () => {
   it('is rejected with the line number of an invalid reference', () => {
     assert.throws(
       () => parseReferenceList('r.test/a:1\nno such thing\n', 'l.txt'),
-      refused(/^l\.txt:2: this line is not an image reference; write/),
+      refused({ reason: 'syntax', file: 'l.txt', line: 2 }),
     )
     assert.throws(
       () => parseReferenceList(`r.test/a:1\u0000`, 'l.txt'),
-      refused(/^l\.txt:1:11: .*control character U\+0000/),
+      refused({ reason: 'control-character', line: 1, column: 11, values: ['U+0000'] }),
     )
     assert.throws(
       () => parseReferenceList('r.test/a:1\nr.test/\u200bb:1\n', 'l.txt'),
-      refused(/^l\.txt:2: found a zero-width space \(U\+200B\)/),
+      refused({ reason: 'lookalike', line: 2, values: ['U+200B'] }),
     )
   })
 
@@ -60,25 +59,22 @@ describe('a list of references', () => {
     await symlink(images, join(folder.path, 'linked'))
     await rejectEscapingLink(join(images, 'in.txt'))
     await rejectEscapingLink(join(folder.path, 'linked', 'in.txt'))
-    await assert.rejects(
-      rejectEscapingLink(join(images, 'out.txt')),
-      refused(/link to a file outside its directory; copy/),
-    )
+    await assert.rejects(rejectEscapingLink(join(images, 'out.txt')), refused({ reason: 'escaping-link' }))
   })
 
   it('is rejected with a one-line error if it is oversized, binary or missing', async () => {
     const many = Array.from({ length: 10_001 }, (_, index) => `r.test/a:${index}`).join('\n')
-    assert.throws(() => parseReferenceList(many, 'l.txt'), refused(/more than 10000 references/))
+    assert.throws(() => parseReferenceList(many, 'l.txt'), refused({ reason: 'too-many', values: ['10000'] }))
     await using folder = await tempFolder('rl')
     const file = join(folder.path, 'l.txt')
-    await assert.rejects(readReferenceList(file), refused(/no such file/))
+    await assert.rejects(readReferenceList(file), refused({ reason: 'missing' }))
     await writeFile(file, Buffer.from('ffd8ffe000104a464946', 'hex'))
-    await assert.rejects(readReferenceList(file), refused(/l\.txt:1:1: the file is not UTF-8/))
+    await assert.rejects(readReferenceList(file), refused({ reason: 'not-utf-8', line: 1, column: 1 }))
     await truncate(file, 2 ** 20 + 1)
-    await assert.rejects(readReferenceList(file), refused(/larger than 1 MiB/))
-    await assert.rejects(readReferenceList(folder.path), refused(/not a regular file/))
+    await assert.rejects(readReferenceList(file), refused({ reason: 'too-large', values: ['1 MiB'] }))
+    await assert.rejects(readReferenceList(folder.path), refused({ reason: 'not-a-file' }))
     const pipe = join(folder.path, 'p.txt')
     await runOrFail('mkfifo', [pipe])
-    await assert.rejects(readReferenceList(pipe), refused(/not a regular file/))
+    await assert.rejects(readReferenceList(pipe), refused({ reason: 'not-a-file' }))
   })
 })

@@ -164,5 +164,5 @@ describe("the Node's zone", () => {
 })
 
 it('the API client names the missing variable outside a pod', () => {
-  assert.throws(() => createNodeApi({}), /KUBERNETES_SERVICE_HOST is not set/)
+  assert.throws(() => createNodeApi({}), /KUBERNETES_SERVICE_HOST/)
 })

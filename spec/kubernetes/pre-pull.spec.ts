@@ -5,6 +5,7 @@ import { parseAllDocuments } from 'yaml'
 import { type AsPodsOptions, printPrePullPods } from '../../lib/cli/spread-pods.ts'
 import { parseManifests } from '../../lib/spread/manifest-files.ts'
 import { runCli } from '../cli/run-cli.ts'
+import { assertMentions, errorWith } from '../support/errors.ts'
 
 const helperImage = 'registry.test/starling:1'
 const image = 'registry.test/app:2'
@@ -69,7 +70,7 @@ describe('spread --as-pods', () => {
     const { pod, warnings } = render([workload({ containers })])
     assert.deepEqual(pod.tolerations, [{ key: 'nvidia.com/gpu', operator: 'Exists', effect: 'NoSchedule' }])
     assert.doesNotMatch(JSON.stringify(pod.containers), /nvidia/)
-    assert.match(warnings.join(), /app-images will also run on nodes without nvidia\.com\/gpu/)
+    assertMentions(warnings.join(), 'app-images', 'nvidia.com/gpu')
     assert.deepEqual(render([workload({ containers, nodeSelector: { pool: 'gpu' } })]).warnings, [])
   })
 
@@ -163,9 +164,15 @@ describe('spread --as-pods', () => {
 
   it('rejects unusable input', () => {
     assert.throws(() => render([{ kind: 'Service' }]), /found no image/)
-    assert.throws(() => render(Array(101).fill(workload())), /found 101 workloads, but the limit/)
+    assert.throws(
+      () => render(Array(101).fill(workload())),
+      errorWith({ code: 'USAGE', values: ['101', '100'] }),
+    )
     assert.throws(() => render([workload()], { helperImage: 'not an image' }), { code: 'REFERENCE_INVALID' })
-    assert.throws(() => render([workload()], { asPods: false }), /must be used together/)
+    assert.throws(
+      () => render([workload()], { asPods: false }),
+      errorWith({ code: 'USAGE', values: ['--as-pods', '--helper-image'] }),
+    )
   })
 
   it('runs without a node, and rejects options that pods cannot honour', async () => {

@@ -156,11 +156,11 @@ test('a certificate from another CA is rejected and the peer is notified', async
   const foreign = await startHost(t, trusting)
   await assert.rejects(foreign.host.connect(good.endpoint, 5_000), {
     code: 'ATTESTATION_REFUSED',
-    message: /rejected this node's certificate: untrusted/,
+    message: /: untrusted$/,
   })
   const labels = { gate: 'certificate', reason: 'untrusted' }
   await eventually(() => good.recorder.counted('starling_p2p_refused_total', labels) === 1)
-  assert.ok(good.recorder.warned(/no valid cluster certificate.*"remote":"127\./))
+  assert.ok(good.recorder.warned(/certificate.*"remote":"127\./))
   assert.ok(foreign.host.troubles().some(({ peerReason }) => peerReason === 'untrusted'))
   assert.equal(good.host.connections().length, 0)
   await assert.rejects(good.host.connect(foreign.endpoint, 5_000), { code: 'ATTESTATION_REFUSED' })
@@ -195,7 +195,7 @@ test("another node's attestation is rejected without both of its keys", async (t
     const thief = await startHost(t, stolen, { attestations: new MemoryAttestations(thiefSet, victimSet) })
     await assert.rejects(thief.host.connect(good.endpoint, 5_000), {
       code: 'ATTESTATION_REFUSED',
-      message: new RegExp(`rejected this node's certificate: ${reason}`),
+      message: new RegExp(`: ${reason}$`),
     })
     const labels = { gate: 'certificate', reason, direction: 'inbound' }
     await eventually(() => good.recorder.counted('starling_p2p_refused_total', labels) === 1)

@@ -25,7 +25,7 @@ test('a TCP port conflict reports the port and leaves no socket open', async (t)
   const listen = [free, { host: '127.0.10.7', port: 20_310 }]
   await assert.rejects(startHost(t, await makeTestCredentials('a', { authority }), { listen }), {
     code: 'PORT_IN_USE',
-    message: /port 20310 is already in use: cannot listen on TCP 127\.0\.10\.7:20310/,
+    message: /TCP 127\.0\.10\.7:20310/,
   })
   const again = await startHost(t, await makeTestCredentials('b', { authority }), { listen: [free] })
   assert.deepEqual(again.host.listening(), [free])
@@ -34,7 +34,7 @@ test('a TCP port conflict reports the port and leaves no socket open', async (t)
 test('a bind error reports the address that is not local', async (t) => {
   await assert.rejects(
     startHost(t, await makeTestCredentials('a', { authority }), { listen: [{ host: '192.0.2.1', port: 0 }] }),
-    { code: 'CONFIG_INVALID', message: /192\.0\.2\.1:0: this machine does not have that address/ },
+    { code: 'CONFIG_INVALID', message: /192\.0\.2\.1:0/ },
   )
 })
 

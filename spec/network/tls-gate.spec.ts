@@ -107,10 +107,10 @@ test('a PeerId mismatch between TLS certificate and attestation is rejected in b
   const liar = await startRawPeer(t, authority, {
     showInTls: ({ serving }) => channelContext({ ...other, serving }),
   })
-  await assert.rejects(liar.connect(host), /rejected this node's certificate: peer-id/)
+  await assert.rejects(liar.connect(host), { peerReason: 'peer-id' })
   await assert.rejects(host.host.connect(liar.endpoint, 5_000), {
     code: 'ATTESTATION_REFUSED',
-    message: new RegExp(`the TLS certificate of ${liar.peerId} contains a different PeerId, ${other.peerId}`),
+    message: new RegExp(`${liar.peerId}.*${other.peerId}`),
   })
   for (const direction of ['inbound', 'outbound']) {
     const labels = { gate: 'certificate', reason: 'peer-id', direction }

@@ -203,7 +203,7 @@ test('a UDP port conflict reports the port', async (t) => {
     startTransport(t, b.credentials, { listen: [{ host: '127.0.10.8', port: 0 }, a.endpoint] }),
     {
       code: 'PORT_IN_USE',
-      message: new RegExp(`port ${a.endpoint.port} is already in use: cannot listen on UDP`),
+      message: new RegExp(`UDP .*:${a.endpoint.port}`),
     },
   )
 })

@@ -66,7 +66,7 @@ describe('the client of the ops API', () => {
     const client = createOpsClient(join(folder.path, 'ops.sock'))
     await assert.rejects(client.where('a!'), {
       code: 'REFERENCE_INVALID',
-      message: /is not an image reference/,
+      message: /"a!"/,
     })
   })
 

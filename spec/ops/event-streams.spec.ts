@@ -122,7 +122,7 @@ describe('the ops socket', () => {
       const answer = await ask({ socketPath, path: '/api/v1/status' })
       return answer.status === 503 ? answer : undefined
     })
-    assert.match(refused.body, /too many open connections/)
+    assert.equal(JSON.parse(refused.body).error.code, 'OPS_UNAVAILABLE')
     idle[0]?.destroy()
     await eventually(async () => (await ask({ socketPath, path: '/api/v1/status' })).status === 200)
     for (const socket of idle) socket.destroy()

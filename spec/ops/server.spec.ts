@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test'
 import { StarlingError } from '../../lib/core/errors.ts'
 import type { NodeView } from '../../lib/core/ops-view.ts'
 import { createOpsServer, type OpsServer } from '../../lib/ops/server.ts'
+import { errorWith } from '../support/errors.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { fakeNodeView, testDigest } from './fake-node-view.ts'
 import { ask } from './http.ts'
@@ -188,7 +189,7 @@ describe('the ops socket', () => {
   it('never replaces a regular file', async () => {
     await mkdir(join(folder.path, 'run'))
     await writeFile(socket, 'precious')
-    await assert.rejects(start(), { code: 'OPS_SOCKET_FAILED', message: /exists and is not a socket/ })
+    await assert.rejects(start(), errorWith({ code: 'OPS_SOCKET_FAILED', values: [socket] }))
     assert((await stat(socket)).isFile())
   })
 

@@ -118,7 +118,7 @@ describe('the ops API over TCP', () => {
     const next = await makeTestCredentials('node-1')
     value.set(next)
     const refused = await get(credentials.client, undefined, agent)
-    assert.deepEqual([refused.status, /client CA did not sign/.test(refused.body)], [403, true])
+    assert.deepEqual([refused.status, refused.body.includes('client CA')], [403, true])
     await assert.rejects(get(credentials.client, next.serverCaPem))
     assert.equal((await get(next.client, next.serverCaPem)).status, 200)
     agent.destroy()

@@ -54,7 +54,7 @@ describe('a download from the mirror', () => {
 
   it('fails after four responses without data', async () => {
     const mirror = mirrorOf([10, 0, 0, 0, 0, content.length])
-    await assert.rejects(bytesOf(mirror), notFound(/the layer x is not available: .*sent no data/))
+    await assert.rejects(bytesOf(mirror), notFound(/^the layer x .*\b4\b/))
     assert.equal(mirror.asked.length, 5)
   })
 
@@ -67,7 +67,7 @@ describe('a download from the mirror', () => {
     wrong[5] = 0
     await assert.rejects(
       bytesOf(mirrorOf([content.length], wrong)),
-      notFound(/digest mismatch: received sha256:/),
+      notFound(new RegExp(`sha256:${createHash('sha256').update(wrong).digest('hex')}`)),
     )
     await assert.rejects(bytesOf(mirrorOf([content.length]), 7), notFound(/expected 7 bytes/))
   })

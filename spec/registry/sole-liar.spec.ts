@@ -91,7 +91,7 @@ test('after the only holder sends corrupt data, a retry gets 404 without contact
     const headers = range === undefined ? {} : { range }
     const next = await fetchFrom(asking.endpoint, node('asking'), blobPath(digest), { headers })
     assert.equal(next.status, 404)
-    assert.match(next.body.toString(), /cannot be used now: in quarantine for corrupt data/)
+    assert.equal(next.headers['starling-reason-code'], 'holders-unusable')
   }
   assert.equal(liar.seen.requests, requests, 'it is not asked again')
   assert.ok(log.lines.some((line) => JSON.stringify(line).includes('do not match their digest')))

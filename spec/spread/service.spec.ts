@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { StarlingError } from '../../lib/core/errors.ts'
+import { errorWith } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { makeTestAuthority, type TestAuthority } from '../support/test-trust.ts'
 import { digest, type FakeNode, fakeNodes, setState } from './fake-nodes.ts'
@@ -142,7 +143,10 @@ describe('an order to spread images', () => {
       rows(view).map(([name]) => name),
       ['node-2', 'node-4'],
     )
-    await assert.rejects(first.order({ images: [image], nodes: ['node-9'] }), /no node matches the selection/)
+    await assert.rejects(
+      first.order({ images: [image], nodes: ['node-9'] }),
+      errorWith({ code: 'NOT_FOUND', values: ['starling peers'] }),
+    )
     await stop(nodes)
   })
 })

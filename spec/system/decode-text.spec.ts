@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { decodeText } from '../../lib/system/decode-text.ts'
+import { errorWith } from '../support/errors.ts'
 
 const decode = (bytes: Uint8Array) => decodeText(bytes, 'f', 'CONFIG_INVALID')
 
@@ -18,22 +19,35 @@ describe('the text of a file', () => {
     it(`is the same in ${name}`, () => assert.equal(decode(bytes), text))
   }
 
-  for (const [name, bytes, line] of [
-    ['Latin-1', Buffer.from('a\ncaf\xe9', 'latin1'), /^f:2:4: the file is not UTF-8; .*0xE9.*Latin-1/],
+  for (const [name, bytes, expected] of [
+    [
+      'Latin-1',
+      Buffer.from('a\ncaf\xe9', 'latin1'),
+      { reason: 'not-utf-8', line: 2, column: 4, values: ['0xE9', 'Latin-1'] },
+    ],
     [
       'UTF-16LE without a byte order mark',
       Buffer.from('mirrors', 'utf16le'),
-      /^f:1:1: .*UTF-16 without a byte order mark/,
+      { reason: 'unmarked-utf-16', line: 1, column: 1 },
     ],
-    ['UTF-16BE without a byte order mark', Buffer.from('mirrors:', 'utf16le').swap16(), /UTF-16 without/],
-    ['a truncated character', Buffer.from('\ufeffab', 'utf16le').subarray(0, 5), /^f:1:2: .*invalid UTF-16/],
-    ['an escape sequence', Buffer.from('a\n \x1b[31m'), /^f:2:2: .*control character U\+001B/],
+    [
+      'UTF-16BE without a byte order mark',
+      Buffer.from('mirrors:', 'utf16le').swap16(),
+      { reason: 'unmarked-utf-16' },
+    ],
+    [
+      'a truncated character',
+      Buffer.from('\ufeffab', 'utf16le').subarray(0, 5),
+      { reason: 'invalid-utf-16', line: 1, column: 2 },
+    ],
+    [
+      'an escape sequence',
+      Buffer.from('a\n \x1b[31m'),
+      { reason: 'control-character', line: 2, column: 2, values: ['U+001B'] },
+    ],
   ] as const) {
     it(`is refused with its cause: ${name}`, () => {
-      assert.throws(
-        () => decode(bytes),
-        (error) => error instanceof StarlingError && line.test(error.format()),
-      )
+      assert.throws(() => decode(bytes), errorWith({ code: 'CONFIG_INVALID', file: 'f', ...expected }))
     })
   }
 

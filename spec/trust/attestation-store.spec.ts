@@ -10,6 +10,7 @@ import { createValue, type Value } from '../../lib/core/value.ts'
 import { makeAttestation } from '../../lib/trust/attestation.ts'
 import { AttestationStore, type AttestationStoreOptions } from '../../lib/trust/attestation-store.ts'
 import { closedSince } from '../../lib/trust/revocation-list.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { recordingLog, recordingMetrics } from '../support/fake-cluster.ts'
 import { makeTestAuthority, makeTestCredentials, type TestAuthority } from '../support/test-trust.ts'
@@ -202,7 +203,7 @@ describe('attestation store', () => {
       assert.equal(store.admit(makeAttestation(second).bytes), undefined)
       assert.equal(store.isAttested(second.peerId), false)
       assert.match(Object.keys(refusals()).join(), /key-in-use/)
-      assert.match(JSON.stringify(log.lines), /belongs to another live PeerId/)
+      assertMentions(JSON.stringify(log.lines), 'key-in-use')
     })
 
     test('a second PeerId takes over the key of a dead peer, which is then rejected', async () => {

@@ -59,7 +59,7 @@ describe('per-request client authentication', () => {
   it('rejects unauthenticated clients and serving certificates', () => {
     const check = makeCheck()
     assert.match(said(check, connection(node.client.certPem, false)), /is required/)
-    assert.match(said(check, connection(node.serving.certPem)), /lacks the extended key usage clientAuth/)
+    assert.match(said(check, connection(node.serving.certPem)), /clientAuth/)
   })
 
   it('rejects a CA-signed certificate with malformed names', async () => {

@@ -7,11 +7,12 @@ import { join } from 'node:path'
 import { after, before, beforeEach, describe, test } from 'node:test'
 import type { TrustFiles } from '../../lib/core/config.ts'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
-import { type ErrorCode, StarlingError } from '../../lib/core/errors.ts'
+import type { StarlingError } from '../../lib/core/errors.ts'
 import { createValue } from '../../lib/core/value.ts'
 import { checkAttestation, makeAttestation } from '../../lib/trust/attestation.ts'
 import { clientAuthUsage, serverAuthUsage } from '../../lib/trust/certificate-chain.ts'
 import { loadCredentials } from '../../lib/trust/files.ts'
+import { assertError, type ExpectedError } from '../support/errors.ts'
 import {
   makeTestAuthority,
   makeTestCredentials,
@@ -37,19 +38,12 @@ beforeEach(async () => {
   files = await writeTestCredentials(join(root, `${count}`), good)
 })
 
-/** Loads, expects a refusal with this code, and returns its one line. */
-async function refusal(code: ErrorCode, nowMs = Date.now(), nodeName = 'node-1'): Promise<string> {
-  try {
-    await loadCredentials(files, nodeName, nowMs)
-  } catch (error) {
-    assert.ok(error instanceof StarlingError, String(error))
-    const line = error.format()
-    assert.equal(error.code, code, line)
-    assert.doesNotMatch(line, /\n/)
-    assert.match(line, /; /, 'it says what to do')
-    return line
-  }
-  assert.fail('the files were accepted')
+/** Expects that loading fails with this error, and that the error includes a fix. */
+async function refused(expected: ExpectedError, nowMs = Date.now(), nodeName = 'node-1'): Promise<void> {
+  await assert.rejects(
+    loadCredentials(files, nodeName, nowMs),
+    (error: StarlingError) => assertError(error, expected) && error.hint !== undefined,
+  )
 }
 
 describe('loading credentials', () => {
@@ -67,9 +61,8 @@ describe('loading credentials', () => {
     test(`${file} is rejected with its mode and a fix if other users can access it`, async () => {
       for (const mode of [0o640, 0o604, 0o660, 0o610]) {
         await chmod(files[file], mode)
-        const line = await refusal('TRUST_FILE_UNSAFE')
-        assert.ok(line.startsWith(`${files[file]}: the `), line)
-        assert.ok(line.endsWith(`(mode 0${mode.toString(8)}); run: chmod 600 ${files[file]}`), line)
+        const values = [`0${mode.toString(8)}`, `chmod 600 ${files[file]}`]
+        await refused({ code: 'TRUST_FILE_UNSAFE', file: files[file], values })
       }
       await chmod(files[file], 0o400)
       await loadCredentials(files, 'node-1', Date.now())
@@ -95,30 +88,29 @@ describe('loading credentials', () => {
   ] as const) {
     test(`the error names ${file} if it is missing, empty, binary, oversized or not a regular file`, async () => {
       const path = files[file]
-      const expectLine = async (pattern: RegExp): Promise<void> => {
-        const line = await refusal('TRUST_FILE_INVALID')
-        assert.ok(line.startsWith(`${path}:`), line)
-        assert.match(line, pattern)
+      const expectError = async (expected: ExpectedError): Promise<void> => {
+        await refused({ code: 'TRUST_FILE_INVALID', file: path, ...expected })
         await rm(path, { recursive: true, force: true })
       }
       await unlink(path)
-      await expectLine(/does not exist/)
+      await expectError({ reason: 'missing' })
       await writeFile(path, '', { mode: 0o600 })
-      await expectLine(/is empty/)
+      await expectError({ reason: 'empty' })
       await writeFile(path, Uint8Array.of(0x30, 0x82, 0, 0xff), { mode: 0o600 })
-      await expectLine(/is binary, not text/)
+      await expectError({ reason: 'binary' })
       await writeFile(path, '#'.repeat(2 ** 20 + 1), { mode: 0o600 })
-      await expectLine(/larger than 1 MiB/)
+      await expectError({ reason: 'too-large', values: ['1 MiB'] })
       await mkdir(path, { mode: 0o700 })
-      await expectLine(/is a directory/)
+      await expectError({ reason: 'not-a-file', values: ['directory'] })
       execFileSync('mkfifo', [path])
-      await expectLine(/is a pipe/)
+      await expectError({ reason: 'not-a-file', values: ['pipe'] })
       await symlink('/dev/zero', path)
-      await expectLine(/is a device/)
+      await expectError({ reason: 'not-a-file', values: ['device'] })
       await symlink(path, path)
-      await expectLine(/symbolic link loop/)
+      await expectError({ reason: 'unreadable', systemCode: 'ELOOP' })
       await writeFile(path, 'hello\n', { mode: 0o600 })
-      await expectLine(/neither hexadecimal|contains no/)
+      const isKey = file === 'identity' || file.endsWith('Key')
+      await expectError({ reason: file === 'psk' ? 'syntax' : isKey ? 'no-key' : 'no-certificate' })
     })
   }
 
@@ -128,97 +120,102 @@ describe('loading credentials', () => {
     assert.deepEqual((await loadCredentials(files, 'node-1', Date.now())).keyring, keyring)
     const ca = await readFile(files.serverCa, 'utf8')
     await writeFile(files.serverCa, `\ufeff${ca}`)
-    assert.match(
-      await refusal('TRUST_FILE_INVALID'),
-      /server CA begins with a byte order mark, which containerd/,
-    )
+    await refused({ reason: 'byte-order-mark', file: files.serverCa, values: ['containerd'] })
     await writeFile(files.serverCa, Buffer.from(`\ufeff${ca}`, 'utf16le'))
-    assert.match(await refusal('TRUST_FILE_INVALID'), /server CA is UTF-16, which containerd cannot read/)
+    await refused({ reason: 'byte-order-mark', file: files.serverCa, values: ['UTF-16'] })
   })
 
   test('invalid paths are rejected', async () => {
     const good = files
-    for (const path of ['/nowhere\0/psk', `/${'x'.repeat(4096)}`, `${good.psk}/psk`]) {
+    for (const [path, systemCode] of [
+      ['/nowhere\0/psk', 'ERR_INVALID_ARG_VALUE'],
+      [`/${'x'.repeat(4096)}`, 'ENAMETOOLONG'],
+      [`${good.psk}/psk`, 'ENOTDIR'],
+    ] as const) {
       files = { ...good, psk: path }
-      assert.match(await refusal('TRUST_FILE_INVALID'), /does not exist|NUL|too long/)
+      await refused({ code: 'TRUST_FILE_INVALID', systemCode })
     }
   })
 
   test('a PSK under 32 bytes is refused', async () => {
     await writeFile(files.psk, randomBytes(31).toString('hex'))
-    assert.match(await refusal('TRUST_FILE_INVALID'), /:1: the PSK has 31 bytes, but at least 32/)
+    await refused({
+      code: 'TRUST_FILE_INVALID',
+      reason: 'key-too-short',
+      line: 1,
+      values: ['31 bytes', '32'],
+    })
   })
 
   test('a malformed, encrypted or non-Ed25519 identity key is rejected', async () => {
     await writeFile(files.identity, good.serving.keyPem)
-    assert.match(await refusal('TRUST_FILE_INVALID'), /of type ec, not Ed25519/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'key-type', values: [/\bec\b/, 'Ed25519'] })
     await writeFile(files.identity, good.serving.certPem)
-    assert.match(await refusal('TRUST_FILE_INVALID'), /contains no private key/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'no-key' })
     const options = { type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'x' } as const
     await writeFile(files.identity, good.identityPrivateKey.export(options))
-    assert.match(await refusal('TRUST_FILE_INVALID'), /protected by a passphrase/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'encrypted-key', values: ['openssl pkey'] })
     await writeFile(files.identity, '-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n')
-    assert.match(await refusal('TRUST_FILE_INVALID'), /the identity key cannot be read/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'invalid-key' })
   })
 
   test('a certificate that does not match its key is refused', async () => {
     await writeFile(files.servingKey, good.client.keyPem)
-    const line = await refusal('CERTIFICATE_MISMATCH')
-    assert.ok(
-      line.includes(`the serving certificate "node-1" does not match the key ${files.servingKey}`),
-      line,
-    )
+    const mismatch = { code: 'CERTIFICATE_MISMATCH', reason: 'key-mismatch' } as const
+    await refused({ ...mismatch, file: files.servingCert, values: ['"node-1"', files.servingKey] })
     await writeFile(files.servingKey, good.serving.keyPem)
     await writeFile(files.clientKey, good.serving.keyPem)
-    assert.match(await refusal('CERTIFICATE_MISMATCH'), /the client certificate .* does not match/)
+    await refused({ ...mismatch, file: files.clientCert, values: [files.clientKey] })
   })
 
   test('the error explains that the leaf certificate must come first in a chain', async () => {
     await writeFile(files.servingCert, good.serverCaPem + good.serving.certPem)
-    assert.match(await refusal('CERTIFICATE_MISMATCH'), /put the matching certificate first/)
+    await refused({
+      code: 'CERTIFICATE_MISMATCH',
+      reason: 'key-mismatch',
+      values: [/put the matching certificate first/],
+    })
   })
 
   test('a certificate of another CA is refused', async () => {
     const foreign = await makeTestAuthority()
     await writeFile(files.serverCa, foreign.serverCa.certPem)
-    const line = await refusal('CERTIFICATE_MISMATCH')
-    assert.ok(
-      line.includes(
-        `"node-1" is issued by "test server CA", which does not chain to a trusted root in ${files.serverCa}`,
-      ),
-      line,
-    )
+    const untrusted = { code: 'CERTIFICATE_MISMATCH', reason: 'untrusted' } as const
+    await refused({
+      ...untrusted,
+      file: files.servingCert,
+      values: ['"node-1"', '"test server CA"', files.serverCa],
+    })
     await writeFile(files.serverCa, good.serverCaPem)
     await writeFile(files.clientCa, foreign.clientCa.certPem)
-    assert.match(
-      await refusal('CERTIFICATE_MISMATCH'),
-      /the client certificate .* does not chain to a trusted root in/,
-    )
+    await refused({ ...untrusted, file: files.clientCert, values: [files.clientCa] })
   })
 
   test('a CA file that is malformed, contains a leaf or lacks a root is rejected', async () => {
     await writeFile(files.serverCa, good.serverCaPem + good.serving.certPem)
-    assert.match(await refusal('TRUST_FILE_INVALID'), /the certificate "node-1" is not a CA certificate/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'not-a-ca', values: ['"node-1"'] })
     const middle = await makeForeignCertificate({ name: 'middle', issuer: authority.serverCa, ca: {} })
     await writeFile(files.serverCa, middle.certPem)
-    assert.match(await refusal('TRUST_FILE_INVALID'), /no self-signed root/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'no-root' })
     await writeFile(files.serverCa, '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n')
-    assert.match(await refusal('TRUST_FILE_INVALID'), /a certificate in the file cannot be read/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'invalid-certificate' })
   })
 
   test('expired and not yet valid certificates are refused with the date', async () => {
-    const late = await refusal('CERTIFICATE_EXPIRED', Date.now() + 2 * 86_400_000)
-    assert.match(late, /serving\.crt: the serving certificate "node-1" expired at \d{4}-.*; renew it/)
-    const early = await refusal('CERTIFICATE_EXPIRED', Date.now() - 86_400_000)
-    assert.match(early, /is not valid before \d{4}-.*; correct the system clock/)
+    const invalid = {
+      code: 'CERTIFICATE_EXPIRED',
+      file: files.servingCert,
+      values: ['"node-1"', /\d{4}-\d\d-\d\d/],
+    } as const
+    await refused({ ...invalid, reason: 'expired' }, Date.now() + 2 * 86_400_000)
+    await refused({ ...invalid, reason: 'not-yet-valid' }, Date.now() - 86_400_000)
   })
 
   test('the error for an expired CA names the CA file', async () => {
     const old = await makeForeignCertificate({ name: 'old', ca: {}, notAfterMs: Date.now() - 1000 })
     const serving = await makeForeignCertificate({ name: 'node-1', issuer: old, dns: ['node-1'] })
     files = await writeTestCredentials(join(root, `${count}`), { ...good, serverCaPem: old.certPem, serving })
-    const line = await refusal('CERTIFICATE_EXPIRED')
-    assert.ok(line.startsWith(`${files.serverCa}: the certificate "old" expired`), line)
+    await refused({ code: 'CERTIFICATE_EXPIRED', reason: 'expired', file: files.serverCa, values: ['"old"'] })
   })
 
   test('certificates with the wrong extended key usage are rejected', async () => {
@@ -228,29 +225,33 @@ describe('loading credentials', () => {
       usages: [clientAuthUsage],
     })
     files = await writeTestCredentials(join(root, `${count}`), { ...good, serving })
-    assert.match(await refusal('TRUST_FILE_INVALID'), /lacks the extended key usage serverAuth/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'invalid-certificate', values: ['serverAuth'] })
     const client = await makeForeignCertificate({
       name: 'node-1',
       issuer: authority.clientCa,
       usages: [serverAuthUsage],
     })
     files = await writeTestCredentials(join(root, `${count}`), { ...good, client })
-    assert.match(await refusal('TRUST_FILE_INVALID'), /lacks the extended key usage clientAuth/)
+    await refused({ code: 'TRUST_FILE_INVALID', reason: 'invalid-certificate', values: ['clientAuth'] })
   })
 
   test('a serving certificate that names another PeerId, or not this node, is refused', async () => {
     const other = await makeTestCredentials('node-1', { authority })
     files = await writeTestCredentials(join(root, `${count}`), { ...good, serving: other.serving })
-    const line = await refusal('CERTIFICATE_MISMATCH')
-    assert.ok(
-      line.includes(`was issued for the PeerId ${other.peerId}, but ${files.identity} is ${good.peerId}`),
-      line,
-    )
+    await refused({
+      code: 'CERTIFICATE_MISMATCH',
+      reason: 'peer-id-mismatch',
+      values: [other.peerId, files.identity, good.peerId],
+    })
     files = await writeTestCredentials(join(root, `${count}`), good)
-    const named = await refusal('CERTIFICATE_MISMATCH', Date.now(), 'node-2')
-    assert.match(
-      named,
-      /is not valid for the node name "node-2"; set node\.name to one of its names \(DNS:node-1/,
+    await refused(
+      {
+        code: 'CERTIFICATE_MISMATCH',
+        reason: 'name-mismatch',
+        values: ['"node-2"', 'node.name', 'DNS:node-1'],
+      },
+      Date.now(),
+      'node-2',
     )
   })
 

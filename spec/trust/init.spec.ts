@@ -5,10 +5,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, test } from 'node:test'
 import type { TrustFiles } from '../../lib/core/config.ts'
-import { StarlingError } from '../../lib/core/errors.ts'
+import type { ErrorCode } from '../../lib/core/errors.ts'
 import { checkAttestation, makeAttestation } from '../../lib/trust/attestation.ts'
 import { loadCredentials } from '../../lib/trust/files.ts'
 import { initTrust, parseNodeArgument } from '../../lib/trust/init.ts'
+import { type ExpectedError, errorWith } from '../support/errors.ts'
 
 let root: string
 before(async () => {
@@ -37,12 +38,7 @@ async function treeOf(dir: string): Promise<Map<string, string>> {
   return new Map(await Promise.all(paths.map(async (path) => [path, await readFile(path, 'utf8')] as const)))
 }
 
-const refused = (code: string, pattern: RegExp) => (error: unknown) => {
-  assert.ok(error instanceof StarlingError, String(error))
-  assert.equal(error.code, code, error.format())
-  assert.match(error.format(), pattern)
-  return true
-}
+const refused = (code: ErrorCode, expected: ExpectedError) => errorWith({ code, ...expected })
 
 describe('trust init', () => {
   test('generates valid credentials for each node with its addresses', async () => {
@@ -139,17 +135,17 @@ describe('trust init', () => {
     const key = join(dir, 'ca', 'server-ca.key')
     const text = await readFile(key)
     await chmod(key, 0o644)
-    await assert.rejects(initTrust(day), refused('TRUST_FILE_UNSAFE', /chmod 600/))
+    await assert.rejects(initTrust(day), refused('TRUST_FILE_UNSAFE', { values: ['chmod 600'] }))
     await unlink(key)
-    await assert.rejects(
-      initTrust(day),
-      refused('TRUST_FILE_INVALID', /server-ca\.key: the server CA's key does not exist/),
-    )
+    await assert.rejects(initTrust(day), refused('TRUST_FILE_INVALID', { reason: 'missing', file: key }))
     await writeFile(key, await readFile(join(dir, 'ca', 'client-ca.key')), { mode: 0o600 })
-    await assert.rejects(initTrust(day), refused('CERTIFICATE_MISMATCH', /does not match the key/))
+    await assert.rejects(initTrust(day), refused('CERTIFICATE_MISMATCH', { values: [key] }))
     await writeFile(key, text)
     const nowMs = Date.now() + 4000 * 86_400_000
-    await assert.rejects(initTrust({ ...day, nowMs }), refused('CERTIFICATE_EXPIRED', /is valid from/))
+    await assert.rejects(
+      initTrust({ ...day, nowMs }),
+      refused('CERTIFICATE_EXPIRED', { values: [/\d{4}-.*\d{4}-/] }),
+    )
     assert.deepEqual((await readdir(dir)).sort(), ['ca', 'one'])
   })
 
@@ -178,18 +174,33 @@ describe('trust init', () => {
   test('invalid options are rejected before anything is written', async () => {
     const dir = join(root, 'never')
     const node = { name: 'one', addresses: [] }
-    const cases: [Parameters<typeof initTrust>[0], RegExp][] = [
-      [{ dir, nodes: [] }, /no node specified/],
-      [{ dir, nodes: [node, node] }, /specified twice/],
-      [{ dir, nodes: [node], days: 0 }, /days must be an integer/],
-      [{ dir, nodes: [node], days: Number.NaN }, /days must be an integer/],
-      [{ dir: '', nodes: [node] }, /directory path is empty/],
-      [{ dir: 'a\0b', nodes: [node] }, /NUL/],
-      [{ dir, nodes: [{ name: '../one', addresses: [] }] }, /node name/],
-      [{ dir, nodes: [{ name: 'one', addresses: ['../x'] }] }, /neither an IP address nor a host name/],
+    const cases: [Parameters<typeof initTrust>[0], ExpectedError][] = [
+      [{ dir, nodes: [] }, { reason: 'missing' }],
+      [
+        { dir, nodes: [node, node] },
+        { reason: 'duplicate', values: ['one'] },
+      ],
+      [
+        { dir, nodes: [node], days: 0 },
+        { reason: 'out-of-range', values: [/\b0\b/] },
+      ],
+      [
+        { dir, nodes: [node], days: Number.NaN },
+        { reason: 'out-of-range', values: ['NaN'] },
+      ],
+      [{ dir: '', nodes: [node] }, { reason: 'invalid-path' }],
+      [
+        { dir: 'a\0b', nodes: [node] },
+        { reason: 'invalid-path', values: ['NUL'] },
+      ],
+      [{ dir, nodes: [{ name: '../one', addresses: [] }] }, { reason: 'invalid-name' }],
+      [
+        { dir, nodes: [{ name: 'one', addresses: ['../x'] }] },
+        { reason: 'invalid-address', values: ['"../x"'] },
+      ],
     ]
-    for (const [options, pattern] of cases)
-      await assert.rejects(initTrust(options), refused('USAGE', pattern))
+    for (const [options, expected] of cases)
+      await assert.rejects(initTrust(options), refused('USAGE', expected))
     await assert.rejects(readdir(dir), { code: 'ENOENT' })
   })
 
@@ -197,10 +208,7 @@ describe('trust init', () => {
     const file = join(root, 'file')
     await writeFile(file, 'x')
     const options = { dir: join(file, 'sub'), nodes: [{ name: 'one', addresses: [] }] }
-    await assert.rejects(
-      initTrust(options),
-      refused('TRUST_FILE_INVALID', /a component of the path is not a directory/),
-    )
+    await assert.rejects(initTrust(options), refused('TRUST_FILE_INVALID', { systemCode: 'ENOTDIR' }))
   })
 })
 
@@ -214,22 +222,22 @@ describe('the --node argument', () => {
   })
 
   test('reports why a value is invalid', () => {
-    const cases: [string, RegExp][] = [
-      ['', /node name ""/],
-      ['=10.0.0.1', /node name ""/],
-      ['one=', /"" is neither/],
-      ['one=10.0.0.1,', /"" is neither/],
-      ['one=10.0.0.1:5001', /"10\.0\.0\.1:5001" is neither.*without port/],
-      ['one=10.0.0.300', /is neither/],
-      ['one=fe80::1%eth0', /is neither/],
-      ['ca=10.0.0.1', /reserved for the CA directory/],
-      ['.hidden', /node name/],
-      ['10.0.0', /looks like an IP address/],
-      ['a/b', /node name/],
-      ['x'.repeat(254), /1 to 253/],
+    const cases: [string, ExpectedError][] = [
+      ['', { reason: 'invalid-name', values: ['""'] }],
+      ['=10.0.0.1', { reason: 'invalid-name', values: ['""'] }],
+      ['one=', { reason: 'invalid-address', values: ['""'] }],
+      ['one=10.0.0.1,', { reason: 'invalid-address', values: ['""'] }],
+      ['one=10.0.0.1:5001', { reason: 'invalid-address', values: ['"10.0.0.1:5001"', 'port'] }],
+      ['one=10.0.0.300', { reason: 'invalid-address' }],
+      ['one=fe80::1%eth0', { reason: 'invalid-address' }],
+      ['ca=10.0.0.1', { reason: 'reserved-name' }],
+      ['.hidden', { reason: 'invalid-name' }],
+      ['10.0.0', { reason: 'numeric-name' }],
+      ['a/b', { reason: 'invalid-name' }],
+      ['x'.repeat(254), { reason: 'invalid-name', values: ['253'] }],
     ]
-    for (const [text, pattern] of cases) {
-      assert.throws(() => parseNodeArgument(text), refused('USAGE', pattern), text)
+    for (const [text, expected] of cases) {
+      assert.throws(() => parseNodeArgument(text), refused('USAGE', expected), text)
     }
   })
 })

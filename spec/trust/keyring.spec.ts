@@ -4,6 +4,7 @@ import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { deriveKey, formatKeyring, makePsk, parseKeyring } from '../../lib/trust/keyring.ts'
+import { type ExpectedError, errorWith } from '../support/errors.ts'
 
 const hex = randomBytes(32).toString('hex')
 
@@ -56,25 +57,27 @@ describe('keyring', () => {
     assert.equal(messageOf(`# short\n${'ab'.repeat(31)}`), expected)
     assert.match(messageOf('ab'.repeat(24)), /24 bytes/)
     assert.match(messageOf(randomBytes(31).toString('base64')), /31 bytes/)
-    assert.match(messageOf('secret'), /bytes, but at least 32 are required/)
+    assert.throws(() => parseKeyring('secret', '/etc/psk'), { reason: 'key-too-short' })
     assert.throws(() => makePsk(new Uint8Array(31)), { code: 'TRUST_FILE_INVALID' })
   })
 
-  test('each kind of invalid input has its own message, which never includes the key', () => {
-    const texts: [string, RegExp][] = [
-      ['', /contains no PSK/],
-      ['# only a comment\n', /contains no PSK/],
-      [`${hex}a`, /odd number/],
-      [`${hex}!`, /neither hexadecimal digits nor base64/],
-      ['key with spaces in it', /neither/],
-      [`${hex}\n${hex}`, /:2: the PSK has the same ID as a key on an earlier line/],
-      ['ab'.repeat(300), /longer than 256/],
-      [Array.from({ length: 17 }, () => randomBytes(32).toString('hex')).join('\n'), /more than 16/],
+  test('each kind of invalid input has its own reason, and the error never includes the key', () => {
+    const texts: [string, ExpectedError][] = [
+      ['', { reason: 'no-key' }],
+      ['# only a comment\n', { reason: 'no-key' }],
+      [`${hex}a`, { reason: 'invalid-key', line: 1 }],
+      [`${hex}!`, { reason: 'syntax', line: 1 }],
+      ['key with spaces in it', { reason: 'syntax', line: 1 }],
+      [`${hex}\n${hex}`, { reason: 'duplicate', line: 2 }],
+      ['ab'.repeat(300), { reason: 'too-large', values: ['256'] }],
+      [
+        Array.from({ length: 17 }, () => randomBytes(32).toString('hex')).join('\n'),
+        { reason: 'too-many', line: 17 },
+      ],
     ]
-    for (const [text, pattern] of texts) {
-      const message = messageOf(text)
-      assert.match(message, pattern)
-      assert.equal(message.includes(hex.slice(0, 16)), false)
+    for (const [text, expected] of texts) {
+      assert.throws(() => parseKeyring(text, '/etc/psk'), errorWith(expected))
+      assert.equal(messageOf(text).includes(hex.slice(0, 16)), false)
     }
   })
 

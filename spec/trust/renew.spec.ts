@@ -5,10 +5,11 @@ import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { createConfig } from '../../lib/config/create-config.ts'
-import { StarlingError } from '../../lib/core/errors.ts'
+import type { ErrorCode } from '../../lib/core/errors.ts'
 import { loadCredentials } from '../../lib/trust/files.ts'
 import { initTrust, type TrustNode } from '../../lib/trust/init.ts'
 import { renewTrust } from '../../lib/trust/renew.ts'
+import { type ExpectedError, errorWith } from '../support/errors.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 
 const dayMs = 86_400_000
@@ -26,19 +27,17 @@ const contentOf = async (dir: string) =>
     ),
   )
 
-const isRefused = (code: string, pattern: RegExp) => (error: unknown) => {
-  assert(error instanceof StarlingError, String(error))
-  assert.equal(error.code, code)
-  assert.match(error.format(), pattern)
-  return true
-}
+const isRefused = (code: ErrorCode, expected: ExpectedError) => errorWith({ code, ...expected })
 
 describe('renewing certificates', () => {
   it('replaces expired certificates and preserves keys, names and identity', async () => {
     await using temp = await tempFolder()
     const dir = temp.path
     await initTrust({ dir, nodes: [node], days: 1, nowMs: Date.now() - 2 * dayMs })
-    await assert.rejects(load(dir), isRefused('CERTIFICATE_EXPIRED', /starling trust renew/))
+    await assert.rejects(
+      load(dir),
+      isRefused('CERTIFICATE_EXPIRED', { reason: 'expired', values: ['starling trust renew'] }),
+    )
     const before = await contentOf(join(dir, node.name))
     const { nodes, notAfterMs } = await renewTrust({
       dir,
@@ -79,16 +78,13 @@ describe('renewing certificates', () => {
     const unknown = { name: 'node-2', addresses: [] }
     await assert.rejects(
       renewTrust({ dir, nodes: [node, unknown] }),
-      isRefused('USAGE', /node-2 does not exist; create it/),
+      isRefused('USAGE', { reason: 'missing', values: [join(dir, 'node-2'), 'starling trust init'] }),
     )
     await initTrust({ dir: other, nodes: [unknown] })
     await cp(join(other, 'node-2'), join(dir, 'node-2'), { recursive: true })
     await assert.rejects(
       renewTrust({ dir, nodes: [node, unknown] }),
-      isRefused(
-        'CERTIFICATE_MISMATCH',
-        /node-2\/(serving|client)\.crt: the certificate was not issued by the CA/,
-      ),
+      isRefused('CERTIFICATE_MISMATCH', { reason: 'untrusted', values: [/node-2\/(serving|client)\.crt: /] }),
     )
     assert.deepEqual(await contentOf(join(dir, node.name)), before)
   })
@@ -97,7 +93,7 @@ describe('renewing certificates', () => {
     await using temp = await tempFolder()
     await assert.rejects(
       renewTrust({ dir: temp.path, nodes: [node] }),
-      isRefused('USAGE', /has no CA .*--dir/),
+      isRefused('USAGE', { values: [' CA ', '--dir'] }),
     )
   })
 })

@@ -46,7 +46,7 @@ describe('the revocation list', () => {
   it('accepts signatures from any trusted root, as during a CA rotation', async () => {
     const next = await makeTestAuthority()
     const text = write(list, next.serverCa)
-    assert.throws(() => read(text), { code: 'TRUST_FILE_INVALID', message: /server CA has not signed/ })
+    assert.throws(() => read(text), { code: 'TRUST_FILE_INVALID', reason: 'untrusted' })
     assert.equal(read(text, `${authority.serverCa.certPem}${next.serverCa.certPem}`).length, 2)
   })
 

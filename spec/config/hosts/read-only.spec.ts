@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parseConfig } from '../../../lib/config/config-file.ts'
 import { initTrust } from '../../../lib/trust/init.ts'
+import { assertMentions } from '../../support/errors.ts'
 import { runToEnd } from '../../support/processes.ts'
 import { projectDir } from '../../support/project.ts'
 import { skipWithout } from '../../support/requirements.ts'
@@ -33,7 +34,7 @@ describe('certs.d on a read-only file system', () => {
     for (const certsDir of ['etc/certs.d', 'etc/containerd/certs.d']) {
       const { code, stderr } = await configure(certsDir)
       assert.equal(code, 2, stderr)
-      assert.match(stderr, /certs\.d: cannot update the directory \(EROFS\); .* ReadWritePaths/)
+      assertMentions(stderr, 'certs.d: ', 'EROFS', 'ReadWritePaths')
     }
     // As in a pod, host paths outside the mount cannot be checked, so layers are kept.
     await mkdir(join(etc, 'open', 'docker.io'))

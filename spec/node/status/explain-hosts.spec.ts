@@ -4,12 +4,13 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { createConfig } from '../../../lib/config/create-config.ts'
 import { explainHosts } from '../../../lib/node/status/explain-hosts.ts'
+import { assertMentions } from '../../support/errors.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const mirror = 'https://127.0.0.1:6443'
 
-for (const [what, folder, text, state, asksMirror, next, words] of [
-  ['no directory', '', '', 'bad', false, 'https://registry.test', /no directory .* run starling configure/],
+for (const [what, folder, text, state, asksMirror, next, code, value] of [
+  ['no directory', '', '', 'bad', false, 'https://registry.test', 'no-directory', 'starling configure'],
   [
     'a registry directory',
     'registry.test',
@@ -17,7 +18,8 @@ for (const [what, folder, text, state, asksMirror, next, words] of [
     'good',
     true,
     'https://registry.test',
-    /the registry's own file: this node is the first host/,
+    'mirror-first',
+    'registry.test/hosts.toml',
   ],
   [
     '_default',
@@ -26,7 +28,8 @@ for (const [what, folder, text, state, asksMirror, next, words] of [
     'good',
     true,
     'https://registry.test',
-    /default for registries without/,
+    'mirror-first',
+    '_default/hosts.toml',
   ],
   [
     'another mirror first',
@@ -35,7 +38,8 @@ for (const [what, folder, text, state, asksMirror, next, words] of [
     'warning',
     true,
     'https://registry.test',
-    /lists https:\/\/other.test before this node/,
+    'mirror-later',
+    'https://other.test',
   ],
   [
     'a foreign hosts.toml',
@@ -44,9 +48,19 @@ for (const [what, folder, text, state, asksMirror, next, words] of [
     'bad',
     false,
     'https://other.test',
-    /does not list this node/,
+    'mirror-absent',
+    'starling configure',
   ],
-  ['invalid TOML', 'registry.test', 'server =\n', 'bad', false, 'https://registry.test', /ignores .* line 1/],
+  [
+    'invalid TOML',
+    'registry.test',
+    'server =\n',
+    'bad',
+    false,
+    'https://registry.test',
+    'hosts-unusable',
+    'line 1',
+  ],
 ] as const) {
   test(`explains the hosts of containerd with ${what}`, async () => {
     await using dir = await tempFolder('hosts')
@@ -56,7 +70,8 @@ for (const [what, folder, text, state, asksMirror, next, words] of [
     const config = createConfig({ certsDir, registry: { listen: '127.0.0.1:6443' } }, { folder: dir.path })
     const explained = await explainHosts(config, 'registry.test')
     assert.deepEqual([explained.step.state, explained.asksMirror], [state, asksMirror])
-    assert.match(explained.step.text, words)
+    assert.equal(explained.step.code, code)
+    assertMentions(explained.step.text, value)
     assert.ok(explained.next[0]?.includes(new URL(next).host))
     assert.ok(!JSON.stringify(explained).includes('secret'))
   })

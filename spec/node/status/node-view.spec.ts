@@ -4,6 +4,7 @@ import type { PeerConnector } from '../../../lib/core/cluster.ts'
 import type { FlightView, WhereCode } from '../../../lib/core/ops-view.ts'
 import { drainView } from '../../../lib/node/status/drain-view.ts'
 import { imageViews, peerViews, type ViewSources, whereView } from '../../../lib/node/status/node-view.ts'
+import { assertMentions } from '../../support/errors.ts'
 import { fakeCatalog, fakeDigest, fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 
 const self = fakeMember('self', { self: true })
@@ -81,13 +82,13 @@ describe('views of a node', () => {
   })
 
   const verdicts: readonly [string, WhereCode, RegExp][] = [
-    ['docker.io/library/one:1', 'peers', /a pull here comes from node-a/],
-    [there, 'peers', /a pull here comes from node-a/],
-    [here, 'here', /held here and nowhere else/],
-    [fakeDigest('nowhere'), 'nobody', /no live node holds .*falls back to the registry/],
+    ['docker.io/library/one:1', 'peers', /node-a/],
+    [there, 'peers', /node-a/],
+    [here, 'here', /here(?!.*node-a)/],
+    [fakeDigest('nowhere'), 'nobody', new RegExp(fakeDigest('nowhere'))],
     ['docker.io/library/two:2', 'disputed', /disagree/],
-    ['docker.io/library/three:3', 'nobody', /no live node announces docker\.io\/library\/three:3/],
-    ['quay.io/a/b:1', 'not-mirrored', /quay\.io is not mirrored/],
+    ['docker.io/library/three:3', 'nobody', /docker\.io\/library\/three:3/],
+    ['quay.io/a/b:1', 'not-mirrored', /quay\.io/],
     [`docker.io/library/one@${here}`, 'here', /held here/],
   ]
   for (const [query, code, expected] of verdicts) {
@@ -169,7 +170,8 @@ describe('the drain check', () => {
   it('lists the digests that only this node holds, and the images that need them', () => {
     const view = drainView('node-a', nodes)
     assert.deepEqual([view.onlyThereCount, view.images], [1, ['docker.io/b:1']])
-    assert.match(view.verdict, /^1 digest and 1 image would be lost from the cluster/)
+    assert.equal(view.code, 'something-lost')
+    assertMentions(view.verdict, '1 digest', '1 image')
     assert.deepEqual(drainView(self.record.peerId, nodes).onlyThereCount, 0)
   })
 

@@ -307,7 +307,7 @@ test('serves only local content to peers', async () => {
   ] as const) {
     const answer = await fetchFrom(asking.endpoint, node('holder'), path, { headers })
     assert.equal(answer.status, 404)
-    assert.match(answer.body.toString(), /this node does not hold/)
+    assert.equal(answer.headers['starling-reason-code'], 'not-local')
   }
 })
 

@@ -80,7 +80,10 @@ test('a follower streams a blob while its parent is still downloading it', async
   assert.deepEqual([status, end, headers['content-length']], [200, 'complete', String(bytes.length)])
   assert.equal(digestOf(body), digest)
   await eventually(() => control.requests.length === 1)
-  assert.match(control.requests[0]?.reason ?? '', /^in flight from first \(still downloading\)$/)
+  assert.deepEqual(
+    [control.requests[0]?.reasonCode, control.requests[0]?.peers],
+    ['shared-download', ['first']],
+  )
   assert.equal(control.notes.filter(({ what }) => what === 'ended')[0]?.bytes, bytes.length)
 })
 

@@ -7,6 +7,7 @@ import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
 import type { Endpoint } from '../../../lib/core/peer.ts'
 import { issueServingCertificate } from '../../../lib/trust/certificates.ts'
+import { assertMentions } from '../../support/errors.ts'
 import { eventually } from '../../support/eventually.ts'
 import {
   makeTestAuthority,
@@ -147,7 +148,8 @@ test('checks a keep-alive connection against a new client CA on its next request
   plane.plane.setCredentials({ ...registryCredentials(node('server')), clientCaPem: other.clientCa.certPem })
   const refused = await ask()
   assert.equal(refused.status, 403)
-  assert.match(refused.body.toString(), /DENIED.*client CA did not sign/)
+  assert.equal(refused.headers['starling-reason-code'], 'denied')
+  assertMentions(refused.body.toString(), 'DENIED', 'client CA')
   agent.destroy()
 })
 
@@ -163,7 +165,7 @@ test('refuses a revoked node on its next request, but accepts a newer certificat
   revoked(Date.now())
   const refused = await ask()
   assert.equal(refused.status, 403)
-  assert.match(refused.body.toString(), /DENIED.*the node client was revoked/)
+  assertMentions(refused.body.toString(), 'DENIED', 'node client', 'revoked')
   revoked(Date.now() - 24 * 3_600_000)
   assert.equal((await ask()).status, 200)
   agent.destroy()

@@ -84,7 +84,7 @@ test('rejects a request if the control plane times out, fails or has too many pe
   using pair = channel(silent, { timeoutMs: 30, maxInFlight: 1 })
   const waiting = pair.client.lookup(query)
   await assert.rejects(pair.client.list({ registry: undefined, repository: undefined }), /too many lookups/)
-  await assert.rejects(waiting, /did not respond within 0.03 s/)
+  await assert.rejects(waiting, { code: 'INTERNAL', message: /0\.03 s/ })
   await assert.rejects(pair.client.list({ registry: undefined, repository: undefined }), /on fire/)
 })
 
@@ -93,7 +93,10 @@ test('a lookup that claims a blob has a longer timeout', async () => {
     lookup: () => new Promise<LookupAnswer>(() => {}),
   })
   using pair = channel(silent, { timeoutMs: 30, claimTimeoutMs: 60 })
-  await assert.rejects(pair.client.lookup({ ...query, claim: { lost: [] } }), /did not respond within 0.06 s/)
+  await assert.rejects(pair.client.lookup({ ...query, claim: { lost: [] } }), {
+    code: 'INTERNAL',
+    message: /0\.06 s/,
+  })
 })
 
 test('forwards reports, and drops and counts request reports when the queue is full', async () => {

@@ -44,10 +44,7 @@ test('reports a port that is in use, even if its owner set SO_REUSEPORT', async 
   const listen = [{ host: '127.0.11.32', port }]
   await assert.rejects(startWorkerNode(node('one'), '127.0.11.32', { listen }), (error: StarlingError) => {
     assert.equal(error.code, 'PORT_IN_USE')
-    assert.match(
-      error.format(),
-      new RegExp(`port ${port} of 127.0.11.32:${port} is already taken; stop what`),
-    )
+    assert.match(error.format(), new RegExp(`127.0.11.32:${port}`))
     return true
   })
   await new Promise((resolve) => taken.close(resolve))

@@ -6,6 +6,7 @@ import type { Digest } from '../../../lib/core/digest.ts'
 import type { PeerRpc } from '../../../lib/core/messaging.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import { createQuarantine, type QuarantineService } from '../../../lib/routing/quarantine/service.ts'
+import { assertMentions } from '../../support/errors.ts'
 import { eventually } from '../../support/eventually.ts'
 import { fakeDigest, fakeMember, recordingLog, recordingMetrics } from '../../support/fake-cluster.ts'
 import { type TempFolder, tempFolder } from '../../support/temp-folder.ts'
@@ -96,7 +97,7 @@ describe('the quarantine of peers that sent corrupt data', () => {
     assert.deepEqual(here.changes, ['there in'])
     assert.equal(here.metrics.counts.get('starling_quarantined_peer peer=there'), 1)
     assert.equal(here.metrics.counts.get('starling_quarantines_total evidence=digest'), 1)
-    assert.match(JSON.stringify(here.log.lines), /"peer":"there".*does not match its digest/)
+    assertMentions(JSON.stringify(here.log.lines), '"peer":"there"', digest)
     await here.quarantine.stop()
     assert.equal((await stat(join(folder.path, 'quarantine'))).mode & 0o777, 0o600)
     const again = await start('here')

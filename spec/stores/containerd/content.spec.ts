@@ -193,7 +193,7 @@ describe('content of a real containerd', { skip: containerdAvailable() ?? false 
     })
     await assert.rejects(() => reader.open(`sha256:${'0'.repeat(64)}` as never), {
       code: 'STORE_UNAVAILABLE',
-      message: /^a containerd API call failed \(UNAVAILABLE: [^\n]*\)$/,
+      message: /^[^\n]*\(UNAVAILABLE: [^\n]*\)$/,
     })
     await reader.close()
   })

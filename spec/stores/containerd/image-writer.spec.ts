@@ -106,7 +106,7 @@ describe('writing images to containerd', { skip: containerdAvailable() ?? false 
     assert.notEqual(await leases(), '')
     await rm(file)
     await writeFile(file, Buffer.alloc(4096, 'x'))
-    await assert.rejects(importFrom(file), /not a tar archive/)
+    await assert.rejects(importFrom(file), { code: 'ARCHIVE_INVALID', reason: 'not-an-archive' })
     assert.equal(await leases(), '')
     await eventually(async () => (await writer.sizeOf(layer.descriptor.digest)) === undefined, {
       timeoutMs: 10_000,
