@@ -74,7 +74,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     if ('missing' in programs) return
     cluster = await startKubernetes(programs, 2)
     ;[first, second] = cluster.machines as [KubeMachine, KubeMachine]
-    await provideStarling(cluster, 'machines')
+    await provideStarling(cluster)
     const theirs = `mkdir ${certsDir}/other.test; echo '[host."https://cache.test"]' >${certsDir}/other.test/hosts.toml`
     for (const node of cluster.machines) await node.type('sh', '-c', theirs)
     untouched = await hostsFiles(first)
@@ -126,6 +126,8 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     const { metadata, spec } = JSON.parse(
       await kubectl('get', 'daemonset/starling', ...inStarling, '-o', 'json'),
     ).spec.template
+    // This namespace has no quota for the priority class.
+    delete spec.priorityClassName
     const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { ...metadata, name: 'pod' }, spec }
     await kubectl('create', 'namespace', 'baseline')
     await kubectl('label', 'namespace', 'baseline', 'pod-security.kubernetes.io/enforce=baseline')
@@ -137,7 +139,9 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.deepEqual(named, ['host namespaces', 'hostPath volumes', 'hostPort', 'seLinuxOptions'], stderr)
     const remedy = /kubectl (label .*pod-security.*)/.exec(notes)?.[1] ?? ''
     await kubectl(...remedy.replace('starling', 'baseline').split(' '))
-    assert.equal((await cluster.control.run('kubectl', words, JSON.stringify(pod))).code, 0)
+    await eventually(
+      async () => (await cluster.control.run('kubectl', words, JSON.stringify(pod))).code === 0,
+    )
   })
 
   it('provides the starling command in its pods', async () => {

@@ -39,7 +39,8 @@ function releaseIn(cluster: KubeCluster, program: 'helm' | 'helm3', namespace: s
         ...clusterValues(cluster),
         ...args,
       ),
-    keys: async (): Promise<Keys> => JSON.parse(await secret()).data,
+    keys: async (): Promise<Keys> =>
+      (await control.get<{ data: Keys }>(`namespaces/${namespace}/secrets/starling-authority`)).data,
     /** Applies one rotation step, and returns the command's notes. */
     async rotate() {
       const words = [starlingBin, 'trust', 'secret', '--rotate']

@@ -30,7 +30,7 @@ export function newNodeTests(getCluster: () => KubeCluster): void {
       JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'pending' }, spec }),
     )
     const machine = await cluster.addMachine({ zone: 'b', taints: [startupTaint, gpuTaint] })
-    await provideStarling({ ...cluster, machines: [machine] }, 'machines')
+    await provideStarling({ ...cluster, machines: [machine] })
     cluster.registry.forget()
     await machine.enableKubelet()
     await kubectl('wait', '--for=condition=Ready', '--timeout=110s', 'pod/pending')

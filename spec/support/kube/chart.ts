@@ -1,30 +1,28 @@
 import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { eventually } from '../eventually.ts'
+import { writeOciArchive } from '../oci-files.ts'
 import { projectDir, readPackageFile } from '../project.ts'
 import { type KubeCluster, registryName } from './cluster.ts'
-import { importImage, pushImage, starlingImage } from './images.ts'
+import type { ControlPlane, Pod } from './control-plane.ts'
+import { starlingImage } from './images.ts'
 import type { KubeMachine } from './machine.ts'
 
 /** The directory of the Helm chart. */
 export const chart = join(projectDir, 'deploy', 'helm', 'starling')
 export const inStarling = ['--namespace', 'starling'] as const
-/** Selects the Starling node pods, but not job pods. */
-export const podsOfNodes = ['pods', ...inStarling, '--selector', 'app.kubernetes.io/name=starling'] as const
 
 const repository = `${registryName}/starling`
 export const starlingReference = `${repository}:${readPackageFile().version}`
 
-/** Builds Starling's image, and imports it on every machine or pushes it to the registry. */
-export async function provideStarling(
-  { dir, machines, registry }: KubeCluster,
-  where: 'machines' | 'registry',
-): Promise<void> {
-  const tag = `starling:${readPackageFile().version}`
-  const image = await starlingImage(join(dir, 'package'))
-  if (where === 'registry') await pushImage(registry, tag, image)
-  else await importImage(machines, starlingReference, image)
+/** Imports Starling's image on every machine. The image is built once per cluster. */
+export async function provideStarling({ dir, machines }: KubeCluster): Promise<void> {
+  const archive = join(dir, 'starling.tar')
+  if (!existsSync(archive))
+    await writeOciArchive(archive, [{ name: starlingReference, image: await starlingImage() }])
+  await Promise.all(machines.map((machine) => machine.importImages(archive)))
 }
 
 /** The values that every release in this cluster needs. It has no kube-proxy to route the API server's service address. */
@@ -42,18 +40,16 @@ export function installChart(cluster: KubeCluster, ...args: readonly string[]): 
   return cluster.control.helm('upgrade', ...words, ...clusterValues(cluster), ...args)
 }
 
-/** Returns the Starling pod of a machine as `pod/NAME`. */
-export async function starlingPodOn({ control }: KubeCluster, { name }: KubeMachine): Promise<string> {
-  return (
-    await control.kubectl('get', ...podsOfNodes, '--field-selector', `spec.nodeName=${name}`, '-o', 'name')
-  ).trim()
+/** Lists the Starling node pods, but not job pods. */
+async function nodePods({ get }: ControlPlane, fieldSelector = ''): Promise<readonly Pod[]> {
+  const query = new URLSearchParams({ labelSelector: 'app.kubernetes.io/name=starling', fieldSelector })
+  return (await get<{ readonly items: readonly Pod[] }>(`namespaces/starling/pods?${query}`)).items
 }
 
-interface Pod {
-  readonly status: {
-    readonly hostIP?: string
-    readonly containerStatuses?: readonly { readonly ready: boolean }[]
-  }
+/** Returns the Starling pod of a machine as `pod/NAME`. */
+export async function starlingPodOn({ control }: KubeCluster, { name }: KubeMachine): Promise<string> {
+  const pods = await nodePods(control, `spec.nodeName=${name}`)
+  return pods.map(({ metadata }) => `pod/${metadata.name}`).join('\n')
 }
 
 /** Waits until the pods of all machines are ready and see one another. */
@@ -64,8 +60,7 @@ export async function allShare({ control, machines }: KubeCluster): Promise<void
     return (await (await fetch(`http://${status.hostIP}:5003/metrics`)).text()).includes(alive)
   }
   const areReady = async () => {
-    const pods = await control.kubectl('get', ...podsOfNodes, '-o', 'json')
-    const { items } = JSON.parse(pods) as { readonly items: readonly Pod[] }
+    const items = await nodePods(control)
     return items.length === machines.length && (await Promise.all(items.map(seesAll))).every(Boolean)
   }
   await eventually(areReady, { timeoutMs: 120_000, intervalMs: 200, what: 'the pods of all machines share' })

@@ -5,7 +5,7 @@ import { eventually } from '../eventually.ts'
 import { tempFolder } from '../temp-folder.ts'
 import { makeTestCluster } from '../test-trust.ts'
 import { startUpstreamRegistry, type UpstreamOptions, type UpstreamRegistry } from '../upstream-registry.ts'
-import { type ControlPlane, startControlPlane } from './control-plane.ts'
+import { type ControlPlane, type Pod, startControlPlane } from './control-plane.ts'
 import { importImage, sleepingImage } from './images.ts'
 import { type KubeMachine, kubeMachine, type Registration } from './machine.ts'
 import type { KubePrograms } from './programs.ts'
@@ -112,12 +112,11 @@ async function createPod({ control }: KubeCluster, name: string, options: PodOpt
 /** Creates a pod whose image pull must be denied, waits for the pull error, and deletes the pod. */
 export async function refusePod(cluster: KubeCluster, name: string, options: PodOptions): Promise<void> {
   await createPod(cluster, name, options)
-  const { kubectl } = cluster.control
-  const reason = '-o=jsonpath={.status.phase} {.status.containerStatuses[0].state.waiting.reason}'
+  const { kubectl, get } = cluster.control
   const isRefused = async () => {
-    const said = await kubectl('get', 'pod', name, reason)
-    if (said.startsWith('Running')) return 'it runs'
-    return /ErrImagePull|ImagePullBackOff/.test(said)
+    const { status } = await get<Pod>(`namespaces/default/pods/${name}`)
+    if (status.phase === 'Running') return 'it runs'
+    return /ErrImagePull|ImagePullBackOff/.test(status.containerStatuses?.[0]?.state.waiting?.reason ?? '')
   }
   const found = await eventually(isRefused, {
     timeoutMs: 60_000,
@@ -132,7 +131,7 @@ export async function refusePod(cluster: KubeCluster, name: string, options: Pod
 export async function runPod(cluster: KubeCluster, name: string, options: PodOptions): Promise<void> {
   await createPod(cluster, name, options)
   const { control } = cluster
-  const phase = () => control.kubectl('get', 'pod', name, '-o', 'jsonpath={.status.phase}')
+  const phase = async () => (await control.get<Pod>(`namespaces/default/pods/${name}`)).status.phase
   try {
     const waiting = { timeoutMs: 60_000, intervalMs: 100, what: `pod ${name} runs` }
     await eventually(async () => (await phase()) === 'Running', waiting)

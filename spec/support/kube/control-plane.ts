@@ -1,13 +1,27 @@
 import type { ChildProcess } from 'node:child_process'
 import { generateKeyPairSync, randomBytes } from 'node:crypto'
 import { closeSync, openSync } from 'node:fs'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { KeyPair } from '../../../lib/core/credentials.ts'
 import { makeForeignCertificate } from '../../trust/foreign-pki.ts'
+import { fetchRegistry } from '../cluster/registry-client.ts'
 import { eventually } from '../eventually.ts'
 import { endBy, type Outcome, runToEnd, startOwned } from '../processes.ts'
 import type { KubePrograms } from './programs.ts'
+
+/** The fields of a Pod that tests read. */
+export interface Pod {
+  readonly metadata: { readonly name: string }
+  readonly status: {
+    readonly phase: string
+    readonly hostIP?: string
+    readonly containerStatuses?: readonly {
+      readonly ready: boolean
+      readonly state: { readonly waiting?: { readonly reason?: string } }
+    }[]
+  }
+}
 
 /** The API server, controllers, scheduler and DNS. */
 export interface ControlPlane extends AsyncDisposable {
@@ -15,6 +29,8 @@ export interface ControlPlane extends AsyncDisposable {
   readonly kubeconfig: string
   /** The CA that signs approved certificate requests. */
   readonly ca: KeyPair
+  /** Reads a path below `/api/v1`. Use it for polling, because each kubectl costs a tenth of a CPU second. */
+  get<T>(path: string): Promise<T>
   /** Never throws for the exit code. */
   run(program: 'kubectl' | 'helm' | 'helm3', args: readonly string[], input?: string): Promise<Outcome>
   /** Returns the output. @throws Error if the command fails */
@@ -154,6 +170,15 @@ export async function startControlPlane(
   const controlPlane: ControlPlane = {
     kubeconfig: config,
     ca,
+    async get(path) {
+      const tls = { ca: await readFile(join(dir, 'certs', 'apiserver.crt'), 'utf8') }
+      const url = new URL(`https://${address}:6443/api/v1/${path}`)
+      const { status, body } = await fetchRegistry(url, tls, {
+        headers: { authorization: `Bearer ${token}` },
+      })
+      if (status !== 200) throw new Error(`GET ${path} returned ${status}: ${body}`)
+      return JSON.parse(String(body))
+    },
     run,
     kubectl: orFail('kubectl'),
     startKubectl(...args) {
@@ -175,7 +200,7 @@ export async function startControlPlane(
   start('kube-apiserver', ...apiServerFlags(dir, address))
   try {
     // Helm needs this namespace, which the API server creates shortly after it starts.
-    const isReady = () => controlPlane.kubectl('get', 'namespace', 'kube-system')
+    const isReady = () => controlPlane.get('namespaces/kube-system')
     await eventually(isReady, { timeoutMs: 120_000, intervalMs: 200, what: 'the API server responds' })
   } catch (error) {
     await undo.disposeAsync()

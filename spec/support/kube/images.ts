@@ -1,7 +1,7 @@
 import { globSync, readFileSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
-import { buildPackage } from '../../../scripts/build.ts'
+import { dirname, join } from 'node:path'
+import { builtBin } from '../built.ts'
 import { writeOciArchive, writeOciLayout } from '../oci-files.ts'
 import { buildImage, type PlatformImage, type TestImage } from '../oci-image.ts'
 import { programFiles } from '../program-files.ts'
@@ -39,10 +39,9 @@ function filesBelow(folder: string, place: string): TarFile[] {
 /**
  * Starling's image, built from host files with the Dockerfile's entrypoint and environment. `spec/packaging` builds the
  * Dockerfile itself, which takes longer.
- * @param folder the directory for the package, which must exist as long as the image is used
  */
-export async function starlingImage(folder: string): Promise<PlatformImage> {
-  await buildPackage(folder, true)
+export async function starlingImage(): Promise<PlatformImage> {
+  const folder = dirname(dirname(await builtBin()))
   const dockerfile = await readFile(join(projectDir, 'Dockerfile'), 'utf8')
   const lineOf = (word: string) => new RegExp(`^${word} (.*)$`, 'm').exec(dockerfile)?.[1] ?? ''
   return buildImage({

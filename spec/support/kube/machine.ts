@@ -223,6 +223,8 @@ export async function kubeMachine(place: MachinePlace): Promise<KubeMachine> {
       await network.setLink(index, false)
       await endBy(holder, 'SIGKILL')
       holder = undefined
+      // Each leftover control group of a container would delay every start of the kubelet by six seconds.
+      await runToEnd('sh', ['-c', removeGroups(group)])
     },
     async boot() {
       await network.setLink(index, true)
