@@ -13,19 +13,26 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    # The tests download containerd from the machine's Debian mirror, which Ubuntu does not have. They also need root to
+    # install packages, run containerd and create network namespaces.
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --cgroupns=host
+      volumes:
+        # Containerd's snapshots cannot be stored on the container's overlay file system.
+        - /tmp
+        # The runner's conda downloads Helm.
+        - /usr/share/miniconda:/usr/share/miniconda
     steps:
       - uses: actions/checkout@v5
         with:
           # The compatibility tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
-      # The tests need root to install packages, run containerd and create network namespaces.
       # Git refuses to clone a repository that another user owns unless it is marked as safe.
+      # Skipped tests appear as warnings. The Kubernetes suite is among them, because the runner has only cgroup v2.
       - name: Run all checks
         run: |
-          sudo git config --system --add safe.directory "$PWD"
-          sudo git config --system --add safe.directory "$PWD/.git"
-          sudo env "PATH=$PATH" CI=true .ci/run
+          git config --system --add safe.directory "$PWD"
+          git config --system --add safe.directory "$PWD/.git"
+          PATH=$PATH:/usr/share/miniconda/condabin .ci/run
