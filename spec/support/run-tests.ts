@@ -4,7 +4,7 @@
  *
  * - `WORD …`: every spec file whose path contains one of the words, including slow ones;
  * - `--changed [REVISION]`: only the specs affected by changes since that revision (default: HEAD);
- * - `--rest`: with `test:all`, only the specs that `npm test` skips;
+ * - `--rest`: with `test:all`, only the tests that `npm test` skips;
  * - `--no-install`: install no Debian packages; `--no-checks`: skip lint and type checks.
  */
 import { existsSync, readFileSync } from 'node:fs'
@@ -16,11 +16,20 @@ import { projectDir } from './project.ts'
 import { builtVariable } from './starling-program.ts'
 import { forbidFetching } from './test-cache.ts'
 import { changedSince, specsOf } from './test-run/changed.ts'
-import { findSpecs, folderOf, groupsOf, quickPart, startsNodes, type TestGroup } from './test-run/groups.ts'
+import {
+  findSpecs,
+  folderOf,
+  groupsOf,
+  nameFilterOf,
+  type Selection,
+  startsNodes,
+  type TestGroup,
+} from './test-run/groups.ts'
 import { installMissingPackages } from './test-run/packages.ts'
 import { type FileResult, runFile } from './test-run/run-file.ts'
+import { runConcurrently } from './test-run/schedule.ts'
 import { giveSecondTries, maxSecondTries, type Unsteady } from './test-run/second-try.ts'
-import { describeFailures, type Part, printSummary } from './test-run/summary.ts'
+import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
 
 const print = (text: string) => process.stdout.write(`${text}\n`)
 const seconds = (durationMs: number) => `${(durationMs / 1000).toFixed(1)} s`
@@ -38,11 +47,19 @@ async function runCheck(name: string, program: string, args: readonly string[]):
   return { name, durationMs, files: [], problem }
 }
 
+async function runChecks(): Promise<Part[]> {
+  return [
+    await runCheck('lint', 'biome', ['check', '--error-on-warnings', '.']),
+    await runCheck('types', 'tsc', ['--noEmit']),
+    await runCheck('types of the page', 'tsc', ['--project', 'spec/support/tsconfig.page.json']),
+  ]
+}
+
 const unsteady: Unsteady[] = []
 let secondTries = 0
 
-async function runAndTell(file: string, timeoutMs: number, isQuickRun: boolean): Promise<FileResult> {
-  const result = await runFile(file, timeoutMs, isQuickRun ? quickPart(file) : '')
+async function runAndTell(file: string, timeoutMs: number, selection: Selection): Promise<FileResult> {
+  const result = await runFile(file, timeoutMs, nameFilterOf(file, selection))
   const failures = describeFailures(result)
   const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}`
   print(`${failures === '' ? '✓' : '✗'} ${file} (${outcome})`)
@@ -51,18 +68,12 @@ async function runAndTell(file: string, timeoutMs: number, isQuickRun: boolean):
 }
 
 /** @returns one part per directory, with the total duration of its files */
-async function runGroup(group: TestGroup, isQuickRun: boolean): Promise<Part[]> {
-  const waiting = [...group.files]
-  const files: FileResult[] = []
-  const work = async () => {
-    for (let file = waiting.shift(); file !== undefined; file = waiting.shift()) {
-      files.push(await runAndTell(file, group.timeoutMs, isQuickRun))
-    }
-  }
-  await Promise.all(Array.from({ length: group.concurrency }, work))
+async function runGroup(group: TestGroup, selection: Selection): Promise<Part[]> {
+  const run = (file: string) => runAndTell(file, group.timeoutMs, selection)
+  const files = await runConcurrently(group.files, group.concurrency, run)
   const again = await giveSecondTries(files, maxSecondTries - secondTries, (file) => {
     print(`↻ ${file}: retrying alone`)
-    return runAndTell(file, group.timeoutMs, isQuickRun)
+    return run(file)
   })
   secondTries += again.tries
   unsteady.push(...again.unsteady)
@@ -101,21 +112,19 @@ async function main(): Promise<void> {
   }
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
   if (values['no-install']) forbidFetching()
-  else await installMissingPackages(print)
-  const parts: Part[] = []
-  if (words.length === 0 && !values.rest && !values['no-checks']) {
-    parts.push(await runCheck('lint', 'biome', ['check', '--error-on-warnings', '.']))
-    parts.push(await runCheck('types', 'tsc', ['--noEmit']))
-    parts.push(await runCheck('types of the page', 'tsc', ['--project', 'spec/support/tsconfig.page.json']))
-  }
+  const [parts] = await Promise.all([
+    words.length === 0 && !values.rest && !values['no-checks'] ? runChecks() : ([] as Part[]),
+    values['no-install'] ? undefined : installMissingPackages(print),
+  ])
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
-  for (const group of groupsOf(specs)) parts.push(...(await runGroup(group, selection === 'quick')))
+  for (const group of groupsOf(specs)) parts.push(...(await runGroup(group, selection)))
   if (unsteady.length > 0) {
     const names = unsteady.map(({ file }) => `  ${file}`)
     print(
       `\nFlaky: these files failed concurrently (see above) but passed alone, and need a fix:\n${names.join('\n')}`,
     )
   }
+  if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
   const totals = printSummary(parts, print)
   if (totals.failed > 0 || (totals.passed === 0 && !values.changed)) process.exitCode = 1
 }

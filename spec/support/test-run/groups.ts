@@ -1,12 +1,13 @@
 import { globSync } from 'node:fs'
 import { projectDir } from '../project.ts'
 import { longSpecs } from './long-specs.ts'
+import type { NameFilter } from './run-file.ts'
+import type { Concurrency } from './schedule.ts'
 
 /** Spec files that run together. */
 export interface TestGroup {
   readonly files: readonly string[]
-  /** How many files run concurrently. */
-  readonly concurrency: number
+  readonly concurrency: Concurrency
   /** A file that takes longer fails. */
   readonly timeoutMs: number
 }
@@ -37,6 +38,21 @@ const quickPaths: Readonly<Record<string, string>> = {
   'spec/packaging/packed.spec.ts': '',
 }
 
+/** The other tests of these files depend on those of the quick run, so `--rest` repeats them. */
+const repeatedSpecs: ReadonlySet<string> = new Set(['spec/integration/join.spec.ts'])
+
+/** The longest files start first, so that none of them is left running alone at the end. */
+const longestSpecs: readonly string[] = [
+  'spec/integration/kubernetes.spec.ts',
+  'spec/integration/install.spec.ts',
+  'spec/packaging/dockerfile.spec.ts',
+  'spec/integration/install-systemd.spec.ts',
+  'spec/packaging/release.spec.ts',
+  'spec/packaging/from-git.spec.ts',
+  'spec/integration/upgrading.spec.ts',
+  'spec/integration/ways-back.spec.ts',
+]
+
 /** These files run alone. Most measure memory or throughput, which another file would distort. */
 const aloneSpecs: ReadonlySet<string> = new Set([
   'spec/integration/flood.spec.ts',
@@ -50,9 +66,17 @@ const aloneSpecs: ReadonlySet<string> = new Set([
 export type Selection = 'quick' | 'rest' | 'all'
 
 /** The name prefix of a file's tests in the quick run: `''` for all, undefined for none. */
-export function quickPart(file: string): string | undefined {
+function quickPart(file: string): string | undefined {
   if (startsNodes(file)) return quickPaths[file]
   return longSpecs.has(file) ? undefined : ''
+}
+
+/** Selects the tests of a file that belong to a selection. */
+export function nameFilterOf(file: string, selection: Selection): NameFilter {
+  const part = quickPart(file)
+  if (selection === 'all' || part === undefined || part === '') return {}
+  if (selection === 'quick') return { only: part }
+  return repeatedSpecs.has(file) ? {} : { except: part }
 }
 
 /** The spec files of the repository that belong to a selection. */
@@ -67,15 +91,20 @@ export function findSpecs(selection: Selection): string[] {
 
 /**
  * Light specs run first, four at a time, because they mostly wait for timeouts and threads. Heavy specs follow, two at
- * a time, and then those that must run alone.
+ * a time or more while they leave the cores idle, and then those that must run alone.
  */
 export function groupsOf(files: readonly string[]): TestGroup[] {
   const light = files.filter((file) => !startsNodes(file))
   const together = files.filter((file) => startsNodes(file) && !aloneSpecs.has(file))
+  const longestFirst = new Set([...longestSpecs.filter((file) => together.includes(file)), ...together])
   return [
-    { files: light, concurrency: 4, timeoutMs: 2 * 60_000 },
-    { files: together, concurrency: 2, timeoutMs: 10 * 60_000 },
-    { files: files.filter((file) => aloneSpecs.has(file)), concurrency: 1, timeoutMs: 10 * 60_000 },
+    { files: light, concurrency: { min: 4, max: 6 }, timeoutMs: 2 * 60_000 },
+    { files: [...longestFirst], concurrency: { min: 2, max: 4 }, timeoutMs: 15 * 60_000 },
+    {
+      files: files.filter((file) => aloneSpecs.has(file)),
+      concurrency: { min: 1, max: 1 },
+      timeoutMs: 10 * 60_000,
+    },
   ]
 }
 

@@ -3,14 +3,14 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { tempFolder } from '../temp-folder.ts'
-import { type FileResult, runFile } from './run-file.ts'
-import { describeFailures, printSummary } from './summary.ts'
+import { type FileResult, type NameFilter, runFile } from './run-file.ts'
+import { describeFailures, printSummary, skipAnnotations } from './summary.ts'
 
-async function runSource(source: string, timeoutMs = 20_000, namesBegin = ''): Promise<FileResult> {
+async function runSource(source: string, timeoutMs = 20_000, filter: NameFilter = {}): Promise<FileResult> {
   await using folder = await tempFolder('runner')
   const file = join(folder.path, 'sample.spec.ts')
   await writeFile(file, `import { test, describe, before } from 'node:test'\n${source}`)
-  return await runFile(file, timeoutMs, namesBegin)
+  return await runFile(file, timeoutMs, filter)
 }
 
 const summaryOf = (file: FileResult) => {
@@ -40,9 +40,23 @@ describe('the test runner', { concurrency: true }, () => {
     const file = await runSource(
       "describe('outer', () => { test('good (a)', () => {}); test('bad', () => { throw new Error('ran') }) })",
       20_000,
-      'good (',
+      { only: 'good (' },
     )
     assert.deepEqual(summaryOf(file).totals, { passed: 1, failed: 0, skipped: 0 })
+  })
+
+  it('leaves out the tests that the quick run has covered, without counting them as skipped', async () => {
+    const source =
+      "describe('outer', () => { test('good', () => {}); test('bad (a)', () => { throw new Error('ran') }) })"
+    const file = await runSource(source, 20_000, { except: 'bad (' })
+    assert.deepEqual(summaryOf(file).totals, { passed: 1, failed: 0, skipped: 0 })
+  })
+
+  it('annotates skipped tests for GitHub, once per reason', async () => {
+    const file = await runSource("for (const name of 'ab') test(name, { skip: '100%\\nsure' }, () => {})")
+    assert.deepEqual(skipAnnotations([{ name: 'x', durationMs: 0, files: [file], problem: undefined }]), [
+      `::warning title=Skipped tests::${file.file}: 100%25%0Asure`,
+    ])
   })
 
   it('fails a file whose hook throws', async () => {

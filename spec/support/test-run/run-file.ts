@@ -17,6 +17,12 @@ export interface FileResult {
   readonly output: string
 }
 
+/** Selects tests by a part of their names. */
+export interface NameFilter {
+  readonly only?: string
+  readonly except?: string
+}
+
 /** Hundreds of processes load the same modules. V8's compile cache saves a fifth of their CPU time. */
 const compileCache = join(projectDir, '.tmp', 'compiled')
 
@@ -54,9 +60,13 @@ export function userEnv(): NodeJS.ProcessEnv {
 
 /**
  * Runs one spec file in its own process group. After `timeoutMs`, the file fails and gets SIGTERM, so that it can clean
- * up, and then SIGKILL. Only tests whose names start with `namesBegin` run.
+ * up, and then SIGKILL.
  */
-export async function runFile(file: string, timeoutMs: number, namesBegin = ''): Promise<FileResult> {
+export async function runFile(
+  file: string,
+  timeoutMs: number,
+  { only, except }: NameFilter = {},
+): Promise<FileResult> {
   const startedMs = performance.now()
   counter += 1
   const resultsPath = join(tmpdir(), `starling-results-${process.pid}-${counter}.ndjson`)
@@ -65,7 +75,8 @@ export async function runFile(file: string, timeoutMs: number, namesBegin = ''):
     [
       `--test-reporter=${join(import.meta.dirname, 'event-reporter.ts')}`,
       `--test-reporter-destination=${resultsPath}`,
-      ...(namesBegin === '' ? [] : [`--test-name-pattern=${RegExp.escape(namesBegin)}`]),
+      ...(only === undefined ? [] : [`--test-name-pattern=${RegExp.escape(only)}`]),
+      ...(except === undefined ? [] : [`--test-skip-pattern=${RegExp.escape(except)}`]),
       file,
     ],
     {

@@ -45,6 +45,21 @@ function totalsOf(part: Part): Totals {
   }
 }
 
+/** GitHub workflow commands that show skipped tests as warnings on a run that passed, one per file and reason. */
+export function skipAnnotations(parts: readonly Part[]): string[] {
+  const lines = parts
+    .flatMap(({ files }) => files)
+    .flatMap(({ file, results }) =>
+      results
+        .filter(({ outcome }) => outcome === 'skipped')
+        .map(({ detail }) => {
+          const message = `${file}: ${detail}`.replace(/[%\r\n]/g, encodeURIComponent)
+          return `::warning title=Skipped tests::${message}`
+        }),
+    )
+  return [...new Set(lines)]
+}
+
 /** Prints the time of each part, the skipped tests by name, and at the very end, alone on its line, the totals. */
 export function printSummary(parts: readonly Part[], print: (text: string) => void): Totals {
   const rows = parts.map((part) => {
