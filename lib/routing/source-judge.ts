@@ -25,6 +25,7 @@ import type { QuarantineService } from './quarantine/service.ts'
 import { maxCandidates, orderCandidates } from './ranking/order-candidates.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
+import { ResponseTime } from './ranking/response-time.ts'
 import { Sources } from './ranking/sources.ts'
 
 /** Samples of holders grow by this factor until one includes this node's zone. */
@@ -54,6 +55,7 @@ export class SourceJudge implements SourceModel {
     this.#isNear(peerId) ? undefined : this.#member(peerId)?.record.zone,
   )
   readonly #options: SourceJudgeOptions
+  readonly #responseTime = new ResponseTime()
   /** The last measured round trip to each zone, for members that have not been probed yet. */
   readonly #zoneRoundTripsMs = new Map<string, number>()
 
@@ -130,11 +132,21 @@ export class SourceJudge implements SourceModel {
     this.sources.received(bytes, waitedMs, this.#nowMs)
   }
 
+  responded(peerId: PeerId, tookMs: number): void {
+    this.#responseTime.add(peerId, tookMs, this.#nowMs)
+  }
+
+  patienceMs(configuredMs: number): number {
+    return Math.max(configuredMs, sourcePolicy.timeoutResponses * this.#responseTime.ms(this.#nowMs))
+  }
+
   roundTripMs(peerId: PeerId): number {
     const { rttMs, record } = this.#member(peerId) ?? {}
     if (record === undefined) return 0
     if (rttMs !== undefined) this.#zoneRoundTripsMs.set(record.zone, Math.min(rttMs, maxRoundTripMs))
-    return this.#zoneRoundTripsMs.get(record.zone) ?? 0
+    const { stallTimeoutMs } = this.#options.settings()
+    const overloadMs = (this.patienceMs(stallTimeoutMs) - stallTimeoutMs) / sourcePolicy.timeoutResponses
+    return Math.max(overloadMs, this.#zoneRoundTripsMs.get(record.zone) ?? 0)
   }
 
   started(peerId: PeerId): void {

@@ -55,6 +55,11 @@ export interface SourceModel {
   unresponsive(peerId: PeerId): void
   /** Counts a leader's own download. */
   received(bytes: number, waitedMs: number): void
+  /** Records the response time of a steward or parent. */
+  responded(peerId: PeerId, tookMs: number): void
+  /** The configured timeout, or more while peers respond slowly. */
+  patienceMs(configuredMs: number): number
+  /** Includes the delay that overload adds. */
   roundTripMs(peerId: PeerId): number
 }
 

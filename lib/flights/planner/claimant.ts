@@ -5,7 +5,6 @@ import type { ClaimantEffect, ClaimantEvent, ClaimantView, ClaimVerdict, Want } 
 import { DownloadQueue, type QueuedDownload } from './download-queue.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
 import { type FlightMessage, maxNamedPeers, type Progress, type Role } from './messages.ts'
-import { Patience } from './patience.ts'
 import { PendingClaims } from './pending-claims.ts'
 import {
   type Conditions,
@@ -47,7 +46,6 @@ export class Claimant {
   readonly #view: ClaimantView
   readonly #roles = new Map<string, OwnRole>()
   readonly #claims: PendingClaims
-  readonly #patience: Patience
   readonly #wrongBytes: OwnCorruptDownloads
   readonly #queue: DownloadQueue
   #busyMs = Number.NEGATIVE_INFINITY
@@ -58,7 +56,6 @@ export class Claimant {
     this.#view = view
     this.#claims = new PendingClaims(settings, view)
     this.#queue = new DownloadQueue(settings.maxFlights)
-    this.#patience = new Patience(settings)
     this.#wrongBytes = new OwnCorruptDownloads(settings)
   }
 
@@ -117,7 +114,11 @@ export class Claimant {
   }
 
   #conditions(nowMs: number): Conditions {
-    return { nowMs, patienceMs: this.#patience.ms, busyMs: this.#busyMs }
+    return {
+      nowMs,
+      patienceMs: this.#view.sources.patienceMs(this.#settings.patienceMs),
+      busyMs: this.#busyMs,
+    }
   }
 
   /** Whether a follower has waited so long for its first byte that other layers should get its download slot. */
@@ -219,7 +220,7 @@ export class Claimant {
       const claim = this.#claims.find(id, from)
       if (claim === undefined) return
       // A stand-in responds late because the first steward did not.
-      this.#patience.took(this.#view.stewardsOf(claim.message)[0] ?? from, nowMs - claim.askedMs)
+      this.#view.sources.responded(this.#view.stewardsOf(claim.message)[0] ?? from, nowMs - claim.askedMs)
       if (role !== 'lead' || this.#claims.mayAppointLeader(claim, from))
         this.#decided(claim, { role, parent, steward: from, intervalMs }, nowMs, effects)
     } else if (message.type === 'ask') {
@@ -239,7 +240,7 @@ export class Claimant {
       if (role?.role === 'lead' && message.state === 'wrong' && this.#stewardsOf(role).has(from))
         this.#wrong(role.key, nowMs, effects)
       if (role?.parent !== from) return
-      if (role.unanswered > 0) this.#patience.took(from, nowMs - role.askedMs)
+      if (role.unanswered > 0) this.#view.sources.responded(from, nowMs - role.askedMs)
       // Another zone has its own link to the registry.
       const isForeign = message.registryRate !== undefined && !this.#view.sources.isHealthyAndNear(from)
       noteStatus(role, isForeign ? { ...message, registryRate: 0 } : message, nowMs)

@@ -42,12 +42,17 @@ export class PendingClaims {
     const { claimIntervalMs, claimAttempts, claimForMs, silentForMs } = this.#settings
     const stewards = this.#view.stewardsOf(message)
     const [first] = stewards
-    if (first === undefined || (sent > aloneAttempts && nowMs - askedMs >= claimForMs)) return []
+    if (first === undefined) return []
+    const roundTripMs = this.#view.sources.roundTripMs(first)
+    if (sent > aloneAttempts && nowMs - askedMs >= claimForMs + 2 * roundTripMs) return []
     for (const [peerId, untilMs] of this.#unresponsive)
       if (untilMs <= nowMs) this.#unresponsive.delete(peerId)
-    if (sent >= claimAttempts) this.#unresponsive.set(first, nowMs + silentForMs)
+    // Attempts are counted instead of time, because a node that gets no CPU time sends none.
+    const intervalMs = claimIntervalMs + roundTripMs
+    if (sent * intervalMs >= claimAttempts * claimIntervalMs + roundTripMs)
+      this.#unresponsive.set(first, nowMs + silentForMs)
     claim.sent++
-    claim.resendMs = nowMs + claimIntervalMs + this.#view.sources.roundTripMs(first)
+    claim.resendMs = nowMs + intervalMs
     return sent >= aloneAttempts || this.#isUnreliable(first) ? stewards : [first]
   }
 

@@ -1,12 +1,12 @@
 export interface FlightSettings {
   /**
    * A claim is resent at this interval. Its steward counts as unresponsive after `claimAttempts`, and the claim times
-   * out after `claimForMs`.
+   * out after `claimForMs` and two round trips.
    */
   readonly claimIntervalMs: number
   readonly claimAttempts: number
   readonly claimForMs: number
-  /** How long an unresponsive steward is bypassed, and the longest adaptive timeout. */
+  /** How long an unresponsive steward is bypassed. */
   readonly silentForMs: number
   /** How often a role checks its download and its parent. */
   readonly checkIntervalMs: number

@@ -17,6 +17,12 @@ export const sourcePolicy = {
   /** A rate within this factor of a declared limit is attributed to the limit, of which peers get uneven shares. */
   limitTolerance: 4,
 
+  /** A timeout is at least this many typical response times. A longer response is a fault, not overload or distance. */
+  timeoutResponses: 4,
+  maxResponseMs: 2500,
+  /** The typical response time expires after this time without a measurement. */
+  overloadMs: 30_000,
+
   /** The first penalty. It doubles with each repetition up to the maximum, and a peer's record expires after `forgetMs`. */
   penaltyMs: 7500,
   maxPenaltyMs: 60_000,

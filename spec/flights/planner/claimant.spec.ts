@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { ClaimantEffect } from '../../../lib/flights/planner/claimant-events.ts'
+import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
+import { testJudge } from '../../support/source-judge.ts'
 import {
   claimant,
   first,
@@ -76,6 +78,19 @@ test('a claim does not time out while the node is starved of CPU', () => {
   const lateMs = 2 * settings.claimForMs
   assert.deepEqual(sent(own.step({ type: 'wake' }, lateMs), 'claim'), [first])
   assert.deepEqual(verdicts(own.step(verdict(1, 'follow'), lateMs)), [[1, parent]])
+})
+
+test('a claim waits longer while all peers respond slowly, and then accepts the second steward', () => {
+  const sources = testJudge({
+    membership: fakeMembership([
+      { ...fakeMember('first'), record: { ...fakeMember('first').record, peerId: first } },
+    ]),
+  })
+  for (const peerId of [second, parent]) sources.responded(peerId, 1500)
+  const own = claimant(false, sources)
+  own.step(want(1), 0)
+  assert.deepEqual(verdicts(wakeUntil(own, settings.claimForMs + 1000)), [])
+  assert.deepEqual(verdicts(own.step(verdict(1, 'lead', second), settings.claimForMs + 1000)), [[1, 'lead']])
 })
 
 test('after a steward times out, claims also go to the second one until the first responds', () => {

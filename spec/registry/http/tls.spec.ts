@@ -318,7 +318,11 @@ test('accepts the key share that a client sends first, and still serves clients 
     ['P-256:P-384', 'prime256v1'],
     ['P-384', 'secp384r1'],
   ] as const) {
-    const socket = connect({ ...clientTls(node('client')), ...server.endpoint, ecdhCurve })
+    const socket = connect({
+      ...(clientTls(node('client')) as ConnectionOptions),
+      ...server.endpoint,
+      ecdhCurve,
+    })
     await once(socket, 'secureConnect')
     assert.equal((socket.getEphemeralKeyInfo() as { name: string }).name, name)
     socket.destroy()

@@ -11,8 +11,8 @@ import { VirtualTime } from './virtual-time.ts'
 
 const stepMs = 20
 const observationMs = 100
-/** The time from a commit until the catalog's announcement leaves the node. */
-const announceMs = 300
+/** The mean time from a commit until the catalog's announcement leaves the node. Layers are batched during a flight. */
+const announceMs = 1500
 const slowFactor = 50
 const maxPullMs = 400_000
 
