@@ -10,6 +10,7 @@ import { eventually } from '../support/eventually.ts'
 import { runNpm } from '../support/npm.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
 import { librariesOf } from '../support/program-files.ts'
 import { readPackageFile } from '../support/project.ts'
 import { previousRelease, releasedBin, skipWithoutReleased } from '../support/released.ts'
@@ -54,6 +55,17 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
   /** The hosts have no route to a package registry, so npm runs outside them. */
   const npmInstall = ({ usrLocal }: SystemdHost, ...packages: readonly string[]) =>
     runNpm(['install', '--global', '--prefix', usrLocal, '--prefer-offline', '--no-audit', ...packages])
+
+  /** Gives both hosts the same packages. Hard links are much faster than a second run of npm. */
+  async function npmInstallBoth(...packages: readonly string[]): Promise<void> {
+    await npmInstall(server, ...packages)
+    await runOrFail('sh', [
+      '-c',
+      'rm -rf "$1"/* && cp --archive --link "$0"/* "$1"',
+      server.usrLocal,
+      agent.usrLocal,
+    ])
+  }
 
   /** Installs the server and then the agent, and returns what they printed. */
   async function installBoth(): Promise<string[]> {
@@ -100,7 +112,7 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     current = await pack(await builtBin(), 'current')
     const node = `node-linux-${process.arch}`
     const versions = readPackageFile().optionalDependencies as Record<string, string>
-    await onBoth((host) => npmInstall(host, current, `${node}@${versions[node]}`))
+    await npmInstallBoth(current, `${node}@${versions[node]}`)
   })
   after(() => undo.disposeAsync())
 
@@ -128,6 +140,12 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     assert.equal(await startOf(agent, 'starling'), before)
   })
 
+  it('survives a reload that arrives before it handles signals', async () => {
+    await agent.type('systemctl', 'restart', 'starling')
+    await agent.run(['systemctl', 'reload', 'starling'])
+    await pullFromPeer(server, agent)
+  })
+
   it('starts after a reboot with the same identity, and shares again', async () => {
     const identities = () => onBoth(async (host) => (await statusOf(host)).peerId)
     const before = await identities()
@@ -143,7 +161,7 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     skip: skipWithoutReleased(previousRelease),
   }, async () => {
     const previous = await pack(await releasedBin(previousRelease), 'previous')
-    await onBoth((host) => npmInstall(host, previous))
+    await npmInstallBoth(previous)
     await installBoth()
     await pullFromPeer(server, agent)
     const before = await onBoth(statusOf)

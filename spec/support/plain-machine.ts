@@ -17,7 +17,8 @@ start() {
 }
 stop() {
   kill "$(cat /run/starling.pid)" 2>/dev/null
-  while kill -0 "$(cat /run/starling.pid)" 2>/dev/null; do sleep 0.1; done
+  # An orphan may stay a zombie for seconds.
+  while grep -qs '^State:.[^Z]' "/proc/$(cat /run/starling.pid)/status"; do sleep 0.1; done
   rm -f /run/starling.pid
 }
 case "$*" in
