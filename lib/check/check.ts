@@ -1,10 +1,12 @@
 // Implements `starling check`. The `*-facts` modules probe the machine and its peers, and `verdicts.ts` turns the
 // results into advice.
 
+import { setTimeout as delay } from 'node:timers/promises'
 import { readRegistries } from '../config/config-files.ts'
 import { type ConfigureResult, planHostsChange } from '../config/hosts/configure.ts'
+import { readHosts } from '../config/hosts/hosts-folder.ts'
 import { refusedPulls } from '../config/hosts/hosts-sight.ts'
-import { mirrorUrl } from '../config/hosts/hosts-toml.ts'
+import { mirrorUrl, ownerOf } from '../config/hosts/hosts-toml.ts'
 import { rancherFiles, rancherLines } from '../config/rancher-registries.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
 import { containerdCheck, hostsFolderOf } from '../containerd-config/containerd-check.ts'
@@ -59,6 +61,8 @@ export interface CheckOptions {
 }
 
 const maxAskedRegistries = 16
+/** A node probes one peer per second, and tries TCP after UDP has failed. */
+const udpSampleMs = 5_000
 
 /** The problem that an exception in each check indicates. */
 const failureCodes: Readonly<Record<string, CodeOf<'error'>>> = {
@@ -96,7 +100,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   await look('node', async () => {
     const asked = await askNode(options.ops)
     if (typeof asked !== 'string') node = asked
-    return nodeLines(config, credentials, asked)
+    return nodeLines(config, credentials, asked, options.ops)
   })
   // Prefer the running node's findings, because its service may have less access than this shell.
   const { containerd, store: seen } = (options.containerdConfig === undefined && node?.status) || {}
@@ -158,6 +162,7 @@ async function nodeLines(
   config: NodeConfig,
   credentials: CredentialSet | undefined,
   asked: NodeAnswers | string,
+  ops: NodeQuestions,
 ): Promise<CheckLine[]> {
   const node = typeof asked === 'string' ? undefined : asked
   const facts = [...(await portFacts(config, node)), ...(await serverPortFacts(config, node))]
@@ -192,9 +197,24 @@ async function nodeLines(
     ...(peers.length === 0 && contacts.length > 0
       ? []
       : [{ what: 'other nodes over TCP', ...peersVerdict(peers, config.bootstrap.length > 0) }]),
-    { what: 'other nodes over UDP', ...udpVerdict(udpFacts(config, node)) },
+    { what: 'other nodes over UDP', ...(await currentUdpVerdict(config, node, ops)) },
     { what: 'clock', ...clockVerdict(peers) },
   ]
+}
+
+/** The node's counters cover its entire uptime, so they can only raise a suspicion. New probes must confirm it. */
+async function currentUdpVerdict(
+  config: NodeConfig,
+  node: NodeAnswers,
+  ops: NodeQuestions,
+): Promise<Verdict> {
+  const overall = udpFacts(config, node)
+  const verdict = udpVerdict(overall)
+  if (!overall.available || (verdict.verdict === 'ok' && overall.tcpOnly === 0)) return verdict
+  await delay(udpSampleMs)
+  const recent = udpVerdict(udpFacts(config, { ...node, metrics: await ops.metrics() }, node.metrics))
+  // Nodes with different keys stop sending datagrams for a while, which looks like a firewall.
+  return recent.code === 'UDP_BLOCKED' && verdict.code === 'PEER_PSK_MISMATCH' ? verdict : recent
 }
 
 /** Returns lines only for disks that are nearly full. */
@@ -210,6 +230,10 @@ async function diskCheck(dataDir: string, contentPath: string | undefined): Prom
 }
 
 async function hostsLines(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {
+  if (hostsFolderOf(config) === undefined && !(await hasOwnHosts(config.certsDir))) {
+    const detail = 'not used, because containerd is configured for registry.plainListen by other means'
+    return [{ what: 'hosts.toml', ...ok(detail) }]
+  }
   const { result, notes } = await planHostsChange({
     ...{ config, registries, dryRun: true },
     knowsReferrers: () => knowsReferrers(config),
@@ -227,6 +251,11 @@ async function hostsLines(config: NodeConfig, registries: RegistriesPlan): Promi
       ...finding(verdict === 'wrong' ? 'HOSTS_BROKEN' : 'CONFIG_INEFFECTIVE', error.format()),
     })),
   ]
+}
+
+async function hasOwnHosts(certsDir: string): Promise<boolean> {
+  const found = await readHosts(certsDir).catch(() => [])
+  return found.some(({ hosts }) => typeof hosts === 'object' && ownerOf(hosts.text) !== 'foreign')
 }
 
 function hostsVerdict({ changes, refused, certsDir }: ConfigureResult): Verdict {

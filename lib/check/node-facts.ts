@@ -118,15 +118,21 @@ async function askRegistry(
   return { problem: problems.join(', '), skewMs: undefined }
 }
 
-export function udpFacts(config: NodeConfig, { status, peers, metrics }: NodeAnswers): UdpFacts {
+/** @param earlier metrics whose counts are subtracted */
+export function udpFacts(
+  config: NodeConfig,
+  { status, peers, metrics }: NodeAnswers,
+  earlier = '',
+): UdpFacts {
+  const count = (name: string) => metricValue(metrics, name) - metricValue(earlier, name)
   return {
     port: config.p2p.listen[0]?.port ?? 0,
     wanted: config.p2p.udp,
     available: status.udp,
     othersAlive: peers.filter(({ self, state }) => !self && state === 'alive').length,
-    received: metricValue(metrics, 'starling_datagrams_received_total'),
-    tcpOnly: metricValue(metrics, 'starling_membership_events_total{event="probe-tcp-only"}'),
-    wrongKey: metricValue(metrics, 'starling_datagrams_refused_total{reason="unknown-key"}'),
+    received: count('starling_datagrams_received_total'),
+    tcpOnly: count('starling_membership_events_total{event="probe-tcp-only"}'),
+    wrongKey: count('starling_datagrams_refused_total{reason="unknown-key"}'),
   }
 }
 

@@ -140,7 +140,7 @@ export interface UdpFacts {
   /** The node could open its sockets. */
   readonly available: boolean
   readonly othersAlive: number
-  /** Datagrams from members since the start. */
+  /** Datagrams from members in the sampled period. */
   readonly received: number
   /** Probes that got a response over TCP but not over UDP. */
   readonly tcpOnly: number

@@ -63,7 +63,7 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
   let pending: readonly string[] = []
   let seen = ''
   let unsubscribe: (() => void) | undefined
-  const poll = new Poll(pollIntervalMs, look, files)
+  const poll = new Poll(pollIntervalMs, look, () => (problem === undefined ? files() : undefined))
 
   function files(): string[] {
     const { config } = current
@@ -90,7 +90,7 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
    */
   async function look(): Promise<void> {
     const now = await fingerprint()
-    if (now === seen) return
+    if (now === seen && (problem === undefined || !(await isValidNow()))) return
     const problems: string[] = []
     const orProblem = (error: unknown) => void problems.push(describeError(error))
     const next = await readSettings().catch(orProblem)
@@ -107,8 +107,24 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
       log.error({ problem }, 'a changed file cannot be used; keeping the last valid one')
   }
 
+  /** The cause of a rejection may lie outside the watched files: in a file that a new path names, or in the clock. */
+  async function isValidNow(): Promise<boolean> {
+    try {
+      const config = await readOwnConfig()
+      await readRegistries(config)
+      await readTrust(config)
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  async function readOwnConfig(): Promise<NodeConfig> {
+    return configFile === undefined ? first : (options.readConfig ?? readConfig)(configFile)
+  }
+
   async function readSettings(): Promise<Pick<NodeSettings, 'config' | 'registries'>> {
-    const config = configFile === undefined ? first : await (options.readConfig ?? readConfig)(configFile)
+    const config = await readOwnConfig()
     return { config, registries: await readAllowedRegistries(config) }
   }
 

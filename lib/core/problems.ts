@@ -25,7 +25,9 @@ export const problemCatalog = {
   CHECK_FAILED: error('Remove the reported cause, and run starling check again'),
 
   STORE_UNAVAILABLE: error('Start containerd, or correct the path of its socket or of the image layout'),
-  CONTENT_UNREADABLE: warning("Mount containerd's content directory, or grant access to it"),
+  CONTENT_UNREADABLE: warning(
+    "Mount containerd's content directory or grant access to it, and restart Starling",
+  ),
   CONTAINERD_CONFIG_INVALID: error("Correct containerd's config.toml, and restart containerd"),
   CONTAINERD_RESTART_REQUIRED: warning('Restart containerd'),
   CRI_DISABLED: warning('Remove CRI from disabled_plugins, and restart containerd'),
@@ -37,7 +39,7 @@ export const problemCatalog = {
   HOSTS_INCOMPLETE: warning('Add the mirror for the reported registries'),
   MIRROR_BYPASSED: warning("Add the mirror to containerd's registry configuration, and restart containerd"),
   LAYERS_DISCARDED: error('Set discard_unpacked_layers = false, restart containerd, and pull again'),
-  LAYERS_MISSING: warning('Set discard_unpacked_layers = false, and use a snapshotter that downloads layers'),
+  LAYERS_MISSING: warning('Set discard_unpacked_layers = false, restart containerd, and pull again'),
   LAZY_SNAPSHOTTER: warning('Use a snapshotter that downloads layers, or set transfer.lazyPulls'),
   UNPACKING_UNSAFE: warning('Upgrade containerd, or set max_concurrent_unpacks = 1'),
   PINS_UNSUPPORTED: warning('Upgrade containerd'),

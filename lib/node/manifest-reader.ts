@@ -138,6 +138,6 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
   }
 }
 
-function registryCredentials({ revocations = [], ...set }: CredentialSet): RegistryCredentials {
+export function registryCredentials({ revocations = [], ...set }: CredentialSet): RegistryCredentials {
   return { ...set, revocations, ticketKeys: new Uint8Array(48) }
 }

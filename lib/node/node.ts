@@ -31,6 +31,7 @@ import type { OpenRepositoriesOptions } from '../upstream/open-repositories.ts'
 import { createUpstreamReach } from '../upstream/upstream-reach.ts'
 import { createActivity } from './activity.ts'
 import { createCopyGuard } from './copy-guard.ts'
+import { createCpuWatch } from './cpu-watch.ts'
 import { createDiskWatch, type WatchedDisk } from './disk-watch.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createNodeKeeper } from './keep.ts'
@@ -40,6 +41,7 @@ import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
+import { PullResults } from './status/pull-results.ts'
 import { withdrawAfterFailedStart, withdrawIfBroken } from './withdraw.ts'
 
 const readyPollMs = 50
@@ -190,6 +192,11 @@ export async function startNode(
       config: () => settings.current().config,
       network: () => network(),
     })
+    const pulls = new PullResults({
+      clock,
+      mirrors: () => settings.current().mirrors,
+      connectedMs: () => network()?.store.status().sinceMs,
+    })
     const mirror = new Mirror({
       settings: settings.current(),
       updateHostsToml: (wanted) => hosts.write(wanted),
@@ -209,6 +216,7 @@ export async function startNode(
           ...activity.observer,
           stored(change) {
             activity.observer.stored(change)
+            pulls.stored(change)
             // Containerd may have restarted with a different configuration.
             if (change.type === 'snapshot') void containerd.look()
           },
@@ -219,6 +227,7 @@ export async function startNode(
           requested: (report) => {
             activity.observer.requested(report)
             requests.add(report)
+            pulls.requested(report)
             requested(report)
             lazyCopies.requested(report)
             const { fromPeer, status, registry, path } = report
@@ -229,6 +238,7 @@ export async function startNode(
     })
     network = () => mirror.network()
     const disks = createDiskWatch(() => watchedDisks(settings.current().config, network()))
+    const cpu = createCpuWatch({ clock })
     const imports = createImagesFolder({
       ...common,
       config: () => settings.current().config,
@@ -251,7 +261,7 @@ export async function startNode(
         containerd,
         upstream,
       },
-      ...{ activity, requests, metrics, spread },
+      ...{ activity, requests, metrics, spread, pulls, cpu },
       cluster: agent,
       copies,
       keeper,
@@ -292,7 +302,7 @@ export async function startNode(
       void containerd.look()
       keeper?.use(next.config.keep)
     })
-    await running.start(mirror, hosts, containerd, disks, imports, spread, lazyCopies)
+    await running.start(mirror, hosts, containerd, disks, cpu, imports, spread, lazyCopies)
     if (keeper !== undefined) {
       running.add(keeper)
       keeper.use(settings.current().config.keep)

@@ -8,7 +8,7 @@ import { offerFilter } from '../config/tag-policy.ts'
 import { normaliseTransfer } from '../config/transfer-section.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import { describeError } from '../core/errors.ts'
-import { type Endpoint, isReachable, type MemberRecord } from '../core/peer.ts'
+import { type Endpoint, isReachable } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Reference } from '../core/reference.ts'
 import { splitDatagrams } from '../core/split-datagrams.ts'
@@ -19,7 +19,7 @@ import { hostPlatform } from '../import/platform.ts'
 import type { RunningMembership } from '../membership/options.ts'
 import { createMembershipService } from '../membership/service.ts'
 import { othersIn, resolveBootstrap } from '../network/addresses.ts'
-import { ConnectionTroubles, ownIdentity } from '../network/connection-trouble.ts'
+import { ConnectionTroubles } from '../network/connection-trouble.ts'
 import { createHost } from '../network/host.ts'
 import { LinkWatch } from '../network/link-watch.ts'
 import { machineAddresses } from '../network/machine-addresses.ts'
@@ -42,16 +42,17 @@ import { certificateKeyHashOf } from '../trust/certificate-chain.ts'
 import { createExpulsion } from '../trust/expulsion.ts'
 import { createRevocationGossip } from '../trust/revocation-gossip.ts'
 import { createOpenness } from '../upstream/service.ts'
+import { checkForClone } from './clone-check.ts'
 import { GoneMembers } from './gone-members.ts'
 import { createManifestReader } from './manifest-reader.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
+import { createPortRecheck } from './port-recheck.ts'
 import { avoidedView } from './status/avoided-peers.ts'
 
 const datagramVersions = { flights: flightsVersion, activity: loadVersion }
 const sweepIntervalMs = 30_000
 /** The polling interval for the machine's addresses. */
 const addressesIntervalMs = 2_000
-const copyTimeoutMs = 10_000
 /** The minimum time between store scans that missing blobs trigger. */
 const minAuditGapMs = 2_000
 /** While the store is being listed, peers are asked to retry; after this time it may be unreachable. */
@@ -108,7 +109,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       startedMs: options.copies.startedMs,
       privateHash: hashPrivate(config.private),
     },
-    onDuplicateIdentity: (record) => void checkForClone(record),
+    onDuplicateIdentity: (record) => void checkForClone(record, { copies: options.copies, host, addresses }),
     registries: settings.current().mirrors.names,
     bootstrap: async () =>
       [...(await resolveBootstrap(config.bootstrap, log)), ...peers()].filter(
@@ -285,19 +286,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     registry.setSource(store.source())
   }
 
-  /**
-   * Checks whether a record with this node's identity belongs to a running clone or to an earlier run at another
-   * address.
-   */
-  async function checkForClone(record: MemberRecord): Promise<void> {
-    if (!options.copies.isEarlier(record)) return
-    for (const endpoint of record.p2p.filter((one) => !addresses.isOwn(one))) {
-      await host.connect(endpoint, copyTimeoutMs).catch(() => undefined)
-      const isCopy = host.troubles().some((one) => one.reason === ownIdentity && one.host === endpoint.host)
-      if (isCopy) options.copies.yieldTo(record)
-    }
-  }
-
   function refreshAddresses(): void {
     const isHere = (endpoint: Endpoint) => addresses.isOwn(endpoint)
     const before = addresses.own.filter(isHere)
@@ -318,6 +306,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     log: log.child({ part: 'revocations' }),
     metrics,
   })
+  const portRecheck = createPortRecheck({ peers: judge.sources.peers, membership, credentials, clock, rng })
   const services = new ServiceStack(log)
 
   return {
@@ -337,7 +326,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     hasInventory: () => hasInventory,
     async start() {
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)
-      await services.start(openness, flights, {
+      await services.start(openness, flights, portRecheck, {
         start: () => store.start(onStoreChange),
         stop: () => store.stop(),
       })

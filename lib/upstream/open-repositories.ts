@@ -15,6 +15,15 @@ const retryMs = 15_000
 const maxBackgroundProbes = 16
 /** A registry stays in `unverified` for this long after the last affected pull. */
 const reportMs = 3_600_000
+const recheckMs = 60_000
+
+/** The last pull that was treated as private for lack of a verdict. */
+interface UnverifiedPull {
+  readonly repository: string
+  readonly reference: string
+  readonly atMs: number
+  probedMs: number
+}
 
 export interface OpenRepositoriesOptions {
   /** Requests an image from its registry without credentials. `held` are the digests that the cluster has for it. */
@@ -52,7 +61,7 @@ export class OpenRepositories {
   /** Registries whose images are served without a verdict, and the evidence for that. */
   readonly #airGapped = new LRUCache<string, 'imports' | 'no-upstream'>({ max: maxProbes })
   /** When an image was last treated as private for lack of evidence, by registry. */
-  readonly #unverified = new LRUCache<string, number>({ max: maxProbes })
+  readonly #unverified = new LRUCache<string, UnverifiedPull>({ max: maxProbes })
   /** Registries that gave a verdict at their latest probe. */
   readonly #responsive = new LRUCache<string, true>({ max: maxProbes })
 
@@ -68,7 +77,18 @@ export class OpenRepositories {
   /** Registries whose images were recently treated as private because no verdict was available, sorted. */
   unverified(): readonly string[] {
     const sinceMs = this.#options.clock.monotonicMs() - reportMs
-    return [...this.#unverified].flatMap(([registry, atMs]) => (atMs > sinceMs ? [registry] : [])).sort()
+    return [...this.#unverified].flatMap(([registry, { atMs }]) => (atMs > sinceMs ? [registry] : [])).sort()
+  }
+
+  /** Probes one registry of `unverified` again if it is due, because no further pull may do so. Never rejects. */
+  async recheckUnverified(): Promise<void> {
+    const nowMs = this.#options.clock.monotonicMs()
+    for (const registry of this.unverified()) {
+      const pull = this.#unverified.peek(registry)
+      if (pull === undefined || nowMs - pull.probedMs < recheckMs) continue
+      pull.probedMs = nowMs
+      return void (await this.verify(registry, pull.repository, pull.reference))
+    }
   }
 
   /** Is the whole repository known to be open? Never waits; a stale result is refreshed in the background. */
@@ -216,7 +236,10 @@ export class OpenRepositories {
     if (digests.length === 0) return false
     const isOpen = digests.every((digest) => this.isAirGappedImport(registry, digest))
     if (isOpen) this.#noteImports(registry)
-    else this.#unverified.set(registry, clock.monotonicMs())
+    else {
+      const atMs = clock.monotonicMs()
+      this.#unverified.set(registry, { repository, reference, atMs, probedMs: atMs })
+    }
     return isOpen
   }
 

@@ -63,7 +63,9 @@ export function createOpenness(options: OpennessOptions): Openness {
     askLeader: (query) => askLeader(query, options),
   })
   const classifier = new Poll(stepIntervalMs, async () => {
-    if (setting === 'auto') await held.step()
+    if (setting !== 'auto') return
+    await held.step()
+    await repositories.recheckUnverified()
   })
   const probed = new Set<string>()
   let setting = options.config.private ?? []

@@ -8,6 +8,7 @@ import { parseConfig } from '../../lib/config/config-file.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
+import { codedLine } from '../support/problems.ts'
 
 const address = `127.${10 + (process.pid % 200)}.246.1`
 
@@ -46,7 +47,7 @@ describe('starling check for private images', () => {
         items: images.slice(offset, offset + limit),
       }),
     })
-    return lines.map(({ verdict, detail }) => `${verdict}: ${detail.replace(endpoint, 'E')}`).join('\n')
+    return lines.map((line) => codedLine(line).replace(endpoint, 'E')).join('\n')
   }
   const off = 'disable-default-registry-endpoint: true'
 
@@ -57,10 +58,10 @@ describe('starling check for private images', () => {
     const held = ['open/app', 'sso/app', 'team/app']
     assert.match(
       await said('', mirrors, held),
-      /^warning: any pod can pull a\.test\/sso\/app, a\.test\/team\/app from/,
+      /^PRIVATE_EXPOSED .* a\.test\/sso\/app, a\.test\/team\/app from/,
     )
     assert.match(await said('private: [a.test/team]', mirrors, held), /pull a\.test\/sso\/app from/)
-    assert.doesNotMatch(await said('private: auto', mirrors, held), /any pod/)
+    assert.doesNotMatch(await said('private: auto', mirrors, held), /PRIVATE_EXPOSED/)
     assert.equal(await said('', mirrors, ['open/app']), '')
   })
 
@@ -73,47 +74,49 @@ describe('starling check for private images', () => {
 
   it('does not take a login page for an open endpoint', async () => {
     for (const held of [[], ['team/app']])
-      assert.match(await said('private: [a.test]', `{endpoint: ["${endpoint}/sso"]}`, held), /^ok: /)
+      assert.match(await said('private: [a.test]', `{endpoint: ["${endpoint}/sso"]}`, held), /^ok /)
   })
 
   it('names the registry that authorizes pulls', async () =>
-    assert.equal(
+    assert.match(
       await said('private: [a.test/team]', `{endpoint: ["${endpoint}"]}`),
-      'ok: a.test authorizes pulls of a.test/team (no matching image in the cluster yet)',
+      /^ok a\.test .* a\.test\/team \(no matching image/,
     ))
 
   it('warns about a registry that is not mirrored', async () =>
-    assert.match(await said('private: [b.test]', ''), /^warning: b\.test is not mirrored: correct it/))
+    assert.match(await said('private: [b.test]', ''), /^PRIVATE_ENTRY_UNMATCHED b\.test /))
 
   it('reports a mirror endpoint that requires no credentials', async () => {
     const mirrors = `{endpoint: ["${endpoint}/open"]}`
-    const open =
-      /any pod can pull images of a\.test from E\/open, which requires no credentials; remove or protect that endpoint/
-    assert.match(await said('private: [a.test]', mirrors), new RegExp(`^wrong: ${open.source}`))
-    assert.match(await said('private: auto', mirrors), new RegExp(`warning: ${open.source}`))
+    const open = /a\.test from E\/open,/
+    assert.match(
+      await said('private: [a.test]', mirrors),
+      new RegExp(`^PRIVATE_UNENFORCEABLE .*${open.source}`),
+    )
+    assert.match(await said('private: auto', mirrors), new RegExp(`PRIVATE_EXPOSED .*${open.source}`))
   })
 
   it('reports that pulls cannot be authorized if the default endpoint is disabled', async () => {
     assert.match(
       await said(`private: [a.test]\n${off}`, ''),
-      /^wrong: every pull of a\.test fails: .*turn off disable-default/,
+      /^PRIVATE_UNENFORCEABLE .*a\.test .*disable-default/,
     )
-    assert.match(await said(`private: auto\n${off}`, ''), /warning: any pod can pull images of a\.test: /)
+    assert.match(await said(`private: auto\n${off}`, ''), /PRIVATE_EXPOSED .*a\.test: /)
   })
 
   it('warns that the plain port serves no private images', async () =>
     assert.match(
       await said('private: [b.test]\nregistry: {plainListen: "127.0.0.1:5003"}', ''),
-      /warning: registry\.plainListen serves no private images/,
+      /PRIVATE_NOT_SERVED/,
     ))
 
   it('warns about a registry that does not respond', async () => {
-    assert.match(await said('private: [a.test]', ''), /^warning: cannot query a\.test .*check the spelling/)
-    assert.match(await said('private: auto', ''), /^warning: cannot query a\.test .*HTTPS_PROXY/)
+    assert.match(await said('private: [a.test]', ''), /^PRIVATE_UNVERIFIED .*a\.test .*spelling/)
+    assert.match(await said('private: auto', ''), /^PRIVATE_UNVERIFIED .*a\.test .*HTTPS_PROXY/)
   })
 
   it('warns that redirects expose credentials', async () => {
     for (const mode of ['redirect', 'auto'])
-      assert.match(await said(`transfer: {mode: ${mode}}`, ''), /^warning: transfer\.mode .*pull credentials/)
+      assert.match(await said(`transfer: {mode: ${mode}}`, ''), /^CREDENTIALS_AT_RISK /)
   })
 })

@@ -16,6 +16,7 @@ import {
   udpVerdict,
 } from '../../lib/check/verdicts.ts'
 import type { Verdict } from '../../lib/core/check-line.ts'
+import type { ProblemCode } from '../../lib/core/problems.ts'
 
 const dayMs = 86_400_000
 
@@ -48,151 +49,137 @@ function udp(changes: Partial<UdpFacts>): Verdict {
   })
 }
 
-const rows: readonly (readonly [
-  title: string,
-  found: Verdict,
-  verdict: Verdict['verdict'],
-  detail: RegExp,
-])[] = [
+const rows: readonly (readonly [title: string, found: Verdict, code: ProblemCode | 'ok', values?: RegExp])[] =
   [
-    'long-lived certificates',
-    certificatesVerdict([{ name: 'serving', notAfterMs: 20 * dayMs }], 0),
-    'ok',
-    /two weeks/,
-  ],
-  [
-    'a certificate that expires soon',
-    certificatesVerdict([{ name: 'serving', notAfterMs: 13.5 * dayMs }], 0),
-    'warning',
-    /serving in 13 days; starling status/,
-  ],
-  ['responding servers', serversVerdict([{ address: 'a', problem: undefined }]), 'ok', /all servers/],
-  [
-    'one of two servers being down',
-    serversVerdict([
-      { address: 'a', problem: undefined },
-      { address: 'b', problem: 'b does not answer' },
-    ]),
-    'warning',
-    /some servers do not respond: b does not answer/,
-  ],
-  [
-    'no server',
-    serversVerdict([{ address: 'a', problem: 'a refuses connections' }]),
-    'wrong',
-    /no server responds: a refuses connections; .*allow these TCP ports/,
-  ],
-  ['a port that this node holds', port({ own: true }), 'ok', /TCP 0\.0\.0\.0:6443: this node listens/],
-  ['a free port', port({}), 'ok', /is free$/],
-  ['a free port of a running node', port({ nodeRuns: true }), 'warning', /does not listen there/],
-  [
-    'a port of the API server',
-    port({ bindError: 'EADDRINUSE' }),
-    'wrong',
-    /taken by another program \(a Kubernetes API server .*\); stop that program, or choose/,
-  ],
-  [
-    'a port of RKE2',
-    port({ bindError: 'EADDRINUSE', endpoint: { host: '::', port: 9345 } }),
-    'wrong',
-    /TCP \[::\]:9345 is taken .*RKE2/,
-  ],
-  [
-    'a port of the embedded registry of K3s',
-    port({ bindError: 'EADDRINUSE', endpoint: { host: '::', port: 5001 }, transport: 'UDP' }),
-    'wrong',
-    /UDP .*5001 is taken .*K3s/,
-  ],
-  [
-    'a port that another program holds',
-    port({ bindError: 'EADDRINUSE', endpoint: { host: '::', port: 7000 } }),
-    'wrong',
-    /taken by another program; stop/,
-  ],
-  [
-    'an address of another machine',
-    port({ bindError: 'EADDRNOTAVAIL' }),
-    'wrong',
-    /does not have the address/,
-  ],
-  ['a privileged port', port({ bindError: 'EACCES' }), 'wrong', /run as root/],
-  ['a port that fails otherwise', port({ bindError: 'EMFILE' }), 'wrong', /EMFILE/],
-  ['no peers despite bootstrap addresses', peersVerdict([], true), 'wrong', /check that bootstrap lists/],
-  ['no peers and no bootstrap addresses', peersVerdict([], false), 'warning', /bootstrap is empty/],
-  ['responding peers', peersVerdict([peer('a'), peer('b')], true), 'ok', /2 nodes respond on both/],
-  [
-    'a peer with a blocked port',
-    peersVerdict([peer('a'), peer('b', { registryProblem: '10.0.0.2:6443 does not answer' })], true),
-    'wrong',
-    /^registry of b: 10\.0\.0\.2:6443 does not answer; open/,
-  ],
-  ['no bootstrap', bootstrapVerdict([]), 'warning', /is empty/],
-  ['responding bootstrap nodes', bootstrapVerdict([{ address: 'a:1', problem: undefined }]), 'ok', /all/],
-  [
-    'one of two bootstrap nodes being down',
-    bootstrapVerdict([
-      { address: 'a:1', problem: undefined },
-      { address: 'b:1', problem: 'b:1 refuses' },
-    ]),
-    'warning',
-    /some .*: b:1 refuses/,
-  ],
-  [
-    'unresponsive bootstrap nodes',
-    bootstrapVerdict([{ address: 'a:1', problem: 'x' }]),
-    'wrong',
-    /no bootstrap node/,
-  ],
-  ['UDP', udp({}), 'ok', /UDP packets arrive/],
-  ['UDP that is off', udp({ wanted: false, received: 0 }), 'ok', /UDP is disabled/],
-  ['a UDP socket that cannot be opened', udp({ available: false }), 'warning', /could not open/],
-  ['UDP without peers', udp({ othersAlive: 0, received: 0 }), 'ok', /no live peers/],
-  ['UDP that is blocked', udp({ received: 0 }), 'wrong', /allow UDP port 5011/],
-  ['UDP that is blocked for some', udp({ tcpOnly: 6 }), 'warning', /6 probes/],
-  ['UDP of nodes with another PSK', udp({ tcpOnly: 6, wrongKey: 9 }), 'wrong', /another PSK/],
-  ['UDP that lost a probe', udp({ tcpOnly: 5 }), 'ok', /arrive/],
-  ['a clock that agrees', clockVerdict([peer('a', { skewMs: 29_000 })]), 'ok', /within 30 s of 1 other node/],
-  [
-    'a clock without peers to compare',
-    clockVerdict([peer('a', { skewMs: undefined })]),
-    'ok',
-    /no peer is available/,
-  ],
-  [
-    'a clock that is behind all others',
-    clockVerdict([peer('a', { skewMs: 400_000 }), peer('b', { skewMs: 401_000 })]),
-    'wrong',
-    /clock of this machine is off: a is 400 s ahead, b is 401 s ahead; synchronize it with NTP/,
-  ],
-  [
-    'clock skew on one peer',
-    clockVerdict([peer('a', { skewMs: -60_000 }), peer('b'), peer('c')]),
-    'warning',
-    /clock of another node is off: a is 60 s behind/,
-  ],
-  ['content', contentVerdict('containerd', '/c', undefined), 'ok', /\/c can be read/],
-  [
-    'an unreadable containerd content store',
-    contentVerdict('containerd', '/c', 'denied'),
-    'warning',
-    /denied; .*slower/,
-  ],
-  ['a missing OCI layout', contentVerdict('oci-layout', '/c', 'gone'), 'wrong', /^gone$/],
-  ['a registry with basic auth', challengeVerdict('r.test', 'Basic realm="r"'), 'ok', /accepts Basic/],
-  ['an unresponsive registry', challengeVerdict('r.test', undefined), 'ok', /could not be queried/],
-  [
-    'a registry with a token server',
-    challengeVerdict('r.test', 'Bearer realm="https://t.test"'),
-    'warning',
-    /registry\.configs\."r\.test"\.auth\]/,
-  ],
-]
+    ['long-lived certificates', certificatesVerdict([{ name: 'serving', notAfterMs: 20 * dayMs }], 0), 'ok'],
+    [
+      'a certificate that expires soon',
+      certificatesVerdict([{ name: 'serving', notAfterMs: 13.5 * dayMs }], 0),
+      'CERTIFICATE_EXPIRING',
+      /serving in 13 days/,
+    ],
+    ['responding servers', serversVerdict([{ address: 'a', problem: undefined }]), 'ok'],
+    [
+      'one of two servers being down',
+      serversVerdict([
+        { address: 'a', problem: undefined },
+        { address: 'b', problem: 'b does not answer' },
+      ]),
+      'SERVER_DOWN',
+      /: b does not answer/,
+    ],
+    [
+      'no server',
+      serversVerdict([{ address: 'a', problem: 'a refuses connections' }]),
+      'SERVERS_UNREACHABLE',
+      /a refuses connections;.*firewall/,
+    ],
+    ['a port that this node holds', port({ own: true }), 'ok', /TCP 0\.0\.0\.0:6443: .*listens/],
+    ['a free port', port({}), 'ok', /free$/],
+    ['a free port of a running node', port({ nodeRuns: true }), 'PORT_NOT_LISTENING', /:6443/],
+    [
+      'a port of the API server',
+      port({ bindError: 'EADDRINUSE' }),
+      'PORT_UNAVAILABLE',
+      /:6443 .*Kubernetes API server/,
+    ],
+    [
+      'a port of RKE2',
+      port({ bindError: 'EADDRINUSE', endpoint: { host: '::', port: 9345 } }),
+      'PORT_UNAVAILABLE',
+      /TCP \[::\]:9345 .*RKE2/,
+    ],
+    [
+      'a port of the embedded registry of K3s',
+      port({ bindError: 'EADDRINUSE', endpoint: { host: '::', port: 5001 }, transport: 'UDP' }),
+      'PORT_UNAVAILABLE',
+      /UDP .*5001 .*K3s/,
+    ],
+    [
+      'a port that another program holds',
+      port({ bindError: 'EADDRINUSE', endpoint: { host: '::', port: 7000 } }),
+      'PORT_UNAVAILABLE',
+      /:7000 [^(]*$/,
+    ],
+    [
+      'an address of another machine',
+      port({ bindError: 'EADDRNOTAVAIL' }),
+      'PORT_UNAVAILABLE',
+      /correct listen/,
+    ],
+    ['a privileged port', port({ bindError: 'EACCES' }), 'PORT_UNAVAILABLE', /root/],
+    ['a port that fails otherwise', port({ bindError: 'EMFILE' }), 'PORT_UNAVAILABLE', /EMFILE/],
+    ['no peers despite bootstrap addresses', peersVerdict([], true), 'NO_PEERS'],
+    ['no peers and no bootstrap addresses', peersVerdict([], false), 'BOOTSTRAP_INCOMPLETE'],
+    ['responding peers', peersVerdict([peer('a'), peer('b')], true), 'ok', /^2 nodes/],
+    [
+      'a peer with a blocked port',
+      peersVerdict([peer('a'), peer('b', { registryProblem: '10.0.0.2:6443 does not answer' })], true),
+      'PEER_PORT_BLOCKED',
+      /^registry of b: 10\.0\.0\.2:6443/,
+    ],
+    ['no bootstrap', bootstrapVerdict([]), 'BOOTSTRAP_INCOMPLETE'],
+    ['responding bootstrap nodes', bootstrapVerdict([{ address: 'a:1', problem: undefined }]), 'ok'],
+    [
+      'one of two bootstrap nodes being down',
+      bootstrapVerdict([
+        { address: 'a:1', problem: undefined },
+        { address: 'b:1', problem: 'b:1 refuses' },
+      ]),
+      'BOOTSTRAP_INCOMPLETE',
+      /: b:1 refuses/,
+    ],
+    [
+      'unresponsive bootstrap nodes',
+      bootstrapVerdict([{ address: 'a:1', problem: 'x' }]),
+      'NO_PEERS',
+      /: x$/,
+    ],
+    ['UDP', udp({}), 'ok'],
+    ['UDP that is off', udp({ wanted: false, received: 0 }), 'ok', /p2p\.udp/],
+    ['a UDP socket that cannot be opened', udp({ available: false }), 'UDP_DEGRADED', /socket/],
+    ['UDP without peers', udp({ othersAlive: 0, received: 0 }), 'ok'],
+    ['UDP that is blocked', udp({ received: 0 }), 'UDP_BLOCKED', /port 5011/],
+    ['UDP that is blocked for some', udp({ tcpOnly: 6 }), 'UDP_DEGRADED', /6 probes/],
+    ['UDP of nodes with another PSK', udp({ tcpOnly: 6, wrongKey: 9 }), 'PEER_PSK_MISMATCH'],
+    ['UDP that lost a probe', udp({ tcpOnly: 5 }), 'ok'],
+    ['a clock that agrees', clockVerdict([peer('a', { skewMs: 29_000 })]), 'ok', /1 other node/],
+    ['a clock without peers to compare', clockVerdict([peer('a', { skewMs: undefined })]), 'ok', /no peer/],
+    [
+      'a clock that is behind all others',
+      clockVerdict([peer('a', { skewMs: 400_000 }), peer('b', { skewMs: 401_000 })]),
+      'CLOCK_WRONG',
+      /this machine .*a is 400 s ahead, b is 401 s ahead/,
+    ],
+    [
+      'clock skew on one peer',
+      clockVerdict([peer('a', { skewMs: -60_000 }), peer('b'), peer('c')]),
+      'CLOCK_SKEWED',
+      /another node .*a is 60 s behind/,
+    ],
+    ['content', contentVerdict('containerd', '/c', undefined), 'ok', /\/c /],
+    [
+      'an unreadable containerd content store',
+      contentVerdict('containerd', '/c', 'denied'),
+      'CONTENT_UNREADABLE',
+      /^denied;/,
+    ],
+    ['a missing OCI layout', contentVerdict('oci-layout', '/c', 'gone'), 'STORE_UNAVAILABLE', /^gone$/],
+    ['a registry with basic auth', challengeVerdict('r.test', 'Basic realm="r"'), 'ok', /Basic/],
+    ['an unresponsive registry', challengeVerdict('r.test', undefined), 'ok', /header/],
+    [
+      'a registry with a token server',
+      challengeVerdict('r.test', 'Bearer realm="https://t.test"'),
+      'CONFIG_INEFFECTIVE',
+      /registry\.configs\."r\.test"\.auth\]/,
+    ],
+  ]
 
 describe('the verdict on', () => {
-  for (const [title, found, verdict, detail] of rows) {
-    it(`${title} is ${verdict}`, () => {
-      assert.equal(found.verdict, verdict)
-      assert.match(found.detail, detail)
+  for (const [title, found, code, values = /./] of rows) {
+    it(`${title} is ${code}`, () => {
+      assert.equal(found.code ?? found.verdict, code)
+      assert.match(found.detail, values)
       assert.doesNotMatch(found.detail, /\n/)
     })
   }

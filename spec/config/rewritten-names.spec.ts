@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { rancherLines } from '../../lib/config/rancher-registries.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { originalNames, rewritesOfMirror } from '../../lib/config/rewritten-names.ts'
+import { codedLine } from '../support/problems.ts'
 
 const mirror = 'https://127.0.0.1:7443'
 const known = ['library/alpine', 'library/nginx', 'team/app', 'hub/team/app', 'rancher/pause']
@@ -45,9 +46,7 @@ describe('names that K3s has rewritten', () => {
 describe("the check of K3s' own registries.yaml", () => {
   const tls = '{tls: {ca_file: /ca, cert_file: /c, key_file: /k}}'
   const linesOf = (theirs: string, ours = 'mirrors: {docker.io: }') =>
-    rancherLines(parseRegistries(theirs, 'k3s.yaml'), parseRegistries(ours, 'r.yaml'), mirror).map(
-      ({ verdict, detail }) => `${verdict}: ${detail}`,
-    )
+    rancherLines(parseRegistries(theirs, 'k3s.yaml'), parseRegistries(ours, 'r.yaml'), mirror).map(codedLine)
   const entry = `docker.io: {endpoint: ["${mirror}"]}`
   const rewritten = `docker.io: {endpoint: ["${mirror}"], rewrite: {"^(.*)$": "hub/$1"}}`
 
@@ -62,7 +61,7 @@ describe("the check of K3s' own registries.yaml", () => {
   it('reports the exact key under which K3s looks up the certificates', () => {
     for (const key of ['https://127.0.0.1:7443', '127.0.0.1']) {
       const [line, ...others] = linesOf(`mirrors: {${entry}}\nconfigs: {"${key}": ${tls}}`)
-      assert.match(line ?? '', /^wrong: k3s\.yaml lists .* by the exact key "127\.0\.0\.1:7443"/)
+      assert.match(line ?? '', /^HOSTS_BROKEN k3s\.yaml .*"127\.0\.0\.1:7443"/)
       assert.deepEqual(others, [])
     }
   })
@@ -72,16 +71,14 @@ describe("the check of K3s' own registries.yaml", () => {
     const all = `"*": {endpoint: ["${mirror}"]}`
     const [line, ...others] = linesOf(`mirrors: {${all}}\n${configs}`)
     assert.deepEqual(others, [])
-    assert.equal(
-      line,
-      `warning: "*" does not apply to login.io, which k3s.yaml has under configs: add under mirrors there: "login.io": {endpoint: ["${mirror}"]}`,
-    )
+    assert.match(line ?? '', /^HOSTS_INCOMPLETE .* login\.io, .*k3s\.yaml/)
+    assert.ok(line?.endsWith(`"login.io": {endpoint: ["${mirror}"]}`))
     assert.deepEqual(linesOf(`mirrors: {${all}, login.io: {endpoint: ["${mirror}"]}}\n${configs}`), [])
     assert.deepEqual(linesOf(`mirrors: {${entry}}\n${configs}`), [])
   })
 
   it('reports a rewrite that the mirror does not have', () => {
     const [line] = linesOf(`mirrors: {${rewritten}}\nconfigs: {"127.0.0.1:7443": ${tls}}`)
-    assert.match(line ?? '', /^warning: .* rewrites the names of docker\.io, .* the same rewrite to r\.yaml/)
+    assert.match(line ?? '', /^CONFIG_INEFFECTIVE .* docker\.io, .* r\.yaml/)
   })
 })

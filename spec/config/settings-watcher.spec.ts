@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import { readConfig } from '../../lib/config/config-files.ts'
 import { createSettingsWatcher, type SettingsWatcher } from '../../lib/config/settings-watcher.ts'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
 import type { SettingsSet } from '../../lib/core/settings.ts'
@@ -125,5 +126,19 @@ describe('settings of registries.yaml', () => {
       [credentials.current().serverCaPem, settings.problem()],
       ['new', 'the certificate is bad'],
     )
+  })
+
+  it('applies a rejected configuration once the file that it names is corrected', async () => {
+    const [configFile, named] = [join(dir, 'config.yaml'), join(dir, 'other.yaml')]
+    await writeFile(configFile, 'registries: registries.yaml\n')
+    settings = createSettingsWatcher({ config: await readConfig(configFile), configFile, log, metrics })
+    await settings.start()
+    await writeFile(named, 'mirrors: [\n')
+    await writeFile(configFile, 'registries: other.yaml\n')
+    await settings.reload()
+    assert.match(settings.problem() ?? '', /other\.yaml/)
+    await writeFile(named, 'mirrors:\n  quay.io:\n')
+    await eventually(() => settings?.problem() === undefined)
+    assert.deepEqual(settings.current().mirrors.names, ['quay.io'])
   })
 })

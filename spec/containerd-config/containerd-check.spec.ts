@@ -16,13 +16,13 @@ it('reports two directories in config_path even if containerd is unreachable', a
   const socket = join(folder.path, 'none.sock')
   const found = await containerdCheck({ socket, certsDir: '/etc/containerd/certs.d', file })
   const line = found.find(({ what }) => what === 'config_path of CRI')
-  assert.equal(line?.verdict, 'wrong')
-  assert.match(line.detail, /reads no hosts\.toml at all/)
+  assert.equal(line?.code, 'CONFIG_PATH_WRONG')
+  assert.match(line.detail, /certs\.d:\/etc\/docker/)
 })
 
 for (const [minor, importVersion, isLoaded, verdict] of [
-  [3, 4, false, 'wrong'],
-  [4, 4, false, 'warning'],
+  [3, 4, false, 'CONTAINERD_CONFIG_INVALID'],
+  [4, 4, false, 'CONTAINERD_RESTART_REQUIRED'],
   [4, 4, true, 'ok'],
   [9, 5, true, 'ok'],
 ] as const) {
@@ -39,6 +39,7 @@ for (const [minor, importVersion, isLoaded, verdict] of [
       { socket, certsDir: '/certs.d', file },
       { version: [2, minor], criProblem: undefined },
     )
-    assert.equal(lines.find(({ what }) => what === 'config_path of CRI')?.verdict, verdict)
+    const line = lines.find(({ what }) => what === 'config_path of CRI')
+    assert.equal(line?.code ?? line?.verdict, verdict)
   })
 }

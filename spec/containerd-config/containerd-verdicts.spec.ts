@@ -9,6 +9,7 @@ import {
 } from '../../lib/containerd-config/containerd-files.ts'
 import { containerdLines } from '../../lib/containerd-config/containerd-verdicts.ts'
 import { tomlTable } from '../../lib/containerd-config/toml-edit.ts'
+import { codedLine } from '../support/problems.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 
 const certsDir = '/etc/containerd/certs.d'
@@ -17,7 +18,7 @@ function verdicts(config: string, template?: string): Record<string, string> {
   const templates = template === undefined ? [] : [templateFacts('config.toml.tmpl', template)]
   const files = [{ path: '/etc/containerd/config.toml', content: tomlTable(config) }]
   const lines = containerdLines({ files, version: [2, 1], templates, certsDir, place: 'machine' })
-  return Object.fromEntries(lines.map(({ what, verdict, detail }) => [what, `${verdict}: ${detail}`]))
+  return Object.fromEntries(lines.map((line) => [line.what, codedLine(line)]))
 }
 
 const transfer = (folder: string) =>
@@ -25,32 +26,32 @@ const transfer = (folder: string) =>
 
 describe("checks of containerd's configuration", () => {
   for (const [title, config, what, expected] of [
-    ['no config_path for the transfer service', '', 'config_path of transfers', /^ok: .*not required/],
+    ['no config_path for the transfer service', '', 'config_path of transfers', /^ok /],
     [
       'the same config_path for the transfer service',
       transfer(certsDir),
       'config_path of transfers',
-      /^ok: config_path is/,
+      /^ok .*certs\.d/,
     ],
     [
       'a different config_path for the transfer service',
       transfer('/a'),
       'config_path of transfers',
-      /^warning: .*use the same directory/,
+      /^CONFIG_PATH_UNCERTAIN .* \/a,/,
     ],
-    ['layers that are kept', '', 'unpacked layers', /^ok: layers are kept/],
+    ['layers that are kept', '', 'unpacked layers', /^ok /],
     [
       'layers that are discarded',
       "[plugins.'io.containerd.cri.v1.images']\ndiscard_unpacked_layers = true\n",
       'unpacked layers',
-      /^wrong: discard_unpacked_layers is on in \/etc\/containerd\/config\.toml:.*starling configure --containerd/,
+      /^LAYERS_DISCARDED .* \/etc\/containerd\/config\.toml:.*starling configure --containerd/,
     ],
-    ['a disabled CRI plugin', 'disabled_plugins = ["cri"]\n', 'CRI', /^warning: .*CRI is listed/],
+    ['a disabled CRI plugin', 'disabled_plugins = ["cri"]\n', 'CRI', /^CRI_DISABLED /],
     [
       'a snapshotter that downloads no layers',
       "version = 3\n[plugins.'io.containerd.cri.v1.images']\nsnapshotter = 'own'\n[proxy_plugins.own]\ntype = 'snapshot'\n",
       'snapshotter',
-      /^warning: own mounts images without downloading/,
+      /^LAZY_SNAPSHOTTER own /,
     ],
   ] as const) {
     it(title, () => assert.match(verdicts(config)[what] ?? '', expected))
@@ -63,14 +64,10 @@ describe("checks of containerd's configuration", () => {
     [
       'has another path',
       '{{ template "base" . }}\n  config_path = "/a" # mine\n',
-      /^wrong: .*config_path to \/a/,
+      /^CONFIG_PATH_WRONG .* \/a,/,
     ],
-    ['has neither the base nor a path', '[plugins]\n', /^wrong: .*neither includes the base template/],
-    [
-      'discards layers',
-      '{{- template "base" . -}}\ndiscard_unpacked_layers = true\n',
-      /^wrong: discard_unpacked/,
-    ],
+    ['has neither the base nor a path', '[plugins]\n', /^CONFIG_PATH_WRONG .*template "base"/],
+    ['discards layers', '{{- template "base" . -}}\ndiscard_unpacked_layers = true\n', /^LAYERS_DISCARDED /],
     ['discards layers only in a comment', '{{template "base" .}}\n# discard_unpacked_layers = true\n', /^ok/],
   ] as const) {
     it(`a template that ${title}`, () => assert.match(verdicts('', text).template ?? '', expected))

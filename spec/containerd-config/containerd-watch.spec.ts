@@ -32,10 +32,10 @@ it('a running node detects when another tool breaks or repairs config_path', asy
   undo.defer(() => watch.stop())
   const costly = async () => {
     await watch.look()
-    return watch.lines().flatMap(({ what, cost }) => (cost === undefined ? [] : [`${what}: ${cost}`]))
+    return watch.lines().flatMap(({ code, cost }) => (cost === undefined ? [] : [`${code}: ${cost}`]))
   }
   // All files were written after containerd started.
-  assert.deepEqual(await costly(), ['config_path of CRI: passed-by'])
+  assert.deepEqual(await costly(), ['CONTAINERD_RESTART_REQUIRED: passed-by'])
   containerd.stop()
   const again = await startScripted(socket)
   await dated(socket, 3)
@@ -46,9 +46,13 @@ it('a running node detects when another tool breaks or repairs config_path', asy
   await mkdir(join(dir, 'conf.d'))
   const dropIn = join(dir, 'conf.d', '99-nvidia.toml')
   await writeFile(dropIn, `version = 2\n${cri}.containerd]\ndefault_runtime_name = "nvidia"\n`)
-  assert.deepEqual(await costly(), ['config_path of CRI: passed-by'])
+  assert.deepEqual(await costly(), ['CONFIG_PATH_WRONG: passed-by'])
   await writeFile(dropIn, 'version = 2\n{{ no TOML }}\n')
-  assert.deepEqual(await costly(), ['containerd: passed-by'])
+  assert.deepEqual(await costly(), ['CONTAINERD_CONFIG_INVALID: passed-by'])
   again.stop()
-  assert.deepEqual(await costly(), ['containerd: passed-by'], 'while it is away nothing is new')
+  assert.deepEqual(
+    await costly(),
+    ['CONTAINERD_CONFIG_INVALID: passed-by'],
+    'while it is away nothing is new',
+  )
 })

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { containerdLines } from '../../lib/containerd-config/containerd-verdicts.ts'
 import { settingsFile } from '../../lib/containerd-config/cri-status.ts'
+import { codedLine } from '../support/problems.ts'
 
 it('settings reported over CRI give the same verdicts as config.toml', () => {
   const verdicts = (registry: object, discardUnpackedLayers = false) => {
@@ -13,16 +14,16 @@ it('settings reported over CRI give the same verdicts as config.toml', () => {
       certsDir: '/certs.d',
       place: 'pod',
     })
-    return lines.map(({ verdict, detail }) => `${verdict}: ${detail}`).join('\n')
+    return lines.map(codedLine).join('\n')
   }
   const good = { configPath: '/certs.d', mirrors: null, configs: { 'a.test': { tls: null, auth: null } } }
-  assert.match(verdicts(good), /^ok: config_path is \/certs\.d$/m)
-  assert.match(verdicts(good, true), /^wrong: discard_unpacked_layers is on in config\.toml/m)
+  assert.match(verdicts(good), /^ok .* \/certs\.d$/m)
+  assert.match(verdicts(good, true), /^LAYERS_DISCARDED .*config\.toml/m)
   assert.match(
     verdicts({ configPath: '' }),
-    /^wrong: config_path is not set in config\.toml.*; on the host, set config_path = "\/certs\.d" in config\.toml/,
+    /^CONFIG_PATH_WRONG .*host.* config_path = "\/certs\.d" in config\.toml/,
   )
   const conflicts = { ...good, configs: { 'a.test': { tls: { caFile: '/ca' } } } }
-  assert.match(verdicts(conflicts), /^wrong: .*configs.*a\.test.*tls/)
+  assert.match(verdicts(conflicts), /^MIRRORS_CONFLICT .*configs.*a\.test.*tls/)
   assert.equal(settingsFile({ containerd: {} }), undefined)
 })

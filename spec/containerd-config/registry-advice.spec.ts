@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { ContainerdVersion } from '../../lib/containerd-config/cri-settings.ts'
 import { registryVerdict } from '../../lib/containerd-config/registry-advice.ts'
 import { tomlTable } from '../../lib/containerd-config/toml-edit.ts'
+import { codedLine } from '../support/problems.ts'
 
 const certsDir = '/etc/containerd/certs.d'
 const path = '/etc/containerd/config.toml'
@@ -19,90 +20,96 @@ const rows: readonly (readonly [
   expected: RegExp,
   lines?: readonly string[],
 ])[] = [
-  ['the 1.x plugin name', `version = 2\n${old}]\n${set}\n`, [1, 7], /^ok: config_path is \/etc/],
+  ['the 1.x plugin name', `version = 2\n${old}]\n${set}\n`, [1, 7], /^ok .*\/etc/],
   ['the 1.x plugin name, migrated by 2.x', `version = 2\n${old}]\n${set}\n`, [2, 1], /^ok/],
   ['a directory with a trailing slash', `version = 3\n${images}]\n${set.slice(0, -1)}/"\n`, [2, 1], /^ok/],
   [
     'the 2.x plugin name in a version 2 file, for 1.7',
     `version = 2\n${images}]\n${set}\n`,
     [1, 7],
-    /^wrong: config_path is not set in \/etc\/containerd\/config\.toml.*starling configure --containerd/,
+    /^CONFIG_PATH_WRONG .*\/etc\/containerd\/config\.toml.*starling configure --containerd/,
     [`${old}]`, set],
   ],
   [
     'no version line, for 1.7',
     `${old}]\n${set}\n`,
     [1, 7],
-    /^wrong: config_path is not set/,
+    /^CONFIG_PATH_WRONG .*not set/,
     ['[plugins.cri.registry]', set],
   ],
   [
     'no version line, for 2.1',
     `${old}]\n${set}\n`,
     [2, 1],
-    /^wrong: config_path is not set/,
+    /^CONFIG_PATH_WRONG .*not set/,
     [`${images}]`, set],
   ],
   [
     'the 1.x plugin name in a version 4 file',
     `version = 4\n${old}]\n${set}\n`,
     [2, 3],
-    /^wrong: .*every pull bypasses the mirror/,
+    /^CONFIG_PATH_WRONG .*two directories/,
     [`${images}]`, set],
   ],
   [
     'a version that is too new',
     'version = 3\n',
     [1, 7],
-    /^wrong: containerd 1\.7 cannot start .*the maximum is 2/,
+    /^CONTAINERD_CONFIG_INVALID containerd 1\.7 .*maximum is 2/,
   ],
-  ['no file, for 1.7', undefined, [1, 7], /^wrong: containerd has no conf/, ['version = 2', `${old}]`, set]],
-  ['no file, for 2.4', undefined, [2, 4], /^wrong/, ['version = 3', `${images}]`, set]],
+  [
+    'no file, for 1.7',
+    undefined,
+    [1, 7],
+    /^CONFIG_PATH_WRONG .*--containerd-config/,
+    ['version = 2', `${old}]`, set],
+  ],
+  ['no file, for 2.4', undefined, [2, 4], /^CONFIG_PATH_WRONG /, ['version = 3', `${images}]`, set]],
   [
     'two directories, for 2.1',
     `version = 3\n${images}]\n${two}\n`,
     [2, 1],
-    /^wrong: config_path lists several directories/,
+    /^CONFIG_PATH_WRONG .*certs\.d:\/etc\/docker/,
     [`${images}]`, set],
   ],
-  ['two directories, for 1.7', `version = 2\n${old}]\n${two}\n`, [1, 7], /^warning: .*2\.1 and later/],
+  ['two directories, for 1.7', `version = 2\n${old}]\n${two}\n`, [1, 7], /^CONFIG_PATH_UNCERTAIN .*2\.1/],
   [
     'two directories, while another setting disables the transfer service in 2.1',
     `version = 3\n${images}]\n${two}\n${images}.configs.a.auth]\n`,
     [2, 1],
-    /^warning: config_path lists several directories .* only while registry\.configs is set; run starling configure/,
+    /^CONFIG_PATH_UNCERTAIN .*registry\.configs .*starling configure/,
     [`${images}]`, set],
   ],
   [
     'unset, for 2.2, whose default lists two directories',
     'version = 3\n',
     [2, 2],
-    /^wrong: config_path is not set in .*config\.toml, and the default in containerd 2\.2 lists two directories/,
+    /^CONFIG_PATH_WRONG .*config\.toml, .*2\.2 .*two directories/,
     [`${images}]`, set],
   ],
   [
     'another directory',
     `version = 2\n${old}]\nconfig_path = "/a"\n`,
     [1, 6],
-    /^wrong: config_path is \/a, .*set certsDir/,
+    /^CONFIG_PATH_WRONG .* \/a, .*set certsDir/,
   ],
   [
     'mirrors beside config_path',
     `version = 2\n${old}]\n${set}\n${old}.mirrors."docker.io"]\n${endpoint}\n`,
     [2, 1],
-    /^wrong: these sections conflict with config_path.*NotReady.*\[plugins\."io\.containerd\.grpc\.v1\.cri"\.registry\.mirrors\."docker\.io"\] in \/etc\/containerd\/config\.toml; .*starling config from-containerd \/etc/,
+    /^MIRRORS_CONFLICT .*NotReady.*\[plugins\."io\.containerd\.grpc\.v1\.cri"\.registry\.mirrors\."docker\.io"\] in \/etc\/containerd\/config\.toml; .*starling config from-containerd \/etc/,
   ],
   [
     'mirrors alone',
     `version = 2\n${old}.mirrors."docker.io"]\n${endpoint}\n`,
     [1, 7],
-    /^wrong: containerd ignores hosts\.toml while these sections exist/,
+    /^MIRRORS_CONFLICT (?!.*NotReady)/,
   ],
   [
     'TLS of a registry beside config_path, for 1.7',
     `version = 2\n${old}]\n${set}\n${old}.configs."r.example.com".tls]\ninsecure_skip_verify = true\n`,
     [1, 7],
-    /^wrong: these sections conflict with config_path.*configs\."r\.example\.com"\.tls\] in/,
+    /^MIRRORS_CONFLICT .*configs\."r\.example\.com"\.tls\] in/,
   ],
   [
     'a password of a registry beside config_path',
@@ -114,7 +121,7 @@ const rows: readonly (readonly [
     'no CRI',
     'disabled_plugins = ["cri"]\n',
     [1, 7],
-    /^wrong: config_path is not set/,
+    /^CONFIG_PATH_WRONG .*not set/,
     ['[plugins.cri.registry]', set],
   ],
 ]
@@ -124,7 +131,7 @@ describe('config_path of containerd:', () => {
     it(title, () => {
       const files = text === undefined ? [] : [{ path, content: tomlTable(text) }]
       const found = registryVerdict(files, version, certsDir, 'machine')
-      assert.match(`${found.verdict}: ${found.detail}`, expected)
+      assert.match(codedLine(found), expected)
       assert.doesNotMatch(found.detail, /\n/)
       assert.deepEqual(found.lines, lines)
     })
@@ -135,8 +142,8 @@ describe('config_path of containerd:', () => {
     const dropIn = { path: '/conf.d/99-nvidia.toml', content: tomlTable('version = 4\n') }
     const found = registryVerdict([main, dropIn], [2, 3], certsDir, 'machine')
     assert.match(
-      found.detail,
-      /^containerd 2\.3 cannot start .*99-nvidia\.toml has version 4, but is imported by .* which has version 2/,
+      codedLine(found),
+      /^CONTAINERD_CONFIG_INVALID containerd 2\.3 .*99-nvidia\.toml has version 4, .*version 2/,
     )
   })
 })

@@ -28,11 +28,11 @@ for (const [title, version, text, expected] of [
   ['a disabled CRI', '2.3.4', "disabled_plugins = ['io.containerd.cri.v1.images']", undefined],
   ['an explicit limit of one', '2.3.4', unpacks(1), undefined],
   ['the setting on a safe release', '2.3.4', unpacks(3), 'ok'],
-  ['the setting on an unsafe release', '2.2.1', unpacks(3), 'warning'],
+  ['the setting on an unsafe release', '2.2.1', unpacks(3), 'UNPACKING_UNSAFE'],
 ] as const) {
   it(`parallel unpacking, ${title}: ${expected ?? 'no advice'}`, () => {
     const line = lineOf(version, text)
-    assert.equal(line?.lines === undefined ? line?.verdict : 'suggestion', expected)
+    assert.equal(line?.lines === undefined ? (line?.code ?? line?.verdict) : 'suggestion', expected)
   })
 }
 

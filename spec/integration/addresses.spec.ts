@@ -9,6 +9,7 @@ import { waitHolders } from '../support/cluster/views.ts'
 import { type NodeConfigFile, type NodePlace, withCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
@@ -89,15 +90,13 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
         return peers.every(({ self, avoided }) => self || avoided?.cause === 'unresponsive')
       }
       await eventually(areUnresponsive, { timeoutMs: withinMs })
-      const { problems } = await node(2).ops<StatusView>('status')
-      assert.match(
-        problems.join(),
-        /no peer serves blobs to this node: node-\d .*no connection.*; open TCP 6443 between the nodes/,
-      )
+      const status = () => node(2).ops<StatusView>('status')
+      assert.ok(hasProblem(await status(), 'PEER_PORT_BLOCKED', 'node-', 'open TCP 6443'))
 
+      // The problem clears without a further pull.
       for (const index of [0, 1]) await inside(network, index, 'nft', 'delete table inet closed')
+      await eventually(async () => !hasProblem(await status(), 'PEER_PORT_BLOCKED'), { timeoutMs: 15_000 })
       assert.equal((await asked()).status, 200)
-      assert.doesNotMatch((await node(2).ops<StatusView>('status')).problems.join(), /no peer serves blobs/)
     })
   })
 
@@ -107,7 +106,7 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
     await withCluster({ nodes: 2, network, started: 0, configure: plain }, async ({ nodes }) => {
       await Promise.all(nodes.map((node) => node.start(withinMs)))
       const isTold = async (node: ClusterNode) =>
-        /responds, but large packets are lost/.test((await node.ops<StatusView>('status')).problems.join())
+        hasProblem(await node.ops<StatusView>('status'), 'PEER_MTU_MISMATCH')
       await eventually(async () => (await Promise.all(nodes.map(isTold))).every(Boolean), {
         timeoutMs: withinMs,
       })

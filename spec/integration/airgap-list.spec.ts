@@ -10,6 +10,7 @@ import { containerdAvailable, startContainerd, type TestContainerd } from '../su
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, buildIndex, hostPlatform, type TestImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
@@ -79,8 +80,9 @@ describe('a reference list', { skip: containerdAvailable() ?? false }, () => {
       status.waiting.map((one) => one.name),
       [lateName],
     )
-    const { problems } = await node.ops<StatusView>('status')
-    assert.match(problems.join('\n'), /^all\.txt waits for lists\.test\/team\/late:1: .*no live node/m)
+    assert.ok(
+      hasProblem(await node.ops<StatusView>('status'), 'IMPORT_WAITING', 'all.txt', 'lists.test/team/late:1'),
+    )
     for (const pinned of [name, `${registry}/team/listed@${index.root.digest}`, own, image.config.digest]) {
       assert.deepEqual(await labelsAt(1, pinned), ['pinned'], pinned)
     }

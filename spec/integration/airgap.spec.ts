@@ -10,6 +10,7 @@ import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeDockerArchive, writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, hostPlatform } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { starlingBin } from '../support/starling-program.ts'
@@ -70,10 +71,7 @@ describe('three OCI layout nodes in an air gap', {
     await eventually(async () => (await imports(node))?.files[0]?.problem !== undefined, {
       timeoutMs: 10_000,
     })
-    assert.match(
-      (await node.ops<StatusView>('status')).problems.join('\n'),
-      /picture\.tar\.zst: not a tar archive/,
-    )
+    assert.ok(hasProblem(await node.ops<StatusView>('status'), 'IMPORT_FAILED', 'picture.tar.zst'))
     await writeFile(join(node.dir, 'data', 'images', 'notes.md'), '# Images\n')
     await eventually(async () => (await imports(node))?.leftAlone?.[0]?.file === 'notes.md', {
       timeoutMs: 10_000,
@@ -83,8 +81,7 @@ describe('three OCI layout nodes in an air gap', {
     const link = join(node.dir, 'data', 'images', 'link.tar')
     await symlink('nowhere', link)
     await eventually(
-      async () =>
-        /link\.tar: there is no such file/.test((await node.ops<StatusView>('status')).problems.join('\n')),
+      async () => hasProblem(await node.ops<StatusView>('status'), 'IMPORT_FAILED', 'link.tar'),
       { timeoutMs: 10_000, what: 'the dangling link is reported' },
     )
     await rm(link)
@@ -133,7 +130,7 @@ describe('three OCI layout nodes in an air gap', {
     await offered(cluster.node(2), 'kinds')
     for (const node of cluster.nodes) {
       assert.equal(await pull(node, 'kinds', '1'), mine.root.digest)
-      assert.doesNotMatch((await node.ops<StatusView>('status')).problems.join('\n'), /disagree/)
+      assert.ok(!hasProblem(await node.ops<StatusView>('status'), 'TAG_DISPUTED'))
     }
     const { configFile } = cluster.node(2)
     const args = ['pull', '--config', configFile, '--platform', 'linux/riscv64', name]

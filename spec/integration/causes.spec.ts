@@ -18,12 +18,13 @@ import { viewOf, waitHolders } from '../support/cluster/views.ts'
 import { withCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { codedLine } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { makeTestKeyring } from '../support/test-trust.ts'
 
-/** Waits until a node reports a matching problem, and returns all its problems. */
+/** Waits until a node reports a problem whose code and message match, and returns all its problems in that form. */
 async function problemsWith(
   node: ClusterNode,
   wanted: RegExp,
@@ -31,7 +32,10 @@ async function problemsWith(
 ): Promise<readonly string[]> {
   let problems: readonly string[] = []
   const found = async () => {
-    problems = (await node.ops<StatusView>('status')).problems
+    problems =
+      (await node.ops<StatusView>('status')).problemDetails?.map(
+        ({ code, message }) => `${code} ${message}`,
+      ) ?? []
     return problems.some((line) => wanted.test(line))
   }
   await eventually(found, {
@@ -50,7 +54,7 @@ async function complaints(node: ClusterNode): Promise<string> {
   const { stdout } = await runToEnd(process.execPath, args, { timeoutMs: 60_000 })
   return (JSON.parse(stdout) as CheckLine[])
     .filter(({ verdict }) => verdict !== 'ok')
-    .map(({ what, detail }) => `${what}: ${detail}`)
+    .map(codedLine)
     .join('\n')
 }
 
@@ -74,11 +78,12 @@ describe('status and check', { concurrency: 3 }, () => {
       await writeFile(join(stranger.trustDir, 'psk'), formatKeyring(makeTestKeyring()), { mode: 0o600 })
       await stranger.start(90_000)
       // On loopback, every connection comes from 127.0.0.1.
-      await problemsWith(first, /^127\.0\.0\.1 has another PSK and is refused here: use the same/)
-      const refused = await problemsWith(stranger, /^127\.[\d.]+ closes the connection .* its PSK differs/)
-      assert.doesNotMatch(refused.join('\n'), /firewall|no peer (responds|has responded)/)
-      assert.match(await complaints(stranger), /other nodes.*PSK/)
-      assert.doesNotMatch(await complaints(stranger), /allow UDP/)
+      await problemsWith(first, /^PEER_PSK_MISMATCH 127\.0\.0\.1 .*refused here/)
+      const refused = await problemsWith(stranger, /^PEER_PSK_MISMATCH 127\.[\d.]+ .*probably/)
+      assert.doesNotMatch(refused.join('\n'), /^(NO_PEERS|PEER_PORT_BLOCKED)/m)
+      const found = await complaints(stranger)
+      assert.match(found, /^PEER_PSK_MISMATCH /m)
+      assert.doesNotMatch(found, /^UDP_/m)
     })
   })
 
@@ -95,7 +100,7 @@ describe('status and check', { concurrency: 3 }, () => {
     const image = await buildImage({ seed: 'full', layers: [{ sizeBytes: 1000 }] })
     await withCluster({ nodes: 2, network }, async (cluster) => {
       const [first, second] = [cluster.node(0), cluster.node(1)]
-      await problemsWith(first, /the disk of .*data is full, so the node cannot persist/)
+      await problemsWith(first, /^DISK_FULL .*data /)
       await putImage(first, 'registry.test/team/app:1', image)
       await waitHolders([second], 'registry.test/team/app:1', [first], 20_000)
       // The node restarts with the same epoch, and its peer must still learn its new inventory.
@@ -112,8 +117,8 @@ describe('status and check', { concurrency: 3 }, () => {
       const folder = join(node.dir, 'certs.d', 'registry.test')
       await mkdir(folder, { recursive: true })
       await writeFile(join(folder, 'hosts.toml'), 'ca = "/nowhere/ca.crt"\n[host]\n')
-      await problemsWith(node, /hosts\.toml: \/nowhere\/ca\.crt does not exist, .* run starling configure$/)
-      assert.match(await complaints(node), /hosts\.toml: .*\/nowhere\/ca\.crt does not exist/)
+      await problemsWith(node, /^HOSTS_BROKEN .*\/nowhere\/ca\.crt .*starling configure$/)
+      assert.match(await complaints(node), /^HOSTS_BROKEN .*\/nowhere\/ca\.crt/m)
     })
   })
 
@@ -132,10 +137,7 @@ describe('status and check', { concurrency: 3 }, () => {
       const pull = () => node.fetch('/v2/team/app/manifests/1?ns=down.test')
       const asked = setInterval(() => void pull().catch(() => {}), 1000)
       try {
-        await problemsWith(
-          node,
-          /^down\.test cannot be reached from here, .* the cluster can be pulled: 127\.0\.0\.1:1 refuses connections; if/,
-        )
+        await problemsWith(node, /^REGISTRY_UNREACHABLE down\.test .*127\.0\.0\.1:1 /)
         const { verdict, last } = await node.ops<ExplainView>('explain/down.test/team/app:1')
         assert.match(
           verdict,
@@ -156,14 +158,10 @@ describe('status and check', { concurrency: 3 }, () => {
         [first, second],
         [second, first],
       ] as const) {
-        await problemsWith(
-          viewer,
-          new RegExp(`^${other.name} \\(.*\\) has another PSK and is refused here`),
-          30_000,
-        )
+        await problemsWith(viewer, new RegExp(`^PEER_PSK_MISMATCH ${other.name} .*refused here`), 30_000)
         const found = await complaints(viewer)
-        assert.match(found, /PSK/)
-        assert.doesNotMatch(found, /allow UDP/)
+        assert.match(found, /^PEER_PSK_MISMATCH /m)
+        assert.doesNotMatch(found, /^UDP_/m)
       }
     })
   })
@@ -173,15 +171,8 @@ describe('status and check', { concurrency: 3 }, () => {
       const [first, second] = [cluster.node(0), cluster.node(1)]
       const dir = cluster.trustDir
       await shorten(join(dir, 'ca'), second, Date.now() + 15_000)
-      await problemsWith(
-        second,
-        /^the serving certificate expires in 0 days: run starling trust renew node-2 /,
-      )
-      await problemsWith(
-        second,
-        /^the serving certificate has expired, .*starling trust renew node-2 /,
-        40_000,
-      )
+      await problemsWith(second, /^CERTIFICATE_EXPIRING .*serving.* 0 days.* node-2 /)
+      await problemsWith(second, /^CERTIFICATE_INVALID .*serving.* node-2 /, 40_000)
       const before = await viewOf(first, second)
       const args = [starlingBin, 'trust', 'renew', second.name, '--dir', dir]
       const { code, stderr } = await runToEnd(process.execPath, args, { timeoutMs: 20_000 })
@@ -201,9 +192,9 @@ describe('status and check', { concurrency: 3 }, () => {
     await withCluster({ nodes: 2 }, async (cluster) => {
       const [left, killed] = [cluster.node(0), cluster.node(1)]
       await killed.kill()
-      const problems = await problemsWith(left, /node-2 has not responded since \d\d:\d\d:\d\d UTC/)
-      assert.doesNotMatch(problems.join('\n'), /firewall|no peer (responds|has responded)|PSK/)
-      assert.match(await complaints(left), /node-2 has not responded since/)
+      const problems = await problemsWith(left, /^PEER_DOWN node-2 .*\d\d:\d\d:\d\d UTC/)
+      assert.doesNotMatch(problems.join('\n'), /^(NO_PEERS|PEER_PORT_BLOCKED|PEER_PSK_MISMATCH)/m)
+      assert.match(await complaints(left), /^PEER_DOWN node-2 /m)
     })
   })
 })

@@ -5,9 +5,13 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { CheckLine } from '../../lib/core/check-line.ts'
+import type { StatusView } from '../../lib/core/ops-view.ts'
+import { problemCatalog } from '../../lib/core/problems.ts'
+import { editConfig } from '../support/cluster/joined-nodes.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
+import { codedLine, hasProblem } from '../support/problems.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
@@ -50,6 +54,19 @@ describe('starling check', () => {
     ])
   })
 
+  it("lists the running node's other problems with their codes and fixes", async () => {
+    const node = cluster.node(0)
+    await editConfig(node, (config) => ({ ...config, shutdownGrace: '7s' }))
+    await eventually(async () => hasProblem(await node.ops<StatusView>('status'), 'RESTART_REQUIRED'))
+    const { code, lines } = await check(node)
+    const found = lines.filter(({ verdict }) => verdict !== 'ok').map((line) => [line.code, line.fix])
+    assert.deepEqual([code, found], [0, [['RESTART_REQUIRED', problemCatalog.RESTART_REQUIRED.fix]]])
+    assert.match(
+      (await node.cli('status')).stdout,
+      /^problems: +RESTART_REQUIRED \(warning\).*\n.*shutdownGrace/m,
+    )
+  })
+
   it('reports a port in use, outdated hosts.toml files, missing CA files and unreachable bootstrap peers', async () => {
     const node = cluster.node(1)
     await node.stop()
@@ -65,20 +82,14 @@ describe('starling check', () => {
       await cluster.node(0).kill()
       const { code, lines } = await check(node)
       assert.equal(code, 1)
-      const text = lines.map(({ what, verdict, detail }) => `${what}: ${verdict}: ${detail}`).join('\n')
-      assert.match(text, /^node: warning: cannot reach the node at/m)
-      assert.match(text, /^port: wrong: TCP .*:6443 is taken by another program \(a Kubernetes API server/m)
-      assert.match(text, /^port: ok: UDP .*:5001 is free$/m)
-      assert.match(text, /^other nodes: wrong: no bootstrap node responds: .*refuses connections/m)
-      assert.match(
-        text,
-        /^hosts\.toml: wrong: .* is out of date, 2 files would change; run starling configure$/m,
-      )
-      assert.match(
-        text,
-        /^registries\.yaml: wrong: .*:2:\d+: \/gone\/ca\.pem does not exist, so it is omitted/m,
-      )
-      assert.match(text, /^hosts\.toml: wrong: .*\/gone\/own\.pem does not exist, so all pulls from own/m)
+      const text = lines.map((line) => `${line.what}: ${codedLine(line)}`).join('\n')
+      assert.match(text, /^node: NODE_NOT_RUNNING /m)
+      assert.match(text, /^port: PORT_UNAVAILABLE TCP .*:6443 /m)
+      assert.match(text, /^port: ok UDP .*:5001 /m)
+      assert.match(text, /^other nodes: NO_PEERS /m)
+      assert.match(text, /^hosts\.toml: HOSTS_OUTDATED .* 2 files /m)
+      assert.match(text, /^registries\.yaml: HOSTS_BROKEN .*:2:\d+: \/gone\/ca\.pem /m)
+      assert.match(text, /^hosts\.toml: HOSTS_BROKEN .*\/gone\/own\.pem .*own\.test/m)
     } finally {
       stranger.close()
     }

@@ -96,13 +96,13 @@ it('starling configure --containerd, check and cleanup guide a first setup and r
     first.stderr,
     /containerd is not configured correctly for the mirror in .*certs\.d; run starling configure --containerd/,
   )
-  assert.match((await verdict()) ?? '', /^config_path of CRI wrong config_path is not set/)
+  assert.match((await verdict()) ?? '', /^config_path of CRI wrong .*\(CONFIG_PATH_WRONG\)/)
   assert.match((await starling('check')).stdout, /^ +config_path = ".*certs\.d"$/m)
   assert.equal((await starling('configure', '--containerd', '--check')).code, 1)
   assert.equal(await readFile(file, 'utf8'), text)
 
   assert.match((await starling('configure', '--containerd')).stderr, /restart containerd/)
-  assert.match((await verdict()) ?? '', /^config_path of CRI warning .*restart containerd/)
+  assert.match((await verdict()) ?? '', /\(CONTAINERD_RESTART_REQUIRED\)/)
   await containerd.restart()
   assert.match((await verdict()) ?? '', /^config_path of CRI ok/)
 

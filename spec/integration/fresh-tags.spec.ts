@@ -61,7 +61,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
       const before = fromUpstream()
       await pull(lab.node(0), how, name)
       await waitHolders(lab.node(1).starling, `${registry}/team/${how}@${fresh.root.digest}`, ['node-1'])
-      assert.doesNotMatch((await lab.node(1).starling.cli('status')).stdout, /disagree/)
+      assert.doesNotMatch((await lab.node(1).starling.cli('status')).stdout, /TAG_DISPUTED/)
       for (const node of lab.nodes.slice(1)) await pull(node, how, name)
       for (const node of lab.nodes) await has(node, name, fresh)
       assert.ok(fromUpstream() - before < 1.5 * layerBytes, `${fromUpstream() - before} bytes`)
@@ -91,7 +91,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
     // The command lacks containerd's proxy, so it cannot resolve the name.
     assert.match(
       checked.stdout,
-      /^tags +warning +upstream\.test:5000 cannot be reached from here, .*HTTPS_PROXY for Starling$/m,
+      /^tags +warning +upstream\.test:5000 .*HTTPS_PROXY.*\(REGISTRY_UNREACHABLE\)$/m,
     )
   })
 
@@ -122,7 +122,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
       const explained = await node.starling.cli('explain', `${registry}/team/down-kubelet-${index}:1`)
       assert.match(explained.stdout, /cannot be reached now, so peers resolve .*: sha256:/)
       // The registry's state is cached for two seconds, so it may still be the proxy's earlier response.
-      assert.match(stdout, /upstream\.test:5000 cannot be reached from here, .* responded (403|503)$/m)
+      assert.match(stdout, /REGISTRY_UNREACHABLE.*\n +upstream\.test:5000 .* (403|503)$/m)
       assert.match(
         stdout,
         /all registries: resolved by the registry, or by the cluster while the registry is unreachable/,

@@ -8,6 +8,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, buildIndex, hostPlatform, type TestImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { type Lab, madeUp, registry, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
 
 const waits = { timeoutMs: 30_000, intervalMs: 100 }
@@ -198,9 +199,10 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     await rename(aside, join(starling.dir, 'data', 'images', 'one.tar'))
     const expectFile = (images: string[], missing: string[]) =>
       eventually(async () => {
-        const { imports, problems } = await starling.ops<StatusView>('status')
+        const status = await starling.ops<StatusView>('status')
+        const { imports } = status
         assert.deepEqual([imports?.files[0]?.images, imports?.files[0]?.missing], [images, missing])
-        assert.equal(problems.filter((line) => line.includes(name)).length, missing.length)
+        assert.equal(hasProblem(status, 'IMPORT_LOST', name), missing.length > 0)
         return true
       }, waits)
     await expectFile([name], [])

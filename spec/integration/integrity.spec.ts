@@ -8,6 +8,7 @@ import { putImage } from '../support/cluster/put-image.ts'
 import { waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { flipBit, readOnce } from './lying/tamper.ts'
 import { blobFile } from './transfer/shared-blob.ts'
 
@@ -45,17 +46,20 @@ describe('a flipped bit on the disk of a holder', () => {
 
   const pull = (range?: string) => cluster.node(2).fetch(path(), range === undefined ? {} : { range })
 
-  const problems = async (index: number): Promise<string> =>
-    (await opsJson<StatusView>(cluster.node(index).opsSocket, 'status')).problems.join('\n')
+  const isDamaged = async (index: number) =>
+    hasProblem(
+      await opsJson<StatusView>(cluster.node(index).opsSocket, 'status'),
+      'BLOB_CORRUPT',
+      layer.digest,
+    )
 
   it('is not passed on: another holder serves the rest, and the damaged copy is withdrawn', async () => {
     await flip(cluster.node(0), layer.digest, layer.size - 700)
-    for (let round = 0; round < 8 && !(await problems(0)).includes('damaged'); round++) {
+    for (let round = 0; round < 8 && !(await isDamaged(0)); round++) {
       // Concurrent pulls are distributed across the holders.
       for (const { digest } of await Promise.all([pull(), pull(), pull()])) assert.equal(digest, layer.digest)
     }
-    assert.match(await problems(0), new RegExp(`${layer.digest} is damaged on this node`))
-    assert.ok(!(await problems(1)).includes('damaged'))
+    assert.deepEqual([await isDamaged(0), await isDamaged(1)], [true, false])
     await holders([1])
     const fetched = await pull()
     assert.equal(fetched.digest, layer.digest)

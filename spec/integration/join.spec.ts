@@ -15,6 +15,7 @@ import { putImage } from '../support/cluster/put-image.ts'
 import { looseFiles, saidBy, secretsOf } from '../support/cluster/secrets.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
@@ -111,8 +112,8 @@ describe('a cluster that is joined with one token', () => {
       assert.equal((await hostsOf(node)).includes(node.registryUrl), false)
     }
     assert.equal(await isOpen(first.address, 9345), true)
-    assert.match(await checked(first), /^port: ok: TCP .*:9345: this node listens$/m)
-    assert.match(await checked(agents[0] ?? first), /^servers: ok: all servers accept connections$/m)
+    assert.match(await checked(first), /^port: ok: TCP .*:9345: /m)
+    assert.match(await checked(agents[0] ?? first), /^servers: ok: /m)
 
     await editConfig(first, (config) => ({ ...config, 'embedded-registry': true }))
     first.reload()
@@ -183,8 +184,7 @@ describe('a cluster that is joined with one token', () => {
     await waitSharing(agents)
     await pull(agents[2] as ClusterNode, [agents[1] as ClusterNode], 'fourth')
     await eventually(
-      async () =>
-        (await statusOf(agents[0] as ClusterNode)).problems.some((text) => text.includes('any server')),
+      async () => hasProblem(await statusOf(agents[0] as ClusterNode), 'SERVERS_UNREACHABLE'),
       waits,
     )
   })
@@ -204,8 +204,7 @@ describe('a cluster that is joined with one token', () => {
       await eventually(async () => !(await isOpen(node.address, 6443)), waits)
       await eventually(async () => !(await hostsOf(node)).includes(node.registryUrl), waits)
     }
-    const { problems } = await statusOf(servers[0] as ClusterNode)
-    assert.ok(problems.some((problem) => problem.includes('use the same value on all servers')))
+    assert.ok(hasProblem(await statusOf(servers[0] as ClusterNode), 'SERVERS_DIVERGED', 'embedded-registry'))
   })
 
   it('reveals no secret in any output, and keeps secret files private', async () => {

@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import type { CheckLine } from '../../lib/core/check-line.ts'
 import type { KeyPair } from '../../lib/core/credentials.ts'
 import type { StatusView } from '../../lib/core/ops-view.ts'
+import { type ProblemCode, problemCatalog } from '../../lib/core/problems.ts'
 import { editConfig } from '../support/cluster/joined-nodes.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { fetchRegistry } from '../support/cluster/registry-client.ts'
@@ -12,6 +13,7 @@ import { waitHolders } from '../support/cluster/views.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { hasProblem, problemText } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import type { ForeignTerms } from '../trust/foreign-pki.ts'
@@ -29,7 +31,8 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
   let serial = 0
 
   const agentDir = (node: ClusterNode) => join(node.dir, 'agent')
-  const problemsOf = async (node: ClusterNode) => (await node.ops<StatusView>('status')).problems.join('\n')
+  const reports = async (node: ClusterNode, code: ProblemCode, ...values: string[]) =>
+    hasProblem(await node.ops<StatusView>('status'), code, ...values)
   const readiness = async (node: ClusterNode) =>
     (await fetch(`http://${node.address}:${healthPort}/readyz`)).status
   const starling = async (node: ClusterNode, command: string) => {
@@ -87,7 +90,7 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     await lab.cluster.waitWhole([0, 1])
     await eventually(async () => (await readiness(puller)) === 200, waits)
     await pullFromPeer()
-    assert.match(await problemsOf(holder), new RegExp(`private key with ${puller.name}`))
+    assert.ok(await reports(holder, 'KUBELET_KEY_SHARED', puller.name))
   })
 
   it('renew their certificates while pulls continue', async () => {
@@ -98,7 +101,7 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     while (!isDone) await pullFromPeer()
     await renewed
     await pullFromPeer()
-    await eventually(async () => !/private key/.test(await problemsOf(holder)), waits)
+    await eventually(async () => !(await reports(holder, 'KUBELET_KEY_SHARED')), waits)
     assert.deepEqual([holder.pid, puller.pid], pids)
   })
 
@@ -106,7 +109,7 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     const { clientKey } = k3sFilesIn(agentDir(puller))
     const good = await readFile(clientKey)
     await writeFile(clientKey, (await pki.client('other')).keyPem)
-    await eventually(async () => (await problemsOf(puller)).includes(clientKey), waits)
+    await eventually(() => reports(puller, 'CERTIFICATE_RENEWAL_FAILED', clientKey), waits)
     await pullFromPeer()
     await writeFile(clientKey, good)
   })
@@ -120,7 +123,7 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     const statuses = async () => Promise.all([await pki.client('node-9'), ...others].map(statusFor))
     assert.deepEqual(await statuses(), [200, 403, 403, 403])
     await editConfig(holder, (config) => ({ ...config, trust: { authority: '/etc/starling-authority' } }))
-    await eventually(async () => /trustKubelet.* need a restart/.test(await problemsOf(holder)), waits)
+    await eventually(() => reports(holder, 'RESTART_REQUIRED', 'trustKubelet'), waits)
     assert.deepEqual(await statuses(), [200, 403, 403, 403])
   })
 
@@ -135,12 +138,18 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
       waits,
     )
     assert.equal(await readiness(puller), 503)
-    assert.match(await problemsOf(puller), /192\.0\.2\.1/)
+    assert.ok(await reports(puller, 'CERTIFICATE_INVALID', '192.0.2.1'))
+    // The log of an unready pod has the reason and the fix.
+    const logged = (msg: string) =>
+      puller.logs().find((line) => line.msg === msg && line.code === 'CERTIFICATE_INVALID')
+    const { problem, fix } = await eventually(() => logged('problem detected'), waits)
+    assert.deepEqual(
+      [String(problem).includes('192.0.2.1'), fix],
+      [true, problemCatalog.CERTIFICATE_INVALID.fix],
+    )
     const lines: CheckLine[] = await starling(puller, 'check')
-    const found = lines
-      .filter(({ what }) => what === 'certificates')
-      .map(({ verdict, cost }) => [verdict, cost])
-    assert.deepEqual(found, [['wrong', 'passed-by']])
+    const found = lines.filter(({ what }) => what === 'certificates').map(({ code, cost }) => [code, cost])
+    assert.deepEqual(found, [['CERTIFICATE_INVALID', 'passed-by']])
     await (await issue(puller))()
     assert.equal(await readiness(puller), 200)
   })
@@ -149,7 +158,7 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     assert.equal(await puller.metric('starling_config_rejected'), 0)
     await editConfig(puller, (config) => ({ ...config, private: 'Auto' }))
     await eventually(async () => (await puller.metric('starling_config_rejected')) === 1, waits)
-    const { problems }: StatusView = await starling(puller, 'status')
-    assert.match(problems.join('\n'), /config\.yaml:\d+:\d+: private/)
+    const status: StatusView = await starling(puller, 'status')
+    assert.match(problemText(status, 'CONFIG_REJECTED'), /config\.yaml:\d+:\d+: private/)
   })
 })

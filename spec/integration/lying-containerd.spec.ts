@@ -5,6 +5,7 @@ import { type Digest, digestHex } from '../../lib/core/digest.ts'
 import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import {
   type Lab,
   type LabNode,
@@ -71,8 +72,8 @@ describe('containerd pulls when the only holder of a layer has corrupt data', { 
     assert.deepEqual(await wrongBlobs(lab.node(1).containerd, image), [])
     const rest = bytesFromUpstream(layer)
     assert.ok(rest >= layer.size - at && rest < layer.size, `${rest} bytes came from upstream`)
-    const { problems } = await lab.node(0).starling.ops<StatusView>('status')
-    assert.ok(problems.some((line) => line.startsWith(`${layer.digest} is damaged on this node`)))
+    const status = await lab.node(0).starling.ops<StatusView>('status')
+    assert.ok(hasProblem(status, 'BLOB_CORRUPT', layer.digest))
     assert.deepEqual(await quarantinedBy(lab.node(1)), [])
   })
 

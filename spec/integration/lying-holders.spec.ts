@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
+import type { ProblemCode } from '../../lib/core/problems.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import type { Fetched } from '../support/cluster/registry-client.ts'
@@ -9,6 +10,7 @@ import { waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildArtifact } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { flipBit, makeLiar, mapOnce, mendLiar } from './lying/tamper.ts'
 import { blobFile } from './transfer/shared-blob.ts'
 
@@ -51,8 +53,8 @@ describe('holders that serve a corrupt byte', () => {
       .filter(({ quarantine }) => quarantine !== undefined)
       .map(({ name }) => name)
 
-  const problems = async (node: ClusterNode): Promise<string> =>
-    (await node.ops<StatusView>('status')).problems.join('\n')
+  const reports = async (node: ClusterNode, code: ProblemCode, ...values: string[]) =>
+    hasProblem(await node.ops<StatusView>('status'), code, ...values)
 
   /** Pulls repeatedly, verifying each result, until a condition holds. */
   async function pullUntil(digest: Digest, met: () => Promise<boolean>): Promise<void> {
@@ -83,7 +85,7 @@ describe('holders that serve a corrupt byte', () => {
     const digest = await give('flipped', holders)
     const node = cluster.node(1)
     await flipBit(blobFile(node, digest), 5_000_000)
-    await pullUntil(digest, async () => (await problems(node)).includes(`${digest} is damaged`))
+    await pullUntil(digest, () => reports(node, 'BLOB_CORRUPT', digest))
     assert.deepEqual(await quarantined(), [])
   })
 
@@ -104,12 +106,12 @@ describe('holders that serve a corrupt byte', () => {
       stdout,
       new RegExp(`^${liar.name} is quarantined from .*: corrupt data for ${digest}: `, 'm'),
     )
-    assert.match(await problems(requester()), new RegExp(`${liar.name} is in quarantine until .*${digest}`))
+    assert.ok(await reports(requester(), 'PEER_QUARANTINED', liar.name, digest))
     assert.equal(await requester().metric('starling_quarantined_peer', `peer="${liar.name}"`), 1)
 
-    const told = `${requester().name} has quarantined this node for sending corrupt data for ${digest}`
-    await eventually(async () => (await problems(liar)).includes(told), { what: 'the holder is notified' })
-    await eventually(async () => (await problems(liar)).includes(`${digest} is damaged on this node`), {
+    const isAccused = () => reports(liar, 'NODE_QUARANTINED', requester().name, digest)
+    await eventually(isAccused, { what: 'the holder is notified' })
+    await eventually(() => reports(liar, 'BLOB_CORRUPT', digest), {
       what: 'the holder verifies its copy',
     })
     assert.ok(liar.logs().some(({ msg }) => msg === 'a peer has put this node into quarantine'))
@@ -119,7 +121,7 @@ describe('holders that serve a corrupt byte', () => {
     await eventually(inQuarantine(0), { what: 'the quarantine after a restart' })
     await mendLiar(liar, digest, blobFile(liar, digest), 5)
     await release(liar)
-    await eventually(async () => !(await problems(liar)).includes(told), {
+    await eventually(async () => !(await isAccused()), {
       what: 'the holder learns of its release',
     })
     await cluster.waitWhole()

@@ -8,6 +8,7 @@ import { loopbackNetwork } from '../support/cluster/network.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
+import { hasProblem } from '../support/problems.ts'
 import { makeTestCluster, readTestAuthority, writeTestCredentials } from '../support/test-trust.ts'
 
 const withinMs = 90_000
@@ -120,13 +121,11 @@ describe('names and addresses of nodes', () => {
     await rm(copy.trustDir, { recursive: true })
     await cp(second.trustDir, copy.trustDir, { recursive: true })
     copy.launch()
-    const problems = async (node: ClusterNode) => (await node.ops<StatusView>('status')).problems.join('\n')
-    const says = (node: ClusterNode, text: string) => async () => (await problems(node)).includes(text)
+    const reportsClone = (node: ClusterNode, other: string) => async () =>
+      hasProblem(await node.ops<StatusView>('status'), 'NODE_CLONED', other, 'node.name')
     const waits = { timeoutMs: withinMs, intervalMs: 200 }
-    const own = 'set a unique node.name'
-    await eventually(says(copy, `this machine has a copy of the keys of ${second.name}`), waits)
-    await eventually(says(second, 'has a copy of the keys of this node'), waits)
-    assert.ok((await says(copy, own)()) && (await says(second, own)()))
+    await eventually(reportsClone(copy, second.name), waits)
+    await eventually(reportsClone(second, 'this node'), waits)
     await eventually(async () => !(await copy.ops<StatusView>('status')).sharing.active, waits)
     assert.equal((await second.ops<StatusView>('status')).sharing.active, true)
     const peerIdOf = async (node: ClusterNode) => (await node.ops<StatusView>('status')).peerId

@@ -7,6 +7,7 @@ import type { StatusView } from '../../lib/core/ops-view.ts'
 import { type ClusterNetwork, loopbackNetwork } from '../support/cluster/network.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { type Lab, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { pull } from './private-lab.ts'
@@ -102,7 +103,7 @@ describe("pulls on a node with the chart's settings", { skip: skipLab }, () => {
     starling().launch()
     isDiskFull = false
     await eventually(async () => (await status()).sharing.active, waits)
-    assert.match((await status()).problems.join('\n'), /cannot save this node's certificates.*disk space/)
+    assert.ok(hasProblem(await status(), 'CERTIFICATE_RENEWAL_FAILED', 'disk space'))
     assert.equal(await listsMirror(), false)
     await pullFromRegistry()
     await rm(`/proc/${starling().pid}/root${at('data', 'filler')}`)

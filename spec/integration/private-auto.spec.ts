@@ -3,10 +3,12 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { ProblemCode } from '../../lib/core/problems.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
@@ -24,8 +26,8 @@ const releases = skipLab === false ? (await containerdReleases()).filter(({ skip
 const starlingProxyUser = 'starling'
 const denied = /authoriz|denied|401|403|forbidden|not found/i
 const imageOf = (seed: string) => buildImage({ seed, layers: [{ sizeBytes: 30_000 }] })
-const problemsOf = async ({ starling }: LabNode) =>
-  (await starling.ops<StatusView>('status')).problems.join('\n')
+const reports = async ({ starling }: LabNode, code: ProblemCode, value: string) =>
+  hasProblem(await starling.ops<StatusView>('status'), code, value)
 const gauge = ({ starling }: LabNode, reason: string) =>
   starling.metric('starling_private_problems', `reason="${reason}"`)
 
@@ -109,8 +111,11 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
 
   it('reports the missing proxy in status, check and the metric', async () => {
     const node = lab.node(0)
-    assert.match(await problemsOf(node), /cannot determine which images of upstream\.test:5000 are public/)
-    assert.match((await run(node.starling, 'check')).stdout, /cannot query upstream\.test:5000/)
+    assert.ok(await reports(node, 'PRIVATE_UNVERIFIED', registry))
+    assert.match(
+      (await run(node.starling, 'check')).stdout,
+      /query upstream\.test:5000.*\(PRIVATE_UNVERIFIED\)/,
+    )
     assert.equal(await gauge(node, 'unverified-registry'), 1)
   })
 
@@ -197,9 +202,9 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
   it('names a node without the setting on every node, until it is corrected', async () => {
     await setPrivate(lab.node(2).starling, [])
     for (const node of lab.nodes)
-      await eventually(async () => /setting on node-3 differs/.test(await problemsOf(node)))
+      await eventually(() => reports(node, 'PRIVATE_SETTING_DIFFERS', 'on node-3 '))
     assert.deepEqual(await Promise.all(lab.nodes.map((node) => gauge(node, 'node-differs'))), [0, 0, 1])
-    assert.match((await run(lab.node(0).starling, 'check')).stdout, /setting on node-3 differs/)
+    assert.match((await run(lab.node(0).starling, 'check')).stdout, /on node-3 .*\(PRIVATE_SETTING_DIFFERS\)/)
     await setPrivate(lab.node(2).starling, 'auto')
     await eventually(async () => (await gauge(lab.node(0), 'peer-differs')) === 0)
   })
@@ -208,7 +213,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     const node = lab.node(0)
     await setPrivate(node.starling, ['nowhere.test', `${registry}/taem`])
     await eventually(async () => (await gauge(node, 'unmatched-entry')) === 2)
-    assert.match(await problemsOf(node), /nowhere\.test names a registry that has never responded/)
-    assert.match(await problemsOf(node), /did you mean upstream\.test:5000\/team\?/)
+    assert.ok(await reports(node, 'PRIVATE_ENTRY_UNMATCHED', 'nowhere.test'))
+    assert.ok(await reports(node, 'PRIVATE_ENTRY_UNMATCHED', `${registry}/team?`))
   })
 })

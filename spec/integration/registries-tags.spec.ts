@@ -8,6 +8,7 @@ import { putImage } from '../support/cluster/put-image.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
+import { problemText } from '../support/problems.ts'
 
 const registry = 'tags.test'
 const waits = { timeoutMs: 20_000, intervalMs: 50 }
@@ -19,7 +20,9 @@ async function put(file: string, text: string): Promise<void> {
 
 const pathOf = (reference: string) => `/v2/team/app/manifests/${reference}?ns=${registry}`
 const linesOf = async (node: ClusterNode) =>
-  (await node.ops<StatusView>('status')).problems.filter((line) => line.includes('disagree on'))
+  problemText(await node.ops<StatusView>('status'), 'TAG_DISPUTED')
+    .split('\n')
+    .filter(Boolean)
 const short = (image: TestImage) => image.root.digest.slice(0, 19)
 
 describe('tag resolution between nodes', () => {
@@ -68,7 +71,7 @@ describe('tag resolution between nodes', () => {
     assert.match(String(refused.body), /tag-disputed/)
     assert.equal((await cluster.node(2).fetch(pathOf(many.root.digest))).status, 200)
     const shown = await cluster.node(0).cli('status')
-    assert.match(shown.stdout + shown.stderr, /disagree on tags\.test\/team\/app:1/)
+    assert.match(shown.stdout + shown.stderr, /TAG_DISPUTED.*\n.* tags\.test\/team\/app:1/)
   })
 
   it('without a fallback, the digest with the most holders is served with a warning', async () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
 import type { StatusView } from '../../lib/core/ops-view.ts'
@@ -13,6 +13,7 @@ import { type ClientTls, fetchRegistry } from '../support/cluster/registry-clien
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { problemText } from '../support/problems.ts'
 
 const registry = 'broken.test'
 const waits = { timeoutMs: 30_000, intervalMs: 50 }
@@ -75,7 +76,7 @@ describe('a file that breaks while the node runs', () => {
   }
 
   const pathOf = (file: string) => join(file.endsWith('.yaml') ? node.dir : node.trustDir, file)
-  const problems = async () => (await node.ops<StatusView>('status')).problems
+  const rejection = async () => problemText(await node.ops<StatusView>('status'), 'CONFIG_REJECTED')
   const count = async (name: string) => (await node.metric(name)) ?? 0
 
   async function put(file: string, text: string): Promise<void> {
@@ -162,7 +163,7 @@ describe('a file that breaks while the node runs', () => {
       const before = await node.ops<StatusView>('status')
       const failures = await count('starling_reload_failures_total')
       await spoil(path, text(good))
-      const told = await eventually(async () => (await problems()).find((line) => problem.test(line)), {
+      const told = await eventually(async () => problem.exec(await rejection())?.input, {
         ...waits,
         what: `a problem like ${problem}`,
       })
@@ -181,9 +182,7 @@ describe('a file that breaks while the node runs', () => {
       const reloads = await count('starling_reloads_total')
       await put(path, good)
       await eventually(
-        async () =>
-          (await count('starling_reloads_total')) > reloads &&
-          !(await problems()).some((line) => line.includes(basename(path))),
+        async () => (await count('starling_reloads_total')) > reloads && (await rejection()) === '',
         { ...waits, what: 'the end of the problem' },
       )
       await pull()
@@ -201,7 +200,7 @@ describe('a file that breaks while the node runs', () => {
 
   it('is reported by `starling status`', async () => {
     const good = await readFile(node.registriesFile, 'utf8')
-    const isTold = async () => (await problems()).some((line) => line.includes('registries.yaml'))
+    const isTold = async () => (await rejection()).includes('registries.yaml')
     await put(node.registriesFile, 'mirrors:\n  *:\n')
     await eventually(isTold, waits)
     const { stdout, stderr } = await node.cli('status')

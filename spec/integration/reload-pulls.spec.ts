@@ -16,6 +16,7 @@ import { type Fetched, type FetchOptions, fetchRegistry } from '../support/clust
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { addressOf, Puller, registry, waits } from './reload-puller.ts'
 
 /** A busy machine can stall a transfer for seconds, which must not abort it in these tests. */
@@ -172,15 +173,15 @@ describe('no pull fails while the configuration changes', () => {
     const taken = createServer()
     taken.listen({ host: node.address, port: 5044 })
     await once(taken, 'listening')
-    const problems = async () => (await statusOf(node)).problems.filter((line) => line.includes('5044'))
+    const hasFailed = async () => hasProblem(await statusOf(node), 'SHARING_FAILED', '5044')
     await change(node, { p2p: { listen: `${node.address}:5044` } })
-    await eventually(async () => (await problems()).length > 0, waits)
+    await eventually(hasFailed, waits)
     assert.deepEqual((await statusOf(node)).registryListen, [`${node.address}:7443`])
     await puller.goesOn()
     await change(node, { p2p: { listen: `${node.address}:5045` } })
     await eventually(async () => (await statusOf(node)).sharing.active, waits)
     await eventually(async () => (await statusOf(node)).members.alive === 2, waits)
-    assert.deepEqual(await problems(), [])
+    assert.equal(await hasFailed(), false)
     await puller.goesOn()
     taken.close()
   })

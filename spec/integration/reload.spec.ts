@@ -7,6 +7,7 @@ import type { StatusView } from '../../lib/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { withCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
+import { problemText } from '../support/problems.ts'
 
 async function put(file: string, text: string): Promise<void> {
   await writeFile(`${file}.new`, text)
@@ -15,7 +16,8 @@ async function put(file: string, text: string): Promise<void> {
 
 const hostsFile = (node: ClusterNode, registry: string) => join(node.dir, 'certs.d', registry, 'hosts.toml')
 const textOf = (file: string) => readFile(file, 'utf8').catch(() => '')
-const problemsOf = async (node: ClusterNode) => (await node.ops<StatusView>('status')).problems
+const rejectionOf = async (node: ClusterNode) =>
+  problemText(await node.ops<StatusView>('status'), 'CONFIG_REJECTED')
 const waits = { timeoutMs: 60_000, intervalMs: 100 }
 
 describe('a node whose files change while it runs', () => {
@@ -38,16 +40,10 @@ describe('a node whose files change while it runs', () => {
 
       for (const bad of ['mirrors: [\n', 'mirrors:\n\t- x\n', 'mirrors:\n  *:\n', 'mirrors: [a.b]\n']) {
         await put(node.registriesFile, bad)
-        await eventually(
-          async () => (await problemsOf(node)).some((problem) => /registries\.yaml:\d+:\d+: /.test(problem)),
-          waits,
-        )
+        await eventually(async () => /registries\.yaml:\d+:\d+: /.test(await rejectionOf(node)), waits)
         assert.match((await node.ops<StatusView>('status')).sharing.reason, /one\.test, two\.test/)
         await put(node.registriesFile, 'mirrors:\n  one.test:\n  two.test:\n')
-        await eventually(
-          async () => !(await problemsOf(node)).some((text) => text.includes('registries.yaml')),
-          waits,
-        )
+        await eventually(async () => (await rejectionOf(node)) === '', waits)
       }
       assert.ok(((await node.metric('starling_reload_failures_total')) ?? 0) >= 4)
 

@@ -9,6 +9,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitAllAlive } from '../support/cluster/views.ts'
 import { eventually } from '../support/eventually.ts'
 import { runNpm } from '../support/npm.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
@@ -140,7 +141,10 @@ describe('docs/upgrading.md', { skip: skipWithout('npm', 'tar') || skipWithoutRe
       ...waits,
       what: 'a1 follows the server again',
     })
-    await eventually(async () => /no node named a2 has joined/.test(await problems(late)), waits)
+    await eventually(
+      async () => hasProblem(await late.ops<StatusView>('status'), 'SERVERS_UNREACHABLE', ' a2 '),
+      waits,
+    )
     await type(late, joinAnew)
     await waitAllAlive([server, agent, late], waits.timeoutMs)
     await eventually(async () => (await problems(late)) === '', { ...waits, what: 'a2 is let in again' })

@@ -8,6 +8,7 @@ import { createJoinedNodes, firstToken, type JoinedNodes } from '../support/clus
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitState } from '../support/cluster/views.ts'
 import { eventually } from '../support/eventually.ts'
+import { hasProblem, problemCodesOf, problemText } from '../support/problems.ts'
 
 const waits = { timeoutMs: 60_000, intervalMs: 100 }
 
@@ -32,19 +33,18 @@ async function assertTellsThatItIsOut(node: ClusterNode, remedy: RegExp): Promis
   let status = await node.ops<StatusView>('status')
   const isTold = async () => {
     status = await node.ops<StatusView>('status')
-    const { members, problems } = status
-    const isRevoked = problems.some((line) =>
-      line.startsWith('this node was revoked, and its peers reject it'),
-    )
-    return isRevoked && members.stalled + members.dead > 1
+    const { members } = status
+    return hasProblem(status, 'NODE_REVOKED') && members.stalled + members.dead > 1
   }
   await eventually(isTold, waits).catch(() =>
     assert.fail(`it does not know that it is out: ${JSON.stringify(status)}`),
   )
-  const { problems, contacts } = status
-  assert.match(problems.join('\n'), remedy)
-  assert.doesNotMatch(problems.join('\n'), /has not responded|machine is up|PSK/)
-  assert.deepEqual(contacts, [])
+  assert.match(problemText(status, 'NODE_REVOKED'), remedy)
+  assert.deepEqual(
+    problemCodesOf(status).filter((code) => /^(PEER_|NO_PEERS)/.test(code)),
+    [],
+  )
+  assert.deepEqual(status.contacts, [])
 }
 
 describe('recovery from a revocation', () => {
@@ -101,8 +101,7 @@ describe('recovery from a revocation', () => {
       () => second.logs().some(({ reason }) => /server-2|certificate/.test(String(reason))),
       waits,
     )
-    const { problems } = await second.ops<StatusView>('status')
-    assert.match(problems.join('\n'), /^cannot replicate from the server server-1: /m)
+    assert.ok(hasProblem(await second.ops<StatusView>('status'), 'SERVERS_DIVERGED', 'server-1'))
     const { authority } = await stateOf(server)
     assert.notEqual(authority.serverCa.certPem, before.authority.serverCa.certPem)
     assert.deepEqual((await stateOf(second)).authority, before.authority)

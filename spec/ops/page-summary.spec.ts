@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ClusterActivityView } from '../../lib/core/activity-view.ts'
 import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
+import { problem, problemCatalog } from '../../lib/core/problems.ts'
 import { attention, headline } from '../../lib/ops/page/summary.js'
 import { commonDomain, someOf, withoutDomain } from '../../lib/ops/page/words.js'
 import { fakeNodeView } from './fake-node-view.ts'
@@ -63,6 +64,19 @@ describe('the problem list', () => {
       },
       { level: 'warning', what: 'all of it', rest: '' },
     ])
+  })
+
+  it('lists errors first, with their codes and fixes', () => {
+    const problemDetails = [problem('DISK_LOW', 'low'), problem('LAYERS_DISCARDED', 'gone')]
+    const status = { ...view.status(), problems: ['low', 'gone'], problemDetails }
+    assert.deepEqual(
+      attention(status).map(({ level, code, fix }) => [level, code, fix]),
+      [
+        ['bad', 'LAYERS_DISCARDED', problemCatalog.LAYERS_DISCARDED.fix],
+        ['warning', 'DISK_LOW', problemCatalog.DISK_LOW.fix],
+      ],
+    )
+    assert.equal(headline(status, [], null).level, 'bad')
   })
 
   it('includes the reason for inactive sharing', () => {

@@ -77,6 +77,17 @@ describe('private: auto', () => {
     assert.deepEqual([await isOpen(), node.unverified()], [true, []])
   })
 
+  it('stops reporting a registry within a minute of its return, even without a pull', async () => {
+    const { world, start, later } = setUp('unknown')
+    const { node, isOpen } = await start()
+    await isOpen()
+    await node.recheckUnverified()
+    assert.deepEqual([node.unverified(), world.requests], [['a.io'], 1])
+    later('given')
+    await node.recheckUnverified()
+    assert.deepEqual(node.unverified(), [])
+  })
+
   it('keeps a public repository open during an outage, on new and restarted nodes', async () => {
     const { start, later, restartAlone } = setUp('given')
     await (await start()).isOpen()

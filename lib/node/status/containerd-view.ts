@@ -7,11 +7,13 @@ import type { Clock } from '../../core/ports.ts'
 import { type Problem, problem } from '../../core/problems.ts'
 import type { Mirror } from '../mirror.ts'
 import { mirrorCertificateFault } from './mirror-certificate.ts'
+import type { PullResults } from './pull-results.ts'
 
 export interface ContainerdSources {
   readonly settings: Pick<SettingsWatcher, 'current'>
   readonly hosts: Pick<HostsTomlSync, 'unasked'>
   readonly containerd: Pick<ContainerdWatch, 'lines' | 'look'>
+  readonly pulls: Pick<PullResults, 'lines'>
   readonly mirror: Pick<Mirror, 'network'>
   readonly credentials: Credentials
   readonly clock: Clock
@@ -25,6 +27,7 @@ export function containerdView({
   settings,
   hosts,
   containerd,
+  pulls,
   mirror,
   credentials,
   clock,
@@ -35,12 +38,13 @@ export function containerdView({
   const unasked = hosts.unasked()
   const rejected = mirrorCertificateFault(config, credentials.current(), clock.wallMs())
   const { contentProblem } = network.store.status()
-  return [
+  const known = [
     ...(unasked === undefined ? [] : [{ what: 'hosts.toml', ...unasked }]),
     ...(rejected === undefined ? [] : [{ what: 'certificates', ...rejected }]),
     ...containerd.lines(),
     ...(contentProblem === undefined ? [] : [{ what: 'content', ...slowContent(contentProblem) }]),
   ]
+  return [...known, ...pulls.lines(known)]
 }
 
 /** @param reason why blobs cannot be read from files */

@@ -57,8 +57,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   }
   if (settings.pending().length > 0)
     add('RESTART_REQUIRED', `changes of ${settings.pending().join(', ')} in the configuration need a restart`)
-  const inactive = mirror.problem()
-  if (inactive !== undefined) problems.push(inactive)
+  problems.push(...[mirror.problem(), sources.cpu.problem()].filter((found) => found !== undefined))
   return [
     ...problems,
     ...importProblems(findings.imports),

@@ -6,6 +6,7 @@ import type { Keeper } from '../../spread/keeper.ts'
 import type { ClusterAgent } from '../../supervisor/cluster-agent.ts'
 import type { UpstreamReach } from '../../upstream/upstream-reach.ts'
 import type { CopyGuard } from '../copy-guard.ts'
+import type { CpuWatch } from '../cpu-watch.ts'
 import type { DiskWatch } from '../disk-watch.ts'
 import type { Mirror } from '../mirror.ts'
 import type { ContainerdSources } from './containerd-view.ts'
@@ -28,6 +29,7 @@ export interface StatusSources extends ContainerdSources {
   /** Whether a server or the revocation list reports this node as revoked. */
   readonly isSelfRevoked: () => boolean
   readonly disks: Pick<DiskWatch, 'rooms'>
+  readonly cpu: Pick<CpuWatch, 'problem'>
   readonly upstream: Pick<UpstreamReach, 'unreachable'>
   readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem'>
 }

@@ -17,6 +17,7 @@ const sources = (type: string, contentProblem?: string, more: object = {}, nowMs
     settings: { current: () => ({ config: { store: { type }, registry, ...more } }) },
     credentials: { current: () => credentials },
     clock: { wallMs: () => nowMs },
+    pulls: { lines: () => [] },
     hosts: { unasked: () => undefined },
     containerd: {
       lines: () => [

@@ -1,0 +1,70 @@
+import type { Clock, Service } from '../core/ports.ts'
+import { type Problem, problem } from '../core/problems.ts'
+import { cpuCgroups, cpuLimit, throttledMs } from '../system/cpu-cgroups.ts'
+import { ownPlace } from '../system/own-place.ts'
+import { Poll } from '../system/poll.ts'
+
+const intervalMs = 5_000
+/** Short bursts reach any limit. Throttling for this share of an interval delays pulls noticeably. */
+const minThrottledShare = 0.2
+/** Below this share of the limit, other processes in the cgroup cause the throttling. */
+const minUsedShare = 0.5
+/** Bridges the pauses in which containerd unpacks layers. */
+const reportMs = 30_000
+
+/** Detects that a cgroup's CPU limit slows this process. */
+export interface CpuWatch extends Service {
+  problem(): Problem | undefined
+  /** Takes a sample immediately. */
+  look(): Promise<void>
+}
+
+export interface CpuWatchOptions {
+  readonly clock: Clock
+  /** The process's directory in /proc. */
+  readonly procDir?: string
+  /** The CPU time that the process has used. */
+  readonly usedMs?: () => number
+}
+
+function processCpuMs(): number {
+  const { user, system } = process.cpuUsage()
+  return (user + system) / 1000
+}
+
+export function createCpuWatch({ clock, procDir, usedMs = processCpuMs }: CpuWatchOptions): CpuWatch {
+  let cgroups: readonly string[] = []
+  let last: { readonly atMs: number; readonly usedMs: number; readonly throttled: number[] } | undefined
+  let found: { readonly atMs: number; readonly problem: Problem } | undefined
+
+  const poll = new Poll(intervalMs, async () => {
+    const throttled = await Promise.all(cgroups.map(throttledMs))
+    const [before, now] = [last, { atMs: clock.monotonicMs(), usedMs: usedMs(), throttled }]
+    last = now
+    if (before === undefined) return
+    const elapsedMs = now.atMs - before.atMs
+    for (const [index, cgroup] of cgroups.entries()) {
+      if ((throttled[index] ?? 0) - (before.throttled[index] ?? 0) <= minThrottledShare * elapsedMs) continue
+      const cpus = await cpuLimit(cgroup)
+      if (cpus === undefined || now.usedMs - before.usedMs < minUsedShare * cpus * elapsedMs) continue
+      found = { atMs: now.atMs, problem: problem('CPU_THROTTLED', messageOf(cpus)) }
+      return
+    }
+  })
+
+  return {
+    problem: () => (found && clock.monotonicMs() - found.atMs < reportMs ? found.problem : undefined),
+    look: () => poll.now(),
+    async start() {
+      cgroups = await cpuCgroups(procDir)
+      await poll.now()
+      if (cgroups.length > 0) poll.start()
+    },
+    stop: () => poll.stop(),
+  }
+}
+
+function messageOf(cpus: number): string {
+  const setting = ownPlace() === 'pod' ? 'resources.limits.cpu in the chart values' : "the service's CPUQuota"
+  return `Starling is throttled at its CPU limit of ${Math.round(cpus * 1000)}m, which slows pulls through it: raise or remove ${setting}`
+}

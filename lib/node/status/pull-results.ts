@@ -1,0 +1,174 @@
+// Judges containerd by the outcome of its pulls, because managed platforms hide its configuration from pods.
+
+import { LRUCache } from 'lru-cache'
+import { contentRequestOf } from '../../activity/content-request.ts'
+import { type CheckLine, warning } from '../../core/check-line.ts'
+import { isMirrored, type MirrorSet } from '../../core/cluster.ts'
+import type { StoreBlob, StoreChange, StoreImage } from '../../core/content-store.ts'
+import type { Digest } from '../../core/digest.ts'
+import type { RequestReport } from '../../core/lookup.ts'
+import type { Clock } from '../../core/ports.ts'
+import { parseStoredName } from '../../core/reference.ts'
+import { someOf } from '../../core/some-of.ts'
+import { imageKey, StoreView } from '../../core/store-view.ts'
+
+/** A request or download that is older than this does not belong to a pull that ends now. */
+const pullMs = 3_600_000
+const maxNames = 4096
+const maxPulls = 64
+/** One image can be an accident, such as a pull during Starling's restart or a manual removal of content. */
+const minPulls = 2
+
+/** A CRI pull of a new image from a mirrored registry. */
+interface Pull {
+  readonly registry: string
+  readonly repository: string
+  /** The key of the image's digest name. */
+  readonly key: string
+  /** The layers that it downloaded. Containerd skips those whose snapshots exist. */
+  readonly downloaded: readonly Digest[]
+  /** It sent no request to the mirror, and no pull from this registry has sent one since. */
+  isBypass: boolean
+}
+
+export interface PullResultsOptions {
+  readonly clock: Clock
+  readonly mirrors: () => MirrorSet
+  /** Changes when containerd restarts, which is when a new configuration takes effect. */
+  readonly connectedMs: () => number | undefined
+}
+
+/** Compares the images that appear in containerd with the requests that the mirror received. */
+export class PullResults {
+  readonly #options: PullResultsOptions
+  readonly #store = new StoreView()
+  /** The digests and repositories that local clients have requested. */
+  readonly #requested: LRUCache<string, true>
+  /** Blobs that were requested or stored, and that belong to no finished pull yet. */
+  readonly #downloads: LRUCache<string, true>
+  /** Blobs that were stored after the last bypass. Concurrent pulls thus count once, as do all that began before the node. */
+  readonly #fresh: LRUCache<string, true>
+  readonly #pulls = new LRUCache<Digest, Pull>({ max: maxPulls })
+  #connectedMs: number | undefined
+  #isListed = false
+
+  constructor(options: PullResultsOptions) {
+    this.#options = options
+    const limits = { max: maxNames, ttl: pullMs, perf: { now: () => options.clock.monotonicMs() } }
+    this.#requested = new LRUCache(limits)
+    this.#downloads = new LRUCache(limits)
+    this.#fresh = new LRUCache(limits)
+  }
+
+  requested(report: RequestReport): void {
+    const request = report.fromPeer ? undefined : contentRequestOf(report)
+    if (request === undefined) return
+    this.#requested.set(request.target, true)
+    // Only Starling's own commands send an ID.
+    if (report.id !== undefined) return
+    this.#requested.set(request.repository, true)
+    if (request.kind === 'blobs' && report.method === 'GET' && report.lazy !== true)
+      this.#downloads.set(request.target, true)
+    for (const pull of this.#pulls.values()) if (pull.registry === report.registry) pull.isBypass = false
+  }
+
+  stored(change: StoreChange): void {
+    this.#forgetAfterRestart()
+    // The first listing has the content of earlier pulls. A later one can report any part of a current pull.
+    const { images, blobs } = this.#isListed ? contentOf(change) : { images: [], blobs: [] }
+    this.#isListed ||= change.type === 'snapshot'
+    for (const { digest } of blobs) {
+      if (this.#store.blobs.has(digest)) continue
+      this.#fresh.set(digest, true)
+      this.#downloads.set(digest, true)
+    }
+    this.#store.apply(change)
+    for (const image of images) if (this.#downloads.has(image.target)) this.#judge(image)
+  }
+
+  /**
+   * Reports the inferred problems.
+   * @param known the findings about the configuration. One with the same cost names the cause, and replaces the inference.
+   */
+  lines(known: readonly CheckLine[]): CheckLine[] {
+    this.#forgetAfterRestart()
+    const mirrors = this.#options.mirrors()
+    const pulls = [...this.#pulls.rvalues()].flatMap((pull) => {
+      const image = pull && this.#store.images.get(pull.key)
+      // K3s labels an import only after it has created the names.
+      return pull && image && image.imported !== true && isMirrored(mirrors, pull.registry) ? pull : []
+    })
+    // The evidence must not outlast a cause that is corrected without a restart of containerd.
+    if (known.some(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))
+      for (const pull of pulls) pull.isBypass = false
+    const bypasses = [
+      ...Map.groupBy(
+        pulls.filter(({ isBypass }) => isBypass),
+        ({ registry }) => registry,
+      ).values(),
+    ]
+      .filter(({ length }) => length >= minPulls)
+      .flat()
+    const emptied = pulls.filter(
+      ({ downloaded }) =>
+        downloaded.length > 0 && !downloaded.some((digest) => this.#store.blobs.has(digest)),
+    )
+    const isExplained = known.some(({ cost }) => cost === 'not-shared')
+    return [
+      ...(bypasses.length === 0 ? [] : [bypassLine(bypasses)]),
+      ...(emptied.length < minPulls || isExplained ? [] : [missingLayersLine(emptied)]),
+    ]
+  }
+
+  #judge({ namespace, name, target, imported }: StoreImage): void {
+    // Only CRI adds a digest name to each pull. Other clients, such as ctr, use the mirror only if told to.
+    const { registry, repository, digest } = parseStoredName(name) ?? {}
+    if (registry === undefined || repository === undefined || digest !== target || imported === true) return
+    // Imported content has no source label, and that of an excluded repository is hidden.
+    const isPulled = (this.#store.blobs.get(target)?.sources.length ?? 0) > 0
+    if (!isPulled) return
+    this.#downloads.delete(target)
+    const layers = this.#layersOf(target)
+    const downloaded = layers.filter((layer) => this.#downloads.delete(layer))
+    const isBypass =
+      this.#fresh.has(target) &&
+      isMirrored(this.#options.mirrors(), registry) &&
+      ![repository, target, ...layers].some((key) => this.#requested.has(key))
+    if (isBypass) this.#fresh.clear()
+    this.#pulls.set(target, { registry, repository, key: imageKey(namespace, name), downloaded, isBypass })
+  }
+
+  /** The layers that a manifest names after its config, or those of the stored manifests of an index. */
+  #layersOf(target: Digest): Digest[] {
+    const childrenOf = (digest: Digest) => this.#store.blobs.get(digest)?.children ?? []
+    const manifests = childrenOf(target).filter((child) => childrenOf(child).length > 0)
+    return (manifests.length > 0 ? manifests : [target]).flatMap((manifest) => childrenOf(manifest).slice(1))
+  }
+
+  #forgetAfterRestart(): void {
+    const connectedMs = this.#options.connectedMs()
+    if (connectedMs === this.#connectedMs) return
+    this.#connectedMs = connectedMs
+    this.#isListed = false
+    for (const evidence of [this.#pulls, this.#downloads, this.#fresh]) evidence.clear()
+  }
+}
+
+function contentOf(change: StoreChange): { images: readonly StoreImage[]; blobs: readonly StoreBlob[] } {
+  if (change.type === 'snapshot') return change
+  if (change.type === 'image-put') return { images: [change.image], blobs: change.blobs }
+  return { images: [], blobs: change.type === 'blob-put' ? [change.blob] : [] }
+}
+
+const namesOf = (pulls: readonly Pull[]) =>
+  someOf([...new Set(pulls.map(({ registry, repository }) => `${registry}/${repository}`))], 3)
+
+function bypassLine(pulls: readonly Pull[]): CheckLine {
+  const detail = `${pulls.length} images were pulled without a request to it (${namesOf(pulls)}); list this mirror first in containerd's configuration for these registries, or remove them from mirrors`
+  return { what: 'recent pulls', ...warning('MIRROR_BYPASSED', detail, 'passed-by') }
+}
+
+function missingLayersLine(pulls: readonly Pull[]): CheckLine {
+  const detail = `the layers of ${pulls.length} images were deleted after their pull (${namesOf(pulls)}); containerd probably runs with discard_unpacked_layers = true, as on GKE`
+  return { what: 'recent pulls', ...warning('LAYERS_MISSING', detail, 'not-shared') }
+}

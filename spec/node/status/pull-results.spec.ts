@@ -1,0 +1,138 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { type CheckLine, warning, wrong } from '../../../lib/core/check-line.ts'
+import type { StoreBlob } from '../../../lib/core/content-store.ts'
+import type { RequestReport } from '../../../lib/core/lookup.ts'
+import { PullResults } from '../../../lib/node/status/pull-results.ts'
+import { systemClock } from '../../../lib/system/clock.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+
+/** The store changes and requests of one pull, as separate steps. */
+function setUp({ isListed = true } = {}) {
+  const world = { connectedMs: 1 }
+  const results = new PullResults({
+    clock: systemClock,
+    mirrors: () => ({ names: ['a.io', 'b.io'], wildcard: false }),
+    connectedMs: () => world.connectedMs,
+  })
+  if (isListed) results.stored({ type: 'snapshot', images: [], blobs: [] })
+  const image = (
+    repository: string,
+    { registry = 'a.io', sources = [registry] } = {} as { registry?: string; sources?: string[] },
+  ) => {
+    const blob = (part: string, children?: StoreBlob[]): StoreBlob => ({
+      digest: fakeDigest(`${repository} ${part}`),
+      sizeBytes: 1,
+      sources,
+      children: children?.map(({ digest }) => digest),
+    })
+    const [config, layer] = [blob('config'), blob('layer')]
+    const manifest = blob('manifest', [config, layer])
+    const index = blob('index', [blob('other platform'), manifest])
+    const named = {
+      namespace: 'k8s.io',
+      name: `${registry}/${repository}@${index.digest}`,
+      target: index.digest,
+    }
+    return {
+      blobs: [index, manifest, config, layer],
+      named,
+      request(changes: Partial<RequestReport> = {}) {
+        const path = `/v2/${repository}/blobs/${layer.digest}`
+        results.requested({ method: 'GET', path, registry, fromPeer: false, ...changes } as RequestReport)
+        return this
+      },
+      begin() {
+        results.stored({ type: 'blob-put', blob: index })
+        return this
+      },
+      end({ hasLayer = true, ...labels }: { hasLayer?: boolean; imported?: true } = {}) {
+        const blobs = [index, manifest, config, ...(hasLayer ? [layer] : [])]
+        results.stored({ type: 'image-put', image: { ...named, ...labels }, blobs })
+        return this
+      },
+      discard: () => results.stored({ type: 'blob-deleted', digest: layer.digest }),
+      remove: () => results.stored({ type: 'image-deleted', ...named }),
+    }
+  }
+  const codes = (...known: Omit<CheckLine, 'what'>[]) =>
+    results.lines(known.map((line) => ({ what: '', ...line }))).map(({ code }) => code)
+  return { world, results, image, codes }
+}
+
+type Scene = ReturnType<typeof setUp>
+
+describe('the results of pulls', () => {
+  it('show a bypass from the second pull until containerd requests that registry again', () => {
+    const { image, codes } = setUp()
+    image('one').end()
+    assert.deepEqual(codes(), [])
+    image('two').request({ fromPeer: true }).end()
+    image('elsewhere', { registry: 'b.io' }).request()
+    image('by-command').request({ id: 'x' })
+    assert.deepEqual(codes(), ['MIRROR_BYPASSED'])
+    image('three').request()
+    assert.deepEqual(codes(), [])
+  })
+
+  it('show missing layers until the images are removed or containerd restarts', () => {
+    const { world, image, codes } = setUp()
+    const [one, ...others] = ['one', 'two', 'three'].map((name) => image(name).request().end())
+    assert.deepEqual(codes(), [])
+    for (const pulled of others) pulled.discard()
+    assert.deepEqual(codes(), ['LAYERS_MISSING'])
+    others[0]?.remove()
+    assert.deepEqual(codes(), [])
+    one?.discard()
+    assert.deepEqual(codes(), ['LAYERS_MISSING'])
+    world.connectedMs += 1
+    assert.deepEqual(codes(), [])
+  })
+
+  it('give way to a known cause, and do not outlast its correction', () => {
+    const { image, codes } = setUp()
+    for (const name of ['one', 'two']) image(name).end().discard()
+    const known = [wrong('HOSTS_OUTDATED', '', 'passed-by'), warning('LAZY_SNAPSHOTTER', '', 'not-shared')]
+    assert.deepEqual(codes(...known), [])
+    assert.deepEqual(codes(), ['LAYERS_MISSING'])
+  })
+
+  const harmless: Readonly<Record<string, (scene: Scene, name: string) => unknown>> = {
+    'layers that containerd skipped': ({ image }, name) =>
+      image(name).request({ method: 'HEAD' }).end({ hasLayer: false }),
+    'lazily mounted layers': ({ image }, name) =>
+      image(name).request({ lazy: true }).end({ hasLayer: false }),
+    'imports that are labelled afterwards': ({ image }, name) =>
+      image(name).end().end({ imported: true }).discard(),
+    'imported or excluded content': ({ image }, name) => image(name, { sources: [] }).end().discard(),
+    'registries that are not mirrored': ({ image }, name) =>
+      image(name, { registry: 'c.io' }).end().discard(),
+  }
+  for (const [title, act] of Object.entries(harmless)) {
+    it(`show no problem for ${title}`, () => {
+      const scene = setUp()
+      for (const name of ['one', 'two', 'three']) act(scene, name)
+      assert.deepEqual(scene.codes(), [])
+    })
+  }
+
+  for (const isListed of [false, true]) {
+    it(
+      isListed ? 'include pulls that only a later listing shows' : 'exclude the images of the first listing',
+      () => {
+        const { results, image, codes } = setUp({ isListed })
+        const pulled = ['one', 'two'].map((name) => image(name))
+        const images = pulled.map(({ named }) => named)
+        results.stored({ type: 'snapshot', images, blobs: pulled.flatMap(({ blobs }) => blobs) })
+        for (const one of pulled) one.end().discard()
+        assert.deepEqual(codes(), isListed ? ['LAYERS_MISSING'] : [])
+      },
+    )
+  }
+
+  it('count concurrent pulls once, because all may have begun before hosts.toml was written', () => {
+    const { image, codes } = setUp()
+    for (const running of ['one', 'two', 'three'].map((name) => image(name).begin())) running.end()
+    assert.deepEqual(codes(), [])
+  })
+})
