@@ -7,6 +7,7 @@ import { createContainerdImageWriter } from '../../lib/stores/containerd/image-w
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../support/containerd.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, buildIndex, hostPlatform, type TestImage } from '../support/oci-image.ts'
@@ -124,10 +125,10 @@ describe('a reference list', { skip: containerdAvailable() ?? false }, () => {
     const first = await command()
     assert.equal(first.code, 1)
     assert.match(first.stdout, /^lists\.test\/team\/hand:1 +sha256:/m)
-    assert.match(first.stderr, /hand\.txt: lists\.test\/team\/never:1 is not available: no live node/)
+    assertMentions(first.stderr, 'hand.txt: lists.test/team/never:1 ')
     await writeFile(file, `${name}\nnot one\n`)
     const second = await command()
     assert.deepEqual([second.code, second.stdout], [1, ''])
-    assert.match(second.stderr, /hand\.txt:2: this line is not an image reference/)
+    assertMentions(second.stderr, 'hand.txt:2: ', 'registry/repository:tag')
   })
 })

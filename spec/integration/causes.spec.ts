@@ -138,11 +138,8 @@ describe('status and check', { concurrency: 3 }, () => {
       const asked = setInterval(() => void pull().catch(() => {}), 1000)
       try {
         await problemsWith(node, /^REGISTRY_UNREACHABLE down\.test .*127\.0\.0\.1:1 /)
-        const { verdict, last } = await node.ops<ExplainView>('explain/down.test/team/app:1')
-        assert.match(
-          verdict,
-          /^a pull here fails: the cluster lacks parts of the image, .* cannot be reached now/,
-        )
+        const { outcome, steps, last } = await node.ops<ExplainView>('explain/down.test/team/app:1')
+        assert.deepEqual([outcome, steps.at(-1)?.code], ['fails', 'unreachable'])
         assert.ok(last.every(({ target }) => target === '1') && last.length > 1)
       } finally {
         clearInterval(asked)

@@ -3,6 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import type { WhereView } from '../../lib/core/ops-view.ts'
 import { containerdVersion } from '../support/containerd.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildArtifact, buildImage, buildIndex, hostPlatform, without } from '../support/oci-image.ts'
 import { type Lab, madeUp, registry, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
@@ -129,7 +130,7 @@ describe('special images and tags between containerd nodes', { skip: skipLab }, 
     const [error] = JSON.parse(String(refused.body)).errors
     assert.equal(error.code, 'MANIFEST_UNKNOWN')
     assert.equal(error.detail.reason, 'tag-disputed')
-    assert.match(error.message, /the nodes disagree on .*moving:1 .* so upstream decides/)
+    assertMentions(error.message, 'moving:1', ...sides)
     assert.equal(
       (await third.fetch(path, { method: 'HEAD' })).headers['starling-reason'],
       error.message.slice(10),

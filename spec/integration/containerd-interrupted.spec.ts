@@ -138,7 +138,7 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
     assert.deepEqual(await wrongBlobs(third.containerd, image), [])
     const [begun, refused, ...more] = requestsOfLayer(2).slice(seen)
     assert.equal(begun?.incomplete, true)
-    assert.match(String(begun?.reason), /from node-1 .*ended early: no peer can serve the rest/)
+    assert.deepEqual([begun?.reasonCode, begun?.peers], ['holders-failed', ['node-1']])
     assert.equal(refused?.status, 404)
     assert.deepEqual(more, [])
     const [resumed, ...others] = lab.upstream.requests().filter(({ path }) => path.includes(layer.digest))

@@ -107,8 +107,8 @@ describe('images shared between three containerd nodes', { skip: skipLab }, () =
       await waitHolders(starling, name, [], 5000)
       for (const { digest } of image.pulled) await waitHolders(starling, digest, [], 5000)
     }
-    const { stdout } = await viewer.cli('where', name)
-    assert.match(stdout, /no live node announces/)
+    const { stdout } = await viewer.cli('where', name, '--output', 'json')
+    assert.partialDeepStrictEqual(JSON.parse(stdout), { code: 'nobody', digest: null })
     // Containerd falls back to the registry, which does not exist. The reported error depends on its version.
     await assert.rejects(pull(1, name), /not found|Forbidden/)
     assert.ok(lab.proxy.asked.some((target) => target.startsWith(madeUp)))

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
+import type { ExplainView } from '../../lib/core/activity-view.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -119,8 +120,13 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
         }
       }
       const { stdout } = await node.starling.cli('status')
-      const explained = await node.starling.cli('explain', `${registry}/team/down-kubelet-${index}:1`)
-      assert.match(explained.stdout, /cannot be reached now, so peers resolve .*: sha256:/)
+      const explained = await node.starling.ops<ExplainView>(
+        `explain/${registry}/team/down-kubelet-${index}:1`,
+      )
+      assert.deepEqual(
+        [explained.outcome, explained.steps.find(({ step }) => step === 'tag')?.code],
+        ['cluster', 'outage'],
+      )
       // The registry's state is cached for two seconds, so it may still be the proxy's earlier response.
       assert.match(stdout, /REGISTRY_UNREACHABLE.*\n +upstream\.test:5000 .* (403|503)$/m)
       assert.match(

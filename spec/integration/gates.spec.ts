@@ -153,7 +153,7 @@ describe('authentication in a running cluster', () => {
     }
     await assert.rejects(intruder.start(), /ended by itself \(exit code [1-9]/)
     const [line] = intruder.logs().filter(({ code }) => code === 'CERTIFICATE_MISMATCH')
-    assert.match(String(line?.reason), /was issued for the PeerId 12D3\w+, but .*identity\.key is 12D3/)
+    assert.match(String(line?.reason), /12D3\w+.*identity\.key.*12D3\w+/)
   })
 
   it('refuses a modified node that presents the certificate of another PeerId', async (t) => {

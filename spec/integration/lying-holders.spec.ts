@@ -157,9 +157,9 @@ describe('holders that serve a corrupt byte', () => {
     // Pause the holder, or it might verify and withdraw its copy before the query.
     liar.pause()
     await eventually(inQuarantine(0), { what: 'the holder is quarantined' })
-    const where = await requester().cli('where', digest)
+    const where = await requester().cli('where', digest, '--output', 'json')
     liar.resume()
-    assert.match(where.stdout, /only nodes in quarantine hold/)
+    assert.equal(JSON.parse(where.stdout).code, 'quarantined')
     for (const range of [`${first.bytes}-`, undefined]) assert.equal((await pull(digest, range)).status, 404)
   })
 })

@@ -182,10 +182,8 @@ describe('private images', { skip: skipLab }, () => {
   it('are reported by explain and status as authorized by the registry', async () => {
     const { starling } = lab.node(0)
     const said = async (...words: readonly string[]) => (await starling.cli(...words)).stdout
-    assert.match(
-      await said('explain', `${registry}/team/large:1`),
-      /authorizes each pull using the pod's credentials/,
-    )
+    const explained = JSON.parse(await said('explain', `${registry}/team/large:1`, '--output', 'json'))
+    assert.equal(explained.outcome, 'credentials-required', explained.verdict)
     assert.match(await said('status'), /^private: +upstream\.test:5000: the registry authorizes each pull$/m)
   })
 

@@ -7,6 +7,7 @@ import { LayoutWriter } from '../../lib/stores/oci-layout/writer.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
@@ -80,10 +81,7 @@ describe('starling pull', () => {
     const partial = await command(cluster.node(2), `${registry}/team/gap:1`)
     assert.equal(partial.code, 1)
     assert.match(partial.stdout, /^layer .* node-1$/m)
-    assert.match(
-      partial.stderr,
-      new RegExp(`^starling: the layer ${gap} is not available: .*; containerd would fall back to`),
-    )
+    assertMentions(partial.stderr, `layer ${gap}`, 'fall back')
     assert.equal(partial.stderr.trim().split('\n').length, 1)
   })
 
@@ -103,10 +101,7 @@ describe('starling pull', () => {
     await node.stop()
     const { code, stdout, stderr } = await command(node, `${registry}/team/app:1`)
     assert.deepEqual([code, stdout], [1, ''])
-    assert.match(
-      stderr,
-      /^starling: cannot reach the local mirror at https:.*: .*; check that the node is running/,
-    )
+    assertMentions(stderr, node.registryUrl)
     assert.equal(stderr.trim().split('\n').length, 1)
   })
 })

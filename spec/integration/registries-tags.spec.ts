@@ -6,6 +6,7 @@ import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
+import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { problemText } from '../support/problems.ts'
@@ -81,7 +82,7 @@ describe('tag resolution between nodes', () => {
     const { headers } = await node.fetch(pathOf('1'))
     assert.equal(headers['docker-content-digest'], many.root.digest)
     assert.ok(((await node.metric('starling_disputed_tags_answered_total')) ?? 0) > 0)
-    assert.ok(node.logs().some((line) => line.level === 'warn' && /the majority is served/.test(line.msg)))
+    assert.ok(node.logs().some((line) => line.level === 'warn' && line.digest === many.root.digest))
     assert.match((await linesOf(node))[0] ?? '', new RegExp(`: ${short(many)} is served$`))
     await change(node, { disputedTags: 'refuse' })
     await eventually(async () => (await node.fetch(pathOf('1'))).status === 404, waits)
@@ -98,7 +99,9 @@ describe('tag resolution between nodes', () => {
       waits,
     )
     assert.equal((await node.fetch(pathOf(few.root.digest))).status, 200)
-    assert.match(String((await node.fetch(pathOf('latest'))).body), /never resolved by peers/)
+    const latest = await node.fetch(pathOf('latest'))
+    assert.equal(latest.headers['starling-reason-code'], 'excluded')
+    assertMentions(String(latest.body), 'shareLatest')
     await eventually(async () => JSON.stringify(await node.ops<object>('images')).includes(':latest'), waits)
   })
 
