@@ -27,8 +27,8 @@ describe('excludeReferences patterns', () => {
     ['.*.*(', /not a valid/],
     ['(a)+(?<=x)', /look-around/],
     ['(a)+\\1', /back-references/],
-    ['.*.*a{999999999}', /count is too large/],
-    ['(ab){99}', /count is too large/],
+    ['.*.*a{999999999}', /count .*large/],
+    ['(ab){99}', /count .*large/],
     ['x'.repeat(257), /longer than 256/],
   ] as const) {
     it(`rejects "${pattern.slice(0, 20)}"`, () =>

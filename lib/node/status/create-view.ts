@@ -8,6 +8,7 @@ import type { SpreadService } from '../../spread/service.ts'
 import type { Activity } from '../activity.ts'
 import { activityViews } from './activity-views.ts'
 import { drainView, thoroughDrainView } from './drain-view.ts'
+import { withAuthorization } from './explain-private.ts'
 import { listViews } from './list-views.ts'
 import { readyView, statusView } from './node-status.ts'
 import { imageViews, peerViews, whereView } from './node-view.ts'
@@ -48,7 +49,7 @@ export function createNodeView(sources: NodeViewSources): NodeView {
       const from = shared()
       return from === undefined ? [] : imageViews(from)
     },
-    where,
+    where: (query) => withAuthorization(where(query), sources),
     ...listViews(shared, clock),
     drainCheck: (node) => drainView(node, shared()),
     thoroughDrainCheck: (node) => thoroughDrainView(node, shared()),

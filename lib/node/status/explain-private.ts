@@ -1,8 +1,31 @@
 import type { ExplainView } from '../../core/activity-view.ts'
-import type { Reference } from '../../core/reference.ts'
+import type { WhereView } from '../../core/ops-view.ts'
+import { type Reference, tryParseReference } from '../../core/reference.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]
+
+/** Qualifies the verdict of `where` for an image that the cluster holds, but serves only after authorization. Never waits. */
+export function withAuthorization(
+  found: WhereView,
+  { settings, mirror }: Pick<StatusSources, 'settings' | 'mirror'>,
+): WhereView {
+  const reference = tryParseReference(found.query)
+  const openness = mirror.network()?.openness
+  if (reference === undefined || openness === undefined || found.holders.length === 0) return found
+  const { registry, repository } = reference
+  const rule = settings.current().privateRule?.(registry)
+  const isPrivate =
+    rule === 'ask'
+      ? !openness.isKnownOpen(registry, repository, undefined) && !openness.absent().includes(registry)
+      : rule?.(repository) === true
+  if (!isPrivate) return found
+  const condition = rule === 'ask' ? ' unless the image is public' : ''
+  return {
+    ...found,
+    verdict: `${registry} requires credentials${condition}; once authorized, ${found.verdict}`,
+  }
+}
 
 /**
  * Explains how a pull of a private image is authorized. Returns undefined for a public image.

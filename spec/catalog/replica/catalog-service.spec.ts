@@ -7,6 +7,7 @@ import { encodeDelta } from '../../../lib/catalog/replica/delta.ts'
 import type { StoreChange } from '../../../lib/core/content-store.ts'
 import { StarlingError } from '../../../lib/core/errors.ts'
 import type { Logger } from '../../../lib/core/ports.ts'
+import { errorWith } from '../../support/errors.ts'
 import { eventually } from '../../support/eventually.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { makeNode, quiet } from './catalog-node.ts'
@@ -280,8 +281,11 @@ describe('the epoch file', () => {
     const dir = folder.path
     await mkdir(join(dir, 'catalog-epoch'))
     const file = createEpochFile(dir, quiet)
-    await assert.rejects(file.load(), /catalog-epoch cannot be read/)
-    await assert.rejects(file.save(1), /catalog-epoch cannot be written/)
+    await assert.rejects(file.load(), errorWith({ systemCode: 'EISDIR', values: ['catalog-epoch', 'read'] }))
+    await assert.rejects(
+      file.save(1),
+      errorWith({ systemCode: 'EISDIR', values: ['catalog-epoch', 'written'] }),
+    )
     await rm(dir, { recursive: true })
     await writeFile(dir, '')
     await assert.rejects(createEpochFile(dir, quiet).save(1), { code: 'CONFIG_INVALID' })

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { stringify } from 'yaml'
 import type { ExplainView } from '../../../lib/core/activity-view.ts'
+import type { ImageView, WhereView } from '../../../lib/core/ops-view.ts'
 import { putImage } from '../../support/cluster/put-image.ts'
 import { type Cluster, createCluster } from '../../support/cluster.ts'
 import { eventually } from '../../support/eventually.ts'
@@ -83,9 +84,14 @@ describe('explain', () => {
         await node.start()
       }),
     )
+    await cluster.waitWhole()
     await eventually(async () => {
-      const images = await first.ops<readonly { holdersCount: number }[]>('images')
-      return images.reduce((sum, { holdersCount }) => sum + holdersCount, 0) === 14
+      const images = await first.ops<readonly ImageView[]>('images')
+      const majorities = images.filter(
+        ({ repository, holdersCount }) => repository === 'moved' && holdersCount === 2,
+      )
+      // Eight undisputed names, and both sides of two disputed ones.
+      return images.length === 12 && majorities.length === 2
     })
   })
   after(async () => {
@@ -129,6 +135,13 @@ describe('explain', () => {
   it('advises pull secrets for a private image, whichever node holds it', async () => {
     const { verdict } = await explain('guarded.test/status-401:1')
     assert.match(verdict, /^guarded\.test requires credentials.*imagePullSecrets/)
+  })
+
+  it('is consistent with where, which mentions credentials only for a private image', async () => {
+    const mentionsCredentials = async (name: string) =>
+      (await cluster.node(0).ops<WhereView>(`where/${name}`)).verdict.includes('credentials')
+    assert.equal(await mentionsCredentials('guarded.test/status-401:1'), true)
+    assert.equal(await mentionsCredentials('alone.test/open:1'), false)
   })
 
   for (const [status, state, code, outcome] of [

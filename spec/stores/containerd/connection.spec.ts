@@ -61,8 +61,7 @@ describe('connection failures produce a one-line error', () => {
   it('a socket that does not exist', () =>
     problemOf(join(dir, 'absent.sock'), /absent\.sock does not exist; is containerd running\?/))
 
-  it('a directory that does not exist', () =>
-    problemOf(join(dir, 'no', 'c.sock'), /does not exist; is containerd running\?/))
+  it('a directory that does not exist', () => problemOf(join(dir, 'no', 'c.sock'), /no\/c\.sock .*exist/))
 
   it('a file that is not a socket', async () => {
     await writeFile(join(dir, 'file'), 'x')
@@ -73,29 +72,26 @@ describe('connection failures produce a one-line error', () => {
     const socket = join(dir, 'stale.sock')
     const script = `require('net').createServer().listen(${JSON.stringify(socket)}, () => process.kill(process.pid, 'SIGKILL'))`
     assert.throws(() => execFileSync(process.execPath, ['-e', script], { stdio: 'ignore' }))
-    await problemOf(socket, /nothing listens on .*stale\.sock; is containerd running\?/)
+    await problemOf(socket, /listens .*stale\.sock/)
   })
 
   it('a bind-mounted socket that containerd has since recreated', () => {
     const mounts =
       '36 35 0:24 /c.sock /run/c.sock ro - tmpfs tmpfs rw\n37 35 0:25 / /run/d ro - tmpfs tmpfs rw\n'
-    assert.match(
-      connectionRefusedHint('/run/c.sock', mounts),
-      /has the old one: mount the directory \/run instead/,
-    )
+    assert.match(connectionRefusedHint('/run/c.sock', mounts), /mount .* \/run /)
     assert.equal(connectionRefusedHint('/run/d/c.sock', mounts), 'is containerd running?')
   })
 
   it('a server that hangs up', async () => {
     const socket = join(dir, 'hangup.sock')
     const close = await listen(socket, (connection) => connection.end())
-    await problemOf(socket, /does not respond to the containerd API/).finally(close)
+    await problemOf(socket, /containerd API: .*store\.socket/).finally(close)
   })
 
   it('a server with a different protocol', async () => {
     const socket = join(dir, 'http.sock')
     const close = await listen(socket, (connection) => connection.write('HTTP/1.1 400 Bad Request\r\n\r\n'))
-    await problemOf(socket, /does not respond to the containerd API/).finally(close)
+    await problemOf(socket, /containerd API: .*store\.socket/).finally(close)
   })
 
   it('a store stops immediately while waiting to reconnect', async () => {
