@@ -31,6 +31,8 @@ export class PeerRecord {
   meter = new Meter()
   /** The rate that earlier pulls measured. */
   earlierRate: number | undefined
+  /** The best rate that this node has received from the peer since it last left it for the registry. */
+  peakRate = 0
   readonly penalty = new Penalty()
   /** This node's running requests. */
   running = 0

@@ -15,6 +15,8 @@ const retryGapMs = 1000
 export class RegistryRecord {
   /** The bandwidth that containerd's own downloads have shown, and the end of the last one. */
   bytesPerSecond: number | undefined
+  /** False while only short downloads have shown it, so that the registry may be much faster. */
+  isMeasured = false
   deliveredAtMs = never
   /** The best rate that leaders in this zone have reported. */
   reportedRate = 0
@@ -55,12 +57,11 @@ export class RepositoryRecord {
 
 interface Download {
   readonly registry: string
-  readonly startedMs: number
+  startedMs: number
   /** Whether containerd was sent to the registry, and whether that happened although peers have the blob. */
   source: 'peers' | 'registry' | 'diverted'
-  sentAtMs: number
-  /** Peers supplied a part of the blob, so its arrival says nothing about the registry's rate. */
-  isMixed: boolean
+  /** The part of the blob that peers have supplied. */
+  peerBytes: number
   /** Bytes of the downloads that started after this one and have finished. They shared its bandwidth. */
   concurrentBytes: number
 }
@@ -86,21 +87,21 @@ export class RegistryRecords {
   /** Containerd requests a blob. If it was diverted earlier, the registry has failed or the pull was cancelled. */
   requested(blob: BlobName, nowMs: number): void {
     const download = this.#downloads.peek(blob.digest)
-    const ageMs = nowMs - (download?.sentAtMs ?? nowMs)
+    const ageMs = nowMs - (download?.startedMs ?? nowMs)
     if (download?.source === 'diverted' && ageMs >= retryGapMs && ageMs < sourcePolicy.forgetMs)
       this.repository(blob).penalty.impose('unresponsive', nowMs)
   }
 
   routed({ registry, digest }: BlobName, source: Download['source'], nowMs: number): void {
-    const fresh = { registry, startedMs: nowMs, isMixed: false, concurrentBytes: 0 }
-    const download = { ...(this.#downloads.peek(digest) ?? fresh), source, sentAtMs: nowMs }
-    this.#downloads.set(digest, download.isMixed ? download : { ...download, startedMs: nowMs })
+    const peerBytes = this.#downloads.peek(digest)?.peerBytes ?? 0
+    this.#downloads.set(digest, { registry, source, startedMs: nowMs, peerBytes, concurrentBytes: 0 })
   }
 
   /** A peer has supplied a part of the blob. */
-  mixed(digest: Digest): void {
+  supplied(digest: Digest, bytes: number): void {
     const download = this.#downloads.peek(digest)
-    if (download !== undefined) Object.assign(download, { isMixed: true, source: 'peers' })
+    if (download !== undefined)
+      Object.assign(download, { peerBytes: download.peerBytes + bytes, source: 'peers' })
   }
 
   /** A peer has not responded. Unless another one supplies data, the blob will come from the registry. */
@@ -109,20 +110,22 @@ export class RegistryRecords {
     if (download?.source === 'peers') Object.assign(download, { source: 'registry', startedMs: nowMs })
   }
 
-  stored(digest: Digest, sizeBytes: number, nowMs: number): void {
+  stored(digest: Digest, blobBytes: number, nowMs: number): void {
     const download = this.#downloads.peek(digest)
     this.#downloads.delete(digest)
     if (download === undefined || download.source === 'peers') return
-    const { registry, startedMs, isMixed, concurrentBytes } = download
+    const { registry, startedMs, peerBytes, concurrentBytes } = download
+    const sizeBytes = blobBytes - peerBytes
     const record = this.registry(registry)
     const durationMs = Math.max(1, nowMs - startedMs)
     record.deliveredAtMs = nowMs
-    if (isMixed || durationMs > maxDownloadMs) return
+    if (sizeBytes <= 0 || durationMs > maxDownloadMs) return
     for (const other of this.#downloads.values())
       if (other.registry === registry && other.startedMs <= startedMs) other.concurrentBytes += sizeBytes
     const rate = ((sizeBytes + concurrentBytes) * 1000) / durationMs
     // A short download shows only a lower bound. A long one also shows that the registry has become slower.
     const isConclusive = durationMs >= sourcePolicy.farCostMs && sizeBytes >= sourcePolicy.recoveryBytes
+    record.isMeasured ||= isConclusive
     record.bytesPerSecond = isConclusive ? rate : Math.max(rate, record.bytesPerSecond ?? 0)
   }
 }

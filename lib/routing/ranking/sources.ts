@@ -151,6 +151,7 @@ export class Sources {
       record.penalty.impose('slower-than-registry', nowMs)
       // The next source is not blamed for this one. Old rates justify one takeover, and return if it helps.
       this.#total = new Meter()
+      record.peakRate = 0
       if (parent?.bottleneck !== 'source') registry.reportedRate = this.#peakRate = 0
       return stay
     }
@@ -177,11 +178,12 @@ export class Sources {
     const record = this.peers.of(peerId)
     this.received(bytes, waitedMs, nowMs)
     if (hasData) record.meter.add(bytes, waitedMs, nowMs)
+    record.peakRate = Math.max(record.peakRate, record.meter.measured ?? 0)
     if (load !== undefined) Object.assign(record, { load, loadAtMs: nowMs })
     if (bytes > 0) {
       record.receivedAtMs = nowMs
       this.peers.responded(record)
-      this.registries.mixed(digest)
+      this.registries.supplied(digest, bytes)
     }
     return record
   }
@@ -297,7 +299,12 @@ export class Sources {
     nowMs: number,
   ): Verdict | undefined {
     const { margin, trialAfterMs, minTrialShare, maxTrialShare, forgetMs } = sourcePolicy
-    const { bytesPerSecond = 0, reportedRate, trialAtMs } = this.registries.registry(progress.registry)
+    const {
+      bytesPerSecond = 0,
+      isMeasured,
+      reportedRate,
+      trialAtMs,
+    } = this.registries.registry(progress.registry)
     // A leader shares the registry with other downloads. If its replacement is slow too, the registry is the cause.
     if (parent?.bottleneck === 'registry')
       return !parent.isReplacement && Math.max(bytesPerSecond, reportedRate) >= margin * required
@@ -306,7 +313,9 @@ export class Sources {
     // A parent that cannot pass on what it is downloading has a source that is faster than its own link.
     const isOutrun =
       parent?.bottleneck === 'link' && this.#zoneOf(progress.peerId) === undefined && holders().length === 0
-    const known = Math.max(bytesPerSecond, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate))
+    // A peer that has lost most of its own rate is faulty, which justifies a bet on a registry of unknown rate.
+    const bet = isMeasured ? 0 : this.peers.of(progress.peerId).peakRate / margin
+    const known = Math.max(bytesPerSecond, bet, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate))
     // Unlike a probe, an old rate does not reflect that other transfers are using this node's link.
     if (known >= Math.max(required, margin * (this.#total.rate(evidence.minWindowMs) ?? infinite)))
       return 'registry'

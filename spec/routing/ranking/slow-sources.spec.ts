@@ -156,6 +156,20 @@ describe('a registry that needs credentials', () => {
       assert.equal((await pull('holder', { rate: slow })).result, expected)
     })
   }
+
+  it('replaces a holder that loses most of its rate, until the rest of that blob shows it to be slower', async () => {
+    const { sourceOf, store, wait, pull } = pullingNode({ access: 'denied' })
+    const degrading = {
+      rate: (elapsedMs: number) => (elapsedMs < 2000 ? 50 * slow : slow),
+      sizeBytes: 1000 * slow,
+    }
+    const first = await pull('holder', degrading)
+    assert.deepEqual([first.result, first.afterMs < 10_000], ['left', true])
+    assert.equal(await sourceOf('layer', degrading.sizeBytes), 'registry')
+    await wait(1_000_000)
+    store('layer', degrading.sizeBytes)
+    assert.equal((await pull('holder', { ...degrading, blob: 'next' })).result, 'stayed')
+  })
 })
 
 describe('a pull that was sent to the registry', () => {
