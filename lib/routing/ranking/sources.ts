@@ -323,7 +323,8 @@ export class Sources {
     const isLong =
       evidence.meter.rate(trialAfterMs) !== undefined || evidence.remainingBytes * 1000 > rate * trialAfterMs
     const share = (this.#running.peek(progress.digest)?.remainingBytes ?? 0) / evidence.remainingBytes
-    const isUnknown = bytesPerSecond < rate && nowMs - trialAtMs > forgetMs && parent === undefined
+    const isUnknown =
+      !isMeasured && bytesPerSecond < rate && nowMs - trialAtMs > forgetMs && parent === undefined
     // If another peer is about as slow, this node's own link is the bottleneck.
     const isOutlier = (this.#bestRate(this.#zoneOf(progress.peerId), progress.peerId) ?? infinite) >= required
     return isUnknown && isOutlier && isLong && share >= minTrialShare && share <= maxTrialShare
