@@ -20,7 +20,7 @@ import { ProblemLog } from './status/problem-log.ts'
 const sweepIntervalMs = 1000
 const lastHourSlots = 60
 const problemsIntervalMs = 5000
-/** The maximum fraction of time spent on computing the list of problems. */
+/** The maximum fraction of CPU time spent on computing the list of problems. */
 const maxProblemsShare = 0.005
 
 export interface ActivityOptions {
@@ -69,13 +69,14 @@ export function createActivity({ clock, log, problems, moved }: ActivityOptions)
 
   function sweep(): void {
     pulls.sweep()
-    const startedMs = clock.monotonicMs()
-    if (startedMs < nextLookMs) return
+    if (clock.monotonicMs() < nextLookMs) return
+    // Elapsed time would include throttling and stalls, and then postpone their report by minutes.
+    const before = process.threadCpuUsage()
     const current = problems()
     warnings.look(current.map(({ message }) => message))
     problemLog.update(current)
-    const endedMs = clock.monotonicMs()
-    nextLookMs = endedMs + Math.max(problemsIntervalMs, (endedMs - startedMs) / maxProblemsShare)
+    const { user, system } = process.threadCpuUsage(before)
+    nextLookMs = clock.monotonicMs() + Math.max(problemsIntervalMs, (user + system) / 1000 / maxProblemsShare)
   }
 
   return {

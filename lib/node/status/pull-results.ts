@@ -63,10 +63,9 @@ export class PullResults {
   requested(report: RequestReport): void {
     const request = report.fromPeer ? undefined : contentRequestOf(report)
     if (request === undefined) return
-    this.#requested.set(request.target, true)
+    this.#requested.set(request.target, true).set(request.repository, true)
     // Only Starling's own commands send an ID.
     if (report.id !== undefined) return
-    this.#requested.set(request.repository, true)
     if (request.kind === 'blobs' && report.method === 'GET' && report.lazy !== true)
       this.#downloads.set(request.target, true)
     for (const pull of this.#pulls.values()) if (pull.registry === report.registry) pull.isBypass = false
