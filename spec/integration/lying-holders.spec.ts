@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
-import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
+import type { PeerView, StatusView, WhereView } from '../../lib/core/ops-view.ts'
 import type { ProblemCode } from '../../lib/core/problems.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
@@ -157,9 +157,9 @@ describe('holders that serve a corrupt byte', () => {
     // Pause the holder, or it might verify and withdraw its copy before the query.
     liar.pause()
     await eventually(inQuarantine(0), { what: 'the holder is quarantined' })
-    const where = await requester().cli('where', digest, '--output', 'json')
+    const where = await requester().ops<WhereView>(`where/${digest}`)
     liar.resume()
-    assert.equal(JSON.parse(where.stdout).code, 'quarantined')
+    assert.equal(where.code, 'quarantined')
     for (const range of [`${first.bytes}-`, undefined]) assert.equal((await pull(digest, range)).status, 404)
   })
 })
