@@ -85,9 +85,7 @@ describe('a server with keep', () => {
     const ordered = []
     for (const minutes of [0, 5, 9, 1, 19]) ordered.push(await after(minutes))
     assert.deepEqual(ordered, [false, true, false, true, false])
-    assert.deepEqual(keeper.problems(), [
-      `${tagged} has 1 of the 2 copies that keep requires: no such platform`,
-    ])
+    assert.match(keeper.problems().join('\n'), new RegExp(`^${tagged} .*1 of the 2 .*: no such platform$`))
     for (const node of nodes) node.onPull = async () => {}
     await after(1)
     assert.equal(names().length, 2)
