@@ -25,7 +25,7 @@ export function reportedProgress(role: OwnRole, { nowMs, patienceMs }: Condition
 /**
  * The status for a child. A node that holds the blob is `done`, because the child may still be reading. A node with a
  * pending claim is `open`, because its verdict may be in transit. A leader whose download may be queued behind others that
- * are running is `absent`. Only a leader reports its time without progress.
+ * are running is `absent`. A follower that cannot read its own download is `gone`. Only a leader reports its time without progress.
  *
  * Invariant "follow cycles are short-lived": one steward never builds a cycle, but two that disagree can, for example
  * just after a third has died. Each status therefore lists the follower's ancestors, and a child that is among them is
@@ -50,7 +50,7 @@ export function statusFor(
   }
   if (role !== undefined) {
     const ancestors = ancestorsOf(role)
-    if (ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs: 0 }
+    if (role.slots === 0 || ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs: 0 }
     const { sourceRate } = role
     return {
       ...reportedProgress(role, conditions),

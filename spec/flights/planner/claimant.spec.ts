@@ -261,6 +261,14 @@ test('a vanished download is cancelled even after its last byte; only a digest m
   }
 })
 
+test('a follower whose containerd has stopped reports its download as gone to a child', () => {
+  const own = claimant()
+  own.step(want(1, { seen: undefined }), 0)
+  own.step(verdict(1, 'follow'), 1)
+  const ask = { type: 'message', from: second, message: { type: 'ask', ...key } } as const
+  assert.equal(statusIn(own.step(ask, 2)), 'gone')
+})
+
 test('reports an unknown download as gone', () => {
   const [effect] = claimant().step({ type: 'message', from: peer(8), message: { type: 'ask', ...key } }, 0)
   assert.equal(effect?.type === 'send' && effect.message.type === 'word' && effect.message.state, 'gone')
