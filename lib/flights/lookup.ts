@@ -4,8 +4,10 @@ import { maxNamedPeers } from './planner/messages.ts'
 import type { FlightsService } from './service.ts'
 
 const maxArrangedHolders = 3
+/** If all other nodes pull together, each holder has at most this many of them, as a parent in a tree does. */
+const maxPullersPerHolder = 2
 
-/** Whether this zone has enough healthy holders for nodes to download directly instead of forming a tree. */
+/** Whether this zone has enough healthy holders to be the roots of any rollout. */
 export function hasEnoughHolders(
   holders: readonly Candidate[],
   peers: { isHealthyAndNear(peerId: PeerId): boolean },
@@ -20,7 +22,7 @@ export function hasEnoughHolders(
 export async function withSharedDownload(
   query: LookupQuery,
   answer: LookupAnswer,
-  flights: Pick<FlightsService, 'holdersFor' | 'serves'>,
+  flights: Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'>,
   peers: { parentOf(peerId: PeerId): Candidate | undefined; isHealthyAndNear(peerId: PeerId): boolean },
 ): Promise<LookupAnswer> {
   const { target, fromPeer, claim } = query
@@ -37,7 +39,8 @@ export async function withSharedDownload(
   const { lost } = claim
   const known = answer.found ? answer.candidates.filter(({ peer }) => !lost.includes(peer.peerId)) : []
   const holders = known.map(({ peer }) => peer.peerId)
-  if (hasEnoughHolders(known, peers)) return answer.found ? { ...answer, candidates: known } : answer
+  const isCommon = answer.found && answer.holders * (1 + maxPullersPerHolder) >= flights.nodeCount(registry)
+  if (isCommon && hasEnoughHolders(known, peers)) return { ...answer, candidates: known }
   const hasNearHolder = holders.some((peerId) => peers.isHealthyAndNear(peerId))
   const chosen = await flights.holdersFor(key, { ...claim, holders, hasNearHolder })
   const shared = { found: true, registry, digest, local: false, holders: holders.length } as const

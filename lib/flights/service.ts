@@ -78,6 +78,8 @@ export interface FlightsService extends Service {
   /** Whether this node is downloading the blob, so that peers may read it here. */
   serves(key: FlightKey): boolean
   hasRoles(): boolean
+  /** The number of live nodes that mirror a registry. */
+  nodeCount(registry: string): number
   note(note: FlightNote): Promise<void>
   memberChanged(change: MemberChange): void
   views(): FlightView[]
@@ -268,6 +270,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     },
     watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, clock.monotonicMs()),
     commitEarly: (request) => claimant.commitEarly(request),
+    nodeCount: (registry) => stewards.count(registry),
     hasRoles: () => claimant.roles.size > 0,
     serves: (key) => isEnabled(key.registry) && claimant.serves(key),
     async note({ registry, digest, parent, what, bytes }) {

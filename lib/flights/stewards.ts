@@ -34,6 +34,10 @@ export class Stewards {
     return chooseStewards(this.#contendersOf(key.registry), keyText(key), choices)
   }
 
+  count(registry: string): number {
+    return this.#contendersOf(registry).length
+  }
+
   #contendersOf(registry: string): readonly Contender[] {
     const known = this.#contenders.get(registry)
     if (known !== undefined) return known

@@ -8,7 +8,10 @@ import type { QuarantineService } from './quarantine/service.ts'
 
 export interface RegistryControlOptions extends LookupOptions {
   readonly quarantine: Pick<QuarantineService, 'condemn'>
-  readonly flights: Pick<FlightsService, 'holdersFor' | 'note' | 'serves' | 'watch' | 'commitEarly'>
+  readonly flights: Pick<
+    FlightsService,
+    'holdersFor' | 'nodeCount' | 'note' | 'serves' | 'watch' | 'commitEarly'
+  >
   readonly isOffline: (registry: string) => boolean
   /** Called for each finished request. */
   readonly requested: (report: RequestReport) => void

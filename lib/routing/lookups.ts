@@ -43,7 +43,7 @@ export interface LookupOptions {
   readonly bypassedTags: ReadonlySet<Reference>
   readonly filter: OfferFilter
   readonly judge: SourceJudge
-  readonly flights: Pick<FlightsService, 'holdersFor' | 'serves'>
+  readonly flights: Pick<FlightsService, 'holdersFor' | 'nodeCount' | 'serves'>
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics

@@ -39,6 +39,7 @@ function flying(named?: PeerId, serves = false) {
   return {
     claims,
     serves: () => serves,
+    nodeCount: () => members.length,
     async holdersFor(_: unknown, { holders }: { holders: readonly PeerId[] }) {
       claims.push(holders)
       return named === undefined ? holders : [named]

@@ -79,6 +79,13 @@ describe('one copy', () => {
 })
 
 describe('a local holder', () => {
+  test('is the root of a tree if there are five of them for forty other nodes', async () => {
+    const layers = image('a', 1, 100 * mib)
+    const cluster = new Cluster(network(45, { nodeMbit: 100, registryMbit: 1 })).hold([0, 1, 2, 3, 4], layers)
+    // Without a tree, each holder would upload eight copies.
+    assertWithin(await cluster.start(layers).finish(), { seconds: secondsFor(3 * 100, 100) })
+  })
+
   for (const local of [1, 2]) {
     test(`is used alone if there are ${local} of them and twelve in another zone`, async () => {
       const zones = [...Array(12).fill(0), ...Array(local + 1).fill(1)]

@@ -17,6 +17,7 @@ export const noFlights: RegistryControlOptions['flights'] = {
   note: async () => {},
   watch: () => undefined,
   commitEarly: () => undefined,
+  nodeCount: () => 1,
 }
 
 /** An image without layers that suits every platform. */
