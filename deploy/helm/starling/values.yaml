@@ -50,7 +50,7 @@ ports:
   # Also serve the mirror over plain HTTP on 127.0.0.1, if containerd cannot be given a client certificate.
   plain: null
 
-# The data directory on each node. The pod mounts it at the same path, because hosts.toml refers to files in it.
+# The data directory on each node. The pod mounts it at the same path.
 dataDir: /var/lib/starling
 
 trust:
