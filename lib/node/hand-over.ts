@@ -1,21 +1,47 @@
+import { setTimeout as delay } from 'node:timers/promises'
 import { isMirrored, type MirrorSet, type RegistrySummary } from '../core/cluster.ts'
+import type { RegistryControl } from '../core/lookup.ts'
 
 /** The longest time for which the previous network keeps handling lookups. */
 const maxWaitMs = 10_000
+/** The longest time for which a restart delays a pull. It usually takes a second. */
+const maxDelayMs = 3000
+
+/** The part of the cluster that a peer network knows. */
+export interface KnownCluster {
+  readonly reachableMembers: number
+  readonly catalog: readonly Pick<RegistrySummary, 'registry' | 'origins'>[]
+}
 
 export interface HandOverOptions {
-  /** The previous network's catalog. */
-  readonly known: readonly RegistrySummary[]
-  /** The new network's current catalog. */
-  readonly summaries: () => readonly RegistrySummary[]
+  /** The previous network's view. */
+  readonly known: KnownCluster
+  /** The new network's current view. */
+  readonly current: () => KnownCluster
   readonly mirrors: () => MirrorSet
   /** Called once, when the new network should take over. */
   readonly done: () => void
 }
 
 /**
- * After a restart of the peer network, keeps lookups on the previous catalog until the new one has caught up or times
- * out.
+ * The control plane during a restart of the peer network. The stopped network still knows holders, but neither new images nor
+ * flights. A miss therefore waits for the next network, instead of sending containerd to the registry.
+ */
+export function interimControl(stopped: RegistryControl, next: Promise<RegistryControl>): RegistryControl {
+  const nextInTime = Promise.race([next, delay(maxDelayMs, undefined, { ref: false })])
+  return {
+    ...stopped,
+    async lookup(query) {
+      const answer = await stopped.lookup(query)
+      const isFinal = answer.found || query.fromPeer || !['no-holder', 'unknown-tag'].includes(answer.miss)
+      return isFinal ? answer : ((await nextInTime)?.lookup(query) ?? answer)
+    },
+  }
+}
+
+/**
+ * After a restart of the peer network, keeps lookups on the previous catalog until the new network has found the same
+ * number of members and inventories, or times out.
  */
 export class HandOver {
   readonly #options: HandOverOptions
@@ -27,22 +53,21 @@ export class HandOver {
     this.#timer = setTimeout(() => this.#end(), maxWaitMs).unref()
   }
 
-  /** Call this when the store has been listed, and at each change of the catalog after that. */
+  /** Call this when the store has been listed, and at each change of the catalog or the members after that. */
   look(): void {
     if (this.#isDone) return
-    const { known, summaries, mirrors } = this.#options
-    const now = new Map(summaries().map((summary) => [summary.registry, summary]))
-    const isBehind = known.some(({ registry, origins, digests }) => {
-      if (!isMirrored(mirrors(), registry)) return false
-      const summary = now.get(registry)
-      return summary === undefined || summary.origins < origins || summary.digests < digests
-    })
-    if (!isBehind) this.#end()
+    const { known, current, mirrors } = this.#options
+    const { reachableMembers, catalog } = current()
+    const now = new Map(catalog.map(({ registry, origins }) => [registry, origins]))
+    const isBehind = known.catalog.some(
+      ({ registry, origins }) => isMirrored(mirrors(), registry) && (now.get(registry) ?? 0) < origins,
+    )
+    if (!isBehind && reachableMembers >= known.reachableMembers) this.#end()
   }
 
-  /** The catalog that currently handles lookups. */
-  known(): readonly RegistrySummary[] {
-    return this.#isDone ? this.#options.summaries() : this.#options.known
+  /** The view of the network that currently handles lookups. */
+  known(): KnownCluster {
+    return this.#isDone ? this.#options.current() : this.#options.known
   }
 
   /** Abandons the handover because the new network is stopping. */

@@ -2,15 +2,16 @@ import { mirrorChange } from '../config/change-effects.ts'
 import type { WantedHosts } from '../config/hosts/hosts-toml-sync.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import { normaliseTransfer } from '../config/transfer-section.ts'
-import type { MirrorSet, RegistrySummary } from '../core/cluster.ts'
+import type { MirrorSet } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError } from '../core/errors.ts'
-import type { Endpoint } from '../core/peer.ts'
+import type { RegistryControl } from '../core/lookup.ts'
+import { type Endpoint, isReachable } from '../core/peer.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { mapsPathOf } from '../registry/integrity/service.ts'
 import { createRegistryService, type RegistryService } from '../registry/threads/registry-service.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
-import { HandOver } from './hand-over.ts'
+import { HandOver, interimControl, type KnownCluster } from './hand-over.ts'
 import { createPeerNetwork } from './peer-network.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 
@@ -28,6 +29,11 @@ export function isEmpty(mirrors: MirrorSet): boolean {
   return mirrors.names.length === 0 && !mirrors.wildcard
 }
 
+function knownBy({ membership, catalog }: PeerNetwork): KnownCluster {
+  const reachableMembers = membership.members().filter(({ state }) => isReachable(state)).length
+  return { reachableMembers, catalog: catalog.summaries() }
+}
+
 /**
  * Runs the registry API and the peer network while any registry is mirrored. A configuration change may replace the
  * network, but the API stays up so that pulls continue.
@@ -39,8 +45,10 @@ export class Mirror {
   #running: NodeConfig
   #registry: RegistryService | undefined
   #network: PeerNetwork | undefined
-  /** The previous network's catalog, which the new one must catch up with. */
-  #known: readonly RegistrySummary[] = []
+  /** The previous network's view, which the new one must catch up with. */
+  #known: KnownCluster = { reachableMembers: 0, catalog: [] }
+  /** Pending from the stop of a network until another one takes over. */
+  #nextControl: PromiseWithResolvers<RegistryControl> | undefined
   #handOver: HandOver | undefined
   #problem: Problem | undefined
   #isStopping = false
@@ -194,14 +202,19 @@ export class Mirror {
   #handOverTo(network: PeerNetwork): void {
     this.#handOver = new HandOver({
       known: this.#known,
-      summaries: () => network.catalog.summaries(),
+      current: () => knownBy(network),
       mirrors: () => this.#settings.mirrors,
-      done: () => this.#registry?.setControl(network.control),
+      done: () => {
+        this.#registry?.setControl(network.control)
+        this.#nextControl?.resolve(network.control)
+        this.#nextControl = undefined
+      },
     })
     const look = () => {
       if (this.#network === network && network.hasInventory()) this.#handOver?.look()
     }
     network.catalog.onChanged(look)
+    network.membership.onChange(look)
     look()
   }
 
@@ -212,7 +225,11 @@ export class Mirror {
     const { log } = this.#options.parts
     log.warn({}, 'this change of config.yaml restarts the peer network; the registry API stays available')
     this.#problem = problem('SHARING_PAUSED', 'sharing is restarting with a changed configuration')
-    this.#known = this.#handOver?.known() ?? network.catalog.summaries()
+    this.#known = this.#handOver?.known() ?? knownBy(network)
+    if (this.#nextControl === undefined) {
+      this.#nextControl = Promise.withResolvers()
+      this.#registry?.setControl(interimControl(network.control, this.#nextControl.promise))
+    }
     this.#handOver?.cancel()
     this.#handOver = undefined
     this.#network = undefined
@@ -232,6 +249,7 @@ export class Mirror {
     this.#handOver = undefined
     this.#network = undefined
     this.#registry = undefined
+    this.#nextControl = undefined
     await network?.leave()
     await network?.stop()
     await registry?.stop()
