@@ -8,7 +8,15 @@ import { createFlightsService, type FlightsOptions, type FlightsService } from '
 export interface FlightsParts
   extends Pick<
     FlightsOptions,
-    'datagrams' | 'rpc' | 'store' | 'maxConcurrentUploads' | 'sources' | 'clock' | 'log' | 'metrics'
+    | 'datagrams'
+    | 'rpc'
+    | 'store'
+    | 'isWithheld'
+    | 'maxConcurrentUploads'
+    | 'sources'
+    | 'clock'
+    | 'log'
+    | 'metrics'
   > {
   readonly peerId: PeerId
   readonly membership: MembershipService

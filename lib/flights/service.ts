@@ -39,6 +39,8 @@ export interface FlightsOptions {
   /** Are flights on for this registry? */
   readonly isEnabled: (registry: string) => boolean
   readonly hasLocal: (registry: string, digest: Digest) => boolean
+  /** Whether the local copy is known to be corrupt. */
+  readonly isWithheld: (digest: Digest) => boolean
   readonly sources: SourceModel
   readonly datagrams: DatagramTransport
   readonly rpc: PeerRpc
@@ -238,7 +240,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       // After a lost parent, a complete copy is safer than another peer that may depend on the same source.
       const prefersHolders = lost.length > 0 && hasNearHolder
       if (!running || !isEnabled(key.registry) || isKnownSmall || prefersHolders) return holders
-      const seen = await glance(key)
+      const seen = options.isWithheld(key.digest) ? undefined : await glance(key)
       // The service stopped during the lookup, so no verdict would arrive.
       if (!running) return holders
       let parent: Source
@@ -272,7 +274,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     commitEarly: (request) => claimant.commitEarly(request),
     nodeCount: (registry) => stewards.count(registry),
     hasRoles: () => claimant.roles.size > 0,
-    serves: (key) => isEnabled(key.registry) && claimant.serves(key),
+    serves: (key) => isEnabled(key.registry) && claimant.serves(key) && !options.isWithheld(key.digest),
     async note({ registry, digest, parent, what, bytes }) {
       const key = { registry, digest }
       metrics.count('starling_flight_bytes_total', {}, bytes)
@@ -286,6 +288,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     },
     memberChanged({ member }) {
       stewards.changed()
+      step({ type: 'members' })
       if (member.state === 'dead' || member.state === 'left')
         stepSteward({ type: 'member-gone', peerId: member.record.peerId })
     },

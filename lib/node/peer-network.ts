@@ -184,6 +184,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     datagrams: datagrams.flights,
     rpc: host,
     maxConcurrentUploads: () => transfer.upload.atOnce,
+    isWithheld: (digest) => integrity.isWithheld(digest),
     sources: judge,
   })
   const manifests = createManifestReader({

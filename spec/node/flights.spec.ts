@@ -108,10 +108,12 @@ describe('the result of a lookup with flights', () => {
 describe('flights of a node', () => {
   let service: FlightsService
   let enabled = true
+  let isWithheld = false
   const metrics = recordingMetrics()
 
   beforeEach(async () => {
     enabled = true
+    isWithheld = false
     service = createFlightsService({
       self: self.record.peerId,
       members: () => [self],
@@ -120,6 +122,7 @@ describe('flights of a node', () => {
       isNamed: () => true,
       isEnabled: () => enabled,
       hasLocal: () => false,
+      isWithheld: () => isWithheld,
       sources: judge,
       maxConcurrentUploads: () => 256,
       datagrams: { send: () => {}, onDatagram: () => {}, available: () => true },
@@ -155,6 +158,16 @@ describe('flights of a node', () => {
         ['steward', 'self', 'self', 0],
       ],
     )
+  })
+
+  it('never serve or lead a blob whose local copy is corrupt', async () => {
+    const unknown = { holders: [], hasNearHolder: false, lost: [] }
+    await service.holdersFor(key, unknown)
+    assert.equal(service.serves(key), true)
+    isWithheld = true
+    assert.equal(service.serves(key), false)
+    await service.holdersFor({ registry, digest: fakeDigest('other') }, unknown)
+    assert.deepEqual(new Set(service.views().map((view) => view.digest)), new Set([digest]))
   })
 
   it('when disabled for a registry, use holders or upstream and serve no partial downloads', async () => {

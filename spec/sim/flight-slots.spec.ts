@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import { progressIntervalMs } from '../../lib/core/lookup.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import { decodeFlightMessage, encodeFlightMessage } from '../../lib/flights/planner/messages.ts'
+import { defaultFlightSettings } from '../../lib/flights/planner/settings.ts'
 import { simulationSeed } from './random.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, mib, network } from './rollout/network.ts'
@@ -56,14 +58,27 @@ test(`waits never form a cycle, for any number of layers and download slots (see
   await fc.assert(property, { seed, numRuns })
 })
 
-test(`waits never form a cycle when a node is killed and its peers take over (seed ${seed})`, async () => {
+test(`a cycle of waits ends within the patience when a node is killed and its peers take over (seed ${seed})`, async () => {
   const property = fc.asyncProperty(rollouts, fc.nat(1500), async (options, atMs) => {
     const cluster = start(options)
     await cluster.run(atMs)
     cluster.inject(cluster.node(0), 'killed')
-    assert.equal((await finish(cluster)).deadlockedMs, 0)
+    const { deadlockedMs } = await finish(cluster)
+    assert.ok(deadlockedMs <= defaultFlightSettings.patienceMs + 2 * progressIntervalMs, `${deadlockedMs} ms`)
   })
   await fc.assert(property, { seed, numRuns })
+})
+
+test('the peers of a leader that is killed early share the layers that have used their requeues', async () => {
+  const copies = []
+  for (let run = 1; run <= 12; run++) {
+    const links = { nodeMbit: 200, registryMbit: 1000, nodeRoundTripMs: 25, registryRoundTripMs: 25 }
+    const cluster = new Cluster(network(10, { ...links, seed: run, spreadMs: 60 }))
+    await cluster.start(image('a', 20, 20 * mib, run)).run(100 + 40 * run)
+    cluster.inject(cluster.nodes.find(({ isLeading }) => isLeading) ?? cluster.node(0), 'killed', 700)
+    copies.push((await finish(cluster)).registryCopies)
+  }
+  assert.ok(copies.reduce((sum, one) => sum + one) / copies.length <= 1.1, copies.join(', '))
 })
 
 test("followers that two stewards make each other's parents separate within two seconds", async () => {

@@ -28,6 +28,8 @@ export type ClaimantEvent =
   | { readonly type: 'held'; readonly key: FlightKey }
   /** The parent's data did not match the digest. */
   | { readonly type: 'wrong'; readonly key: FlightKey }
+  /** The members have changed, and possibly the stewards with them. */
+  | { readonly type: 'members' }
   | { readonly type: 'wake' }
 
 export type ClaimantEffect =

@@ -33,6 +33,7 @@ import {
   roleEnd,
 } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
+import { SlotWaits } from './slot-waits.ts'
 import { OwnCorruptDownloads } from './wrong-bytes.ts'
 
 const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
@@ -48,6 +49,7 @@ export class Claimant {
   readonly #claims: PendingClaims
   readonly #wrongBytes: OwnCorruptDownloads
   readonly #queue: DownloadQueue
+  readonly #waits: SlotWaits
   #busyMs = Number.NEGATIVE_INFINITY
   #nextId = 1
 
@@ -56,6 +58,7 @@ export class Claimant {
     this.#view = view
     this.#claims = new PendingClaims(settings, view)
     this.#queue = new DownloadQueue(settings.maxFlights)
+    this.#waits = new SlotWaits(settings, this.#queue, this.#roles)
     this.#wrongBytes = new OwnCorruptDownloads(settings)
   }
 
@@ -92,6 +95,7 @@ export class Claimant {
     const { peerId, offset, bytes, waitedMs, isParent } = progress
     const role = this.#roles.get(keyText(progress))
     const isWaiting = waitedMs >= progressIntervalMs / 2
+    if (bytes > 0) this.#waits.progressMs = nowMs
     if (role?.role !== 'follow' || (isParent && role.parent !== peerId)) {
       if (bytes > 0) this.#busyMs = nowMs
       return isParent ? unknownParent : undefined
@@ -102,7 +106,7 @@ export class Claimant {
     if (!isParent) return undefined
     const conditions = this.#conditions(nowMs)
     if (isUnresponsive(role, conditions, this.#settings)) this.#view.sources.unresponsive(peerId)
-    const isLost = isParentLost(role, conditions, this.#settings) || this.#shouldYield(role, nowMs)
+    const isLost = isParentLost(role, conditions, this.#settings) || this.#waits.shouldYield(role, nowMs)
     return isLost ? 'lost' : parentView(role, hasBacklog, conditions)
   }
 
@@ -121,13 +125,6 @@ export class Claimant {
     }
   }
 
-  /** Whether a follower has waited so long for its first byte that other layers should get its download slot. */
-  #shouldYield(role: OwnRole, nowMs: number): boolean {
-    const { key, download } = role
-    if (download === undefined || hasStarted(role) || !this.#queue.canRequeue(key, download)) return false
-    return this.#queue.count(key, download) === 0 && nowMs - role.waitsSinceMs >= this.#settings.yieldAfterMs
-  }
-
   step(event: ClaimantEvent, nowMs: number): ClaimantEffect[] {
     const effects: ClaimantEffect[] = []
     if (event.type === 'want') this.#want(event, nowMs, effects)
@@ -135,7 +132,9 @@ export class Claimant {
     else if (event.type === 'seen') this.#seen(event.key, event.progress, nowMs, effects)
     else if (event.type === 'held') this.#end(event.key, 'complete', effects)
     else if (event.type === 'wrong') this.#wrong(event.key, nowMs, effects)
-    else this.#wake(nowMs, effects)
+    else if (event.type === 'wake') this.#wake(nowMs, effects)
+    // A new steward must know the leaders before it appoints others.
+    else for (const role of this.#roles.values()) if (role.role === 'lead') role.nextReportMs = nowMs
     return effects
   }
 
@@ -158,7 +157,8 @@ export class Claimant {
         verdict('follow', role.parent)
         return
       }
-      if (download !== undefined && this.#shouldYield(role, nowMs)) {
+      if (download !== undefined && this.#waits.shouldYield(role, nowMs)) {
+        this.#waits.yielded(role)
         verdict(this.#leave(key, download, nowMs, effects))
         return
       }
@@ -175,14 +175,10 @@ export class Claimant {
     }
     const lost = role?.parent === undefined ? want.lost : [role.parent, ...want.lost]
     const { offset = 0, sizeBytes } = want.seen ?? {}
-    const cannotWait =
-      download !== undefined &&
-      role === undefined &&
-      !this.#queue.mayWait(key, download) &&
-      this.#roles.values().some((own) => own.role === 'lead' && !hasStarted(own))
+    const mayWait = this.#waits.mayWait(key, role === undefined ? download : undefined)
     const message = {
       type: 'claim',
-      ...(cannotWait ? { cannotWait } : {}),
+      ...(mayWait === 'no' && ({ cannotWait: true } as const)),
       id: this.#nextId++,
       ...key,
       slots: want.seen === undefined || !this.#wrongBytes.mayLead(nowMs) ? 0 : want.slots,
@@ -196,6 +192,7 @@ export class Claimant {
       message,
       download,
       isSuccessor: lost.length > 0,
+      mayDeadlock: role?.mayDeadlock ?? mayWait === 'risky',
       requests: [want.request],
       ...asked,
     }
@@ -301,7 +298,7 @@ export class Claimant {
       return
     }
     const grew = progress.offset > role.progress.offset || progress.state !== role.progress.state
-    if (grew) role.grewMs = this.#busyMs = nowMs
+    if (grew) role.grewMs = this.#busyMs = this.#waits.progressMs = nowMs
     if (role.role === 'lead' && role.progress.state !== 'done')
       this.#view.sources.received(
         Math.max(0, progress.offset - reachedBytes(role)),

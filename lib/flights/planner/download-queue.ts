@@ -15,7 +15,9 @@
  *   break that order, and the request is then requeued again: one whose claim was still pending, and one that replaces
  *   a leader, since it inherits older followers.
  * - A requeued request has no role, so no peer waits for it.
- * - A request that cannot be requeued again falls back to the registry.
+ * - A request that cannot be requeued again is the one exception. It waits, because its last requeue has usually
+ *   restored the order. If no download of its node then advances within the patience, it falls back to the registry, and
+ *   so do further such requests until the node's own downloads have started.
  */
 import { type FlightKey, keyText } from './flight-key.ts'
 

@@ -14,6 +14,7 @@ export interface PendingClaim {
   readonly download: QueuedDownload | undefined
   /** The request has lost a parent. */
   readonly isSuccessor: boolean
+  readonly mayDeadlock: boolean
   readonly askedMs: number
   /** The number of attempts so far. */
   sent: number
@@ -31,6 +32,8 @@ export interface OwnRole {
   slots: number
   /** This role replaces a lost parent or leader. */
   readonly isSuccessor: boolean
+  /** The request waits although it should have been requeued: see download-queue.ts. */
+  readonly mayDeadlock: boolean
   readonly download: QueuedDownload | undefined
   /** Since when peers may have waited for this download. It can inherit followers from an earlier leader. */
   awaitedSinceMs: number
@@ -81,7 +84,12 @@ export interface AssignedRole {
 
 /** The role that a verdict assigns. @param known the previous role in that flight */
 export function beginRole(
-  { message: { registry, digest, offset, sizeBytes, slots }, download, isSuccessor }: PendingClaim,
+  {
+    message: { registry, digest, offset, sizeBytes, slots },
+    download,
+    isSuccessor,
+    mayDeadlock,
+  }: PendingClaim,
   { role, parent, steward, intervalMs }: AssignedRole,
   known: OwnRole | undefined,
   nowMs: number,
@@ -96,6 +104,7 @@ export function beginRole(
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
     isSuccessor,
+    mayDeadlock,
     download,
     awaitedSinceMs: Number.NEGATIVE_INFINITY,
     startOffset: offset,

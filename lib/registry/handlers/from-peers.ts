@@ -31,7 +31,9 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetr
     return true
   }
   const result = await transfer(request, services, wanted)
-  if (result.outcome === 'not-found' && found.flight === undefined && resume === undefined && !isRetry) {
+  const mayClaim =
+    found.flight === undefined && resume === undefined && !isRetry && !exchange.request.fromPeer
+  if (result.outcome === 'not-found' && mayClaim) {
     // Nodes that lose the same holders share one download, instead of each falling back on its own.
     const lost = [...new Set(result.attempts.map(({ peer }) => peer.peerId))]
     const next = await claimAgain(exchange, services, request.name, found, lost)

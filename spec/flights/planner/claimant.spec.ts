@@ -113,6 +113,15 @@ test('a leader reports to both stewards immediately, and a follower to the first
   }
 })
 
+test('a leader reports again immediately when the members change', () => {
+  const own = claimant()
+  own.step(want(1), 0)
+  own.step(verdict(1, 'lead'), 1)
+  own.step({ type: 'members' }, 10)
+  assert.equal(own.wakeAtMs, 10)
+  assert.deepEqual(sent(own.step({ type: 'wake' }, 10), 'progress'), [first, second])
+})
+
 test('a node reports an open download to its children while its own verdict is pending', () => {
   const own = claimant()
   own.step(want(1), 0)

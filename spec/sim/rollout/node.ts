@@ -104,6 +104,7 @@ export class SimNode implements Machine {
       registriesOf: () => [imageName.registry],
       isNamed: () => true,
       isEnabled: () => true,
+      isWithheld: () => false,
       maxConcurrentUploads: () => defaultRegistryLimits.transfer.upload.atOnce,
       store: {
         reader: () => reader as Partial<BlobReader> as BlobReader,

@@ -1,0 +1,48 @@
+import type { DownloadQueue, QueuedDownload } from './download-queue.ts'
+import type { FlightKey } from './flight-key.ts'
+import { hasStarted, type OwnRole } from './roles.ts'
+import type { FlightSettings } from './settings.ts'
+
+/** Decides how long a request may hold a download slot without data. download-queue.ts explains the rules. */
+export class SlotWaits {
+  readonly #settings: FlightSettings
+  readonly #queue: DownloadQueue
+  readonly #roles: ReadonlyMap<string, OwnRole>
+  /** When any download of this node last received data. */
+  progressMs = Number.NEGATIVE_INFINITY
+  /** A wait has timed out since this node's own downloads were queued. */
+  #isDeadlocked = false
+
+  constructor(settings: FlightSettings, queue: DownloadQueue, roles: ReadonlyMap<string, OwnRole>) {
+    this.#settings = settings
+    this.#queue = queue
+    this.#roles = roles
+  }
+
+  /** Whether a new request may wait for a leader that has not started. `risky`: only with a timeout. */
+  mayWait(key: FlightKey, download: QueuedDownload | undefined): 'yes' | 'risky' | 'no' {
+    const hasQueuedLead = this.#hasQueuedLead()
+    this.#isDeadlocked &&= hasQueuedLead
+    if (download === undefined || !hasQueuedLead || this.#queue.mayWait(key, download)) return 'yes'
+    return this.#isDeadlocked || this.#queue.canRequeue(key, download) ? 'no' : 'risky'
+  }
+
+  /** Whether a follower has waited too long for its first byte, so that other layers should get its slot. */
+  shouldYield(role: OwnRole, nowMs: number): boolean {
+    const { key, download, waitsSinceMs } = role
+    if (download === undefined || hasStarted(role)) return false
+    const { yieldAfterMs, patienceMs } = this.#settings
+    if (role.mayDeadlock && (role.parentStatus?.offset ?? 0) === 0)
+      return this.#hasQueuedLead() && nowMs - Math.max(waitsSinceMs, this.progressMs) >= patienceMs
+    const isFirstTry = this.#queue.canRequeue(key, download) && this.#queue.count(key, download) === 0
+    return isFirstTry && nowMs - waitsSinceMs >= yieldAfterMs
+  }
+
+  yielded(role: OwnRole): void {
+    this.#isDeadlocked ||= role.mayDeadlock
+  }
+
+  #hasQueuedLead(): boolean {
+    return this.#roles.values().some((own) => own.role === 'lead' && !hasStarted(own))
+  }
+}
