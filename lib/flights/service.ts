@@ -13,6 +13,7 @@ import { Claimant } from './planner/claimant.ts'
 import type { ClaimantEffect, ClaimantEvent, SourceModel } from './planner/claimant-events.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
+import { unknownParent } from './planner/role-health.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
 import { Steward, type StewardEffect, type StewardEvent } from './planner/steward.ts'
 import { Stewards } from './stewards.ts'
@@ -270,7 +271,11 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       if (parent === 'requeue') return 'requeue'
       return parent === undefined ? holders : [parent, ...holders.filter((holder) => holder !== parent)]
     },
-    watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, clock.monotonicMs()),
+    watch(progress, uploadRate) {
+      // A stopped service receives no status, which is not the parent's fault.
+      if (!running) return progress.isParent ? unknownParent : undefined
+      return claimant.watch(progress, uploadRate, clock.monotonicMs())
+    },
     commitEarly: (request) => claimant.commitEarly(request),
     nodeCount: (registry) => stewards.count(registry),
     hasRoles: () => claimant.roles.size > 0,

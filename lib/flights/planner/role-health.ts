@@ -108,10 +108,10 @@ export function isParentLost(role: OwnRole, conditions: Conditions, settings: Fl
   return status.state === 'open' && status.quietMs >= settings.ceilingMs
 }
 
-/** The view of a parent that the role no longer names. */
+/** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
   ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
-  ...{ isQueued: false, isReplacement: false, timeoutMs: 0 },
+  ...{ isQueued: false, isReplacement: false, timeoutMs: Number.POSITIVE_INFINITY },
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
 import { type Digest, digestHex } from '../../../lib/core/digest.ts'
+import type { LookupQuery } from '../../../lib/core/lookup.ts'
 import { LayoutWriter } from '../../../lib/stores/oci-layout/writer.ts'
 import { eventually } from '../../support/eventually.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
@@ -40,4 +41,29 @@ test('a blob deleted during its transfer arrives complete, and later requests ge
     },
   )
   assert.deepEqual(control.lost, [digest])
+})
+
+test("a holder whose copy is corrupt does not claim the blob for a peer's request", async () => {
+  const cluster = await makeTestCluster({ nodes: [{ name: 'holder' }] })
+  const holder = cluster.get('holder') as CredentialSet
+  const queries: LookupQuery[] = []
+  class RecordingControl extends SpecControl {
+    override lookup(query: LookupQuery) {
+      queries.push(query)
+      return super.lookup(query)
+    }
+  }
+  const control = new RecordingControl()
+  const body = randomBytes(1000)
+  const digest = control.local.put(body)
+  body.fill(0)
+  await using maps = await tempFolder('maps')
+  await using plane = await startPlane(holder, { host: '127.0.11.132', control, mapsPath: maps.path })
+  const { status } = await fetchFrom(plane.endpoint, holder, blobPath(digest), {
+    headers: { 'starling-hop': '1' },
+  })
+  assert.deepEqual(
+    [status, queries.map(({ fromPeer, claim }) => [fromPeer, claim])],
+    [404, [[true, undefined]]],
+  )
 })

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { unknownParent } from '../../../lib/flights/planner/role-health.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 import { idOf, megabyte, type NodeOptions, type Pull, pullingNode } from './pulling-node.ts'
 
 const slow = megabyte / 4
@@ -89,4 +91,19 @@ test('a follower leaves a parent whose data never arrives, although its other do
   const { result, afterMs } = await pull('parent', { rate: 0, status: complete, meanwhile })
   assert.deepEqual([result, causeOf('parent')], ['left', 'unresponsive'])
   assert.ok(afterMs <= soonMs / 2, `after ${afterMs} ms`)
+})
+
+test('a transfer whose role has ended, for example in a reload, does not penalize its parent', async () => {
+  const { judge, causeOf } = pullingNode()
+  const blob = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('layer') }
+  const progress = {
+    ...blob,
+    peerId: idOf('parent'),
+    offset: 0,
+    sizeBytes: undefined,
+    bytes: 0,
+    waitedMs: 500,
+  }
+  const { action } = await judge.progressed({ ...progress, isParent: true, canFallBack: true }, unknownParent)
+  assert.deepEqual([action, causeOf('parent')], ['stay', undefined])
 })
