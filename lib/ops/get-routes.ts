@@ -105,7 +105,7 @@ export const getRoutes: readonly GetRoute[] = [
   ),
   route(
     '/api/v1/images',
-    'Tagged images and the nodes that hold them',
+    'Images and the nodes that hold them',
     images,
     (view, { query }) =>
       listed(

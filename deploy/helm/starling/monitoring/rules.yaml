@@ -91,7 +91,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot fetch blobs from most of its peers"
           description: >-
-            The peers are alive, but their registry port is unreachable from this node. Allow TCP 6443 (`registry.listen`) between
+            The peers are alive, but their registry port is unreachable from this node. Allow that TCP port (`registry.listen`) between
             nodes in the firewall. Run `starling status` on the node to list the peers and their errors.
 
       - alert: StarlingPrivateMisconfigured
