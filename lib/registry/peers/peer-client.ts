@@ -179,9 +179,9 @@ export class PeerClient {
   }
 }
 
-/** Returns a connection to the pool, first draining a short remainder of its body. */
+/** Returns a connection to the pool, first draining a short remainder of its body. A pending read fails instead. */
 function release(connection: PeerConnection, place: PoolSlot): void {
-  if (connection.isIdle || connection.unreadBytes > maxDiscardedSizeBytes) {
+  if (connection.isIdle || connection.isAwaited || connection.unreadBytes > maxDiscardedSizeBytes) {
     place.free(connection)
     return
   }

@@ -38,6 +38,7 @@ export class PeerConnection {
   #isPaused = false
   #failure: Error | undefined
   #wake = (): void => {}
+  #isAwaited = false
 
   constructor(options: ConnectionOptions, slabs: BufferPool) {
     this.#slabs = slabs
@@ -96,6 +97,11 @@ export class PeerConnection {
     return bytes
   }
 
+  /** Whether a read is pending. There must be only one at a time, because an event wakes only the latest. */
+  get isAwaited(): boolean {
+    return this.#isAwaited
+  }
+
   /** The number of body bytes that the reader has not consumed. */
   get unreadBytes(): number {
     return this.#left + this.#ready.reduce((sum, { length }) => sum + length, 0)
@@ -113,7 +119,9 @@ export class PeerConnection {
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#wake = resolve
     const timer = setTimeout(() => this.#handOverPart(), lingerMs)
+    this.#isAwaited = true
     await promise
+    this.#isAwaited = false
     clearTimeout(timer)
   }
 

@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
 import type { HolderRequest, TransferProgress, TransferReport } from '../../../lib/core/lookup.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
+import { within } from '../../../lib/system/within.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { testJudge } from '../../support/source-judge.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
@@ -113,6 +114,25 @@ describe('the only holder, if its first three requests stall', { concurrency: tr
       const answer = await fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
       assert.deepEqual([answer.status, seen], [status, requests])
     })
+})
+
+it('a verdict ends a request immediately, also if only a few bytes are outstanding', async () => {
+  const blob = randomBytes(10_000)
+  await using holder = await startHostilePeer(node('holder'), '127.0.11.20', blob, ({ head, response }) => {
+    head()
+    response.write(blob.subarray(0, 5000))
+  })
+  class LeavingControl extends SpecControl {
+    override async progressed() {
+      return { action: 'leave', reason: 'the test says so' } as const
+    }
+  }
+  // A parent's timeout is this long.
+  const limits = { stallTimeoutMs: 180_000 }
+  await using puller = await startPlane(node('puller'), { control: new LeavingControl(), limits })
+  puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
+  const answer = fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
+  assert.equal((await within(10_000, answer)).status, 404)
 })
 
 describe('a holder that is slow for a good reason', { concurrency: true }, () => {
