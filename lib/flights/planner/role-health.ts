@@ -111,7 +111,7 @@ export function isParentLost(role: OwnRole, conditions: Conditions, settings: Fl
 /** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
   ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
-  ...{ isQueued: false, isReplacement: false, timeoutMs: Number.POSITIVE_INFINITY },
+  ...{ isQueued: false, isReplacement: false, sinceTakeoverMs: 0, timeoutMs: Number.POSITIVE_INFINITY },
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */
@@ -132,6 +132,7 @@ export function parentView(
     quietMs: Math.min(quietMs, nowMs - role.passedMs),
     isQueued: state === 'absent',
     isReplacement: isPatient,
+    sinceTakeoverMs: nowMs - role.takeoverMs,
     timeoutMs: patienceMs,
   }
 }

@@ -51,6 +51,8 @@ export interface OwnRole {
   parentStatus:
     | Pick<Status, 'state' | 'offset' | 'quietMs' | 'sourceRate' | 'registryRate' | 'isPatient'>
     | undefined
+  /** When the parent replaced a lost one, or became the leader after following another. */
+  takeoverMs: number
   /** The ancestors in the parent's last status. Data clears them, because no status is requested while it flows. */
   parentAncestors: readonly PeerId[]
   /** When the transfer from the parent was last seen running, and its offset. */
@@ -114,6 +116,7 @@ export function beginRole(
     unanswered: 0,
     askedMs: nowMs,
     parentStatus: undefined,
+    takeoverMs: isSuccessor ? nowMs : Number.NEGATIVE_INFINITY,
     parentAncestors: [],
     watchedMs: nowMs,
     passedBytes: offset,
@@ -179,6 +182,8 @@ export function ancestorsOf({ parent, parentAncestors, progress }: OwnRole): rea
 export function noteStatus(role: OwnRole, status: Status, nowMs: number): void {
   role.parentHeardMs = nowMs
   role.unanswered = 0
+  // Only a leader reports a time without progress.
+  if (role.parentStatus?.quietMs === 0 && status.quietMs > 0) role.takeoverMs = nowMs
   role.parentStatus = status
   role.parentAncestors = status.ancestors ?? []
   noteLag(role, false, nowMs)

@@ -213,6 +213,8 @@ export class Sources {
     const unseenBytes = Math.min(ingestStepBytes, largestBytes)
     const unseen = { ...common, unseenBytes, sharers: 1 }
     if (parent.bottleneck === 'source') return { ...unseen, minBytesPerSecond: parent.bytesPerSecond }
+    // A new leader is not blamed for the delay that its predecessor caused.
+    if (parent.isQueued && parent.sinceTakeoverMs < sourcePolicy.queuedMs) return undefined
     if (parent.isQueued) return { ...unseen, minBytesPerSecond: 0, minWindowMs: sourcePolicy.queuedMs }
     return { ...unseen, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
   }

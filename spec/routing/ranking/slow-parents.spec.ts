@@ -107,3 +107,15 @@ test('a transfer whose role has ended, for example in a reload, does not penaliz
   const { action } = await judge.progressed({ ...progress, isParent: true, canFallBack: true }, unknownParent)
   assert.deepEqual([action, causeOf('parent')], ['stay', undefined])
 })
+
+for (const takeoverMs of [0, 20_000]) {
+  test(`a starved follower leaves a busy leader within ten seconds of its takeover at ${takeoverMs} ms`, async () => {
+    const status = (elapsedMs: number) =>
+      elapsedMs < takeoverMs
+        ? ({ state: 'open', offset: 0, quietMs: 0 } as const)
+        : ({ state: 'absent', offset: 0, quietMs: 1 } as const)
+    const { result, afterMs } = await pullingNode({ holders: [] }).pull('parent', { rate: 0, status })
+    const waitedMs = afterMs - takeoverMs
+    assert.deepEqual([result, waitedMs >= 5000, waitedMs < soonMs], ['left', true, true], `${waitedMs} ms`)
+  })
+}
