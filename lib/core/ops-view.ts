@@ -268,6 +268,8 @@ export interface WhereView {
   }[]
   /** The nodes that hold the complete image for a platform that this node also has, or null if that is unknown. */
   readonly whole: readonly string[] | null
+  /** For an undisputed tag, the number of nodes that announce it. A node announces the content before the tag. */
+  readonly tagHolders?: number
   /** For a disputed tag, each digest and its number of holders. */
   readonly disputed: readonly { readonly digest: string; readonly holders: number }[]
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
 import { waitHolders } from '../integration/containerd-lab.ts'
 import { seededRng } from '../sim/random.ts'
 import { openCri } from '../support/cri/client.ts'
@@ -75,7 +75,12 @@ export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: numbe
   startPulls(round, holders)
   const holderPulls = await Promise.all(holders.map((holder) => resultOf(round, holder)))
   const names = holderPulls.filter(({ error }) => error === undefined).map(({ machine }) => machine)
-  for (const { starling } of pullers) await waitHolders(starling, reference, names)
+  for (const { starling } of pullers) {
+    await waitHolders(starling, reference, names)
+    const knowsTag = async () =>
+      ((await starling.ops<WhereView>(`where/${reference}`)).tagHolders ?? 0) === names.length
+    await eventually(knowsTag, { what: `${starling.name} knows the tag from every holder` })
+  }
 
   const bytesBefore = await testbed.uplink.receivedBytes()
   const { victim, missed, comparisons, injected, repaired } = await pullAndCompare(round)

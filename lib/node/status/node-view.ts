@@ -169,7 +169,8 @@ function whereReference(query: string, reference: Reference, sources: ViewSource
   const found =
     sources.machineTags?.known({ registry, repository, tag }) ??
     sources.catalog.findTag(registry, repository, tag)
-  if (found.state === 'agreed') return whereDigest(query, registry, found.digest, sources)
+  if (found.state === 'agreed')
+    return { ...whereDigest(query, registry, found.digest, sources), tagHolders: found.holders }
   const name = formatReference({ ...reference, tag })
   const latest = tag === 'latest' && found.state === 'unknown' && whereLatest(query, reference, sources)
   if (latest) return latest

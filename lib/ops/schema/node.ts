@@ -300,6 +300,7 @@ export const where = object<WhereView>(
       }),
     ),
     whole: nullable(list(text)),
+    tagHolders: optional(number),
     disputed: list(object<WhereView['disputed'][number]>({ digest: text, holders: number })),
   },
   'Where',
