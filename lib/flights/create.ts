@@ -1,9 +1,15 @@
 import { type CatalogService, isMirrored, type MembershipService } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { PeerId } from '../core/peer-id.ts'
+import type { OfferFilter } from '../core/reference.ts'
 import type { Settings } from '../core/settings.ts'
 import { defaultFlightSettings } from './planner/settings.ts'
-import { createFlightsService, type FlightsOptions, type FlightsService } from './service.ts'
+import {
+  createFlightsService,
+  type FlightMemory,
+  type FlightsOptions,
+  type FlightsService,
+} from './service.ts'
 
 export interface FlightsParts
   extends Pick<
@@ -23,11 +29,16 @@ export interface FlightsParts
   readonly catalog: CatalogService
   readonly settings: Settings
   readonly config: NodeConfig
+  readonly filter: OfferFilter
+  readonly memory: FlightMemory
 }
 
 /** Creates the flights service from a node's membership, catalog and settings. */
 export function createNodeFlights(parts: FlightsParts): FlightsService {
-  const { membership, catalog, settings, config } = parts
+  const { membership, catalog, settings, config, filter, memory } = parts
+  // The reload that has restarted the network may exclude a download in progress.
+  for (const [text, { key, repository }] of memory.roles)
+    if (filter.excludes(key.registry, repository)) memory.roles.delete(text)
   return createFlightsService({
     ...parts,
     self: parts.peerId,

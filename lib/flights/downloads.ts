@@ -7,7 +7,7 @@ import type { Progress } from './planner/messages.ts'
 export interface DownloadStore {
   reader(): BlobReader
   source(): BlobSource
-  status(): Pick<StoreStatus, 'problem'>
+  status(): Pick<StoreStatus, 'state' | 'problem'>
   pollStalled?(): boolean
 }
 
@@ -25,6 +25,12 @@ export class Downloads {
 
   constructor(store: DownloadStore) {
     this.#store = store
+  }
+
+  /** The store may not know its content directory yet, so a missing download proves nothing. */
+  get isStarting(): boolean {
+    const { state, problem } = this.#store.status()
+    return state === 'waiting' && problem === undefined
   }
 
   /**

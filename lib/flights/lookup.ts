@@ -42,7 +42,12 @@ export async function withSharedDownload(
   const isCommon = answer.found && answer.holders * (1 + maxPullersPerHolder) >= flights.nodeCount(registry)
   if (isCommon && hasEnoughHolders(known, peers)) return { ...answer, candidates: known }
   const hasNearHolder = holders.some((peerId) => peers.isHealthyAndNear(peerId))
-  const chosen = await flights.holdersFor(key, { ...claim, holders, hasNearHolder })
+  const chosen = await flights.holdersFor(key, {
+    ...claim,
+    repository: target.repository,
+    holders,
+    hasNearHolder,
+  })
   const shared = { found: true, registry, digest, local: false, holders: holders.length } as const
   if (chosen === 'requeue') return { ...shared, candidates: [], flight: 'requeue' }
   const [first] = chosen

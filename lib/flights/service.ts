@@ -13,9 +13,9 @@ import { Claimant } from './planner/claimant.ts'
 import type { ClaimantEffect, ClaimantEvent, SourceModel } from './planner/claimant-events.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
-import { unknownParent } from './planner/role-health.ts'
+import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
-import { Steward, type StewardEffect, type StewardEvent } from './planner/steward.ts'
+import { type Flight, Steward, type StewardEffect, type StewardEvent } from './planner/steward.ts'
 import { Stewards } from './stewards.ts'
 import { FlightTransport } from './transport.ts'
 import { flightViews } from './views.ts'
@@ -30,6 +30,12 @@ const maxGlanceMs = 4000
 
 /** A parent, a requeue, or undefined for the registry. */
 type Source = PeerId | 'requeue' | undefined
+
+/** The roles and trees that outlive a restart of the peer network, so that peers need not replace this node. */
+export class FlightMemory {
+  readonly roles = new Map<string, OwnRole>()
+  readonly flights = new Map<string, Flight>()
+}
 
 export interface FlightsOptions {
   readonly self: PeerId
@@ -48,6 +54,8 @@ export interface FlightsOptions {
   /** The limit on concurrent uploads. */
   readonly maxConcurrentUploads: () => number
   readonly store: DownloadStore
+  /** A stopped service must be the only other one that uses it. */
+  readonly memory?: FlightMemory
   readonly settings?: Partial<FlightSettings>
   readonly clock: Clock
   readonly log: Logger
@@ -55,6 +63,7 @@ export interface FlightsOptions {
 }
 
 export interface KnownHolders {
+  readonly repository: string
   /** Nodes that have the whole blob. */
   readonly holders: readonly PeerId[]
   /** One of them is healthy and in this node's zone. */
@@ -91,13 +100,18 @@ export interface FlightsService extends Service {
 export function createFlightsService(options: FlightsOptions): FlightsService {
   const { self, memberOf, isEnabled, sources, clock, log, metrics } = options
   const settings = { ...defaultFlightSettings, ...options.settings }
+  const { roles, flights } = options.memory ?? new FlightMemory()
   const stewards = new Stewards(options)
-  const steward = new Steward(settings, zoneOf)
-  const claimant = new Claimant(settings, {
-    stewardsOf: (key) => stewards.of(key),
-    isHeld: ({ registry, digest }) => options.hasLocal(registry, digest),
-    sources,
-  })
+  const steward = new Steward(settings, zoneOf, flights)
+  const claimant = new Claimant(
+    settings,
+    {
+      stewardsOf: (key) => stewards.of(key),
+      isHeld: ({ registry, digest }) => options.hasLocal(registry, digest),
+      sources,
+    },
+    roles,
+  )
   const downloads = new Downloads(options.store)
   /** Requests that wait for a verdict, by number. */
   const waiting = new Map<number, (source: Source) => void>()
@@ -137,6 +151,8 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     ticker ??= setTimeout(() => {
       ticker = undefined
       stepSteward({ type: 'tick' })
+      countRoles()
+      arm()
     }, tickMs).unref()
   }
 
@@ -155,6 +171,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   }
 
   function step(event: ClaimantEvent): void {
+    if (!running) return
     for (const effect of claimant.step(event, clock.monotonicMs())) perform(effect)
     arm()
   }
@@ -181,15 +198,14 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   }
 
   function countRoles(): void {
-    const roles = [...claimant.roles.values()]
     for (const role of ['lead', 'follow'] as const)
-      metrics.set('starling_flights', roles.filter((own) => own.role === role).length, { role })
+      metrics.set('starling_flights', [...roles.values()].filter((own) => own.role === role).length, { role })
   }
 
   async function look(key: FlightKey): Promise<void> {
     const progress = await downloads.look(key)
     if (!claimant.hasRole(key)) downloads.forget(key)
-    else step({ type: 'seen', key, progress })
+    else if (progress !== undefined || !downloads.isStarting) step({ type: 'seen', key, progress })
     if (progress?.state === 'done' && options.hasLocal(key.registry, key.digest)) step({ type: 'held', key })
   }
 
@@ -234,7 +250,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       waiting.clear()
       await downloads.close()
     },
-    async holdersFor(key, { lost, holders, hasNearHolder, sizeBytes, canRequeue }) {
+    async holdersFor(key, { repository, lost, holders, hasNearHolder, sizeBytes, canRequeue }) {
       const isSmall = (size: number) => hasNearHolder && size < arrangedFromBytes
       // A size from the manifest avoids a file system lookup.
       const isKnownSmall = sizeBytes !== undefined && isSmall(sizeBytes)
@@ -255,7 +271,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
         const download = attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs }
         // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
         const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
-        step({ type: 'want', request, ...key, seen, slots, lost, holders: roots, download })
+        step({ type: 'want', request, ...key, repository, seen, slots, lost, holders: roots, download })
         parent = await promise
         log.debug(
           {
@@ -272,8 +288,9 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       return parent === undefined ? holders : [parent, ...holders.filter((holder) => holder !== parent)]
     },
     watch(progress, uploadRate) {
-      // A stopped service receives no status, which is not the parent's fault.
-      if (!running) return progress.isParent ? unknownParent : undefined
+      // No status arrives while the peer network restarts, which is not the parent's fault.
+      const role = running ? undefined : roles.get(keyText(progress))
+      if (role !== undefined) role.unanswered = 0
       return claimant.watch(progress, uploadRate, clock.monotonicMs())
     },
     commitEarly: (request) => claimant.commitEarly(request),

@@ -8,6 +8,7 @@ import { describeError } from '../core/errors.ts'
 import type { RegistryControl } from '../core/lookup.ts'
 import { type Endpoint, isReachable } from '../core/peer.ts'
 import { type Problem, problem } from '../core/problems.ts'
+import { FlightMemory } from '../flights/service.ts'
 import { mapsPathOf } from '../registry/integrity/service.ts'
 import { createRegistryService, type RegistryService } from '../registry/threads/registry-service.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
@@ -20,7 +21,7 @@ const retryMs = 15_000
 export interface MirrorOptions {
   readonly settings: NodeSettings
   /** The dependencies of each new peer network. */
-  readonly parts: Omit<PeerNetworkOptions, 'config' | 'registry'>
+  readonly parts: Omit<PeerNetworkOptions, 'config' | 'registry' | 'flightMemory'>
   /** Called after each change, with the address at which containerd can now reach the mirror. */
   readonly updateHostsToml: (wanted: WantedHosts) => Promise<void>
 }
@@ -47,9 +48,12 @@ export class Mirror {
   #network: PeerNetwork | undefined
   /** The previous network's view, which the new one must catch up with. */
   #known: KnownCluster = { reachableMembers: 0, catalog: [] }
-  /** Pending from the stop of a network until another one takes over. */
-  #nextControl: PromiseWithResolvers<RegistryControl> | undefined
+  /** Present from the stop of a network until another one takes over. */
+  #interim:
+    | { readonly stopped: RegistryControl; readonly next: PromiseWithResolvers<RegistryControl> }
+    | undefined
   #handOver: HandOver | undefined
+  #flightMemory = new FlightMemory()
   #problem: Problem | undefined
   #isStopping = false
   #limit: number | undefined
@@ -163,6 +167,7 @@ export class Mirror {
     const network = await createPeerNetwork({
       ...parts,
       config,
+      flightMemory: this.#flightMemory,
       registry: {
         setSource: (source) => {
           this.#registry?.setSource(source)
@@ -206,8 +211,8 @@ export class Mirror {
       mirrors: () => this.#settings.mirrors,
       done: () => {
         this.#registry?.setControl(network.control)
-        this.#nextControl?.resolve(network.control)
-        this.#nextControl = undefined
+        this.#interim?.next.resolve(network.control)
+        this.#interim = undefined
       },
     })
     const look = () => {
@@ -226,10 +231,9 @@ export class Mirror {
     log.warn({}, 'this change of config.yaml restarts the peer network; the registry API stays available')
     this.#problem = problem('SHARING_PAUSED', 'sharing is restarting with a changed configuration')
     this.#known = this.#handOver?.known() ?? knownBy(network)
-    if (this.#nextControl === undefined) {
-      this.#nextControl = Promise.withResolvers()
-      this.#registry?.setControl(interimControl(network.control, this.#nextControl.promise))
-    }
+    // If this network has not taken over yet, its predecessor continues, with a new deadline.
+    this.#interim ??= { stopped: network.control, next: Promise.withResolvers() }
+    this.#registry?.setControl(interimControl(this.#interim.stopped, this.#interim.next.promise))
     this.#handOver?.cancel()
     this.#handOver = undefined
     this.#network = undefined
@@ -249,7 +253,8 @@ export class Mirror {
     this.#handOver = undefined
     this.#network = undefined
     this.#registry = undefined
-    this.#nextControl = undefined
+    this.#interim = undefined
+    this.#flightMemory = new FlightMemory()
     await network?.leave()
     await network?.stop()
     await registry?.stop()

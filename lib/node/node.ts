@@ -162,7 +162,7 @@ export async function startNode(
     const measure: PeerNetworkOptions['measureRegistry'] = async (probe) => {
       const now = settings.current()
       const hosts = await tagHosts(now.config, now.registries, probe.registry).catch(() => [])
-      return measureRegistry(hosts, probe, { clock, margin: sourcePolicy.margin })
+      return measureRegistry(hosts, probe, { clock, margin: sourcePolicy.probedMargin })
     }
     const hosts = createHostsTomlSync({
       ...common,

@@ -9,7 +9,7 @@ import type { Endpoint, Member, MemberChange } from '../core/peer.ts'
 import type { Clock, Logger, Metrics, Rng, Service } from '../core/ports.ts'
 import type { Reference } from '../core/reference.ts'
 import type { Settings } from '../core/settings.ts'
-import type { FlightsService } from '../flights/service.ts'
+import type { FlightMemory, FlightsService } from '../flights/service.ts'
 import type { RunningMembership } from '../membership/options.ts'
 import type { ClusterHost } from '../network/host.ts'
 import type { UdpTransport } from '../network/udp-transport.ts'
@@ -49,6 +49,7 @@ export interface PeerNetworkOptions {
   readonly probeAnonymously: OpenRepositoriesOptions['ask']
   readonly measureRegistry: SourceJudgeOptions['measure']
   readonly observer: NetworkObserver
+  readonly flightMemory: FlightMemory
   /** The registry API, which receives the content's location and requests to verify blobs. */
   readonly registry: Pick<RegistryService, 'setSource' | 'inspect'>
 }

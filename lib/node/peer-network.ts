@@ -180,7 +180,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     log: log.child({ part: 'sources' }),
   })
   const flights = createNodeFlights({
-    ...{ peerId: set.peerId, membership, catalog, settings, config, store, clock, log, metrics },
+    ...{ peerId: set.peerId, membership, catalog, settings, config, store, filter, clock, log, metrics },
+    memory: options.flightMemory,
     datagrams: datagrams.flights,
     rpc: host,
     maxConcurrentUploads: () => transfer.upload.atOnce,

@@ -188,6 +188,9 @@ export class SourceJudge implements SourceModel {
       if (isReplaceable || (progress.canFallBack && (await this.#canFallBack(progress, [peerId]))))
         return { action: 'leave', reason: `the peer is ${cause}` }
     }
+    const { root } = parent ?? {}
+    if (root !== undefined && this.#isNear(root) && this.isSkipped(root))
+      return { action: 'leave', reason: `the peer's own source is ${this.penaltyOf(root)?.cause}` }
     const quietMs = this.#nowMs - this.sources.peers.of(peerId).receivedAtMs
     return {
       action: decision?.action === 'ask-load' ? 'ask-load' : 'stay',

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readFile, writeFile } from 'node:fs/promises'
+import { appendFile, readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import type { PeerView } from '../../lib/core/ops-view.ts'
 import { openCri } from '../support/cri/client.ts'
@@ -81,6 +81,19 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
       sentByUpstream(lab) <= 1.3 * size,
       `${sentByUpstream(lab)} bytes of upstream for an image of ${size}`,
     )
+  })
+
+  it('is downloaded once although a reload restarts the peer network of the leader', async () => {
+    const { name, image, big } = await newImage(lab, 48 * mib)
+    const pulls = lab.nodes.map(({ containerd }) => outcome(containerd.pull(name)))
+    const { starling } = await leaderOf(big, lab.nodes)
+    await appendFile(starling.configFile, '\nexcludeReferences: [example.test/unused]\n')
+    starling.reload()
+    assert.deepEqual([...new Set(await Promise.all(pulls))], ['pulled'])
+    await rightEverywhere(lab.nodes, image)
+    assert.ok(sentByUpstream(lab) <= 1.1 * sizeOf(image), `${sentByUpstream(lab)} bytes came from upstream`)
+    await starling.waitReady()
+    await lab.cluster.waitWhole()
   })
 
   it('completes when the leader is killed', async () => {

@@ -43,7 +43,7 @@ function storeOf(body: Uint8Array) {
     close: async () => {},
   }
   const source = { kind: 'oci-layout', path: '/nowhere' } as const
-  const status = { problem: undefined as string | undefined }
+  const status = { state: 'connected' as const, problem: undefined as string | undefined }
   const downloads = new Downloads({ reader: () => reader, source: () => source, status: () => status })
   return { download, downloads, status }
 }

@@ -31,6 +31,7 @@ const query: LookupQuery = {
   fromPeer: false,
   claim: { lost: [] },
 }
+const unknown = { repository: 'library/one', lost: [], holders: [], hasNearHolder: false }
 const nobody: LookupAnswer = { found: false, registry, miss: 'no-holder', detail: 'nobody has it' }
 
 /** @param named the parent that the steward names */
@@ -138,7 +139,7 @@ describe('flights of a node', () => {
           close: async () => {},
         }),
         source: () => ({ kind: 'oci-layout', path: '/nowhere' }),
-        status: () => ({ problem: undefined }),
+        status: () => ({ state: 'connected', problem: undefined }),
       },
       clock: { monotonicMs: () => performance.now(), wallMs: () => Date.now() },
       log: recordingLog(),
@@ -149,7 +150,7 @@ describe('flights of a node', () => {
   afterEach(() => service.stop())
 
   it('make the first claimant the leader, and show the leader and the steward', async () => {
-    assert.deepEqual(await service.holdersFor(key, { lost: [], holders: [], hasNearHolder: false }), [])
+    assert.deepEqual(await service.holdersFor(key, unknown), [])
     assert.equal(service.serves(key), true)
     assert.deepEqual(
       service.views().map(({ role, leader, steward, savedBytes }) => [role, leader, steward, savedBytes]),
@@ -161,7 +162,6 @@ describe('flights of a node', () => {
   })
 
   it('never serve or lead a blob whose local copy is corrupt', async () => {
-    const unknown = { holders: [], hasNearHolder: false, lost: [] }
     await service.holdersFor(key, unknown)
     assert.equal(service.serves(key), true)
     isWithheld = true
@@ -171,13 +171,13 @@ describe('flights of a node', () => {
   })
 
   it('when disabled for a registry, use holders or upstream and serve no partial downloads', async () => {
-    await service.holdersFor(key, { lost: [], holders: [], hasNearHolder: false })
+    await service.holdersFor(key, unknown)
     enabled = false
     assert.equal(service.serves(key), false)
     const other = { registry, digest: fakeDigest('another') }
-    assert.deepEqual(await service.holdersFor(other, { lost: [], holders: [], hasNearHolder: false }), [])
+    assert.deepEqual(await service.holdersFor(other, unknown), [])
     const holders = [parent.record.peerId]
-    assert.deepEqual(await service.holdersFor(other, { lost: [], holders, hasNearHolder: true }), holders)
+    assert.deepEqual(await service.holdersFor(other, { ...unknown, holders, hasNearHolder: true }), holders)
     assert.equal(service.views().filter(({ digest: of }) => of === other.digest).length, 0)
   })
 })

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { simulationSeed } from './random.ts'
 import { Cluster, type Outcome } from './rollout/cluster.ts'
+import { type FaultRound, runFaultRound, slowMbit } from './rollout/fault-round.ts'
 import { image, mbit, mib, type Network, network } from './rollout/network.ts'
 import { describeCase, randomCase, runCase, violations } from './rollout/sweep.ts'
 
@@ -154,4 +155,35 @@ describe('a much slower holder', () => {
     await cluster.run(2000)
     assertWithin(await cluster.start(layers).finish(), { seconds: secondsFor(40, 20) + 5 })
   })
+})
+
+describe('after a fault of the only source', () => {
+  const sizeBytes = 12 * mib
+  const secondsAt = (rateMbit: number) => sizeBytes / (rateMbit * mbit)
+  async function rounds(round: Omit<FaultRound, 'seed' | 'sizeBytes'>): Promise<Outcome[]> {
+    const outcomes = []
+    for (let run = 0; run < runs; run++)
+      outcomes.push(await runFaultRound({ ...round, sizeBytes, seed: seed + run }))
+    return outcomes
+  }
+
+  for (const role of ['holder', 'leader'] as const) {
+    test(`every node leaves a ${role} that is five times slower than a shared uplink (seed ${seed})`, async () => {
+      const registryMbit = 5 * slowMbit
+      // The slow leader keeps its share of the uplink, and its data must be fetched again.
+      const seconds = (role === 'leader' ? 2 : 1) * secondsAt(registryMbit) + 10
+      for (const outcome of await rounds({ role, fault: 'slow', registryMbit }))
+        assertWithin(outcome, { seconds, registryCopies: 1.45 })
+    })
+  }
+
+  for (const fault of ['frozen', 'isolated'] as const) {
+    for (const registryMbit of [10, unlimited]) {
+      test(`the peers of a holder that is ${fault} share one copy at ${registryMbit} Mbit/s (seed ${seed})`, async () => {
+        const seconds = secondsAt(Math.min(200, registryMbit)) + 10
+        for (const outcome of await rounds({ role: 'holder', fault, registryMbit }))
+          assertWithin(outcome, { seconds, registryCopies: 1.45 })
+      })
+    }
+  }
 })

@@ -7,6 +7,7 @@ import type { RoleEnd } from './roles.ts'
 export interface Want extends FlightKey {
   /** An ID that the verdict repeats. */
   readonly request: number
+  readonly repository: string
   /** The download in the local store; undefined where there is none, so that this node can only follow. */
   readonly seen: Progress | undefined
   readonly slots: number

@@ -45,15 +45,18 @@ const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
 export class Claimant {
   readonly #settings: FlightSettings
   readonly #view: ClaimantView
-  readonly #roles = new Map<string, OwnRole>()
+  readonly #roles: Map<string, OwnRole>
   readonly #claims: PendingClaims
   readonly #wrongBytes: OwnCorruptDownloads
   readonly #queue: DownloadQueue
   readonly #waits: SlotWaits
   #busyMs = Number.NEGATIVE_INFINITY
+  #ledMs = 0
   #nextId = 1
 
-  constructor(settings: FlightSettings, view: ClaimantView) {
+  /** @param roles the roles of a previous claimant, which continue */
+  constructor(settings: FlightSettings, view: ClaimantView, roles = new Map<string, OwnRole>()) {
+    this.#roles = roles
     this.#settings = settings
     this.#view = view
     this.#claims = new PendingClaims(settings, view)
@@ -96,13 +99,17 @@ export class Claimant {
     const role = this.#roles.get(keyText(progress))
     const isWaiting = waitedMs >= progressIntervalMs / 2
     if (bytes > 0) this.#waits.progressMs = nowMs
+    // A transfer returns to its parent if the holder that it has moved to fails.
+    if (isParent && role?.parentStatus === holderStatus)
+      Object.assign(role, { parent: peerId, parentStatus: undefined })
     if (role?.role !== 'follow' || (isParent && role.parent !== peerId)) {
-      if (bytes > 0) this.#busyMs = nowMs
+      // A request to a holder has its own timeout, so the followers of a leader need not judge that wait.
+      if (bytes > 0 || (isWaiting && !isParent)) this.#busyMs = nowMs
       return isParent ? unknownParent : undefined
     }
     if (!isParent) Object.assign(role, { parent: peerId, parentStatus: holderStatus, parentHeardMs: nowMs })
     const hasBacklog = noteTransfer(role, { offset, isWaiting, uploadRate }, nowMs)
-    if (bytes > 0 || (isWaiting && !hasBacklog)) this.#busyMs = nowMs
+    if (bytes > 0 || (isWaiting && !(isParent && hasBacklog))) this.#busyMs = nowMs
     if (!isParent) return undefined
     const conditions = this.#conditions(nowMs)
     if (isUnresponsive(role, conditions, this.#settings)) this.#view.sources.unresponsive(peerId)
@@ -121,7 +128,8 @@ export class Claimant {
     return {
       nowMs,
       patienceMs: this.#view.sources.patienceMs(this.#settings.patienceMs),
-      busyMs: this.#busyMs,
+      busyMs: this.#claims.all().length > 0 ? nowMs : this.#busyMs,
+      ledMs: this.#ledMs,
     }
   }
 
@@ -148,6 +156,7 @@ export class Claimant {
     if (role === undefined) this.#busyMs = nowMs
     if (role?.role === 'lead') {
       this.#queue.leadQueued(role.awaitedSinceMs)
+      this.#ledMs = nowMs
       verdict('lead')
       return
     }
@@ -190,8 +199,8 @@ export class Claimant {
     const asked = { askedMs: nowMs, sent: 0, resendMs: nowMs }
     const claim: PendingClaim = {
       message,
+      repository: want.repository,
       download,
-      isSuccessor: lost.length > 0,
       mayDeadlock: role?.mayDeadlock ?? mayWait === 'risky',
       requests: [want.request],
       ...asked,
@@ -230,6 +239,7 @@ export class Claimant {
       const word = {
         ...statusFor(from, own, this.#conditions(nowMs)),
         ...registryRate(own.role, this.#roles.values(), nowMs),
+        ...(this.#waits.isUnblocked(own.role) && ({ isUnblocked: true } as const)),
       }
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {
@@ -237,6 +247,7 @@ export class Claimant {
       if (role?.role === 'lead' && message.state === 'wrong' && this.#stewardsOf(role).has(from))
         this.#wrong(role.key, nowMs, effects)
       if (role?.parent !== from) return
+      if (message.isUnblocked) this.#waits.progressMs = nowMs
       if (role.unanswered > 0) this.#view.sources.responded(from, nowMs - role.askedMs)
       // Another zone has its own link to the registry.
       const isForeign = message.registryRate !== undefined && !this.#view.sources.isHealthyAndNear(from)
@@ -262,9 +273,10 @@ export class Claimant {
       const begun = beginRole(claim, { role, ...given }, this.#roles.get(text), nowMs, this.#settings)
       this.#roles.set(text, begun)
       const wasRequeued = download !== undefined && this.#queue.count(key, download) > 0
-      const hadLeader = begun.isSuccessor || message.lost.length > 0 || wasRequeued
+      const hadLeader = begun.isSuccessor || wasRequeued
       if (!hadLeader) begun.awaitedSinceMs = claim.askedMs
       if (role === 'lead') this.#queue.leadQueued(begun.awaitedSinceMs)
+      if (role === 'lead') this.#ledMs = nowMs
       // Another steward of this blob must know of the leader before it appoints a second one.
       if (role === 'lead' || claim.sent > 1) this.#report(begun, begun.progress, effects)
       verdict = role

@@ -20,6 +20,10 @@ export interface Participant {
   heardMs: number
   /** Time of this steward's last verdict for it. */
   decidedMs: number
+  /** The ID of its last claim, which may arrive more than once. */
+  claimId: number | undefined
+  /** When it last became the child of each of its parents. */
+  readonly followedMs: Map<PeerId, number>
   /** Children that reported it lost since its last report. */
   doubts: number
   /** Parents that it has lost. */
@@ -58,6 +62,8 @@ export class FlightTree {
       silent: false,
       heardMs: nowMs,
       decidedMs: Number.NEGATIVE_INFINITY,
+      claimId: undefined,
+      followedMs: new Map(),
       doubts: 0,
       lost: new Set(),
     }

@@ -69,6 +69,10 @@ export type FlightMessage =
       readonly sourceRate?: number
       /** The rate at which the flight's leader downloads, if it is in the sender's zone. Released nodes ignore it. */
       readonly registryRate?: number
+      /** The time since the leader last sent its containerd to the registry. Released nodes ignore it. */
+      readonly activeMs?: number
+      /** The leader's containerd is downloading, so it is in no cycle of waits. Released nodes ignore it. */
+      readonly isUnblocked?: true
       /** The leader has taken over from another node. Released nodes ignore it. */
       readonly isPatient?: true
     } & FlightKey &
@@ -104,6 +108,8 @@ const field = {
   ancestor: 17,
   sourceRate: 18,
   registryRate: 19,
+  active: 20,
+  unblocked: 21,
 } as const
 
 const code = <T>(list: readonly T[], value: T): number => list.indexOf(value) + 1
@@ -135,8 +141,10 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
     writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
     writePeers(field.ancestor, message.ancestors, maxAncestors)
     writer.uint(field.sourceRate, message.sourceRate).uint(field.registryRate, message.registryRate)
+    writer.uint(field.active, message.activeMs)
   }
   if ('cannotWait' in message) writer.uint(field.cannotWait, 1)
+  if ('isUnblocked' in message) writer.uint(field.unblocked, 1)
   if ('isPatient' in message) writer.uint(field.patient, 1)
   const body = writer.finishVersioned(flightsVersion)
   if (body.length > maxDatagramBodySizeBytes)
@@ -167,7 +175,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.holder) add(holders, entry)
       else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
-      else if (entry.number <= field.registryRate) numbers.set(entry.number, entry.uint())
+      else if (entry.number <= field.unblocked) numbers.set(entry.number, entry.uint())
     },
     flightsVersion,
   )
@@ -196,11 +204,14 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   if (state === undefined) return undefined
   if (type === 'word') {
     const [sourceRate, registryRate] = [numbers.get(field.sourceRate), numbers.get(field.registryRate)]
+    const activeMs = numbers.get(field.active)
     return {
       ...{ type, ...key, state, offset, sizeBytes, quietMs: number('quiet') },
       ...(ancestors.length > 0 && { ancestors }),
       ...(sourceRate !== undefined && { sourceRate }),
       ...(registryRate !== undefined && { registryRate }),
+      ...(activeMs !== undefined && { activeMs }),
+      ...(number('unblocked') === 1 && { isUnblocked: true }),
       ...(number('patient') === 1 && { isPatient: true }),
     }
   }

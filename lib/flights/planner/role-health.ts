@@ -13,6 +13,8 @@ export interface Conditions {
   readonly patienceMs: number
   /** When containerd last made progress, or had a download slot waiting for a peer. */
   readonly busyMs: number
+  /** When this node last sent containerd to the registry as a leader. Containerd starts those downloads last. */
+  readonly ledMs: number
 }
 
 /** The progress that a role reports. A follower whose containerd leaves its parent's data unread is `stuck`. */
@@ -41,12 +43,13 @@ export function statusFor(
   conditions: Conditions,
 ): Omit<Extract<FlightMessage, { type: 'word' }>, 'type' | keyof FlightKey> {
   const { role, isHeld, claim } = own
-  const { nowMs, patienceMs, busyMs } = conditions
+  const { nowMs, patienceMs, busyMs, ledMs } = conditions
   if (role?.role === 'lead') {
     const mayBeQueued = role.progress.state === 'open' && !hasStarted(role)
     const quietMs = Math.max(1, nowMs - role.grewMs)
     const state = mayBeQueued && nowMs - busyMs < patienceMs / 2 ? 'absent' : role.progress.state
-    return { ...role.progress, state, quietMs, ...(role.isSuccessor && { isPatient: true }) }
+    const activeMs = Math.round(nowMs - ledMs)
+    return { ...role.progress, state, quietMs, activeMs, ...(role.isSuccessor && { isPatient: true }) }
   }
   if (role !== undefined) {
     const ancestors = ancestorsOf(role)
@@ -111,7 +114,7 @@ export function isParentLost(role: OwnRole, conditions: Conditions, settings: Fl
 /** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
   ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
-  ...{ isQueued: false, isReplacement: false, sinceTakeoverMs: 0, timeoutMs: Number.POSITIVE_INFINITY },
+  ...{ isQueued: false, isReplacement: false, activeMs: 0, timeoutMs: Number.POSITIVE_INFINITY },
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */
@@ -125,6 +128,7 @@ export function parentView(
     sourceRate !== undefined ? 'source' : quietMs > 0 && state !== 'done' ? 'registry' : 'elsewhere'
   return {
     bottleneck: hasBacklog ? 'link' : waitsFor,
+    root: role.parentStatus?.ancestors?.at(-1),
     sizeBytes: role.progress.sizeBytes,
     starvedMs: role.waitedMs === nowMs ? nowMs - (role.lagsSinceMs ?? nowMs) : 0,
     bytesPerSecond: sourceRate ?? 0,
@@ -132,7 +136,7 @@ export function parentView(
     quietMs: Math.min(quietMs, nowMs - role.passedMs),
     isQueued: state === 'absent',
     isReplacement: isPatient,
-    sinceTakeoverMs: nowMs - role.takeoverMs,
+    activeMs: role.parentStatus?.activeMs ?? nowMs - role.waitsSinceMs,
     timeoutMs: patienceMs,
   }
 }

@@ -11,9 +11,8 @@ export interface PendingClaim {
   readonly message: Extract<FlightMessage, { type: 'claim' }>
   /** The IDs of the requests that wait for this claim. */
   readonly requests: number[]
+  readonly repository: string
   readonly download: QueuedDownload | undefined
-  /** The request has lost a parent. */
-  readonly isSuccessor: boolean
   readonly mayDeadlock: boolean
   readonly askedMs: number
   /** The number of attempts so far. */
@@ -24,13 +23,15 @@ export interface PendingClaim {
 /** This node's role in one flight. */
 export interface OwnRole {
   readonly key: FlightKey
+  /** The repository from which containerd pulls the blob. */
+  readonly repository: string
   role: Role
   /** The steward that assigned the role, or undefined if none responded. */
   steward: PeerId | undefined
   parent: PeerId | undefined
   progress: Progress
   slots: number
-  /** This role replaces a lost parent or leader. */
+  /** This role may replace a lost or skipped peer. */
   readonly isSuccessor: boolean
   /** The request waits although it should have been requeued: see download-queue.ts. */
   readonly mayDeadlock: boolean
@@ -48,13 +49,7 @@ export interface OwnRole {
   /** The number of status requests without a response. `askedMs` is the time of the first. */
   unanswered: number
   askedMs: number
-  parentStatus:
-    | Pick<Status, 'state' | 'offset' | 'quietMs' | 'sourceRate' | 'registryRate' | 'isPatient'>
-    | undefined
-  /** When the parent replaced a lost one, or became the leader after following another. */
-  takeoverMs: number
-  /** The ancestors in the parent's last status. Data clears them, because no status is requested while it flows. */
-  parentAncestors: readonly PeerId[]
+  parentStatus: Omit<Status, 'type' | 'sizeBytes' | keyof FlightKey> | undefined
   /** When the transfer from the parent was last seen running, and its offset. */
   watchedMs: number
   passedBytes: number
@@ -87,9 +82,9 @@ export interface AssignedRole {
 /** The role that a verdict assigns. @param known the previous role in that flight */
 export function beginRole(
   {
-    message: { registry, digest, offset, sizeBytes, slots },
+    message: { registry, digest, offset, sizeBytes, slots, lost },
+    repository,
     download,
-    isSuccessor,
     mayDeadlock,
   }: PendingClaim,
   { role, parent, steward, intervalMs }: AssignedRole,
@@ -100,12 +95,13 @@ export function beginRole(
   const interval = Math.max(reportIntervalMs, Math.min(intervalMs, 60_000))
   return {
     key: { registry, digest },
+    repository,
     role,
     steward,
     parent: role === 'follow' ? parent : undefined,
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
-    isSuccessor,
+    isSuccessor: lost.length > 0,
     mayDeadlock,
     download,
     awaitedSinceMs: Number.NEGATIVE_INFINITY,
@@ -116,8 +112,6 @@ export function beginRole(
     unanswered: 0,
     askedMs: nowMs,
     parentStatus: undefined,
-    takeoverMs: isSuccessor ? nowMs : Number.NEGATIVE_INFINITY,
-    parentAncestors: [],
     watchedMs: nowMs,
     passedBytes: offset,
     passedMs: Number.NEGATIVE_INFINITY,
@@ -173,19 +167,16 @@ export function hasStarted(role: OwnRole): boolean {
 }
 
 /** The peers that an unfinished download waits for, nearest first. */
-export function ancestorsOf({ parent, parentAncestors, progress }: OwnRole): readonly PeerId[] {
+export function ancestorsOf({ parent, parentStatus, progress }: OwnRole): readonly PeerId[] {
   if (parent === undefined || progress.state === 'done') return []
-  return [parent, ...parentAncestors].slice(0, maxAncestors)
+  return [parent, ...(parentStatus?.ancestors ?? [])].slice(0, maxAncestors)
 }
 
 /** The parent sent its status. */
 export function noteStatus(role: OwnRole, status: Status, nowMs: number): void {
   role.parentHeardMs = nowMs
   role.unanswered = 0
-  // Only a leader reports a time without progress.
-  if (role.parentStatus?.quietMs === 0 && status.quietMs > 0) role.takeoverMs = nowMs
   role.parentStatus = status
-  role.parentAncestors = status.ancestors ?? []
   noteLag(role, false, nowMs)
 }
 
@@ -210,7 +201,6 @@ function notePassed(role: OwnRole, passedBytes: number, nowMs: number): void {
   if (took) {
     role.passedBytes = passedBytes
     role.passedMs = role.parentHeardMs = nowMs
-    role.parentAncestors = []
     role.unanswered = 0
   }
   noteLag(role, took, nowMs)

@@ -38,6 +38,13 @@ export class SlotWaits {
     return isFirstTry && nowMs - waitsSinceMs >= yieldAfterMs
   }
 
+  /** Whether the leader of a role's flight is certainly downloading: it has started a download, or no request holds a slot. */
+  isUnblocked(role: OwnRole | undefined): boolean {
+    if (role?.role !== 'lead') return role?.parentStatus?.isUnblocked === true
+    const running = [...this.#roles.values()].filter(({ progress }) => progress.state === 'open')
+    return running.some(hasStarted) || running.every((own) => own.role === 'lead')
+  }
+
   yielded(role: OwnRole): void {
     this.#isDeadlocked ||= role.mayDeadlock
   }

@@ -39,7 +39,7 @@ const maxDoubts = 3
 /** For this long after a verdict, the parent in a progress report is ignored: the report may have been sent before. */
 const settledMs = 1000
 
-interface Flight {
+export interface Flight {
   readonly key: FlightKey
   readonly tree: FlightTree
 }
@@ -56,12 +56,20 @@ type Of<T extends FlightMessage['type']> = Extract<FlightMessage, { type: T }>
  */
 export class Steward {
   readonly #settings: FlightSettings
-  readonly #flights = new Map<string, Flight>()
+  readonly #flights: Map<string, Flight>
   readonly #spoiled: CorruptFlights
   readonly #zoneOf: (holder: PeerId) => string
 
-  /** @param zoneOf the zone of a holder, which sends no messages of its own */
-  constructor(settings: FlightSettings, zoneOf: (holder: PeerId) => string = () => '') {
+  /**
+   * @param zoneOf the zone of a holder, which sends no messages of its own
+   * @param flights the flights of a previous steward, which continue
+   */
+  constructor(
+    settings: FlightSettings,
+    zoneOf: (holder: PeerId) => string = () => '',
+    flights = new Map<string, Flight>(),
+  ) {
+    this.#flights = flights
     this.#zoneOf = zoneOf
     this.#settings = settings
     this.#spoiled = new CorruptFlights(settings)
@@ -124,7 +132,8 @@ export class Steward {
     const heard = { heardMs: nowMs, decidedMs: nowMs, silent: false }
     Object.assign(me, { zone, slots: mayLead ? claim.slots : 0, ...heard })
     me.progress = { state: me.progress.state, offset, sizeBytes: sizeBytes ?? me.progress.sizeBytes }
-    for (const peer of claim.lost) this.#lost(tree, me, peer, nowMs)
+    if (me.claimId !== claim.id) for (const peer of claim.lost) this.#lost(tree, me, peer, nowMs)
+    me.claimId = claim.id
     if (me.root && claim.lost.length === 0) return verdict('lead')
     if (me.parent !== undefined) return verdict('follow', me.parent.peerId)
     const parent =
@@ -134,7 +143,10 @@ export class Steward {
       this.#remove(text, me)
       return verdict('defer')
     }
-    if (parent !== undefined && tree.attach(me, parent)) return verdict('follow', parent.peerId)
+    if (parent !== undefined && tree.attach(me, parent)) {
+      me.followedMs.set(parent.peerId, nowMs)
+      return verdict('follow', parent.peerId)
+    }
     if (mayLead) {
       tree.makeRoot(me)
       return verdict('lead')
@@ -167,13 +179,21 @@ export class Steward {
     }
   }
 
-  /** Removes a lost parent if it is silent; otherwise only this child avoids it. */
+  /**
+   * Removes a lost parent if it is silent; otherwise only this child avoids it. A parent that has received a new source
+   * since is excused, because the failure was probably that of its old source.
+   */
   #lost(tree: FlightTree, child: Participant, peer: PeerId, nowMs: number): void {
-    // A claim may arrive more than once.
-    const isNews = !child.lost.has(peer)
-    child.lost.add(peer)
     const lost = tree.get(peer)
     if (child.parent?.peerId === peer) tree.detach(child)
+    // A stand-in has not assigned the parent, so it excuses only one that has just reported a loss itself.
+    const unknownMs = nowMs - (lost?.lost.size ? this.#settings.patienceMs : 0)
+    if (lost !== undefined && lost.decidedMs > (child.followedMs.get(peer) ?? unknownMs)) {
+      child.lost.delete(peer)
+      return
+    }
+    const isNews = !child.lost.has(peer)
+    child.lost.add(peer)
     if (lost === undefined) return
     if (isNews) lost.doubts++
     if (nowMs - lost.heardMs > this.#settings.patienceMs) tree.remove(lost)

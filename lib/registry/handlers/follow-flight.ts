@@ -24,6 +24,7 @@ export function followFlight(
   found: Found,
 ): Required<Pick<TransferJob, 'parents' | 'replace' | 'name'>> {
   const inFlight = new Set(found.candidates.map(({ peer }) => peer.peerId))
+  let replacements = 0
   return {
     name: { registry: found.registry, repository },
     parents: {
@@ -33,7 +34,7 @@ export function followFlight(
       wrong: (peerId) => note(services, found, peerId, 'wrong', 0),
     },
     async replace(lost) {
-      if (lost.length > maxParents) return []
+      if (++replacements > maxParents) return []
       const { candidates = [], flight } =
         (await claimAgain(exchange, services, repository, found, lost)) ?? {}
       if (flight === 'follow') for (const { peer } of candidates) inFlight.add(peer.peerId)

@@ -151,8 +151,8 @@ export class RegistryHandler {
   #declareUploadLoad({ request }: Exchange, response: ServerResponse, client: ClientVerdict): void {
     if (!client.ok || !request.fromPeer || request.route.kind !== 'blob') return
     const { uploads, limits } = this.#services
-    const peers = uploads.peersWith(client.bearer.name ?? '')
-    response.setHeader(uploadLoadHeader, formatUploadLoad(peers, limits.transfer.upload))
+    const load = uploads.loadWith(client.bearer.name ?? '')
+    response.setHeader(uploadLoadHeader, formatUploadLoad(load, limits.transfer.upload))
   }
 
   /** Resolves when no request is left. */

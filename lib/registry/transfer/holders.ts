@@ -152,7 +152,13 @@ export class Holders {
 
   async #replace(): Promise<boolean> {
     const lost = this.#all.map(({ peer }) => peer.peerId)
-    return this.#add((await this.#options.replace?.(lost)) ?? [])
+    const found = (await this.#options.replace?.(lost)) ?? []
+    // A steward names a lost parent again if that node has a new source.
+    const again = this.#all.filter(
+      ({ peer, state }) => state === 'failed' && found.some((one) => one.peer.peerId === peer.peerId),
+    )
+    for (const holder of again) holder.state = 'ready'
+    return this.#add(found) || again.length > 0
   }
 
   /** Adds unknown candidates, and returns whether there were any. */

@@ -46,6 +46,18 @@ export class PeerRecord {
   timedOutAtMs = never
   /** Present while the registry port fails. */
   silence: (SilentPeer & { readonly firstMs: number; readonly lastMs: number }) | undefined
+
+  /** The inverse of this node's share of the peer's link. TCP shares it among connections, not among nodes. */
+  get sharers(): number {
+    const { peers, requests = 0 } = this.load
+    return Math.max(peers, requests / Math.max(1, this.running))
+  }
+
+  /** The rate at which the peer has uploaded to all its peers, in this pull or else in an earlier one. */
+  get rate(): number | undefined {
+    const rate = this.meter.measured ?? this.earlierRate
+    return rate && rate * this.load.peers
+  }
 }
 
 /** The records of the peers that this node has used. Corrupt data is a fact, not an estimate: see `quarantine/`. */

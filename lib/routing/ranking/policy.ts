@@ -5,6 +5,11 @@
 export const sourcePolicy = {
   /** An alternative must be this many times faster. Shares of one link differ by less, so nodes do not oscillate. */
   margin: 4,
+  /**
+   * The margin for a rate that a probe has just sustained. The probe competes with the running transfers on every link
+   * that they share, so a bottleneck that they have in common gives it at most an equal share.
+   */
+  probedMargin: 2,
   /** The cost of moving to a peer in the same zone, as time that the move must save. */
   nearCostMs: 500,
   /** The cost of moving to another zone or to the registry. A pull with less time left stays where it is. */

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import type { Digest } from '../../core/digest.ts'
 import type { BlobName, RegistryMeasurement } from '../../core/lookup.ts'
+import type { PeerId } from '../../core/peer-id.ts'
 import { Penalty } from './penalty.ts'
 import { sourcePolicy } from './policy.ts'
 
@@ -23,6 +24,8 @@ export class RegistryRecord {
   /** The last probe. `isRunning` prevents concurrent ones. */
   probe = { bytesPerSecond: 0, isSustained: false, durationMs: 0, required: 0, atMs: never }
   isRunning = false
+  /** The peer that it was compared with. */
+  probedFor: PeerId | undefined
   trialAtMs = never
 }
 

@@ -3,7 +3,6 @@ import type { Digest } from '../../core/digest.ts'
 import {
   type BlobName,
   ingestStepBytes,
-  type ParentView,
   progressIntervalMs,
   type RegistryMeasurement,
   type RegistryProbe,
@@ -11,27 +10,22 @@ import {
   type TransferReport,
 } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
+import { breakEvenRate, type RateEvidence } from './break-even.ts'
+import { fasterHolder } from './faster-holder.ts'
 import { Meter } from './meter.ts'
 import { type PeerRecord, PeerRecords } from './peer-records.ts'
 import { sourcePolicy } from './policy.ts'
 import { RegistryRecords } from './registry-records.ts'
-import { type RateEvidence, requiredRate } from './required-rate.ts'
-
-/** The circumstances of a running transfer. */
-export interface Situation {
-  readonly progress: TransferProgress
-  /** Undefined if the peer is a holder. */
-  readonly parent: ParentView | undefined
-  readonly timeoutMs: number
-  /** The healthy holders of the blob, best first. */
-  readonly holders: () => readonly PeerId[]
-}
+import { type RegistryVerdict, registryVerdict } from './registry-verdict.ts'
+import type { Knowledge, Situation } from './situation.ts'
 
 /** `ask-load`: the peer's load is needed first. `probe`: the registry's rate is. `leave` concerns only this blob. */
 export type Decision =
   | { readonly action: 'stay' | 'ask-load' | 'leave' }
   | { readonly action: 'switch'; readonly to: PeerId }
   | { readonly action: 'probe'; readonly probe: RegistryProbe }
+
+type Verdict = RegistryVerdict | NonNullable<ReturnType<typeof fasterHolder>>
 
 const stay: Decision = { action: 'stay' }
 const infinite = Number.POSITIVE_INFINITY
@@ -76,10 +70,9 @@ export class Sources {
 
   /** The rate at which a peer uploads to all its peers, judged by this node's share. Undefined if a limit explains it. */
   uploadRate(peerId: PeerId): number | undefined {
-    const { load, meter } = this.peers.of(peerId)
-    const { peers, limitBytesPerSecond } = load
+    const { load, meter, sharers } = this.peers.of(peerId)
     const rate = meter.rate(sourcePolicy.measuredMs) ?? infinite
-    return rate * sourcePolicy.limitTolerance >= limitBytesPerSecond ? undefined : rate * peers
+    return rate * sourcePolicy.limitTolerance >= load.limitBytesPerSecond ? undefined : rate * sharers
   }
 
   /** Records a transfer's progress. It must precede `decide`. */
@@ -107,10 +100,14 @@ export class Sources {
     // A parent that waits for its own source gets time to leave that source first.
     const factor = parent?.bottleneck === 'source' ? 3 : 1
     const judged = { ...evidence, minWindowMs: factor * evidence.minWindowMs }
-    const required = requiredRate(judged, factor * sourcePolicy.farCostMs)
-    const faster = this.#fasterHolder(situation, requiredRate(evidence, sourcePolicy.nearCostMs), required)
+    const near = breakEvenRate(evidence, sourcePolicy.nearCostMs)
+    const far = breakEvenRate(judged, factor * sourcePolicy.farCostMs)
+    const known: Knowledge = {
+      ...{ peers: this.peers, registries: this.registries, zoneOf: this.#zoneOf, nowMs },
+      ...{ total: this.#total, peakRate: this.#peakRate, pullBeganMs: this.#pullBeganMs },
+    }
     const verdict =
-      faster ?? (progress.canFallBack ? this.#registryVerdict(situation, judged, required, nowMs) : undefined)
+      fasterHolder(situation, near, far, known) ?? registryVerdict(situation, judged, far, known)
     if (verdict === undefined) return stay
     // Other nodes may have joined the rollout since the response began.
     if (evidence.unseenBytes === 0 && nowMs - record.loadAtMs > timeoutMs / 2) {
@@ -157,6 +154,7 @@ export class Sources {
     }
     if ('probe' in verdict) {
       registry.isRunning = true
+      registry.probedFor = progress.peerId
       return { action: 'probe', probe: verdict.probe }
     }
     if (verdict.isMeasured && (parent?.bottleneck ?? 'link') === 'link')
@@ -198,145 +196,21 @@ export class Sources {
     const running = [...this.#running.values()].filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
     const remainingBytes = running.reduce((sum, one) => sum + one.remainingBytes, 0)
     const common = { meter: this.#total, remainingBytes, minWindowMs: timeoutMs }
-    if (parent === undefined || parent.bottleneck === 'link') {
-      const rate = record.meter.rate(timeoutMs)
-      if (rate === undefined || this.uploadRate(progress.peerId) === undefined) return undefined
-      return {
-        ...common,
-        meter: record.meter,
-        minBytesPerSecond: rate,
-        unseenBytes: 0,
-        sharers: record.load.peers,
-      }
+    // A leader's steps alternate with pauses, in which its link is no faster.
+    const isLeaderPause = parent?.bottleneck === 'registry' && nowMs - record.meter.updatedMs < timeoutMs
+    const rate = this.uploadRate(progress.peerId) === undefined ? undefined : record.meter.rate(timeoutMs)
+    if (parent === undefined || parent.bottleneck === 'link' || (isLeaderPause && rate !== undefined)) {
+      const { meter, sharers } = record
+      return rate === undefined
+        ? undefined
+        : { ...common, meter, minBytesPerSecond: rate, unseenBytes: 0, sharers }
     }
     const largestBytes = this.registries.repository(progress).largest?.sizeBytes ?? ingestStepBytes
     const unseenBytes = Math.min(ingestStepBytes, largestBytes)
     const unseen = { ...common, unseenBytes, sharers: 1 }
     if (parent.bottleneck === 'source') return { ...unseen, minBytesPerSecond: parent.bytesPerSecond }
-    // A new leader is not blamed for the delay that its predecessor caused.
-    if (parent.isQueued && parent.sinceTakeoverMs < sourcePolicy.queuedMs) return undefined
-    if (parent.isQueued) return { ...unseen, minBytesPerSecond: 0, minWindowMs: sourcePolicy.queuedMs }
-    return { ...unseen, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
-  }
-
-  /** An unmeasured holder is assumed to be as fast as the best measured peer of its zone. */
-  #fasterHolder({ progress, parent, holders }: Situation, near: number, far: number): Verdict | undefined {
-    if (near === infinite) return undefined
-    const { peerId } = progress
-    const zone = this.#zoneOf(peerId)
-    for (const to of holders().filter((other) => other !== peerId)) {
-      const toZone = this.#zoneOf(to)
-      // Without any comparison, one other holder is tried. Followers do not try, because they would all pick it.
-      const guess = parent !== undefined ? 0 : toZone === zone ? infinite : this.#bestRate(zone, peerId)
-      const measured = this.#rateOf(this.peers.find(to))
-      // Small layers show too low a rate. A follower moves only once, so it can afford to be optimistic.
-      const hope = parent !== undefined && toZone === undefined ? this.#peakRate : 0
-      const rate = Math.max(hope, measured ?? this.#bestRate(toZone, peerId) ?? guess ?? 0)
-      const required = toZone === undefined || toZone === zone ? near : far
-      if (required < infinite && rate >= required) return { to, isMeasured: (measured ?? 0) >= required }
-    }
-    return undefined
-  }
-
-  #rateOf(record: PeerRecord | undefined): number | undefined {
-    const rate = record?.meter.measured ?? record?.earlierRate
-    return rate && rate * (record?.load.peers ?? 1)
-  }
-
-  #bestRate(zone: string | undefined, except: PeerId): number | undefined {
-    const rates = [...this.peers.all()]
-      .filter(([peerId]) => peerId !== except && this.#zoneOf(peerId) === zone)
-      .flatMap(([, record]) => this.#rateOf(record) ?? [])
-    return rates.length === 0 ? undefined : Math.max(...rates)
-  }
-
-  /** A fallback cannot be undone, so it needs a fresh probe. Only without anonymous access does an older rate suffice. */
-  #registryVerdict(
-    situation: Situation,
-    evidence: RateEvidence,
-    required: number,
-    nowMs: number,
-  ): Verdict | undefined {
-    const { progress, timeoutMs } = situation
-    const record = this.registries.registry(progress.registry)
-    const repository = this.registries.repository(progress)
-    const access = repository.access(nowMs)
-    if (required === infinite || record.isRunning || access === 'absent') return undefined
-    if (access === 'denied') return this.#unprobedVerdict(situation, evidence, required, nowMs)
-    const { probe } = record
-    const ageMs = nowMs - probe.atMs
-    const isFaster = probe.bytesPerSecond >= required
-    if (isFaster && probe.isSustained && access === 'serves' && ageMs <= timeoutMs) return 'registry'
-    const bestSeen = Math.max(
-      record.bytesPerSecond ?? 0,
-      record.reportedRate,
-      this.#bestRate(undefined, progress.peerId) ?? 0,
-    )
-    const isSuspicious = bestSeen >= required
-    // A probe gives up early if the required rate is out of reach, so it says little about a much lower one.
-    const isOutdated = required * sourcePolicy.margin ** 2 < probe.required
-    const pause = isSuspicious || isOutdated ? sourcePolicy.suspiciousPause : sourcePolicy.calmPause
-    const isDue = isFaster || (isSuspicious && probe.atMs < this.#pullBeganMs)
-    const pauseMs = isDue ? timeoutMs / 2 : Math.max(timeoutMs / 2, pause * probe.durationMs)
-    if (ageMs < pauseMs) return undefined
-    const blob = repository.largest ?? { digest: progress.digest, sizeBytes: undefined }
-    const budgetBytes = evidence.remainingBytes * sourcePolicy.probeShare
-    const { registry } = progress
-    return {
-      probe: {
-        registry,
-        repository: progress.repository,
-        ...blob,
-        bytesPerSecond: required,
-        budgetBytes,
-        isSuspicious,
-      },
-    }
-  }
-
-  #unprobedVerdict(
-    { progress, parent, holders }: Situation,
-    evidence: RateEvidence,
-    required: number,
-    nowMs: number,
-  ): Verdict | undefined {
-    const { margin, trialAfterMs, minTrialShare, maxTrialShare, forgetMs } = sourcePolicy
-    const {
-      bytesPerSecond = 0,
-      isMeasured,
-      reportedRate,
-      trialAtMs,
-    } = this.registries.registry(progress.registry)
-    // A leader shares the registry with other downloads. If its replacement is slow too, the registry is the cause.
-    if (parent?.bottleneck === 'registry')
-      return !parent.isReplacement && Math.max(bytesPerSecond, reportedRate) >= margin * required
-        ? 'registry'
-        : undefined
-    // A parent that cannot pass on what it is downloading has a source that is faster than its own link.
-    const isOutrun =
-      parent?.bottleneck === 'link' && this.#zoneOf(progress.peerId) === undefined && holders().length === 0
-    // A peer that has lost most of its own rate is faulty, which justifies a bet on a registry of unknown rate.
-    const bet = isMeasured ? 0 : this.peers.of(progress.peerId).peakRate / margin
-    const known = Math.max(bytesPerSecond, bet, Math.min(this.#peakRate, isOutrun ? infinite : reportedRate))
-    // Unlike a probe, an old rate does not reflect that other transfers are using this node's link.
-    if (known >= Math.max(required, margin * (this.#total.rate(evidence.minWindowMs) ?? infinite)))
-      return 'registry'
-    const rate = evidence.meter.rate(evidence.minWindowMs) ?? infinite
-    const isLong =
-      evidence.meter.rate(trialAfterMs) !== undefined || evidence.remainingBytes * 1000 > rate * trialAfterMs
-    const share = (this.#running.peek(progress.digest)?.remainingBytes ?? 0) / evidence.remainingBytes
-    const isUnknown =
-      !isMeasured && bytesPerSecond < rate && nowMs - trialAtMs > forgetMs && parent === undefined
-    // If another peer is about as slow, this node's own link is the bottleneck.
-    const isOutlier = (this.#bestRate(this.#zoneOf(progress.peerId), progress.peerId) ?? infinite) >= required
-    return isUnknown && isOutlier && isLong && share >= minTrialShare && share <= maxTrialShare
-      ? 'trial'
-      : undefined
+    const active = { ...unseen, maxWindowMs: parent.activeMs }
+    if (parent.isQueued) return { ...active, minBytesPerSecond: 0, minWindowMs: sourcePolicy.queuedMs }
+    return { ...active, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
   }
 }
-
-type Verdict =
-  | 'registry'
-  | 'trial'
-  | { readonly probe: RegistryProbe }
-  | { readonly to: PeerId; readonly isMeasured: boolean }

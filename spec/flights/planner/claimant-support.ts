@@ -11,7 +11,17 @@ export const [first, second, parent] = [peer(1), peer(2), peer(3)]
 export const seen = { state: 'open', offset: 0, sizeBytes: 100 } as const
 
 export function want(request: number, more: Partial<Want> = {}): { type: 'want' } & Want {
-  return { type: 'want', request, ...key, seen, slots: 4, lost: [], holders: [], ...more }
+  return {
+    type: 'want',
+    request,
+    ...key,
+    repository: 'team/app',
+    seen,
+    slots: 4,
+    lost: [],
+    holders: [],
+    ...more,
+  }
 }
 
 /** @param isHeld whether the node's store has the blob */

@@ -58,6 +58,9 @@ const messages: fc.Arbitrary<FlightMessage> = fc.oneof(
       quietMs: fc.nat(),
       ancestors: fc.array(someone, { minLength: 1, maxLength: maxAncestors, size: 'max' }),
       sourceRate: fc.oneof(fc.constant(0), count),
+      registryRate: count,
+      activeMs: count,
+      isUnblocked: fc.constant(true as const),
       isPatient: fc.constant(true as const),
       ...blob,
       ...progress,
@@ -86,6 +89,9 @@ test('the largest status fits in a datagram', () => {
     state: 'open',
     quietMs: large,
     sourceRate: large,
+    registryRate: large,
+    activeMs: large,
+    isUnblocked: true,
     isPatient: true,
   } as const
   assert.deepEqual(decodeFlightMessage(encodeFlightMessage({ ...word, ancestors })), {

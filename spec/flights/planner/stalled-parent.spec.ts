@@ -13,7 +13,7 @@ import {
   want,
   watch,
 } from './claimant-support.ts'
-import { key, peer } from './support.ts'
+import { digestOf, key, peer } from './support.ts'
 
 const childAsks = { type: 'message', from: peer(8), message: { type: 'ask', ...key } } as const
 /** A holder reports no offset. */
@@ -58,7 +58,7 @@ test('a follower that is waiting for a slow parent does not report itself stuck'
   assert.equal(statusIn(own.step(childAsks, 3600)), 'open')
 })
 
-test('a follower sends away a child that is its own ancestor, until data shows that there is no cycle', () => {
+test('a follower sends away a child that is its own ancestor, until a status shows that there is no cycle', () => {
   const own = claimant()
   own.step(want(1), 0)
   own.step(verdict(1, 'follow'), 1)
@@ -67,6 +67,36 @@ test('a follower sends away a child that is its own ancestor, until data shows t
   const message = { ...holderStatus.message, state: 'open', ancestors: [peer(7), childAsks.from] } as const
   own.step({ ...holderStatus, message }, 500)
   assert.equal(statusIn(own.step(childAsks, 510)), 'gone')
-  watch(own, 20, 600)
+  own.step({ ...holderStatus, message: { ...message, ancestors: [peer(7)] } }, 600)
   assert.equal(statusIn(own.step(childAsks, 610)), 'open')
+})
+
+test('a parent is judged again if a transfer returns to it from a holder', () => {
+  const own = claimant()
+  own.step(want(1), 0)
+  own.step(verdict(1, 'follow'), 1)
+  const progress = { ...key, repository: 'team/app', offset: 0, sizeBytes: 100, bytes: 0, waitedMs: 500 }
+  own.watch({ ...progress, peerId: peer(9), isParent: false, canFallBack: true }, undefined, 500)
+  assert.equal(watch(own, 0, 1000), 'alive')
+  own.step({ ...holderStatus, message: { ...holderStatus.message, state: 'stuck' } }, 1100)
+  assert.equal(watch(own, 0, 1500), 'lost')
+})
+
+test('a leader reports its time to download, which begins with its last lead', () => {
+  const own = claimant()
+  const other = { ...key, digest: digestOf('other') }
+  own.step(want(1), 0)
+  own.step(verdict(1, 'lead'), 1)
+  own.step(want(2, other), 3000)
+  const statusAt = (nowMs: number) => {
+    const [effect] = own.step(childAsks, nowMs)
+    assert.ok(effect?.type === 'send' && effect.message.type === 'word')
+    return [effect.message.state, effect.message.activeMs, effect.message.isUnblocked]
+  }
+  assert.deepEqual(statusAt(4501), ['absent', 4500, true], 'a pending claim holds a download slot')
+  own.step(verdict(2, 'lead'), 5000)
+  assert.deepEqual(statusAt(7000), ['open', 2000, true])
+  own.step(want(3, { digest: digestOf('third') }), 7000)
+  own.step(verdict(3, 'follow'), 7000)
+  assert.deepEqual(statusAt(7100), ['absent', 2100, undefined], 'a follower without data may block it')
 })

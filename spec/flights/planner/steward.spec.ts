@@ -76,7 +76,28 @@ test('the first follower to lose the leader takes over, and the chain stays atta
   assert.equal(ask(steward, peer(1), 100, { offset: 50 * mib, lost: [peer(0)] }), 'lead')
   assert.equal(ask(steward, peer(9), 120), peer(3), 'the chain hangs on the new leader')
   tell(steward, peer(0), 140, { role: 'lead' })
-  assert.equal(ask(steward, peer(2), 150, { lost: [peer(1)] }), peer(0), 'the old one still speaks')
+  assert.equal(ask(steward, peer(2), 150, { lost: [peer(1)] }), peer(1), 'it has a new source')
+  assert.equal(ask(steward, peer(2), 160, { lost: [peer(1)] }), peer(0), 'the old one still speaks')
+})
+
+test('a repeated claim gets the same parent, also if that parent was excused', () => {
+  const steward = new Steward(settings)
+  for (let index = 0; index < 3; index++) ask(steward, peer(index), 0)
+  assert.equal(ask(steward, peer(1), 100, { lost: [peer(0)] }), 'lead')
+  for (const nowMs of [110, 360])
+    assert.equal(ask(steward, peer(2), nowMs, { id: 0, lost: [peer(1), peer(0)] }), peer(1))
+})
+
+test('a stand-in excuses a lost parent only if that has just replaced its own source', () => {
+  for (const [lost, afterMs, expected] of [
+    [[peer(0)], 100, peer(1)],
+    [[peer(0)], settings.patienceMs, 'lead'],
+    [[], 100, 'lead'],
+  ] as const) {
+    const steward = new Steward(settings)
+    ask(steward, peer(1), 0, { lost })
+    assert.equal(ask(steward, peer(2), afterMs, { lost: [peer(1)] }), expected)
+  }
 })
 
 test('the most advanced follower replaces a lost leader, whichever reports the loss first', () => {
@@ -90,6 +111,7 @@ test('the most advanced follower replaces a lost leader, whichever reports the l
   assert.equal(ask(steward, peer(2), 1210, { ...lost, offset: 30 * mib }), 'lead')
   assert.equal(ask(steward, peer(3), 1220, { ...lost, offset: 20 * mib }), peer(2))
   const both = { ...small, lost: [peer(0), peer(2)] }
+  assert.equal(ask(steward, peer(1), 1290, { ...both, offset: 10 * mib }), peer(2), 'it has a new source')
   assert.equal(ask(steward, peer(1), 1300, { ...both, offset: 10 * mib }), peer(3))
   assert.equal(ask(steward, peer(3), 1310, { ...both, offset: 20 * mib }), 'lead')
 })
@@ -184,9 +206,10 @@ test('any event sequence yields no cycle, respects the fan-out limit and leaves 
         const from = peer(who)
         const lost = what === 'lost' ? [peer(other)] : []
         if (what === 'claim' || what === 'lost') {
-          const verdict = ask(steward, from, nowMs, { slots, sizeBytes, lost, zone: `z${who % 3}` })
+          const claim = () => ask(steward, from, nowMs, { slots, sizeBytes, lost, zone: `z${who % 3}` })
+          const verdict = claim()
           assert.notEqual(verdict, from)
-          assert.ok(!lost.some((peerId) => peerId === verdict))
+          if (verdict === lost[0]) assert.notEqual(claim(), verdict, 'a parent is excused only once')
         } else if (what === 'dead') steward.step({ type: 'member-gone', peerId: from }, nowMs)
         else if (what === 'tick') steward.step({ type: 'tick' }, nowMs)
         else {

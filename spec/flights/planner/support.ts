@@ -32,6 +32,8 @@ export function claim(more: Partial<Claim> = {}): Claim {
   }
 }
 
+let claims = 0
+
 /** The steward's verdict on a claim: `lead`, `none` or the parent's ID. */
 export function ask(
   steward: Steward,
@@ -40,7 +42,9 @@ export function ask(
   more: Partial<Claim> & { zone?: string } = {},
 ): string {
   const { zone = '', ...rest } = more
-  return verdictIn(steward.step({ type: 'message', from, zone, message: claim(rest) }, nowMs))
+  return verdictIn(
+    steward.step({ type: 'message', from, zone, message: claim({ id: ++claims, ...rest }) }, nowMs),
+  )
 }
 
 export function verdictIn(effects: readonly StewardEffect[]): string {

@@ -42,7 +42,7 @@ test('every thread counts the downloading peers of all threads, each of them onc
   const [one, two] = [0, 1].map((thread) => new TransferLimiter(limits, new SharedFlow(memory, thread)))
   assert.ok(one !== undefined && two !== undefined)
   const slots = [one.take('a'), two.take('a'), two.take('b')]
-  assert.deepEqual([one.peersWith('a'), two.peersWith('a'), one.peersWith('c')], [2, 2, 3])
+  assert.deepEqual([one.loadWith('a').peers, two.loadWith('a').peers, one.loadWith('c').peers], [2, 2, 3])
   for (const slot of slots) slot?.free()
-  assert.deepEqual([one.peersWith('a'), two.peersWith('c')], [1, 1])
+  assert.deepEqual([one.loadWith('a').peers, two.loadWith('c').peers], [1, 1])
 })

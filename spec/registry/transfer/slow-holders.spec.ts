@@ -193,6 +193,6 @@ describe('a holder that is slow for a good reason', { concurrency: true }, () =>
     await using _first = await startIdle(holder.endpoint, node('other'), path, headers)
     await using _second = await startIdle(holder.endpoint, node('other'), path, headers)
     const answer = await fetchFrom(holder.endpoint, node('puller'), path, { method: 'HEAD', headers })
-    assert.equal(answer.headers['starling-upload'], 'peers=2')
+    assert.match(String(answer.headers['starling-upload']), /^peers=2, requests=\d+$/)
   })
 })

@@ -47,7 +47,7 @@ export interface NodeOptions {
 
 export type Status = Pick<
   Extract<FlightMessage, { type: 'word' }>,
-  'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient'
+  'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient' | 'activeMs' | 'ancestors'
 >
 
 export interface Pull {
@@ -105,7 +105,7 @@ export function pullingNode(options: NodeOptions = {}) {
     }
     const isSampled = access === 'serves' && probe.bytesPerSecond > 0
     const rate = isSampled
-      ? await sampleRate(probe, sourcePolicy.margin, timeRange)
+      ? await sampleRate(probe, sourcePolicy.probedMargin, timeRange)
       : { bytesPerSecond: 0, isSustained: false }
     await new Promise<void>((resolve) => runningProbes.set(resolve, state.nowMs + durationMs))
     return { access, ...rate, durationMs }
@@ -151,7 +151,16 @@ export function pullingNode(options: NodeOptions = {}) {
 
   function follow(key: FlightKey, name: string, sizeBytes: number): void {
     const seen = { state: 'open', offset: 0, sizeBytes } as const
-    const want = { type: 'want', request: 1, ...key, seen, slots: 4, lost: [], holders: [] } as const
+    const want = {
+      type: 'want',
+      request: 1,
+      ...key,
+      repository,
+      seen,
+      slots: 4,
+      lost: [],
+      holders: [],
+    } as const
     for (const effect of claimant.step(want, state.nowMs)) {
       if (effect.type !== 'send' || effect.message.type !== 'claim') continue
       const message = {

@@ -113,7 +113,7 @@ for (const takeoverMs of [0, 20_000]) {
     const status = (elapsedMs: number) =>
       elapsedMs < takeoverMs
         ? ({ state: 'open', offset: 0, quietMs: 0 } as const)
-        : ({ state: 'absent', offset: 0, quietMs: 1 } as const)
+        : ({ state: 'absent', offset: 0, quietMs: 1, activeMs: elapsedMs - takeoverMs } as const)
     const { result, afterMs } = await pullingNode({ holders: [] }).pull('parent', { rate: 0, status })
     const waitedMs = afterMs - takeoverMs
     assert.deepEqual([result, waitedMs >= 5000, waitedMs < soonMs], ['left', true, true], `${waitedMs} ms`)

@@ -109,7 +109,7 @@ export class SimNode implements Machine {
       store: {
         reader: () => reader as Partial<BlobReader> as BlobReader,
         source: () => ({}) as BlobSource,
-        status: () => ({ problem: undefined }),
+        status: () => ({ state: 'connected', problem: undefined }),
         pollStalled: () => this.fault === 'paused' && time.nowMs - this.faultAtMs >= stalledAfterMs,
       },
     })
@@ -176,7 +176,11 @@ export class SimNode implements Machine {
 
   loadFor(client: Machine): UploadLoad {
     const peers = new Set(this.uploads.values()).add(client).size
-    return { peers, limitBytesPerSecond: this.uploadLimit.bytesPerSecond / peers }
+    return {
+      peers,
+      requests: this.uploads.size,
+      limitBytesPerSecond: this.uploadLimit.bytesPerSecond / peers,
+    }
   }
 
   stored({ digest, sizeBytes }: Download): void {
@@ -254,7 +258,7 @@ export class SimNode implements Machine {
     if (probe.bytesPerSecond === 0) return { access: 'serves', ...unmeasured }
     await time.sleep(3 * connection.roundTripMs, this)
     let durationMs = 0
-    const rate = await sampleRate(probe, sourcePolicy.margin, async (lengthBytes) => {
+    const rate = await sampleRate(probe, sourcePolicy.probedMargin, async (lengthBytes) => {
       const tookMs = (await flows.download(connection, lengthBytes)) + jitterMs * this.cluster.rng.next()
       await time.sleep(0, this)
       this.received.probes += lengthBytes

@@ -98,7 +98,7 @@ export class MirrorRequest {
     this.node.containerd.write(this.download, end)
   }
 
-  async #fromPeers(found: Found): Promise<void> {
+  async #fromPeers(found: Found, isRetry = false): Promise<void> {
     const { control, cluster } = this.node
     const { time } = cluster
     const exchange = Object.assign(this, { out: { signal } }) as unknown as Exchange
@@ -139,9 +139,9 @@ export class MirrorRequest {
     } catch (error) {
       if (!(error instanceof NoPeersLeftError)) throw error
     }
-    if (this.#isClosed || this.hasHeaders || this.#isFollowing) return
+    if (this.#isClosed || this.hasHeaders || this.#isFollowing || isRetry) return
     const next = await claimAgain(exchange, { control }, imageName.repository, found, [...tried])
-    if (next?.flight === 'follow') await this.#fromPeers(next)
+    if (next?.candidates.some(({ peer }) => !tried.has(peer.peerId))) await this.#fromPeers(next, true)
   }
 
   async #commitEarly(): Promise<void> {

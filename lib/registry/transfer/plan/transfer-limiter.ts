@@ -5,7 +5,7 @@ import { chargeBytes, localCell, type RateCell } from './rate-limit.ts'
 /** Requests and bytes in one direction, counted by all threads of a node together. */
 export interface FlowState {
   /** Counts requests of a peer that begin (1) or end (-1); returns how many there are then. */
-  count(peer: string, change: 1 | -1): { readonly total: number; readonly ofPeer: number }
+  count(peer: string, change: 1 | 0 | -1): { readonly total: number; readonly ofPeer: number }
   /** The number of peers with running requests, counting this one in any case. */
   peersWith(peer: string): number
   /** Bytes charged to one peer, or, without one, to all. */
@@ -77,8 +77,9 @@ export class TransferLimiter {
     return undefined
   }
 
-  peersWith(peer: string): number {
-    return this.#state.peersWith(peer)
+  /** The running requests, and their peers, which include this one in any case. */
+  loadWith(peer: string): { readonly peers: number; readonly requests: number } {
+    return { peers: this.#state.peersWith(peer), requests: this.#state.count(peer, 0).total }
   }
 
   /** Charges bytes to the peer's limit and the total limit. Returns the required delay in milliseconds. */
@@ -103,7 +104,7 @@ export class LocalFlow implements FlowState {
   readonly #all = localCell()
   #total = 0
 
-  count(peer: string, change: 1 | -1): { total: number; ofPeer: number } {
+  count(peer: string, change: 1 | 0 | -1): { total: number; ofPeer: number } {
     this.#total += change
     const ofPeer = (this.#taken.get(peer) ?? 0) + change
     if (ofPeer === 0) this.#taken.delete(peer)

@@ -5,16 +5,28 @@ import { formatUploadLoad, parseUploadLoad } from '../../../../lib/registry/tran
 
 const unlimited = Number.POSITIVE_INFINITY
 const header = (peers: number, bytesPerSecond = unlimited, bytesPerSecondPerPeer = unlimited) =>
-  formatUploadLoad(peers, { bytesPerSecond, bytesPerSecondPerPeer })
+  formatUploadLoad({ peers, requests: 2 * peers }, { bytesPerSecond, bytesPerSecondPerPeer })
 
-test('a holder declares its peers, and the lower of its limits for each of them', () => {
-  assert.deepEqual(parseUploadLoad(header(40)), { peers: 40, limitBytesPerSecond: unlimited })
-  assert.deepEqual(parseUploadLoad(header(4, 1_000_000)), { peers: 4, limitBytesPerSecond: 250_000 })
-  assert.deepEqual(parseUploadLoad(header(2, 1_000_000, 300_000)), { peers: 2, limitBytesPerSecond: 300_000 })
+test('a holder declares its peers and requests, and the lower of its limits for each of them', () => {
+  assert.deepEqual(parseUploadLoad(header(40)), { peers: 40, requests: 80, limitBytesPerSecond: unlimited })
+  assert.deepEqual(parseUploadLoad(header(4, 1_000_000)), {
+    peers: 4,
+    requests: 8,
+    limitBytesPerSecond: 250_000,
+  })
+  assert.deepEqual(parseUploadLoad(header(2, 1_000_000, 300_000)), {
+    peers: 2,
+    requests: 4,
+    limitBytesPerSecond: 300_000,
+  })
 })
 
 test('a holder from an earlier release may be using the lowest possible limit', () => {
   assert.deepEqual(parseUploadLoad(undefined), { peers: 1, limitBytesPerSecond: 256 * 2 ** 10 })
+})
+
+test('a holder need not declare its requests', () => {
+  assert.deepEqual(parseUploadLoad('peers=3, limit=5'), { peers: 3, limitBytesPerSecond: 5 })
 })
 
 test('any header yields at least one peer and a limit that is not negative', () => {

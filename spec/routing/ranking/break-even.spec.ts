@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import { breakEvenRate } from '../../../lib/routing/ranking/break-even.ts'
 import { Meter } from '../../../lib/routing/ranking/meter.ts'
-import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
-import { requiredRate } from '../../../lib/routing/ranking/required-rate.ts'
 
 const pulls = fc.record({
   /** The bytes of each report. */
@@ -25,7 +24,7 @@ function required(pull: Pull, scale = 1): number {
     unseenBytes: scale * pull.unseenBytes,
     remainingBytes: scale * pull.remainingBytes,
   }
-  return requiredRate(evidence, pull.costMs)
+  return breakEvenRate(evidence, pull.costMs)
 }
 
 test('scaling all rates and sizes scales the required rate', () => {
@@ -37,10 +36,10 @@ test('scaling all rates and sizes scales the required rate', () => {
   )
 })
 
-test('an alternative must beat the recent rate of all sharers by the margin', () => {
+test('an alternative must beat the recent rate of all sharers', () => {
   const property = fc.property(pulls, (pull) => {
     const recentRate = pull.history.slice(-4).reduce((sum, bytes) => sum + bytes) / 2
-    return required(pull) >= sourcePolicy.margin * pull.sharers * recentRate
+    return required(pull) >= pull.sharers * recentRate
   })
   fc.assert(property, { seed: 1 })
 })
@@ -61,8 +60,5 @@ test('no rate suffices before a complete window, or for a pull that ends within 
   const history = (reports: number) => Array<number>(reports).fill(500)
   assert.equal(required({ ...pull, history: history(3), remainingBytes: 2 ** 30 }), Infinity)
   assert.equal(required({ ...pull, history: history(4), remainingBytes: 2000 }), Infinity)
-  assert.equal(
-    required({ ...pull, history: history(4), remainingBytes: 6000 }),
-    2 * sourcePolicy.margin * 1000,
-  )
+  assert.equal(required({ ...pull, history: history(4), remainingBytes: 6000 }), 2000)
 })

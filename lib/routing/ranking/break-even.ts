@@ -1,3 +1,4 @@
+import { progressIntervalMs } from '../../core/lookup.ts'
 import type { Meter } from './meter.ts'
 import { sourcePolicy } from './policy.ts'
 
@@ -13,8 +14,9 @@ export interface RateEvidence {
   readonly sharers: number
   /** The remaining bytes of the running transfers. */
   readonly remainingBytes: number
-  /** The shortest period that is judged. */
+  /** The shortest period that is judged, and the longest for which the source is responsible. */
   readonly minWindowMs: number
+  readonly maxWindowMs?: number
 }
 
 const windowGrowth = 1.5
@@ -27,20 +29,22 @@ const windowGrowth = 1.5
  * Containerd does not announce its queued layers, so a pull that has been slow for some time is expected to stay so for
  * as long again (the ski rental rule). That lets thirty small layers repay a move that none of them repays alone.
  *
- * @returns the rate in bytes per second from which an alternative satisfies this, which is infinite if none can
+ * @returns the rate in bytes per second from which an alternative satisfies this with a margin of 1. It is infinite if
+ * none can.
  */
-export function requiredRate(evidence: RateEvidence, costMs: number): number {
+export function breakEvenRate(evidence: RateEvidence, costMs: number): number {
   const { meter, unseenBytes, sharers, remainingBytes, minWindowMs } = evidence
-  // A source that has recovered is not blamed for its past.
-  const latest = Math.max(1, evidence.minBytesPerSecond, meter.rate(minWindowMs) ?? 0)
+  // A source that has recovered, or is still in TCP's slow start, is not blamed for its past.
+  const recent = [minWindowMs, progressIntervalMs].map((windowMs) => meter.rate(windowMs) ?? 0)
+  const latest = Math.max(1, evidence.minBytesPerSecond, ...recent)
   let required = Number.POSITIVE_INFINITY
   for (let windowMs = minWindowMs; ; windowMs *= windowGrowth) {
     const average = meter.rate(windowMs, unseenBytes)
-    if (average === undefined) return required
+    if (average === undefined || windowMs > (evidence.maxWindowMs ?? windowMs)) return required
     const rate = Math.max(latest, average)
     const finishMs = Math.max(windowMs, (remainingBytes * 1000) / rate)
     // Near the cost, the required rate grows without limit, and a probe for it would be wasted.
     if (finishMs <= costMs * (1 + 1 / sourcePolicy.margin)) continue
-    required = Math.min(required, (sourcePolicy.margin * rate * sharers * finishMs) / (finishMs - costMs))
+    required = Math.min(required, (rate * sharers * finishMs) / (finishMs - costMs))
   }
 }

@@ -1,0 +1,46 @@
+import type { PeerId } from '../../core/peer-id.ts'
+import { sourcePolicy } from './policy.ts'
+import { bestRate, type Knowledge, type Situation } from './situation.ts'
+
+const infinite = Number.POSITIVE_INFINITY
+
+/**
+ * Finds a holder that is expected to finish clearly sooner than the current source.
+ * @param near the break-even rate of a peer in this zone or in the source's
+ * @param far the same for any other zone
+ */
+export function fasterHolder(
+  situation: Situation,
+  near: number,
+  far: number,
+  known: Knowledge,
+): { readonly to: PeerId; readonly isMeasured: boolean } | undefined {
+  if (near === infinite) return undefined
+  const { progress, parent, holders } = situation
+  const zones = [undefined, known.zoneOf(progress.peerId)]
+  // The parent gets no data from the top of its chain, so this node would get none either.
+  const stalled = parent?.bottleneck === 'source' && parent.bytesPerSecond === 0 ? parent.root : undefined
+  for (const to of holders()) {
+    const required = sourcePolicy.margin * (zones.includes(known.zoneOf(to)) ? near : far)
+    if (to === progress.peerId || to === stalled || required === infinite) continue
+    if (expectedRate(to, situation, known) >= required)
+      return { to, isMeasured: (known.peers.find(to)?.rate ?? 0) >= required }
+  }
+  return undefined
+}
+
+/** An unmeasured holder is assumed to be as fast as the best measured peer of its zone. */
+function expectedRate(holder: PeerId, { progress, parent, timeoutMs }: Situation, known: Knowledge): number {
+  const [zone, sourceZone] = [known.zoneOf(holder), known.zoneOf(progress.peerId)]
+  const record = known.peers.find(holder)
+  const rate = record?.rate ?? bestRate(known, zone, progress.peerId)
+  if (rate === undefined && parent === undefined)
+    // Without any comparison, one other holder is tried.
+    return (zone === sourceZone ? infinite : bestRate(known, sourceZone, progress.peerId)) ?? 0
+  if (zone !== undefined || record?.meter.rate(timeoutMs) !== undefined) return rate ?? 0
+  // Only the children of the root try a holder blindly, because all followers would pick the same one. A complete copy
+  // is better than a download in progress, unless that download replaces the copy.
+  const isBlind = parent?.bottleneck === 'registry' ? !parent.isReplacement : rate === undefined
+  // Small layers show too low a rate, and an earlier pull may have met a fault. Moving within a zone is cheap to undo.
+  return parent?.root === undefined && isBlind ? infinite : Math.max(rate ?? 0, known.peakRate)
+}
