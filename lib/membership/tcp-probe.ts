@@ -24,6 +24,8 @@ export interface TcpProbeOutcome {
 export interface TcpProbeTarget {
   readonly peerId: PeerId
   readonly endpoints: readonly Endpoint[]
+  /** The port of the registry API at the same addresses, or 0. */
+  readonly registryPort: number
   readonly body: Uint8Array
   /** Timeout for the TCP connection. */
   readonly timeoutMs: number
@@ -51,7 +53,7 @@ export async function probeOverTcp(
   report: (outcome: TcpProbeOutcome) => void,
 ): Promise<void> {
   const { rpc, clock } = parts
-  const { peerId, endpoints, body, timeoutMs, answerTimeoutMs } = target
+  const { peerId, body, timeoutMs, answerTimeoutMs } = target
   const startedMs = clock.monotonicMs()
   const sinceMs = () => clock.monotonicMs() - startedMs
   const ask = async (): Promise<Asked> => {
@@ -68,7 +70,7 @@ export async function probeOverTcp(
   const asked = target.isConnected ? ask() : undefined
   const early = await (asked && Promise.race([asked, delay(Math.min(headStartMs, timeoutMs / 2))]))
   if (early?.ok) return report({ result: 'answered', answers: early.answers })
-  const port = reachAny(endpoints, Math.max(50, timeoutMs - sinceMs()))
+  const port = reachProcess(target, Math.max(50, timeoutMs - sinceMs()), clock)
   const answered = asked?.then<PortState | Asked>((outcome) => (outcome.ok ? outcome : port))
   const first: PortState | Asked = await Promise.race([answered ?? port, port])
   if (typeof first !== 'string') return report({ result: 'answered', answers: first.ok ? first.answers : [] })
@@ -96,6 +98,19 @@ type PortState = 'accepted' | 'refused' | 'silent'
 type Asked =
   | { readonly ok: true; readonly answers: readonly Uint8Array[] }
   | { readonly ok: false; readonly error: unknown; readonly tookMs: number }
+
+/**
+ * A reload closes the peer port for a moment, but not the registry port. Such a node counts as silent, so that it has the
+ * usual time to refute a suspicion. A firewall in front of the registry port delays a refusal by about two round trips.
+ */
+async function reachProcess(target: TcpProbeTarget, timeoutMs: number, clock: Clock): Promise<PortState> {
+  const startedMs = clock.monotonicMs()
+  const state = await reachAny(target.endpoints, timeoutMs)
+  if (state !== 'refused' || target.registryPort === 0) return state
+  const endpoints = target.endpoints.map(({ host }) => ({ host, port: target.registryPort }))
+  const registry = await reachAny(endpoints, Math.max(50, 2 * (clock.monotonicMs() - startedMs)))
+  return registry === 'accepted' ? 'silent' : state
+}
 
 /** Returns the best result among the addresses: accepted, then refused, then silent. */
 async function reachAny(endpoints: readonly Endpoint[], timeoutMs: number): Promise<PortState> {

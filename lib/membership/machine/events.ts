@@ -91,6 +91,7 @@ export type Effect =
       readonly type: 'tcp-probe'
       readonly to: PeerId
       readonly endpoints: readonly Endpoint[]
+      readonly registryPort: number
       readonly body: Uint8Array
       readonly token: number
       /** Timeout for the TCP connection. */

@@ -191,6 +191,7 @@ export class Prober {
       type: 'tcp-probe',
       to: record.peerId,
       endpoints: this.#packets.endpointsOf(probe.member),
+      registryPort: record.registryPort,
       body: this.#packets.encodeWithGossip(messageType.ping, token, probe.member, shortId),
       token,
       timeoutMs,

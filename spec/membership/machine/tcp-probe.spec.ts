@@ -36,12 +36,13 @@ async function play(
     },
     handle: () => undefined,
   }
-  const probe = (isConnected: boolean) =>
+  const probe = (isConnected: boolean, registryPort = port) =>
     probeOverTcp(
       { rpc, clock: systemClock },
       {
         peerId: makeIdentity().peerId,
         endpoints: [{ host: '127.0.0.1', port }],
+        registryPort,
         body: answer,
         timeoutMs: 5_000,
         answerTimeoutMs: 60_000,
@@ -55,7 +56,7 @@ async function play(
       },
       ({ result }) => world.reports.push(result),
     )
-  return { world, probe }
+  return { world, probe, port }
 }
 
 test('probes a connected peer over its connection and reports only the response', async (t) => {
@@ -82,6 +83,13 @@ test('reports a refused port immediately without dialling', async (t) => {
   await probe(false)
   await probe(true)
   assert.deepEqual(world, { requests: 1, reports: ['refused', 'refused'], asked: 0, mayDial: true })
+})
+
+test('does not take a node for exited while only its peer network restarts', async (t) => {
+  const registry = await play(t)
+  const { world, probe } = await play(t, { accepts: false, answers: false })
+  await probe(false, registry.port)
+  assert.deepEqual(world.reports, ['silent'])
 })
 
 test('reports only "accepted" for an unresponsive process', async (t) => {
