@@ -5,6 +5,8 @@ export interface PullResult {
   readonly machine: string
   readonly durationMs: number
   readonly error?: string
+  /** The error's gRPC status. */
+  readonly code?: number | undefined
 }
 
 export interface Pull {
@@ -24,7 +26,7 @@ export function startPull(machine: Machine, reference: string, imageId: string):
     return id === imageId ? {} : { error: `pulled ${id} instead of ${imageId}` }
   }
   const result = run()
-    .catch((error: unknown) => ({ error: String(error) }))
+    .catch((error: unknown) => ({ error: String(error), code: (error as { code?: number }).code }))
     .then((outcome): PullResult => {
       pull.finished = true
       return { machine: machine.name, durationMs: performance.now() - startedMs, ...outcome }

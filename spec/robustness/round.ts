@@ -214,11 +214,10 @@ async function compareVictim(
 }
 
 async function failedWithLink(round: Round, victim: MirrorNode, outageStart: string): Promise<boolean> {
-  const { error } = await resultOf(round, victim)
+  const { error, code } = await resultOf(round, victim)
   if (round.plan.fault !== 'link-down' || error === undefined) return false
   await delay(noticeMs)
-  const registry = round.testbed.upstream.host
-  return isUnavoidableFailure({ error, registry, outageStart, logs: victim.starling.logs() })
+  return isUnavoidableFailure({ error, code, outageStart, logs: victim.starling.logs() })
 }
 
 function waitForCri({ name, containerd }: Machine): Promise<unknown> {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { status as grpcStatus } from '@grpc/grpc-js'
 import { isUnavoidableFailure } from './link-outage.ts'
 import { planRound, selectorOf, selectScenarios } from './plan.ts'
 import { registryLimitBytes, unavoidableCopies } from './registry-limit.ts'
@@ -71,26 +72,20 @@ test('only the node with the damaged layer may be quarantined', () => {
 })
 
 test('a link outage excuses only a connection to the registry that the mirror did not cause', () => {
+  const request = { time: '2026-01-01T00:00:11.000Z', level: 'info', msg: 'request', fromPeer: false }
+  const earlier = { ...request, time: '2026-01-01T00:00:09.000Z', status: 404, path: '/blobs/sha256:aa' }
   const failure = {
-    error: 'failed to do request: dial tcp 10.64.0.254:5000: connect: no route to host',
-    registry: '10.64.0.254:5000',
+    code: grpcStatus.NOT_FOUND,
+    error: 'could not fetch sha256:aa',
     outageStart: '2026-01-01T00:00:10.000Z',
-    logs: [],
-  }
-  const request = {
-    time: '2026-01-01T00:00:11.000Z',
-    level: 'info',
-    msg: 'request',
-    fromPeer: false,
-    status: 200,
+    logs: [earlier],
   }
   const isExcusedAfter = (fields: object) =>
-    isUnavoidableFailure({ ...failure, logs: [{ ...request, ...fields }] })
+    isUnavoidableFailure({ ...failure, logs: [earlier, { ...request, status: 200, ...fields }] })
   assert.equal(isExcusedAfter({}), true)
-  assert.equal(isExcusedAfter({ status: 404, time: '2026-01-01T00:00:09.000Z' }), true)
   assert.equal(isExcusedAfter({ status: 404, fromPeer: true }), true)
   assert.equal(isExcusedAfter({ status: 404 }), false)
   assert.equal(isExcusedAfter({ incomplete: true }), false)
-  assert.equal(isUnavoidableFailure({ ...failure, error: 'unexpected commit digest' }), false)
-  assert.equal(isUnavoidableFailure({ ...failure, registry: '10.64.0.1:6443' }), false)
+  assert.equal(isUnavoidableFailure({ ...failure, code: grpcStatus.FAILED_PRECONDITION }), false)
+  assert.equal(isUnavoidableFailure({ ...failure, error: 'could not fetch sha256:bb' }), false)
 })
