@@ -2,7 +2,7 @@
 // and this service connects it to timers, the network and containerd's downloads.
 
 import type { Digest } from '../core/digest.ts'
-import type { FlightNote, ParentView, TransferProgress, WaitingRequest } from '../core/lookup.ts'
+import type { FlightNote, TransferProgress, WaitingRequest } from '../core/lookup.ts'
 import type { DatagramTransport, PeerRpc } from '../core/messaging.ts'
 import type { FlightView } from '../core/ops-view.ts'
 import type { Member, MemberChange } from '../core/peer.ts'
@@ -13,6 +13,7 @@ import { Claimant } from './planner/claimant.ts'
 import type { ClaimantEffect, ClaimantEvent, SourceModel } from './planner/claimant-events.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
+import type { TransferView } from './planner/role-health.ts'
 import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
 import { type Flight, Steward, type StewardEffect, type StewardEvent } from './planner/steward.ts'
@@ -84,7 +85,7 @@ export interface FlightsService extends Service {
    */
   holdersFor(blob: FlightKey, known: KnownHolders): Promise<readonly PeerId[] | 'requeue'>
   /** See `Claimant.watch`. */
-  watch(progress: TransferProgress, uploadRate: number | undefined): ParentView | 'lost' | undefined
+  watch(progress: TransferProgress, uploadRate: number | undefined): TransferView
   /** See `RegistryControl.commitEarly`. */
   commitEarly(request: WaitingRequest): number | undefined
   /** Whether this node is downloading the blob, so that peers may read it here. */

@@ -49,7 +49,10 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     async progressed(progress) {
       const parent = flights.watch(progress, judge.sources.uploadRate(progress.peerId))
       if (parent === 'lost') return { action: 'leave', reason: 'the shared download made no progress' }
-      return await judge.progressed(progress, parent)
+      if (parent === undefined || !('backTo' in parent)) return await judge.progressed(progress, parent)
+      const verdict = await judge.progressed(progress, undefined)
+      const to = verdict.action === 'stay' ? judge.parentOf(parent.backTo) : undefined
+      return to === undefined ? verdict : { action: 'switch', to }
     },
     isLastSource: (request) => judge.isLastSource(request),
     transferStarted: (peerId) => judge.started(peerId),

@@ -283,9 +283,9 @@ export class SourceJudge implements SourceModel {
   }
 
   #probe(probe: RegistryProbe): void {
-    const { measure, log, metrics } = this.#options
+    const { measure, rng, log, metrics } = this.#options
     void measure(probe).then((result) => {
-      this.sources.probed(probe, result, this.#nowMs)
+      this.sources.probed(probe, result, rng.next(), this.#nowMs)
       metrics.count('starling_registry_measurements_total', { access: result.access })
       log.debug(
         { ...result, registry: probe.registry, requiredRate: probe.bytesPerSecond },

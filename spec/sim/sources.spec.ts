@@ -102,6 +102,17 @@ describe('a local holder', () => {
     }
   })
 
+  for (const holderMbit of [2, 100]) {
+    test(`with a link of ${holderMbit} Mbit/s sends one copy to six nodes that have seen faster peers`, async () => {
+      const cluster = new Cluster(network(7, { seed: 2, nodeMbit: 1000, registryMbit: holderMbit / 4 }))
+      const [earlier, layers] = [image('a', 5, 300 * mib), image('b', 5, 30 * holderMbit * mbit)]
+      await cluster.hold([1], earlier).start(earlier).finish()
+      await cluster.run(5000)
+      cluster.node(0).up.bytesPerSecond = holderMbit * mbit
+      assertWithin(await cluster.hold([0], layers).start(layers).finish(), { seconds: 1.25 * 30 + 2 })
+    })
+  }
+
   test('is used without a registry, after three other peers have timed out', async () => {
     const [a, b] = [image('a', 3, mib), image('b', 1, mib)]
     const cluster = new Cluster(network(5, { registry: 'unreachable' })).hold([3], b)

@@ -36,7 +36,8 @@ function isSaturated({ progress, children }: Participant): boolean {
 
 /**
  * The parent for `child`: its own zone comes first, then the lowest depth with a free slot. Never a lost parent, a descendant, or a
- * participant without a path to a root. Undefined if there is none.
+ * participant without a path to a root. Undefined if there is none. A root gets a single child if possible: that adds at most one
+ * hop, and the blob crosses the root's link only once, which may be the slowest.
  */
 export function chooseParent(
   tree: FlightTree,
@@ -47,7 +48,7 @@ export function chooseParent(
   const more = Math.min(wanted + 1, settings.maxFanout)
   const unfit = new Set<Participant>([child])
   for (const want of [
-    { sameZone: true, fanout: wanted },
+    { sameZone: true, fanout: wanted, rootFanout: 1 },
     { sameZone: true, fanout: more },
     { sameZone: true, fanout: settings.maxFanout, saturated: true },
     { sameZone: false, fanout: wanted },
@@ -92,11 +93,18 @@ export function chooseNewLeader(
 function best(
   tree: FlightTree,
   child: Participant,
-  want: { sameZone: boolean; fanout: number; saturated?: boolean; unfit: ReadonlySet<Participant> },
+  want: {
+    sameZone: boolean
+    fanout: number
+    rootFanout?: number
+    saturated?: boolean
+    unfit: ReadonlySet<Participant>
+  },
 ): Participant | undefined {
   let found: Participant | undefined
   for (const candidate of tree.all()) {
-    if (candidate.children.size >= Math.min(want.fanout, candidate.slots)) continue
+    const fanout = (candidate.root && want.rootFanout) || want.fanout
+    if (candidate.children.size >= Math.min(fanout, candidate.slots)) continue
     if (candidate.progress.state === 'stuck') continue
     if (candidate.doubts > 0 || (isSaturated(candidate) && !want.saturated)) continue
     if (want.sameZone && candidate.zone !== child.zone) continue

@@ -1,4 +1,4 @@
-import type { ParentView, TransferProgress, WaitingRequest } from '../../core/lookup.ts'
+import type { TransferProgress, WaitingRequest } from '../../core/lookup.ts'
 import { progressIntervalMs } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { ClaimantEffect, ClaimantEvent, ClaimantView, ClaimVerdict, Want } from './claimant-events.ts'
@@ -15,7 +15,9 @@ import {
   registryRate,
   reportedProgress,
   statusFor,
+  type TransferView,
   unknownParent,
+  wayBack,
 } from './role-health.ts'
 import {
   type AssignedRole,
@@ -23,6 +25,7 @@ import {
   hasStarted,
   nextMultiple,
   noteLag,
+  noteSource,
   noteStatus,
   noteTransfer,
   type OwnRole,
@@ -35,8 +38,6 @@ import {
 import type { FlightSettings } from './settings.ts'
 import { SlotWaits } from './slot-waits.ts'
 import { OwnCorruptDownloads } from './wrong-bytes.ts'
-
-const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
 
 /**
  * The state machine for this node's roles in flights. A claim ends with a steward's verdict or a timeout. A role ends
@@ -88,29 +89,21 @@ export class Claimant {
   /**
    * Records the progress of a running transfer, which the store shows only in large steps.
    * @param uploadRate the peer's rate for all its peers, unless a configured limit explains it
-   * @returns `lost` if the parent has failed, and undefined if the peer is a holder
    */
-  watch(
-    progress: TransferProgress,
-    uploadRate: number | undefined,
-    nowMs: number,
-  ): ParentView | 'lost' | undefined {
+  watch(progress: TransferProgress, uploadRate: number | undefined, nowMs: number): TransferView {
     const { peerId, offset, bytes, waitedMs, isParent } = progress
     const role = this.#roles.get(keyText(progress))
     const isWaiting = waitedMs >= progressIntervalMs / 2
     if (bytes > 0) this.#waits.progressMs = nowMs
-    // A transfer returns to its parent if the holder that it has moved to fails.
-    if (isParent && role?.parentStatus === holderStatus)
-      Object.assign(role, { parent: peerId, parentStatus: undefined })
+    if (role?.role === 'follow') noteSource(role, peerId, isParent, nowMs)
     if (role?.role !== 'follow' || (isParent && role.parent !== peerId)) {
       // A request to a holder has its own timeout, so the followers of a leader need not judge that wait.
       if (bytes > 0 || (isWaiting && !isParent)) this.#busyMs = nowMs
       return isParent ? unknownParent : undefined
     }
-    if (!isParent) Object.assign(role, { parent: peerId, parentStatus: holderStatus, parentHeardMs: nowMs })
     const hasBacklog = noteTransfer(role, { offset, isWaiting, uploadRate }, nowMs)
     if (bytes > 0 || (isWaiting && !(isParent && hasBacklog))) this.#busyMs = nowMs
-    if (!isParent) return undefined
+    if (!isParent) return wayBack(role)
     const conditions = this.#conditions(nowMs)
     if (isUnresponsive(role, conditions, this.#settings)) this.#view.sources.unresponsive(peerId)
     const isLost = isParentLost(role, conditions, this.#settings) || this.#waits.shouldYield(role, nowMs)
@@ -201,7 +194,8 @@ export class Claimant {
       message,
       repository: want.repository,
       download,
-      mayDeadlock: role?.mayDeadlock ?? mayWait === 'risky',
+      // The new leader of a waiting request may have been appointed after this node's own downloads.
+      mayDeadlock: role !== undefined || mayWait === 'risky',
       requests: [want.request],
       ...asked,
     }

@@ -15,9 +15,9 @@
  *   break that order, and the request is then requeued again: one whose claim was still pending, and one that replaces
  *   a leader, since it inherits older followers.
  * - A requeued request has no role, so no peer waits for it.
- * - A request that cannot be requeued again is the one exception. It waits, because its last requeue has usually
- *   restored the order. If no download of its node then advances within the patience, it falls back to the registry, and
- *   so do further such requests until the node's own downloads have started.
+ * - Two kinds of request wait although they may break the order: one that cannot be requeued again, and one that has lost its
+ *   parent. If no download of its node advances within the patience, and none of its leaders is known to be downloading, it
+ *   is requeued or falls back to the registry. So do further requests until the node's own downloads have started.
  */
 import { type FlightKey, keyText } from './flight-key.ts'
 

@@ -140,3 +140,16 @@ export function parentView(
     timeoutMs: patienceMs,
   }
 }
+
+/** `lost`: the parent has failed. `backTo`: the transfer should return to that parent. Undefined: the peer is a holder. */
+export type TransferView = ParentView | 'lost' | { readonly backTo: PeerId } | undefined
+
+/**
+ * A follower cannot tell whether its parent's link is slow or that of the parent's source, so it tries the source. If that
+ * uploads less than twice as much to both, its link is the slow one, and the blob should cross it only once.
+ */
+export function wayBack({ bypassed, sourceRate }: OwnRole): TransferView {
+  const isNoFaster =
+    bypassed !== undefined && sourceRate !== undefined && sourceRate < 2 * bypassed.sourceRate
+  return isNoFaster ? { backTo: bypassed.parent } : undefined
+}

@@ -33,6 +33,8 @@ export interface OwnRole {
   slots: number
   /** This role may replace a lost or skipped peer. */
   readonly isSuccessor: boolean
+  /** A node has the complete blob, so the flight probably needs no leader. */
+  readonly hasHolder: boolean
   /** The request waits although it should have been requeued: see download-queue.ts. */
   readonly mayDeadlock: boolean
   readonly download: QueuedDownload | undefined
@@ -62,6 +64,8 @@ export interface OwnRole {
   hadBacklog: boolean
   /** The parent's upload rate, while that is what delays this node. */
   sourceRate: number | undefined
+  /** The parent that the transfer has bypassed because its source was slow, and that source's rate. */
+  bypassed: { readonly parent: PeerId; readonly sourceRate: number } | undefined
   intervalMs: number
   /** When the local download and the parent are checked next. */
   nextLookMs: number
@@ -82,7 +86,7 @@ export interface AssignedRole {
 /** The role that a verdict assigns. @param known the previous role in that flight */
 export function beginRole(
   {
-    message: { registry, digest, offset, sizeBytes, slots, lost },
+    message: { registry, digest, offset, sizeBytes, slots, lost, holders },
     repository,
     download,
     mayDeadlock,
@@ -102,6 +106,7 @@ export function beginRole(
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
     isSuccessor: lost.length > 0,
+    hasHolder: holders.length > 0,
     mayDeadlock,
     download,
     awaitedSinceMs: Number.NEGATIVE_INFINITY,
@@ -119,6 +124,7 @@ export function beginRole(
     waitedMs: nowMs,
     hadBacklog: false,
     sourceRate: undefined,
+    bypassed: undefined,
     intervalMs: interval,
     nextLookMs: nextMultiple(nowMs, checkIntervalMs),
     nextReportMs: nextMultiple(nowMs, interval),
@@ -178,6 +184,23 @@ export function noteStatus(role: OwnRole, status: Status, nowMs: number): void {
   role.unanswered = 0
   role.parentStatus = status
   noteLag(role, false, nowMs)
+}
+
+const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
+
+/** Records the peer from which a follower's transfer reads. It can move to a holder and back without a claim. */
+export function noteSource(role: OwnRole, peerId: PeerId, isParent: boolean, nowMs: number): void {
+  const { parent, parentStatus } = role
+  const isAtHolder = parentStatus === holderStatus
+  if (isParent && !isAtHolder) return
+  const { sourceRate, ancestors } = parentStatus ?? {}
+  if (parent !== peerId)
+    role.bypassed = parent && sourceRate && ancestors?.includes(peerId) ? { parent, sourceRate } : undefined
+  Object.assign(role, {
+    parent: peerId,
+    parentStatus: isParent ? undefined : holderStatus,
+    parentHeardMs: nowMs,
+  })
 }
 
 /** Records a check of the running transfer. Returns whether the parent has had data for it throughout the interval. */

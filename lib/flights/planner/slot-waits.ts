@@ -32,10 +32,10 @@ export class SlotWaits {
     const { key, download, waitsSinceMs } = role
     if (download === undefined || hasStarted(role)) return false
     const { yieldAfterMs, patienceMs } = this.#settings
-    if (role.mayDeadlock && (role.parentStatus?.offset ?? 0) === 0)
-      return this.#hasQueuedLead() && nowMs - Math.max(waitsSinceMs, this.progressMs) >= patienceMs
+    if (this.#isInCycle(role)) return nowMs - Math.max(role.grewMs, this.progressMs) >= patienceMs
     const isFirstTry = this.#queue.canRequeue(key, download) && this.#queue.count(key, download) === 0
-    return isFirstTry && nowMs - waitsSinceMs >= yieldAfterMs
+    // Without a leader, no download is queued: the first MiB is merely taking long.
+    return isFirstTry && !role.hasHolder && nowMs - waitsSinceMs >= yieldAfterMs
   }
 
   /** Whether the leader of a role's flight is certainly downloading: it has started a download, or no request holds a slot. */
@@ -46,7 +46,12 @@ export class SlotWaits {
   }
 
   yielded(role: OwnRole): void {
-    this.#isDeadlocked ||= role.mayDeadlock
+    this.#isDeadlocked ||= this.#isInCycle(role)
+  }
+
+  /** Whether the role and a download that this node leads could be waiting for each other. */
+  #isInCycle({ mayDeadlock, parentStatus }: OwnRole): boolean {
+    return mayDeadlock && (parentStatus?.offset ?? 0) === 0 && this.#hasQueuedLead()
   }
 
   #hasQueuedLead(): boolean {

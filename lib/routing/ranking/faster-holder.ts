@@ -37,7 +37,11 @@ function expectedRate(holder: PeerId, { progress, parent, timeoutMs }: Situation
   if (rate === undefined && parent === undefined)
     // Without any comparison, one other holder is tried.
     return (zone === sourceZone ? infinite : bestRate(known, sourceZone, progress.peerId)) ?? 0
-  if (zone !== undefined || record?.meter.rate(timeoutMs) !== undefined) return rate ?? 0
+  if (
+    zone !== undefined ||
+    record?.meter.rate(holder === parent?.root ? sourcePolicy.measuredMs : timeoutMs) !== undefined
+  )
+    return rate ?? 0
   // Only the children of the root try a holder blindly, because all followers would pick the same one. A complete copy
   // is better than a download in progress, unless that download replaces the copy.
   const isBlind = parent?.bottleneck === 'registry' ? !parent.isReplacement : rate === undefined

@@ -22,7 +22,7 @@ export class RegistryRecord {
   /** The best rate that leaders in this zone have reported. */
   reportedRate = 0
   /** The last probe. `isRunning` prevents concurrent ones. */
-  probe = { bytesPerSecond: 0, isSustained: false, durationMs: 0, required: 0, atMs: never }
+  probe = { bytesPerSecond: 0, isSustained: false, durationMs: 0, required: 0, jitter: 0, atMs: never }
   isRunning = false
   /** The peer that it was compared with. */
   probedFor: PeerId | undefined

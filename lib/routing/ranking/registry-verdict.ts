@@ -43,9 +43,11 @@ function probedVerdict(
   const repository = known.registries.repository(progress)
   const ageMs = known.nowMs - probe.atMs
   const isFaster = probe.bytesPerSecond >= required
+  // A probe that beat the source, but not by the margin, may have competed with those of other nodes, which retry too.
+  const isClose = probedMargin * probe.bytesPerSecond >= required
   const isFresh = ageMs <= timeoutMs && repository.access(known.nowMs) === 'serves'
   // The probe has met the margin that this peer set. The estimate may have fluctuated while it ran.
-  const isEnough = probedFor === progress.peerId ? probedMargin * probe.bytesPerSecond >= required : isFaster
+  const isEnough = probedFor === progress.peerId ? isClose : isFaster
   if (isEnough && probe.isSustained && isFresh) return 'registry'
   const bestSeen = Math.max(
     bytesPerSecond,
@@ -53,13 +55,11 @@ function probedVerdict(
     bestRate(known, undefined, progress.peerId) ?? 0,
     // A leader's steps inflate the peak, so it is compared only with the rate of a link.
     evidence.unseenBytes === 0 ? known.peakRate : 0,
-    // A probe that beat the source, but not by the margin, may have competed with the probes of other nodes.
-    probedMargin * probe.bytesPerSecond,
   )
-  const isSuspicious = bestSeen >= required
+  const isSuspicious = isClose || bestSeen >= required
   // A probe gives up early if the required rate is out of reach, so it says little about a much lower one.
   const isOutdated = required * margin ** 2 < probe.required
-  const pause = isSuspicious || isOutdated ? suspiciousPause : calmPause
+  const pause = (isClose ? probe.jitter : 1) * (isSuspicious || isOutdated ? suspiciousPause : calmPause)
   const isDue = isFaster || (isSuspicious && probe.atMs < known.pullBeganMs)
   if (ageMs < Math.max(timeoutMs / 2, isDue ? 0 : pause * probe.durationMs)) return undefined
   return {

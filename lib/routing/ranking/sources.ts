@@ -99,18 +99,27 @@ export class Sources {
     if (evidence === undefined) return stay
     // A parent that waits for its own source gets time to leave that source first.
     const factor = parent?.bottleneck === 'source' ? 3 : 1
-    const judged = { ...evidence, minWindowMs: factor * evidence.minWindowMs }
-    const near = breakEvenRate(evidence, sourcePolicy.nearCostMs)
+    const isLeader = evidence.unseenBytes > 0 && parent?.bottleneck === 'registry'
+    const judged = {
+      ...evidence,
+      minWindowMs: isLeader && parent.isQueued ? sourcePolicy.queuedMs : factor * timeoutMs,
+      ...(isLeader && { maxWindowMs: parent.activeMs }),
+    }
     const far = breakEvenRate(judged, factor * sourcePolicy.farCostMs)
+    const own = breakEvenRate(evidence, sourcePolicy.nearCostMs)
+    // The parent's source limits this transfer, however fast the others are.
+    const near =
+      parent?.bottleneck === 'source' && own < infinite ? Math.min(own, parent.bytesPerSecond) : own
     const known: Knowledge = {
       ...{ peers: this.peers, registries: this.registries, zoneOf: this.#zoneOf, nowMs },
       ...{ total: this.#total, peakRate: this.#peakRate, pullBeganMs: this.#pullBeganMs },
     }
     const verdict =
       fasterHolder(situation, near, far, known) ?? registryVerdict(situation, judged, far, known)
-    if (verdict === undefined) return stay
-    // Other nodes may have joined the rollout since the response began.
-    if (evidence.unseenBytes === 0 && nowMs - record.loadAtMs > timeoutMs / 2) {
+    // Other nodes may have joined or left the rollout since the response began.
+    const isExcused = record.sharers > 1 && far < infinite && nowMs - record.loadAtMs > 2 * timeoutMs
+    const isLoadOld = verdict === undefined ? isExcused : nowMs - record.loadAtMs > timeoutMs / 2
+    if (evidence.unseenBytes === 0 && isLoadOld) {
       const askedAgoMs = nowMs - record.loadAskedMs
       if (askedAgoMs < timeoutMs / 2) return stay
       if (askedAgoMs > 2 * timeoutMs) {
@@ -118,16 +127,16 @@ export class Sources {
         return { action: 'ask-load' }
       }
     }
-    return this.#apply(verdict, situation, record, nowMs)
+    return verdict === undefined ? stay : this.#apply(verdict, situation, record, nowMs)
   }
 
-  /** Records the result of a probe that `decide` or `checkAccess` requested. */
-  probed(probe: RegistryProbe, result: RegistryMeasurement, nowMs: number): void {
+  /** Records the result of a probe that `decide` or `checkAccess` requested. @param jitter from 0 to 1 */
+  probed(probe: RegistryProbe, result: RegistryMeasurement, jitter: number, nowMs: number): void {
     const record = this.registries.registry(probe.registry)
     record.isRunning = false
     this.registries.repository(probe).probed(result.access, nowMs)
     if (result.access === 'serves' && probe.bytesPerSecond > 0)
-      record.probe = { ...result, required: probe.bytesPerSecond, atMs: nowMs }
+      record.probe = { ...result, required: probe.bytesPerSecond, jitter, atMs: nowMs }
   }
 
   /** Returns a probe that finds out only whether the registry serves this blob, unless that is known or in progress. */
@@ -209,8 +218,7 @@ export class Sources {
     const unseenBytes = Math.min(ingestStepBytes, largestBytes)
     const unseen = { ...common, unseenBytes, sharers: 1 }
     if (parent.bottleneck === 'source') return { ...unseen, minBytesPerSecond: parent.bytesPerSecond }
-    const active = { ...unseen, maxWindowMs: parent.activeMs }
-    if (parent.isQueued) return { ...active, minBytesPerSecond: 0, minWindowMs: sourcePolicy.queuedMs }
-    return { ...active, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
+    if (parent.isQueued) return { ...unseen, minBytesPerSecond: 0 }
+    return { ...unseen, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
   }
 }

@@ -100,3 +100,21 @@ test('a leader reports its time to download, which begins with its last lead', (
   own.step(verdict(3, 'follow'), 7000)
   assert.deepEqual(statusAt(7100), ['absent', 2100, undefined], 'a follower without data may block it')
 })
+
+test("a request with a new parent frees its slot if that and this node's own download may block each other", () => {
+  for (const [more, expected] of [
+    [{}, 'lost'],
+    [{ isUnblocked: true }, 'alive'],
+  ] as const) {
+    const own = claimant()
+    const download = { attempt: 1, isInherited: false }
+    own.step(want(1, { download }), 0)
+    own.step(verdict(1, 'follow'), 0)
+    own.step(want(2, { digest: digestOf('led') }), 0)
+    own.step(verdict(2, 'lead'), 0)
+    own.step(want(3, { download, lost: [parent] }), 1000)
+    own.step(verdict(3, 'follow'), 1000)
+    own.step({ ...holderStatus, message: { ...holderStatus.message, state: 'absent', ...more } }, 2000)
+    assert.deepEqual([watch(own, 0, 2500), watch(own, 0, 3000)], ['alive', expected])
+  }
+})

@@ -24,7 +24,8 @@ test('the first claimant leads, and the followers of a large blob form a chain',
 test('small blobs and large flights form trees of logarithmic depth', () => {
   const small = new Steward(settings)
   for (let index = 0; index < 85; index++) ask(small, peer(index), index, { sizeBytes: 1000 })
-  assert.equal(Math.max(...depths(small)), Math.floor(Math.log2(85)))
+  assert.equal(Math.max(...depths(small)), 1 + Math.floor(Math.log2(84)))
+  assert.equal(depths(small).filter((depth) => depth === 1).length, 1, 'the root has one child')
   const large = new Steward(settings)
   for (let index = 0; index < 1000; index++) ask(large, peer(index), 1)
   assert.ok(Math.max(...depths(large)) <= settings.maxChain + Math.log2(1000))
@@ -49,9 +50,10 @@ test('prefers holders to a new leader, and initially assigns one child to each',
 
 test('a parent whose child lags far behind gets no more children while others have free slots', () => {
   const steward = new Steward(settings)
+  ask(steward, peer(9), 0, { slots: 1 })
   for (const index of [0, 1]) ask(steward, peer(index), 0)
   const claimed = (who: number): string => ask(steward, peer(who), 5000, { sizeBytes: mib })
-  tell(steward, peer(0), 4900, { role: 'lead', offset: 300 * mib, sizeBytes: 400 * mib })
+  tell(steward, peer(0), 4900, { parent: peer(9), offset: 300 * mib, sizeBytes: 400 * mib })
   tell(steward, peer(1), 4900, { parent: peer(0), offset: 290 * mib })
   assert.equal(claimed(2), peer(0), 'a small blob has many children')
   tell(steward, peer(1), 5000, { parent: peer(0), offset: 200 * mib })
@@ -107,7 +109,7 @@ test('the most advanced follower replaces a lost leader, whichever reports the l
   for (const [index, offset] of [10, 30, 20].entries())
     tell(steward, peer(index + 1), 1100, { parent: peer(0), offset: offset * mib })
   const lost = { ...small, lost: [peer(0)] }
-  assert.equal(ask(steward, peer(1), 1200, { ...lost, offset: 10 * mib }), peer(2))
+  assert.equal(ask(steward, peer(1), 1200, { ...lost, offset: 10 * mib, slots: 0 }), peer(2))
   assert.equal(ask(steward, peer(2), 1210, { ...lost, offset: 30 * mib }), 'lead')
   assert.equal(ask(steward, peer(3), 1220, { ...lost, offset: 20 * mib }), peer(2))
   const both = { ...small, lost: [peer(0), peer(2)] }
