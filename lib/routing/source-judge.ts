@@ -117,6 +117,13 @@ export class SourceJudge implements SourceModel {
     return isSevere(this.penaltyOf(peerId)?.cause)
   }
 
+  isUnreliable(peerId: PeerId): boolean {
+    return (
+      this.isSkipped(peerId) ||
+      (this.isAvoided(peerId) && this.sources.peers.of(peerId).lostMs >= this.#timeoutMs(peerId) / 2)
+    )
+  }
+
   skipped(): readonly PeerId[] {
     const nowMs = this.#nowMs
     return [...this.sources.peers.all()].flatMap(([peerId, { penalty }]) =>

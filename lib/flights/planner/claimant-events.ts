@@ -50,7 +50,8 @@ export type ClaimantEffect =
 export interface SourceModel {
   /** The peers to which the registry is preferred. */
   skipped(): readonly PeerId[]
-  isSkipped(peerId: PeerId): boolean
+  /** Whether the peer is skipped, or is avoided because a request has timed out. */
+  isUnreliable(peerId: PeerId): boolean
   /** Whether the peer has any penalty. */
   isAvoided(peerId: PeerId): boolean
   isHealthyAndNear(peerId: PeerId): boolean

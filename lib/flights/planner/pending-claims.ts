@@ -74,6 +74,6 @@ export class PendingClaims {
   }
 
   #isUnreliable(steward: PeerId): boolean {
-    return this.#unresponsive.has(steward) || this.#view.sources.isSkipped(steward)
+    return this.#unresponsive.has(steward) || this.#view.sources.isUnreliable(steward)
   }
 }

@@ -49,6 +49,19 @@ test('a claim bypasses an unresponsive peer as a steward, and excludes it as a p
     ])
 })
 
+test('a claim also goes to the stand-in after one timeout of the steward, but not after a refusal', () => {
+  for (const [durationMs, stewards] of [
+    [2000, [first, second]],
+    [1, [first]],
+  ] as const) {
+    let nowMs = 0
+    const judge = testJudge({ clock: { monotonicMs: () => nowMs, wallMs: () => nowMs } })
+    nowMs += durationMs
+    judge.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs })
+    assert.deepEqual(sent(claimant(false, judge).step(want(1), nowMs), 'claim'), stewards)
+  }
+})
+
 test('a follower that is waiting for a slow parent does not report itself stuck', () => {
   const own = claimant()
   own.step(want(1), 0)

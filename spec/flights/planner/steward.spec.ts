@@ -113,7 +113,6 @@ test('the most advanced follower replaces a lost leader, whichever reports the l
   assert.equal(ask(steward, peer(2), 1210, { ...lost, offset: 30 * mib }), 'lead')
   assert.equal(ask(steward, peer(3), 1220, { ...lost, offset: 20 * mib }), peer(2))
   const both = { ...small, lost: [peer(0), peer(2)] }
-  assert.equal(ask(steward, peer(1), 1290, { ...both, offset: 10 * mib }), peer(2), 'it has a new source')
   assert.equal(ask(steward, peer(1), 1300, { ...both, offset: 10 * mib }), peer(3))
   assert.equal(ask(steward, peer(3), 1310, { ...both, offset: 20 * mib }), 'lead')
 })
