@@ -34,17 +34,15 @@ function expectedRate(holder: PeerId, { progress, parent, timeoutMs }: Situation
   const [zone, sourceZone] = [known.zoneOf(holder), known.zoneOf(progress.peerId)]
   const record = known.peers.find(holder)
   const rate = record?.rate ?? bestRate(known, zone, progress.peerId)
+  // Without any comparison, one other holder is tried.
   if (rate === undefined && parent === undefined)
-    // Without any comparison, one other holder is tried.
     return (zone === sourceZone ? infinite : bestRate(known, sourceZone, progress.peerId)) ?? 0
-  if (
-    zone !== undefined ||
-    record?.meter.rate(holder === parent?.root ? sourcePolicy.measuredMs : timeoutMs) !== undefined
-  )
-    return rate ?? 0
+  // Small layers show too low a rate, and an earlier pull may have met a fault. A move within the zone is cheap, so only
+  // a long measurement in this pull prevents it. A follower returns from its root after a shorter one: see `wayBack`.
+  const trustedMs = holder === parent?.root ? sourcePolicy.measuredMs : timeoutMs
+  if (zone !== undefined || record?.meter.rate(trustedMs) !== undefined) return rate ?? 0
   // Only the children of the root try a holder blindly, because all followers would pick the same one. A complete copy
   // is better than a download in progress, unless that download replaces the copy.
   const isBlind = parent?.bottleneck === 'registry' ? !parent.isReplacement : rate === undefined
-  // Small layers show too low a rate, and an earlier pull may have met a fault. Moving within a zone is cheap to undo.
   return parent?.root === undefined && isBlind ? infinite : Math.max(rate ?? 0, known.peakRate)
 }

@@ -6,7 +6,7 @@ export const sourcePolicy = {
   /** An alternative must be this many times faster. Shares of one link differ by less, so nodes do not oscillate. */
   margin: 4,
   /**
-   * The margin for a rate that a probe has just sustained. The probe competes with the running transfers on every link
+   * The margin for a probe against a peer in this zone. The probe competes with the running transfers on every link
    * that they share, so a bottleneck that they have in common gives it at most an equal share.
    */
   probedMargin: 2,
