@@ -47,6 +47,9 @@ export function chooseParent(
   const wanted = wantedFanout(tree.size, sizeOf(tree, child), settings)
   const more = Math.min(wanted + 1, settings.maxFanout)
   const unfit = new Set<Participant>([child])
+  const copies = [...tree.all()].filter(
+    (one) => one.progress.state === 'done' && one.zone === child.zone && canAdopt(one, child),
+  )
   for (const want of [
     { sameZone: true, fanout: wanted, rootFanout: 1 },
     { sameZone: true, fanout: more },
@@ -60,7 +63,10 @@ export function chooseParent(
       if (found === undefined) break
       const root = tree.rootOf(found)
       const isUsable = root.root && root.progress.state !== 'stuck' && !child.lost.has(root.peerId)
-      if (isUsable && !tree.isBelow(found, child)) return found
+      // A complete copy is better than a download in progress, unless that download replaces the copy.
+      const isOvertaken =
+        root.progress.state !== 'done' && copies.some(({ peerId }) => !root.lost.has(peerId))
+      if (isUsable && !isOvertaken && !tree.isBelow(found, child)) return found
       unfit.add(found)
     }
   }
@@ -90,6 +96,10 @@ export function chooseNewLeader(
   return heir
 }
 
+function canAdopt({ peerId, doubts, slots, children }: Participant, child: Participant): boolean {
+  return doubts === 0 && children.size < slots && !child.lost.has(peerId)
+}
+
 function best(
   tree: FlightTree,
   child: Participant,
@@ -104,11 +114,10 @@ function best(
   let found: Participant | undefined
   for (const candidate of tree.all()) {
     const fanout = (candidate.root && want.rootFanout) || want.fanout
-    if (candidate.children.size >= Math.min(fanout, candidate.slots)) continue
-    if (candidate.progress.state === 'stuck') continue
-    if (candidate.doubts > 0 || (isSaturated(candidate) && !want.saturated)) continue
+    if (candidate.children.size >= fanout || !canAdopt(candidate, child) || want.unfit.has(candidate))
+      continue
+    if (candidate.progress.state === 'stuck' || (isSaturated(candidate) && !want.saturated)) continue
     if (want.sameZone && candidate.zone !== child.zone) continue
-    if (want.unfit.has(candidate) || child.lost.has(candidate.peerId)) continue
     if (found === undefined || isBetter(candidate, found)) found = candidate
   }
   return found

@@ -1,12 +1,18 @@
-import type { RegistryProbe } from '../../core/lookup.ts'
+import { ingestStepBytes, type RegistryProbe } from '../../core/lookup.ts'
 import type { RateEvidence } from './break-even.ts'
 import { sourcePolicy } from './policy.ts'
 import { bestRate, type Knowledge, type Situation } from './situation.ts'
 
 const infinite = Number.POSITIVE_INFINITY
 
-/** `registry`: it is clearly faster. `trial`: this blob should measure it. `probe`: a probe should. */
-export type RegistryVerdict = 'registry' | 'trial' | { readonly probe: RegistryProbe }
+/** Containerd's default for `max_concurrent_downloads`. Each download can hide one step from its node. */
+const downloadSlots = 3
+
+/**
+ * `registry`: it is clearly faster than the peer. `blob`: it is faster for this blob only, because the leader is busy with
+ * others. `trial`: this blob should measure it. `probe`: a probe should.
+ */
+export type RegistryVerdict = 'registry' | 'blob' | 'trial' | { readonly probe: RegistryProbe }
 
 /**
  * Compares the registry with a transfer's source. A fallback cannot be undone, so it needs a fresh probe. Only without
@@ -21,13 +27,21 @@ export function registryVerdict(
 ): RegistryVerdict | undefined {
   const { progress, parent } = situation
   const access = known.registries.repository(progress).access(known.nowMs)
-  const { isRunning } = known.registries.registry(progress.registry)
+  const { isRunning, probe } = known.registries.registry(progress.registry)
   if (!progress.canFallBack || breakEven === infinite || isRunning || access === 'absent') return undefined
   const { margin, probedMargin } = sourcePolicy
-  if (access === 'denied') return unprobedVerdict(situation, evidence, margin * breakEven, known)
   // A longer path has links that other nodes share without the peer knowing, and that the probe does not cross.
   const isDirect = known.zoneOf(progress.peerId) === undefined && parent?.bottleneck !== 'source'
-  return probedVerdict(situation, evidence, breakEven, isDirect ? probedMargin : margin, known)
+  const verdict =
+    access === 'denied'
+      ? unprobedVerdict(situation, evidence, margin * breakEven, known)
+      : probedVerdict(situation, evidence, breakEven, isDirect ? probedMargin : margin, known)
+  if (verdict !== 'registry' || parent?.isQueued !== true || evidence.unseenBytes === 0) return verdict
+  // A leader that is behind with this blob is slow only if all of its downloads together are.
+  const leaderRate = (parent.registryRate ?? 0) + (downloadSlots * ingestStepBytes * 1000) / parent.activeMs
+  return isDirect && access !== 'denied' && probe.bytesPerSecond >= probedMargin * leaderRate
+    ? verdict
+    : 'blob'
 }
 
 function probedVerdict(

@@ -106,7 +106,9 @@ export class Sources {
       ...(isLeader && { maxWindowMs: parent.activeMs }),
     }
     const far = breakEvenRate(judged, factor * sourcePolicy.farCostMs)
-    const own = breakEvenRate(evidence, sourcePolicy.nearCostMs)
+    // A leader that replaces a holder gets time to start before its followers try that holder.
+    const isStarting = isLeader && parent.isReplacement && parent.activeMs < timeoutMs
+    const own = isStarting ? infinite : breakEvenRate(evidence, sourcePolicy.nearCostMs)
     // The parent's source limits this transfer, however fast the others are.
     const near =
       parent?.bottleneck === 'source' && own < infinite ? Math.min(own, parent.bytesPerSecond) : own
@@ -151,8 +153,7 @@ export class Sources {
   #apply(verdict: Verdict, { progress, parent }: Situation, record: PeerRecord, nowMs: number): Decision {
     const registry = this.registries.registry(progress.registry)
     if (verdict === 'trial') registry.trialAtMs = nowMs
-    if (verdict === 'trial' || (verdict === 'registry' && parent?.isQueued === true))
-      return { action: 'leave' }
+    if (verdict === 'trial' || verdict === 'blob') return { action: 'leave' }
     if (verdict === 'registry') {
       record.penalty.impose('slower-than-registry', nowMs)
       // The next source is not blamed for this one. Old rates justify one takeover, and return if it helps.

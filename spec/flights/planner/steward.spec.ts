@@ -64,6 +64,18 @@ test('a parent whose child lags far behind gets no more children while others ha
   assert.equal(claimed(4), peer(0), 'better than none')
 })
 
+test('prefers a complete copy to a leader, unless the leader replaces that copy', () => {
+  const holders = [peer(100)]
+  for (const [lost, expected] of [
+    [[], [peer(100), peer(1)]],
+    [holders, [peer(0), peer(100)]],
+  ] as const) {
+    const steward = new Steward(settings)
+    assert.equal(ask(steward, peer(0), 0, { lost }), 'lead')
+    assert.deepEqual([ask(steward, peer(1), 0, { holders }), ask(steward, peer(2), 0, { holders })], expected)
+  }
+})
+
 test('prefers a parent in the same zone', () => {
   const steward = new Steward(settings)
   ask(steward, peer(0), 0, { zone: 'a' })

@@ -47,7 +47,7 @@ export interface NodeOptions {
 
 export type Status = Pick<
   Extract<FlightMessage, { type: 'word' }>,
-  'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient' | 'activeMs' | 'ancestors'
+  'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient' | 'activeMs' | 'ancestors' | 'registryRate'
 >
 
 export interface Pull {

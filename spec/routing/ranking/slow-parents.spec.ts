@@ -119,3 +119,25 @@ for (const takeoverMs of [0, 20_000]) {
     assert.deepEqual([result, waitedMs >= 5000, waitedMs < soonMs], ['left', true, true], `${waitedMs} ms`)
   })
 }
+
+for (const [registryRate, cause] of [
+  [20 * megabyte, undefined],
+  [megabyte / 10, 'slower-than-registry'],
+] as const) {
+  test(`a busy leader that downloads ${registryRate} B/s loses ${cause ? 'all of its layers' : 'only the queued layer'}`, async () => {
+    const { pull, causeOf } = pullingNode({ holders: [], registryRate: 20 * megabyte })
+    const status = (activeMs: number) =>
+      ({ state: 'absent', offset: 0, quietMs: 1, activeMs, registryRate }) as const
+    assert.deepEqual([(await pull('parent', { rate: 0, status })).result, causeOf('parent')], ['left', cause])
+  })
+}
+
+test('a follower leaves a parent whose own source it skips', async () => {
+  const { pull, judge, causeOf } = pullingNode()
+  judge.unresponsive(idOf('holder'))
+  const status = () => ({ state: 'open', offset: 0, quietMs: 0, ancestors: [idOf('holder')] }) as const
+  assert.deepEqual(
+    [(await pull('parent', { rate: 0, status })).result, causeOf('parent')],
+    ['left', undefined],
+  )
+})
