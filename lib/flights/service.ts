@@ -13,7 +13,7 @@ import { Claimant } from './planner/claimant.ts'
 import type { ClaimantEffect, ClaimantEvent, SourceModel } from './planner/claimant-events.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
-import type { TransferView } from './planner/role-health.ts'
+import type { FollowerVerdict } from './planner/role-health.ts'
 import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
 import { type Flight, Steward, type StewardEffect, type StewardEvent } from './planner/steward.ts'
@@ -85,7 +85,7 @@ export interface FlightsService extends Service {
    */
   holdersFor(blob: FlightKey, known: KnownHolders): Promise<readonly PeerId[] | 'requeue'>
   /** See `Claimant.watch`. */
-  watch(progress: TransferProgress, uploadRate: number | undefined): TransferView
+  watch(progress: TransferProgress, uploadRate: number | undefined): FollowerVerdict
   /** See `RegistryControl.commitEarly`. */
   commitEarly(request: WaitingRequest): number | undefined
   /** Whether this node is downloading the blob, so that peers may read it here. */

@@ -8,6 +8,7 @@ import { type FlightMessage, maxNamedPeers, type Progress, type Role } from './m
 import { PendingClaims } from './pending-claims.ts'
 import {
   type Conditions,
+  type FollowerVerdict,
   isParentLost,
   isUnresponsive,
   needsStatus,
@@ -15,7 +16,6 @@ import {
   registryRate,
   reportedProgress,
   statusFor,
-  type TransferView,
   unknownParent,
   wayBack,
 } from './role-health.ts'
@@ -90,7 +90,7 @@ export class Claimant {
    * Records the progress of a running transfer, which the store shows only in large steps.
    * @param uploadRate the peer's rate for all its peers, unless a configured limit explains it
    */
-  watch(progress: TransferProgress, uploadRate: number | undefined, nowMs: number): TransferView {
+  watch(progress: TransferProgress, uploadRate: number | undefined, nowMs: number): FollowerVerdict {
     const { peerId, offset, bytes, waitedMs, isParent } = progress
     const role = this.#roles.get(keyText(progress))
     const isWaiting = waitedMs >= progressIntervalMs / 2

@@ -142,13 +142,13 @@ export function parentView(
 }
 
 /** `lost`: the parent has failed. `backTo`: the transfer should return to that parent. Undefined: the peer is a holder. */
-export type TransferView = ParentView | 'lost' | { readonly backTo: PeerId } | undefined
+export type FollowerVerdict = ParentView | 'lost' | { readonly backTo: PeerId } | undefined
 
 /**
  * A follower cannot tell whether its parent's link is slow or that of the parent's source, so it tries the source. If that
  * uploads less than twice as much to both, its link is the slow one, and the blob should cross it only once.
  */
-export function wayBack({ bypassed, sourceRate }: OwnRole): TransferView {
+export function wayBack({ bypassed, sourceRate }: OwnRole): FollowerVerdict {
   const isNoFaster =
     bypassed !== undefined && sourceRate !== undefined && sourceRate < 2 * bypassed.sourceRate
   return isNoFaster ? { backTo: bypassed.parent } : undefined
