@@ -176,7 +176,9 @@ export class SourceJudge implements SourceModel {
     const { peerId } = progress
     const healthy = () => this.#healthyHolders(progress)
     const holders = () => healthy().map(({ peer }) => peer.peerId)
-    const situation = { progress, parent, holders, timeoutMs: parent?.timeoutMs ?? this.#timeoutMs(peerId) }
+    const timeoutMs = parent?.timeoutMs ?? this.#timeoutMs(peerId)
+    const distanceMs = this.#isNear(peerId) ? 0 : this.roundTripMs(peerId)
+    const situation = { progress, parent, holders, timeoutMs, distanceMs }
     const decision = this.#observe(peerId, () => {
       this.sources.progressed(situation, this.#nowMs)
       const isDecided = this.#options.settings().isMetered || this.isSkipped(peerId)

@@ -14,6 +14,8 @@ export const sourcePolicy = {
   nearCostMs: 500,
   /** The cost of moving to another zone or to the registry. A pull with less time left stays where it is. */
   farCostMs: 3000,
+  /** A new connection needs about this many round trips to reach its rate. Until then it is not judged. */
+  slowStartRoundTrips: 10,
   /** A leader that is busy with other downloads may keep a starved follower waiting for this long. A fault may cost 10 s. */
   queuedMs: 6000,
   /** A rate counts as measured after this much waiting or this many bytes. Less shows only latency or a burst. */

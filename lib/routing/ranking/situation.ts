@@ -10,6 +10,8 @@ export interface Situation {
   /** Undefined if the peer is a holder. */
   readonly parent: ParentView | undefined
   readonly timeoutMs: number
+  /** The round trip to the peer if it is in another zone, and otherwise 0. */
+  readonly distanceMs: number
   /** The healthy holders of the blob, best first. */
   readonly holders: () => readonly PeerId[]
 }

@@ -102,7 +102,10 @@ export class Sources {
     const isLeader = evidence.unseenBytes > 0 && parent?.bottleneck === 'registry'
     const judged = {
       ...evidence,
-      minWindowMs: isLeader && parent.isQueued ? sourcePolicy.queuedMs : factor * timeoutMs,
+      minWindowMs: Math.max(
+        isLeader && parent.isQueued ? sourcePolicy.queuedMs : 0,
+        factor * evidence.minWindowMs,
+      ),
       ...(isLeader && { maxWindowMs: parent.activeMs }),
     }
     const far = breakEvenRate(judged, factor * sourcePolicy.farCostMs)
@@ -198,14 +201,15 @@ export class Sources {
 
   /** Undefined while the peer cannot be blamed for the delay. */
   #evidence(
-    { progress, parent, timeoutMs }: Situation,
+    { progress, parent, timeoutMs, distanceMs }: Situation,
     record: PeerRecord,
     nowMs: number,
   ): RateEvidence | undefined {
     if (parent?.bottleneck === 'elsewhere') return undefined
     const running = [...this.#running.values()].filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
     const remainingBytes = running.reduce((sum, one) => sum + one.remainingBytes, 0)
-    const common = { meter: this.#total, remainingBytes, minWindowMs: timeoutMs }
+    const minWindowMs = timeoutMs + sourcePolicy.slowStartRoundTrips * distanceMs
+    const common = { meter: this.#total, remainingBytes, minWindowMs }
     // A leader's steps alternate with pauses, in which its link is no faster.
     const isLeaderPause = parent?.bottleneck === 'registry' && nowMs - record.meter.updatedMs < timeoutMs
     const rate = this.uploadRate(progress.peerId) === undefined ? undefined : record.meter.rate(timeoutMs)
