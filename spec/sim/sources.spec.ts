@@ -39,6 +39,16 @@ for (const isFaulty of [false, true]) {
   })
 }
 
+for (const [name, caseSeed, isFaulty] of [
+  ['peers at a round trip of 646 ms are not left during slow start', 46, false],
+  ['a slow node that relays for a remote zone is bypassed without a usable registry', 144, true],
+] as const) {
+  test(name, async () => {
+    const one = randomCase(caseSeed, { maxNodes: 12, isFaulty })
+    for (const round of await runCase(one)) assert.deepEqual(violations(one, round), [], describeCase(one))
+  })
+}
+
 describe('one copy', () => {
   for (const [nodes, nodeMbit, registryMbit, sizeMib] of [
     [8, 200, 100, 200],
