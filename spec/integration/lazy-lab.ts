@@ -121,7 +121,7 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
       const settings = {
         blob: retries,
         background_fetch: { disable: true },
-        resolver: { host: { [registry]: { mirrors: [{ host: plainMirror, insecure: true }] } } },
+        resolver: { host: { [registry]: { mirrors: [{ host: plainMirror }] } } },
       }
       await writeFile(join(dir, 'soci.toml'), stringify(settings))
       const flags = [
