@@ -74,6 +74,11 @@ export interface GrowingBlob {
     readonly reachedBytes: number
     readonly sizeBytes: number | undefined
   }>
+  /**
+   * Calls `changed` whenever `look` may return a different result, and at least every 2 s. Between two calls, `look`
+   * performs no I/O. The watch ends with the returned function, with `close`, or when another replaces it.
+   */
+  watch?(changed: () => void): () => void
   /** Reads up to `target.length` bytes at `offset`; returns how many. */
   read(target: Uint8Array, offset: number): Promise<number>
   close(): Promise<void>

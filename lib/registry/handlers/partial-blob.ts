@@ -5,13 +5,11 @@ import type { Needs } from './services.ts'
 
 type Look = Awaited<ReturnType<GrowingBlob['look']>>
 
-/** The file is polled at growing intervals. Data that passes through memory wakes the reader instead. */
-const firstFilePollMs = 10
-const maxFilePollMs = 100
-/** After a long wait the interval grows further, to this share of the wait, because a slow link fills a step in seconds. */
-const quietShare = 1 / 8
-/** The longest wait for memory before the request is checked for cancellation. */
-const maxWaitMs = 500
+/** A download that has not appeared yet, or that its store cannot watch, is polled at growing intervals. */
+const firstPollMs = 10
+const maxPollMs = 100
+/** A wait on shared memory cannot be cancelled, so this limits how long it outlives its request. */
+const memoryWaitMs = 5000
 /** When no byte has passed for this long, another request of the client may be filling the file. */
 const passingMs = 1000
 /** The timeout for a claimed download to appear in the store. */
@@ -35,8 +33,11 @@ export class PartialBlob {
   #passed = 0
   #grewMs: number
   #absentSinceMs: number
-  #filePollMs = firstFilePollMs
+  #pollMs = firstPollMs
   #lookAtMs = Number.NEGATIVE_INFINITY
+  #unwatch: (() => void) | undefined
+  #awaitsMemory = false
+  #wake = (): void => {}
 
   constructor(digest: Digest, services: Needs<'now' | 'limits' | 'store' | 'passing'>) {
     this.#services = services
@@ -75,17 +76,18 @@ export class PartialBlob {
   async until(signal: AbortSignal, at: () => number, isEnough: () => boolean): Promise<boolean> {
     const { now, limits } = this.#services
     while (!signal.aborted) {
-      const changed = this.#memory.nextChange(this.#digest)
+      const memoryChanged = this.#memory.nextChange(this.#digest)
       if (isEnough()) return true
-      if (!this.#isPassing(at()) && now() >= this.#lookAtMs) {
+      const isPassing = this.#isPassing(at())
+      if (!isPassing && now() >= this.#lookAtMs) {
         await this.#look()
-        if (isEnough()) return true
-        // The data may have arrived in memory while the file was checked.
-        if (this.#isOver() && !this.#isPassing(at())) return isEnough()
+        continue
       }
-      if (now() - this.#grewMs >= limits.flightCeilingMs) return false
-      const untilLookMs = Math.max(1, this.#lookAtMs - now())
-      await changed(this.#isPassing(at()) ? maxWaitMs : untilLookMs)
+      const stalledAtMs = this.#grewMs + limits.flightCeilingMs
+      if (now() >= stalledAtMs || (!isPassing && this.#isOver())) return false
+      this.#watchFile(!isPassing)
+      const wakeAtMs = Math.min(stalledAtMs, isPassing ? this.#grewMs + passingMs : this.#lookAtMs)
+      await this.#sleep(signal, memoryChanged, wakeAtMs - now())
     }
     return false
   }
@@ -108,7 +110,43 @@ export class PartialBlob {
     await this.#blob?.close()
   }
 
-  /** Whether data at this offset will arrive in memory first, so that polling the file is pointless. */
+  /** Waits for new data in memory, a change of the file, the end of the request or the timeout. */
+  async #sleep(
+    signal: AbortSignal,
+    memoryChanged: (timeoutMs: number) => Promise<unknown>,
+    timeoutMs: number,
+  ): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const wake = (): void => resolve()
+    this.#wake = wake
+    if (!this.#awaitsMemory) {
+      this.#awaitsMemory = true
+      void memoryChanged(memoryWaitMs).then(() => {
+        this.#awaitsMemory = false
+        this.#wake()
+      })
+    }
+    const timer = setTimeout(wake, Math.max(1, timeoutMs))
+    signal.addEventListener('abort', wake)
+    await promise
+    signal.removeEventListener('abort', wake)
+    clearTimeout(timer)
+  }
+
+  #watchFile(isWanted: boolean): void {
+    const changed = (): void => {
+      this.#lookAtMs = Number.NEGATIVE_INFINITY
+      this.#wake()
+    }
+    if (isWanted) this.#unwatch ??= this.#blob?.watch?.(changed)
+    else if (this.#unwatch !== undefined) {
+      this.#unwatch()
+      this.#unwatch = undefined
+      changed()
+    }
+  }
+
+  /** Whether data at this offset will arrive in memory first, so that the file is of no interest. */
   #isPassing(offset: number): boolean {
     const passing = this.#passing()
     if (passing === undefined || !passing.open || offset < passing.floor) return false
@@ -127,6 +165,8 @@ export class PartialBlob {
 
   async #look(): Promise<void> {
     const { now, store } = this.#services
+    // The watch moves this forward again if the file changes during the look.
+    this.#lookAtMs = Number.POSITIVE_INFINITY
     this.#blob ??= await store.openGrowing(this.#digest).catch(() => undefined)
     const seen = (await this.#blob?.look()) ?? nothing
     if (this.#blob !== undefined) this.#absentSinceMs = Number.POSITIVE_INFINITY
@@ -135,8 +175,8 @@ export class PartialBlob {
     // A file that grows between polls is polled more often, so that the interval follows the download's rate.
     const factor = seen.reachedBytes > this.#seen.reachedBytes ? 1 / 4 : 2
     this.#seen = seen
-    this.#lookAtMs = now() + this.#filePollMs
-    const longestMs = Math.min(maxWaitMs, Math.max(maxFilePollMs, quietShare * (now() - this.#grewMs)))
-    this.#filePollMs = Math.max(firstFilePollMs, Math.min(this.#filePollMs * factor, longestMs))
+    if (this.#unwatch !== undefined) return
+    this.#lookAtMs = now() + this.#pollMs
+    this.#pollMs = Math.max(firstPollMs, Math.min(this.#pollMs * factor, maxPollMs))
   }
 }

@@ -104,6 +104,7 @@ export class LocalStore {
       }
       return {
         look: () => this.#bounded(this.#gate.run(() => blob.look())),
+        ...(blob.watch && { watch: blob.watch.bind(blob) }),
         read: (target, offset) => this.#bounded(this.#gate.run(() => blob.read(target, offset))),
         close: async () => {
           this.#leave(use)

@@ -39,6 +39,7 @@ export class PeerConnection {
   #failure: Error | undefined
   #wake = (): void => {}
   #isAwaited = false
+  #linger: NodeJS.Timeout | undefined
 
   constructor(options: ConnectionOptions, slabs: BufferPool) {
     this.#slabs = slabs
@@ -118,11 +119,18 @@ export class PeerConnection {
     if (this.#failure !== undefined) throw this.#failure
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#wake = resolve
-    const timer = setTimeout(() => this.#handOverPart(), lingerMs)
     this.#isAwaited = true
+    this.#lingerIfPartial()
     await promise
     this.#isAwaited = false
-    clearTimeout(timer)
+    clearTimeout(this.#linger)
+    this.#linger = undefined
+  }
+
+  /** Arms the timer only while there is data to hand over, so that a silent connection costs nothing. */
+  #lingerIfPartial(): void {
+    if (this.#isAwaited && this.#end > this.#begin && this.#ready.length === 0)
+      this.#linger ??= setTimeout(() => this.#handOverPart(), lingerMs)
   }
 
   /** Gives the reader a copy of the partial buffer. The buffer itself can be replaced only in the socket's read callback. */
@@ -143,6 +151,7 @@ export class PeerConnection {
       this.#end += sizeBytes
       if (this.#left === 0 || this.#end === this.#memory.length) this.#handOver()
     }
+    this.#lingerIfPartial()
     this.#isPaused = this.#ready.length >= maxReady
     return !this.#isPaused
   }

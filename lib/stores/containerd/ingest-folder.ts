@@ -6,6 +6,7 @@ import type { GrowingBlob } from '../../core/content-store.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { systemErrorCode } from '../../core/errors.ts'
 import { blobPath } from './content-folder.ts'
+import { watchIngest } from './ingest-watch.ts'
 
 const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 /** Maximum number of concurrent downloads to inspect. Each pull has about three. */
@@ -140,6 +141,9 @@ class IngestFile implements GrowingBlob {
   readonly #file: FileHandle
   readonly #parts: IngestParts
   #seenBytes = 0
+  #unwatch: (() => void) | undefined
+  /** The last result, while a watch has reported no change since it was requested. */
+  #current: ReturnType<GrowingBlob['look']> | undefined
 
   constructor(file: FileHandle, parts: IngestParts) {
     this.#file = file
@@ -154,7 +158,29 @@ class IngestFile implements GrowingBlob {
     return this.#seenBytes
   }
 
-  async look(): ReturnType<GrowingBlob['look']> {
+  look(): ReturnType<GrowingBlob['look']> {
+    if (this.#unwatch === undefined) return this.#inspect()
+    this.#current ??= this.#inspect()
+    return this.#current
+  }
+
+  watch(changed: () => void): () => void {
+    const { path } = this.#parts
+    this.#unwatch?.()
+    if (path === undefined || this.#file.fd === -1) return () => {}
+    const end = watchIngest(dirname(path), () => {
+      this.#current = undefined
+      changed()
+    })
+    const unwatch = (): void => {
+      end()
+      if (this.#unwatch === unwatch) this.#unwatch = this.#current = undefined
+    }
+    this.#unwatch = unwatch
+    return unwatch
+  }
+
+  async #inspect(): ReturnType<GrowingBlob['look']> {
     const { path, blobPath: committed, sizeBytes } = this.#parts
     const stats = await this.#file.stat()
     const { size } = stats
@@ -180,6 +206,7 @@ class IngestFile implements GrowingBlob {
   }
 
   async close(): Promise<void> {
+    this.#unwatch?.()
     await this.#file.close()
   }
 }

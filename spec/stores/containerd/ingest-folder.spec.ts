@@ -2,10 +2,11 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { mkdir, rename, rm, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { describe, it } from 'node:test'
+import { describe, it, type TestContext } from 'node:test'
 import type { BlobReader, GrowingBlob } from '../../../lib/core/content-store.ts'
 import { type Digest, digestHex } from '../../../lib/core/digest.ts'
 import { createContainerdReader } from '../../../lib/stores/containerd/blob-reader.ts'
+import { eventually } from '../../support/eventually.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const bytes = Buffer.from('the bytes of a layer')
@@ -110,5 +111,63 @@ describe('an in-progress containerd download', () => {
     const other = `sha256:${'0'.repeat(64)}` as Digest
     assert.equal(await place.reader.openGrowing?.(other), undefined)
     assert.ok(await place.reader.openGrowing?.(digest))
+  })
+})
+
+describe('a watched download', () => {
+  /** Watches with frozen intervals, so that only an event can report a change. */
+  async function watched(context: TestContext, reader: BlobReader) {
+    context.mock.timers.enable({ apis: ['setInterval'] })
+    const blob = await opened(reader)
+    const seen: Awaited<ReturnType<GrowingBlob['look']>>[] = []
+    const unwatch = blob.watch?.(() => void blob.look().then((look) => seen.push(look), String))
+    await eventually(() => seen.length > 0)
+    return { blob, seen, unwatch }
+  }
+
+  it('reports growth and the commit without polling', async (context) => {
+    await using place = await folder()
+    const { seen } = await watched(context, place.reader)
+    await writeFile(join(place.ingest, 'data'), bytes.subarray(5), { flag: 'a' })
+    await eventually(() => seen.at(-1)?.reachedBytes === bytes.length)
+    await rename(join(place.ingest, 'data'), place.blob)
+    await eventually(() => seen.some(({ state }) => state === 'done'))
+  })
+
+  it('reports a cancellation that leaves the file in place', async (context) => {
+    await using place = await folder()
+    const stamp = join(place.ingest, 'updatedat')
+    await writeFile(stamp, '')
+    await utimes(stamp, 1, 1)
+    const { seen } = await watched(context, place.reader)
+    await writeFile(stamp, 'now')
+    await eventually(() => seen.some(({ state }) => state === 'gone'))
+  })
+
+  it('is inspected again only after a change, the slow poll or the end of the watch', async (context) => {
+    await using place = await folder()
+    const { blob, unwatch } = await watched(context, place.reader)
+    const first = await blob.look()
+    assert.equal(await blob.look(), first)
+    context.mock.timers.tick(2000)
+    const second = await blob.look()
+    assert.notEqual(second, first)
+    unwatch?.()
+    assert.notEqual(await blob.look(), second)
+  })
+
+  it('is polled if its directory cannot be watched, until it is closed', async (context) => {
+    await using place = await folder()
+    context.mock.timers.enable({ apis: ['setInterval'] })
+    const blob = await opened(place.reader)
+    await rename(place.ingest, `${place.ingest}-moved`)
+    const changed = context.mock.fn()
+    blob.watch?.(changed)
+    await eventually(() => changed.mock.callCount() === 1)
+    context.mock.timers.tick(100)
+    assert.equal(changed.mock.callCount(), 2)
+    await blob.close()
+    context.mock.timers.tick(5000)
+    assert.equal(changed.mock.callCount(), 2)
   })
 })

@@ -1,0 +1,44 @@
+import { constants, type FSWatcher, watch } from 'node:fs'
+import { open } from 'node:fs/promises'
+
+/** The safety net for lost events, and for file systems that accept a watch but never report. */
+const watchedPollMs = 2000
+/** The interval without a watch, for example when the host has no inotify instances left. */
+const unwatchedPollMs = 100
+
+/**
+ * Calls `changed` whenever an ingest may have changed, and once when the watch becomes active. One watch on the ingest's
+ * directory covers growth, the commit, deletion, and the write to `updatedat` that marks a cancellation.
+ * @returns a function that ends the watch
+ */
+export function watchIngest(directory: string, changed: () => void): () => void {
+  let watcher: FSWatcher | undefined
+  let timer: NodeJS.Timeout | undefined
+  let isEnded = false
+
+  function poll(intervalMs: number): void {
+    clearInterval(timer)
+    if (isEnded) return
+    timer = setInterval(changed, intervalMs).unref()
+    changed()
+  }
+
+  async function attach(): Promise<void> {
+    // `watch` resolves its path synchronously. The link to an open descriptor resolves without the disk, which may hang.
+    await using opened = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY)
+    if (isEnded) return
+    watcher = watch(`/proc/self/fd/${opened.fd}`, { persistent: false }, () => {
+      timer?.refresh()
+      changed()
+    })
+    watcher.on('error', () => poll(unwatchedPollMs))
+    poll(watchedPollMs)
+  }
+
+  attach().catch(() => poll(unwatchedPollMs))
+  return () => {
+    isEnded = true
+    clearInterval(timer)
+    watcher?.close()
+  }
+}
