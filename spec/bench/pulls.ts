@@ -1,22 +1,17 @@
 /**
  * Realistic images, pulled through CRI by the newest containerd, with and without the mirror. If `STARLING_BASELINE`
- * names the `bin/starling.js` of another build, that build is measured in the same run.
+ * names a released commit or the `bin/starling.js` of another build, the rounds of both builds alternate.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Lab } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
+import { builtBin } from '../support/built.ts'
+import type { RealisticImageSpec } from '../support/realistic-image.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
 import { addLatency, zoneOf } from './pulls/latency.ts'
-import {
-  mirrorCpuSeconds,
-  type Pushed,
-  prepareImage,
-  type Round,
-  removeMirrors,
-  runRound,
-} from './pulls/round.ts'
+import { mirrorCpuSeconds, prepareImage, type Round, removeMirrors, runRound } from './pulls/round.ts'
 import { type Workload, workloads } from './pulls/workloads.ts'
-import { fastLinks, mib, slowLinks, withLab } from './support/bench-lab.ts'
+import { fastLinks, mib, withLab } from './support/bench-lab.ts'
 import { builds } from './support/builds.ts'
 import { residentBytes } from './support/process-usage.ts'
 import { median, round } from './support/statistics.ts'
@@ -24,40 +19,70 @@ import { median, round } from './support/statistics.ts'
 type Log = (line: string) => void
 type Row = Table['rows'][number]
 
-async function measure(workload: Workload, log: Log, options: BenchmarkOptions): Promise<Table> {
+/** One build, or no mirror, in a lab of its own. */
+interface Contender {
+  readonly name: string
+  readonly lab: Lab
+  readonly latency: Awaited<ReturnType<typeof addLatency>> | undefined
+  readonly results: (Round & { readonly crossedMib: number })[]
+}
+
+const noMirror = 'No mirror'
+/** A node announces an image after its pull has ended, and that work belongs to the pull's CPU time. */
+const settleMs = 1000
+
+/** Keeps one lab per build running during `work`, so that their rounds can alternate under the same load. */
+async function withContenders(
+  workload: Workload,
+  [first, ...others]: readonly (readonly [name: string, bin: string])[],
+  work: (contenders: readonly Contender[]) => Promise<void>,
+): Promise<void> {
+  if (first === undefined) return work([])
+  const [name, bin] = first
+  const { nodes, rates = fastLinks, hasLatency = false } = workload
+  await withLab({ nodes, rates, bin, ...(hasLatency ? { zoneOf } : {}) }, async (lab) => {
+    using latency = hasLatency ? await addLatency(lab) : undefined
+    if (name === noMirror) await removeMirrors(lab)
+    await withContenders(workload, others, (rest) => work([{ name, lab, latency, results: [] }, ...rest]))
+  })
+}
+
+async function pullOnce({ name, lab, latency }: Contender, workload: Workload, image: RealisticImageSpec) {
+  const pushed = await prepareImage(lab, image, workload.hasHolder === true && name !== noMirror)
+  const crossedBefore = latency?.crossZoneBytes() ?? 0
+  const result = await runRound(lab, { ...workload, settleMs }, pushed)
+  return { ...result, crossedMib: ((latency?.crossZoneBytes() ?? 0) - crossedBefore) / mib }
+}
+
+async function measure(workload: Workload, log: Log, options: BenchmarkOptions): Promise<Table[]> {
   const { quick, rounds = quick ? 1 : workload.rounds } = options
-  const { nodes, hasHolder = false, hasSlowLinks = false, hasLatency = false } = workload
   const image = { ...workload.image, sizeBytes: workload.image.sizeBytes / (quick ? 8 : 1) }
-  const rows: Row[] = []
-  for (const [build, bin] of await builds()) {
-    const rates = hasSlowLinks ? slowLinks : fastLinks
-    await withLab({ nodes, rates, bin, ...(hasLatency ? { zoneOf } : {}) }, async (lab) => {
-      using latency = hasLatency ? await addLatency(lab) : undefined
-      const warmUp = { ...image, seed: 'warm-up', sizeBytes: Math.min(image.sizeBytes, 4 * mib) }
-      await runRound(lab, workload, await prepareImage(lab, warmUp, hasHolder))
-      const images: Pushed[] = []
-      for (let index = 0; index < rounds; index++)
-        images.push(await prepareImage(lab, { ...image, seed: String(index) }, hasHolder))
-      const addRow = async (name: string, pulled: readonly Pushed[]) => {
-        const results: Round[] = []
-        const crossedBefore = latency?.crossZoneBytes() ?? 0
-        for (const pushed of pulled) {
-          results.push(await runRound(lab, workload, pushed))
-          log(`${workload.title}, ${name}: ${JSON.stringify(results.at(-1))}`)
-        }
-        const all = (key: keyof Round) => results.map((result) => result[key])
-        const crossed = latency ? [(latency.crossZoneBytes() - crossedBefore) / pulled.length / mib] : []
-        const times = [median(all('seconds')), Math.max(...all('seconds'))]
-        const costs = [Math.max(...all('registryCopies')), median(all('cpuSeconds')), ...crossed]
-        rows.push([name, pulled.length, ...[...times, ...costs].map((value) => round(value))])
+  const warmUp = { ...image, seed: 'warm-up', sizeBytes: Math.min(image.sizeBytes, 4 * mib) }
+  const mirrors = await builds()
+  // On slow links the registry's bandwidth fixes the result without a mirror, so a comparison of builds skips it.
+  const isSlow = workload.rates !== undefined
+  const hasControl = workload.hasLatency !== true && !(isSlow && mirrors.length > 1)
+  const control = hasControl ? [[noMirror, await builtBin()] as const] : []
+  let measured: readonly Contender[] = []
+  await withContenders(workload, [...mirrors, ...control], async (contenders) => {
+    measured = contenders
+    for (const contender of contenders) await pullOnce(contender, workload, warmUp)
+    for (let index = 0; index < rounds; index++) {
+      for (const contender of index % 2 === 0 ? contenders : contenders.toReversed()) {
+        if (contender.name === noMirror && isSlow && index > 0) continue
+        const result = await pullOnce(contender, workload, { ...image, seed: String(index) })
+        contender.results.push(result)
+        log(`${workload.title}, ${contender.name}: ${JSON.stringify(result)}`)
       }
-      await addRow(build, images)
-      if (build !== 'Starling' || hasLatency) return
-      await removeMirrors(lab)
-      // On slow links the registry's bandwidth fixes the result, so one round is enough.
-      await addRow('No mirror', hasSlowLinks ? images.slice(0, 1) : images)
-    })
-  }
+    }
+  })
+  return [figures(workload, measured), ...ratios(workload, measured)]
+}
+
+const valuesOf = ({ results }: Contender, key: keyof Contender['results'][number]) =>
+  results.map((result) => result[key])
+
+function figures({ title, hasLatency = false }: Workload, contenders: readonly Contender[]): Table {
   const columns = [
     'Mirror',
     'Rounds',
@@ -65,8 +90,32 @@ async function measure(workload: Workload, log: Log, options: BenchmarkOptions):
     'Worst (s)',
     'Most registry copies',
     'CPU of all mirrors (s)',
+    ...(hasLatency ? ['Between zones (MiB)'] : []),
   ]
-  return { part: workload.title, columns: hasLatency ? [...columns, 'Between zones (MiB)'] : columns, rows }
+  const rows = contenders.map((one) => {
+    const times = [median(valuesOf(one, 'seconds')), Math.max(...valuesOf(one, 'seconds'))]
+    const costs = [Math.max(...valuesOf(one, 'registryCopies')), median(valuesOf(one, 'cpuSeconds'))]
+    const crossed = hasLatency ? [median(valuesOf(one, 'crossedMib'))] : []
+    return [one.name, one.results.length, ...[...times, ...costs, ...crossed].map((value) => round(value))]
+  })
+  return { part: title, columns, rows }
+}
+
+/** This build's medians as a share of the baseline's, if there is one. */
+function ratios({ title }: Workload, contenders: readonly Contender[]): Table[] {
+  const [baseline, current, control] = ['Baseline', 'Starling', noMirror].map((wanted) =>
+    contenders.find(({ name }) => name === wanted),
+  )
+  if (baseline === undefined || current === undefined) return []
+  const share = (key: keyof Round, floor = 0) =>
+    round((median(valuesOf(current, key)) - floor) / (median(valuesOf(baseline, key)) - floor))
+  const rows: Row[] = [
+    ['CPU time', share('cpuSeconds')],
+    ['Time', share('seconds')],
+  ]
+  if (control !== undefined)
+    rows.push(['Time beyond that without a mirror', share('seconds', median(valuesOf(control, 'seconds')))])
+  return [{ part: `${title}: against the baseline`, columns: ['Median', 'Share of the baseline'], rows }]
 }
 
 async function idleCost(lab: Lab, images: number, waitMs: number): Promise<number[]> {
@@ -104,7 +153,7 @@ export const pulls: Benchmark = {
     const tables: Table[] = []
     for (const part of options.parts ?? partNames) {
       const workload = workloads[part]
-      if (workload !== undefined) tables.push(await measure(workload, log, options))
+      if (workload !== undefined) tables.push(...(await measure(workload, log, options)))
       else if (part === 'idle') tables.push(await measureIdle(options))
     }
     return tables

@@ -1,5 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { type Lab, type LabNode, registry, waitHolders } from '../../integration/containerd-lab.ts'
 import { kubeletPull } from '../../integration/cri-rollout.ts'
 import { sentByUpstream } from '../../integration/flights-lab.ts'
@@ -43,7 +44,7 @@ export function mirrorCpuSeconds(lab: Lab): number {
 /** Pulls through CRI on the last nodes concurrently, and removes the image from them again. */
 export async function runRound(
   lab: Lab,
-  { pullers }: Pick<Workload, 'pullers'>,
+  { pullers, settleMs = 0 }: Pick<Workload, 'pullers'> & { readonly settleMs?: number },
   { name, sizeBytes }: Pushed,
 ): Promise<Round> {
   const nodes = lab.nodes.slice(-pullers)
@@ -52,6 +53,7 @@ export async function runRound(
   const startedMs = performance.now()
   await Promise.all(nodes.map((node) => kubeletPull(node, name)))
   const seconds = (performance.now() - startedMs) / 1000
+  await delay(settleMs)
   const cpu = mirrorCpuSeconds(lab) - cpuBefore
   await Promise.all(nodes.map((node) => removeImage(node, name)))
   return { seconds, cpuSeconds: cpu, registryCopies: sentByUpstream(lab) / sizeBytes }

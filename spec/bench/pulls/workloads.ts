@@ -1,6 +1,5 @@
 import type { RealisticImageSpec } from '../../support/realistic-image.ts'
-
-const mib = 2 ** 20
+import { fastLinks, mib, type Rates, slowLinks } from '../support/bench-lab.ts'
 
 export interface Workload {
   readonly title: string
@@ -10,19 +9,27 @@ export interface Workload {
   /** How many nodes pull concurrently. */
   readonly pullers: number
   readonly image: Omit<RealisticImageSpec, 'seed'> & { readonly sizeBytes: number }
-  /** Links of 200 Mbit/s and a registry behind 100 Mbit/s, instead of no limit. */
-  readonly hasSlowLinks?: boolean
+  /** Default: no limit. */
+  readonly rates?: Rates
   readonly hasLatency?: boolean
   readonly rounds: number
 }
 
-const rollout = { nodes: 8, pullers: 8, image: { layerCount: 14, sizeBytes: 200 * mib }, hasSlowLinks: true }
+const rollout = { nodes: 8, pullers: 8, image: { layerCount: 14, sizeBytes: 200 * mib }, rates: slowLinks }
 const fromPeer = { nodes: 2, pullers: 1, hasHolder: true }
 const tinyLayers = { layerCount: 40, sizeBytes: 40 * 20_000, sizes: 'even' } as const
 
 export const workloads: Readonly<Record<string, Workload>> = {
   rollout: { title: 'Rollout: 8 nodes, 200 MiB in 14 layers, slow links', ...rollout, rounds: 5 },
   zones: { title: 'The rollout with latency, in two zones', ...rollout, hasLatency: true, rounds: 1 },
+  'slow-uplink': {
+    title: 'Rollout: 6 nodes, 12 MiB in 14 layers, a registry behind 4 Mbit/s',
+    nodes: 6,
+    pullers: 6,
+    image: { layerCount: 14, sizeBytes: 12 * mib },
+    rates: { ...fastLinks, upstreamMbit: 4 },
+    rounds: 3,
+  },
   'small-rollout': {
     title: 'Rollout: 4 nodes, 30 layers of 200 KiB, fast links',
     nodes: 4,
