@@ -1,3 +1,5 @@
+import type { RegistryKind } from '../support/upstream-registry.ts'
+
 /** The results of one benchmark as a table. `notes` describe the method. */
 export interface Table {
   /** The table's heading, if the benchmark has several tables. */
@@ -12,6 +14,8 @@ export interface BenchmarkOptions {
   readonly quick: boolean
   /** The number of rounds, for benchmarks that support it. Undefined selects the benchmark's default. */
   readonly rounds?: number | undefined
+  /** The kind of registry, for benchmarks that support it. Undefined selects the benchmark's default. */
+  readonly registryKind?: RegistryKind | undefined
   /** The parts to run. Undefined selects all. */
   readonly parts?: readonly string[] | undefined
 }

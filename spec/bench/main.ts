@@ -1,7 +1,7 @@
 /**
- * `npm run bench [-- NAME …] [--part PART …] [--rounds N] [--quick] [--json FILE]` runs the named benchmarks, or all by
- * default. It prints a table for each, and then all results and the machine's specifications as JSON. `--list` only
- * lists the benchmarks. `--quick` shortens them at the expense of accuracy.
+ * `npm run bench [-- NAME …] [--part PART …] [--rounds N] [--registry open|token] [--quick] [--json FILE]` runs the named
+ * benchmarks, or all by default. It prints a table for each, and then all results and the machine's specifications as
+ * JSON. `--list` only lists the benchmarks. `--quick` shortens them at the expense of accuracy.
  */
 import { globSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
@@ -11,6 +11,7 @@ import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { formatSize } from '../../lib/core/units.ts'
 import { formatTable } from '../support/table.ts'
+import { registryKinds } from '../support/upstream-registry.ts'
 import type { Benchmark, Table } from './benchmark.ts'
 
 interface BenchmarkResult extends Table {
@@ -62,8 +63,15 @@ async function main(): Promise<void> {
       list: { type: 'boolean' },
       part: { type: 'string', multiple: true },
       rounds: { type: 'string' },
+      registry: { type: 'string' },
     },
   })
+  const registryKind = registryKinds.find((kind) => kind === values.registry)
+  if (registryKind !== values.registry) {
+    print(`Unknown registry ${values.registry}. Use ${registryKinds.join(' or ')}.`)
+    process.exitCode = 2
+    return
+  }
   const all = await findBenchmarks()
   const unknownPart = values.part?.find(
     (part) =>
@@ -102,6 +110,7 @@ async function main(): Promise<void> {
         quick,
         parts,
         rounds,
+        registryKind,
       })
       const durationMs = Math.round(performance.now() - startedMs)
       for (const table of Array.isArray(found) ? (found as readonly Table[]) : [found as Table]) {

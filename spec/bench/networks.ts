@@ -95,7 +95,7 @@ const figures: readonly [column: string, key: keyof NetworkRound, summarize: typ
 ]
 
 async function measure(name: string, part: Part, progress: Log, options: BenchmarkOptions): Promise<Table> {
-  const { quick, rounds = quick ? 1 : 3 } = options
+  const { quick, rounds = quick ? 1 : 3, registryKind = 'open' } = options
   const sizeBytes = (part.imageMib * mib) / (quick ? 8 : 1)
   const limitSeconds = round(sizeBytes / (part.bottleneckMbit * 125_000), 1)
   const keepsLogs = process.env.STARLING_KEEP_LOGS === '1'
@@ -106,7 +106,12 @@ async function measure(name: string, part: Part, progress: Log, options: Benchma
       marks.push({ time: new Date().toISOString(), level: 'info', machine: 'benchmark', msg: line })
       progress(`${name}, ${build}: ${line}`)
     }
-    const setup = { ...labOptions(part), bin, ...(keepsLogs && ({ logLevel: 'debug' } as const)) }
+    const setup = {
+      ...labOptions(part),
+      bin,
+      registryKind,
+      ...(keepsLogs && ({ logLevel: 'debug' } as const)),
+    }
     const results = await withLab(setup, async (lab, network) => {
       try {
         return await runRounds(lab, network, { part, rounds, sizeBytes, log })
@@ -120,7 +125,7 @@ async function measure(name: string, part: Part, progress: Log, options: Benchma
     rows.push([build, rounds, rounds - results.length, limitSeconds, ...cells])
   }
   const columns = ['Mirror', 'Rounds', 'Failed', 'Link limit (s)', ...figures.map(([column]) => column)]
-  return { part: part.title, columns, rows }
+  return { part: `${part.title} (${registryKind} registry)`, columns, rows }
 }
 
 export const networks: Benchmark = {

@@ -15,6 +15,7 @@ import { type Cluster, type ClusterOptions, createCluster } from '../support/clu
 import { type ConnectProxy, startConnectProxy } from '../support/connect-proxy.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../support/containerd.ts'
 import type { ContainerdRelease } from '../support/containerd-release.ts'
+import type { PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive, writeOciLayout } from '../support/oci-files.ts'
 import type { TestImage } from '../support/oci-image.ts'
@@ -23,7 +24,13 @@ import { skipWithout } from '../support/requirements.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
-import { startUpstreamRegistry, type UpstreamRegistry } from '../support/upstream-registry.ts'
+import { startTokenService } from '../support/token-service.ts'
+import {
+  pullSecret,
+  type RegistryKind,
+  startUpstreamRegistry,
+  type UpstreamRegistry,
+} from '../support/upstream-registry.ts'
 
 /** The name of the upstream registry, and the name of a registry that does not exist. */
 export const registry = 'upstream.test:5000'
@@ -37,6 +44,8 @@ export const skipLab: string | false =
 export interface LabNode {
   readonly starling: ClusterNode
   readonly containerd: TestContainerd
+  /** The credentials that the registry requires, if any. */
+  readonly pullSecret?: PullSecret
 }
 
 /**
@@ -63,7 +72,7 @@ export interface Lab extends AsyncDisposable {
 }
 
 /** Starts a TLS registry whose certificate is valid for `registry` and for `address`. */
-export async function startUpstream(dir: string, address: string) {
+export async function startUpstream(dir: string, address: string, kind: RegistryKind = 'open') {
   const [host, port] = registry.split(':')
   const authority = await makeTestAuthority()
   const credentials = await makeTestCluster({
@@ -76,7 +85,16 @@ export async function startUpstream(dir: string, address: string) {
   await writeFile(files.cert, serving?.certPem ?? '')
   await writeFile(files.key, serving?.keyPem ?? '', { mode: 0o600 })
   const tls = { certFile: files.cert, keyFile: files.key }
-  const upstream = await startUpstreamRegistry({ dir: join(dir, 'up'), address, port: Number(port), tls })
+  const auth = kind === 'token' && {
+    tokenService: await startTokenService({ address, tls, user: pullSecret }),
+  }
+  const upstream = await startUpstreamRegistry({
+    dir: join(dir, 'up'),
+    address,
+    port: Number(port),
+    tls,
+    ...auth,
+  })
   const refuser = (status: number): Server =>
     createServer({ cert: serving?.certPem, key: serving?.keyPem }, (_request, response) => {
       response.writeHead(status, { 'content-type': 'application/json' }).end('{"errors":[]}')
@@ -103,6 +121,8 @@ export async function startLab(
     cri?: boolean
     /** The proxy user of every Starling, so that a test can cut Starling off without affecting containerd. */
     starlingProxyUser?: string
+    /** Default: open. Of the pull functions, only `kubeletPull` sends the credentials of a token registry. */
+    registryKind?: RegistryKind
     pullTimeoutMs?: number
     snapshotter?: 'native' | 'overlayfs'
     /** The containerd version of each node. Default: the newest available. */
@@ -113,7 +133,7 @@ export async function startLab(
   const dir = undo.use(await tempFolder('lab')).path
   const { network } = options
   const address = network?.hostAddress ?? `127.${10 + (process.pid % 200)}.251.1`
-  const { upstream, caFile, refuser } = await startUpstream(dir, address)
+  const { upstream, caFile, refuser } = await startUpstream(dir, address, options.registryKind)
   undo.use(upstream)
   const { bytesPerSecond = Number.POSITIVE_INFINITY, ...clusterOptions } = options
   const routes = { [registry]: upstream.host }
@@ -157,7 +177,7 @@ export async function startLab(
   const nodes = cluster.nodes.map((starling, index) => {
     const containerd = containerds[index]
     if (containerd === undefined) throw new Error(`${starling.name} has no containerd`)
-    return { starling, containerd }
+    return { starling, containerd, ...(options.registryKind === 'token' && { pullSecret }) }
   })
   for (const { starling, containerd } of nodes) {
     const configure = [starlingBin, 'configure', '--config', starling.configFile]
@@ -186,6 +206,8 @@ export async function startLab(
     async push(target, image) {
       const layout = join(dir, `layout-${++files}`)
       const tag = target.slice(target.lastIndexOf(':') + 1)
+      if (options.registryKind === 'token')
+        return upstream.store(target.slice(0, -tag.length - 1), tag, image)
       await writeOciLayout(layout, [{ name: `${registry}/${target}`, image }])
       await upstream.push(layout, tag, target)
       await rm(layout, { recursive: true })

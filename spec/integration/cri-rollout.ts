@@ -5,9 +5,9 @@ import { eventually } from '../support/eventually.ts'
 import type { Lab, LabNode } from './containerd-lab.ts'
 
 /** Pulls an image as the kubelet does. */
-export async function kubeletPull({ containerd }: LabNode, name: string): Promise<void> {
+export async function kubeletPull({ containerd, pullSecret }: LabNode, name: string): Promise<void> {
   using cri = openCri(containerd.socket, 300_000)
-  await cri.pull(name)
+  await cri.pull(name, pullSecret)
 }
 
 /** Restarts every containerd with an edited config.toml, and waits until the running nodes have reconnected. */

@@ -1,5 +1,8 @@
+import type { WhereView } from '../../lib/core/ops-view.ts'
+import { waitHolders } from '../integration/containerd-lab.ts'
 import { openCri } from '../support/cri/client.ts'
-import type { Machine } from './testbed.ts'
+import { eventually } from '../support/eventually.ts'
+import type { Machine, MirrorNode } from './testbed.ts'
 
 export interface PullResult {
   readonly machine: string
@@ -22,7 +25,7 @@ export function startPull(machine: Machine, reference: string, imageId: string):
   const startedMs = performance.now()
   const run = async () => {
     using cri = openCri(machine.containerd.socket)
-    const id = await cri.pull(reference, undefined, cancellation.signal)
+    const id = await cri.pull(reference, machine.pullSecret, cancellation.signal)
     return id === imageId ? {} : { error: `pulled ${id} instead of ${imageId}` }
   }
   const result = run()
@@ -33,6 +36,20 @@ export function startPull(machine: Machine, reference: string, imageId: string):
     })
   const pull = { result, finished: false, cancel: () => cancellation.abort() }
   return pull
+}
+
+/** Waits until the nodes know exactly these holders of an image and of its tag. */
+export async function waitAnnounced(
+  nodes: readonly MirrorNode[],
+  reference: string,
+  holders: readonly string[],
+): Promise<void> {
+  for (const { starling } of nodes) {
+    await waitHolders(starling, reference, holders)
+    const knowsTag = async () =>
+      ((await starling.ops<WhereView>(`where/${reference}`)).tagHolders ?? 0) === holders.length
+    await eventually(knowsTag, { what: `${starling.name} knows the tag from every holder` })
+  }
 }
 
 /** Succeeds also if the machine does not have the image. */

@@ -1,12 +1,10 @@
-import { mkdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import type { LogLine } from '../support/cluster/node-process.ts'
-import { projectDir } from '../support/project.ts'
 import { faults } from './faults.ts'
 import { type RoundPlan, replayCommand, selectorOf } from './plan.ts'
 import { registryLimitBytes, unavoidableCopies } from './registry-limit.ts'
 import { type RoundResult, runRound } from './round.ts'
 import type { Testbed } from './testbed.ts'
+import { excerptOf, saveTimeline, takeTimeline } from './timeline.ts'
 import { mebibytes, quarantineViolations, registryViolations, seconds, violationsOf } from './verdict.ts'
 
 export interface RoundReport {
@@ -20,7 +18,6 @@ export interface RoundReport {
   readonly peerBytes: number
 }
 
-const maxExcerptLines = 30
 const maxAttempts = 4
 
 /**
@@ -34,7 +31,7 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0)
     const message = `${testbed.cluster.logTails()}\nRound ${plan.round} could not finish: ${String(error)}`
     throw new Error(`${message}\nReplay: ${replayCommand(plan)}`, { cause: error })
   })
-  const timeline = await takeTimeline(testbed, result)
+  const timeline = await takeTimeline(testbed, result.times.started, marksOf(result))
   if (process.env.STARLING_KEEP_LOGS === '1') await diagnose(plan, timeline)
   const violations = violationsOfRound(result)
   if (result.missed && violations.length === 0) {
@@ -85,41 +82,12 @@ function summarize(result: RoundResult, peerBytes: number, attempt: number): str
   ].join(', ')
 }
 
-/** Merges the nodes' logs by time and empties them, so that a long run does not parse old rounds again. */
-async function takeTimeline({ nodes }: Testbed, { times, victim }: RoundResult): Promise<LogLine[]> {
-  const lines: LogLine[] = [
-    { time: times.injected, level: 'warn', machine: victim, msg: 'FAULT INJECTED' },
-    { time: times.repaired, level: 'warn', machine: victim, msg: 'FAULT REPAIRED' },
-    ...nodes.flatMap(({ name, starling }) => starling.logs().map((line) => ({ ...line, machine: name }))),
-  ]
-  for (const { starling } of nodes) await writeFile(starling.logFile, '')
-  return lines
-    .filter(({ time }) => time === '' || time >= times.started)
-    .sort((a, b) => a.time.localeCompare(b.time))
-}
-
-function formatLine({ time, machine, msg, level: _, ...fields }: LogLine): string {
-  const { method, path, status, bytes, durationMs, reason } = fields
-  const target = String(path).replace(/^.*\/(?=blobs|manifests)|[?&]ns=[^&]*/g, '')
-  const text =
-    msg === 'request'
-      ? `${method} ${target} ${status}, ${bytes} bytes in ${durationMs} ms: ${reason}`
-      : `${msg} ${JSON.stringify(fields)}`
-  return `${time.slice(11, 23)} ${machine} ${text.replace(/(sha256:\w{8})\w+/g, '$1')}`
-}
+const marksOf = ({ times, victim }: RoundResult): LogLine[] => [
+  { time: times.injected, level: 'warn', machine: victim, msg: 'FAULT INJECTED' },
+  { time: times.repaired, level: 'warn', machine: victim, msg: 'FAULT REPAIRED' },
+]
 
 async function diagnose(plan: RoundPlan, timeline: readonly LogLine[]): Promise<string[]> {
-  const directory = join(projectDir, '.tmp', 'robustness')
-  const file = join(directory, `${plan.seed}-${plan.round}-${plan.fault}-${plan.role}.log`)
-  await mkdir(directory, { recursive: true })
-  await writeFile(file, `${timeline.map(formatLine).join('\n')}\n`)
-  const notable = timeline.filter(
-    ({ level, durationMs, incomplete }) =>
-      level !== 'info' || Number(durationMs) > 3000 || incomplete === true,
-  )
-  return [
-    `Replay: ${replayCommand(plan)}`,
-    `Complete logs: ${file}`,
-    ...notable.slice(0, maxExcerptLines).map(formatLine),
-  ]
+  const file = await saveTimeline(`${plan.seed}-${plan.round}-${plan.fault}-${plan.role}`, timeline)
+  return [`Replay: ${replayCommand(plan)}`, `Complete logs: ${file}`, ...excerptOf(timeline)]
 }

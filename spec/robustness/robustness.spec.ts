@@ -33,7 +33,7 @@ describe(`pulls during faults, seed ${seed}`, { skip: skipLab || skipWithoutName
   let testbed: Testbed
   let peerBytes = 0
   before(async () => {
-    testbed = await startTestbed()
+    testbed = await startTestbed({ registryKind: 'open' })
   })
   after(() => testbed?.[Symbol.asyncDispose]())
 

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
-import { waitHolders } from '../integration/containerd-lab.ts'
+import type { StatusView } from '../../lib/core/ops-view.ts'
 import { seededRng } from '../sim/random.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -11,7 +10,7 @@ import { faults } from './faults.ts'
 import { watchLayer } from './layer-progress.ts'
 import { isUnavoidableFailure, noticeMs } from './link-outage.ts'
 import type { RoundPlan } from './plan.ts'
-import { type Pull, removeImage, startPull } from './pull.ts'
+import { type Pull, removeImage, startPull, waitAnnounced } from './pull.ts'
 import { unavoidableCopies } from './registry-limit.ts'
 import { linkRate, type Machine, type MirrorNode, type Testbed } from './testbed.ts'
 import { slowUplinkMbit } from './uplink.ts'
@@ -75,12 +74,7 @@ export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: numbe
   startPulls(round, holders)
   const holderPulls = await Promise.all(holders.map((holder) => resultOf(round, holder)))
   const names = holderPulls.filter(({ error }) => error === undefined).map(({ machine }) => machine)
-  for (const { starling } of pullers) {
-    await waitHolders(starling, reference, names)
-    const knowsTag = async () =>
-      ((await starling.ops<WhereView>(`where/${reference}`)).tagHolders ?? 0) === names.length
-    await eventually(knowsTag, { what: `${starling.name} knows the tag from every holder` })
-  }
+  await waitAnnounced(pullers, reference, names)
 
   const bytesBefore = await testbed.uplink.receivedBytes()
   const { victim, missed, comparisons, injected, repaired } = await pullAndCompare(round)

@@ -14,7 +14,7 @@ export interface SoakOptions {
 export async function soak(options: SoakOptions, print: (line: string) => void): Promise<boolean> {
   const { seed, firstRound, durationMs, scenarios } = options
   print(`Seed ${seed}`)
-  await using testbed = await startTestbed()
+  await using testbed = await startTestbed({ registryKind: 'open' })
   const endMs = performance.now() + durationMs
   const total = { rounds: 0, pulls: 0, violations: 0, peerBytes: 0 }
   do {

@@ -1,16 +1,17 @@
 import { join } from 'node:path'
 import { startUpstream } from '../integration/containerd-lab.ts'
 import { builtBin } from '../support/built.ts'
-import { namespaceNetwork } from '../support/cluster/namespaces.ts'
-import type { CuttableNetwork } from '../support/cluster/network.ts'
+import { type NamespaceNetwork, namespaceNetwork } from '../support/cluster/namespaces.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, type NodeConfigFile } from '../support/cluster.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
+import type { PullSecret } from '../support/cri/client.ts'
 import type { TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
-import type { UpstreamRegistry } from '../support/upstream-registry.ts'
+import { pullSecret, type RegistryKind, type UpstreamRegistry } from '../support/upstream-registry.ts'
 import { mountDisk } from './disk.ts'
+import { startSlowEndpoint } from './slow-endpoint.ts'
 import { healthyUplinkRate, type Uplink, watchUplink } from './uplink.ts'
 
 export const nodeCount = 4
@@ -18,24 +19,43 @@ export const nodeCount = 4
 export const workerCount = 2
 /** Slow enough that a fault can hit a layer of a few MiB in mid-transfer. */
 export const linkRate = '200mbit'
+const startTimeoutMs = 90_000
 
 /** A network namespace with its own containerd. */
 export interface Machine {
   readonly index: number
   readonly name: string
   readonly containerd: TestContainerd
+  /** The credentials that the registry requires, if any. */
+  readonly pullSecret: PullSecret | undefined
 }
 
 export interface MirrorNode extends Machine {
   readonly starling: ClusterNode
 }
 
-/** Four nodes with default settings, two machines without Starling, and a TLS registry. */
+export interface TestbedOptions {
+  readonly registryKind: RegistryKind
+  /** Default: `nodeCount`. */
+  readonly nodes?: number
+  /** The rate of each machine's link. Default: `linkRate`. */
+  readonly linkRate?: string
+  /** The keys of each node's configuration that differ from the defaults. Default: `workerCount` workers. */
+  readonly settings?: Readonly<Record<string, NodeConfigFile>>
+  /** The program of each node. Default: the build of this repository. */
+  readonly binOf?: (index: number) => string | undefined
+  /** Every hosts.toml lists an endpoint with this rate and only the `pull` capability before the registry. */
+  readonly endpointMbit?: number
+}
+
+/** Mirror nodes, two machines without Starling, and a TLS registry. */
 export interface Testbed extends AsyncDisposable {
   readonly cluster: Cluster
-  readonly network: CuttableNetwork
+  readonly network: NamespaceNetwork
   readonly upstream: UpstreamRegistry
   readonly uplink: Uplink
+  /** The rate of a healthy machine's link. */
+  readonly linkRate: string
   readonly nodes: readonly MirrorNode[]
   /** Pulls directly from the registry and never suffers a fault. */
   readonly control: Machine
@@ -46,18 +66,23 @@ export interface Testbed extends AsyncDisposable {
 }
 
 /** Every directory, address and namespace is private to this process, so several testbeds can run concurrently. */
-export async function startTestbed(): Promise<Testbed> {
+export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
+  const { registryKind, nodes: count = nodeCount, linkRate: rate = linkRate, endpointMbit } = options
+  const { settings = { registry: { workers: workerCount } } } = options
   await using undo = new AsyncDisposableStack()
   const dir = undo.use(await tempFolder('robustness')).path
-  const site = { nodes: [...Array(nodeCount).keys()], rate: healthyUplinkRate }
-  const network = undo.use(await namespaceNetwork(nodeCount + 2, { rate: linkRate, site }))
-  const { upstream, caFile } = await startUpstream(dir, network.hostAddress)
+  const site = { nodes: [...Array(count).keys()], rate: healthyUplinkRate }
+  const network = undo.use(await namespaceNetwork(count + 2, { rate, site }))
+  const { upstream, caFile } = await startUpstream(dir, network.hostAddress, registryKind)
   undo.use(upstream)
-  const uplink = await watchUplink(network, site.nodes, upstream.host)
+  const endpoint =
+    endpointMbit === undefined ? undefined : undo.use(await startSlowEndpoint(upstream.host, endpointMbit))
+  const uplink = await watchUplink(network, site.nodes, [upstream.host, ...(endpoint ? [endpoint.host] : [])])
   const env = { SSL_CERT_FILE: caFile, NODE_EXTRA_CA_CERTS: caFile, NO_PROXY: '*', no_proxy: '*' }
 
   const startMachine = async (index: number, name: string): Promise<Machine> => {
     await mountDisk(join(dir, name, 'containerd', 'root'), undo)
+    await endpoint?.writeHostsFile(join(dir, name, 'certs.d'))
     const containerd = await startContainerd({
       dir: join(dir, name, 'containerd'),
       env,
@@ -66,14 +91,15 @@ export async function startTestbed(): Promise<Testbed> {
       snapshotter: 'overlayfs',
     })
     undo.defer(() => containerd.kill())
-    return { index, name, containerd }
+    return { index, name, containerd, pullSecret: registryKind === 'token' ? pullSecret : undefined }
   }
 
   const machines: Machine[] = []
   const bin = await builtBin()
   const cluster = undo.use(
     await createCluster({
-      nodes: nodeCount,
+      nodes: count,
+      started: 0,
       dir,
       network,
       bin,
@@ -83,7 +109,9 @@ export async function startTestbed(): Promise<Testbed> {
       // Other tests shorten the grace period; this suite needs the default.
       configure: ({ shutdownGrace: _, ...config }) => ({
         ...config,
-        registry: { ...(config.registry as object), workers: workerCount },
+        ...Object.fromEntries(
+          Object.entries(settings).map(([key, value]) => [key, { ...(config[key] as object), ...value }]),
+        ),
       }),
       async store(place) {
         await mountDisk(join(place.dir, 'data'), undo)
@@ -94,18 +122,22 @@ export async function startTestbed(): Promise<Testbed> {
     }),
   )
   await Promise.all(
-    cluster.nodes.map(({ configFile }) =>
-      runOrFail(process.execPath, [bin, 'configure', '--config', configFile]),
-    ),
+    cluster.nodes.map(async (node) => {
+      node.bin = options.binOf?.(node.index) ?? bin
+      await runOrFail(process.execPath, [node.bin, 'configure', '--config', node.configFile])
+      await node.start(startTimeoutMs)
+    }),
   )
-  const control = await startMachine(nodeCount, 'control')
-  const faultyControl = await startMachine(nodeCount + 1, 'faulty-control')
+  await cluster.waitWhole(undefined, startTimeoutMs)
+  const control = await startMachine(count, 'control')
+  const faultyControl = await startMachine(count + 1, 'faulty-control')
   const cleanup = undo.move()
   return {
     cluster,
     network,
     upstream,
     uplink,
+    linkRate: rate,
     nodes: machines.map((machine) => ({ ...machine, starling: cluster.node(machine.index) })),
     control,
     faultyControl,

@@ -9,6 +9,11 @@ import { type Digest, digestHex } from '../../lib/core/digest.ts'
 import { eventually } from './eventually.ts'
 import type { TestImage } from './oci-image.ts'
 import { endOwned, isRunning, runOrFail, startOwned } from './processes.ts'
+import type { TokenService } from './token-service.ts'
+
+/** An `open` registry serves any client. A `token` registry issues usable bearer tokens only for `pullSecret`. */
+export const registryKinds = ['open', 'token'] as const
+export type RegistryKind = (typeof registryKinds)[number]
 
 /** The user that `htpasswd` defines. The password is hashed with bcrypt at the lowest cost. */
 export const pullSecret = { username: 'me', password: 's"cr\\et' } as const
@@ -23,6 +28,8 @@ export interface UpstreamOptions {
   readonly tls?: { readonly certFile: string; readonly keyFile: string }
   /** Users and bcrypt passwords that may pull. Without the file, access is anonymous. */
   readonly htpasswdFile?: string
+  /** Requires the tokens of this service instead. The registry stops it on disposal. */
+  readonly tokenService?: TokenService
   /** The blob storage, which several registries may share. Default: inside `dir`. */
   readonly storageDir?: string
 }
@@ -64,12 +71,13 @@ function parseAccessLog(text: string): UpstreamRequest[] {
 }
 
 function configText(options: UpstreamOptions): string {
-  const { address, port, tls, dir, htpasswdFile, storageDir = join(dir, 'storage') } = options
+  const { address, port, tls, dir, htpasswdFile, tokenService, storageDir = join(dir, 'storage') } = options
   return stringify({
     version: 0.1,
     log: { level: 'warn', accesslog: { disabled: false } },
     storage: { filesystem: { rootdirectory: storageDir }, delete: { enabled: true } },
     ...(htpasswdFile === undefined ? {} : { auth: { htpasswd: { realm: 'test', path: htpasswdFile } } }),
+    ...(tokenService && { auth: { token: tokenService.settings } }),
     http: {
       addr: `${address}:${port}`,
       ...(tls === undefined ? {} : { tls: { certificate: tls.certFile, key: tls.keyFile } }),
@@ -78,14 +86,13 @@ function configText(options: UpstreamOptions): string {
 }
 
 function answers(options: UpstreamOptions): Promise<boolean> {
-  const { address, port, tls, htpasswdFile } = options
+  const { address, port, tls, htpasswdFile, tokenService } = options
+  const isOpen = htpasswdFile === undefined && tokenService === undefined
   return new Promise((resolve, reject) => {
     const where = { host: address, port, path: '/v2/', agent: false as const, timeout: 2000 }
     const outgoing =
       tls === undefined ? httpRequest(where) : httpsRequest({ ...where, rejectUnauthorized: false })
-    outgoing.once('response', (response) =>
-      resolve(response.resume().statusCode === (htpasswdFile === undefined ? 200 : 401)),
-    )
+    outgoing.once('response', (response) => resolve(response.resume().statusCode === (isOpen ? 200 : 401)))
     outgoing.once('timeout', () => outgoing.destroy(new Error('time-out')))
     outgoing.once('error', reject)
     outgoing.end()
@@ -155,7 +162,10 @@ export async function startUpstreamRegistry(options: UpstreamOptions): Promise<U
       }
       await link(`_manifests/tags/${tag}/current`, image.root.digest)
     },
-    [Symbol.asyncDispose]: () => registry.stop(),
+    async [Symbol.asyncDispose]() {
+      options.tokenService?.[Symbol.dispose]()
+      await registry.stop()
+    },
   }
   await mkdir(dir, { recursive: true })
   await writeFile(configFile, configText(options))

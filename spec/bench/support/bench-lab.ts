@@ -4,6 +4,7 @@ import {
   type NamespaceOptions,
   namespaceNetwork,
 } from '../../support/cluster/namespaces.ts'
+import type { RegistryKind } from '../../support/upstream-registry.ts'
 
 export const mib = 2 ** 20
 
@@ -29,6 +30,7 @@ export async function withLab<T>(
     readonly bin?: string
     readonly zoneOf?: (index: number) => string
     readonly site?: NonNullable<NamespaceOptions['site']>
+    readonly registryKind?: RegistryKind
     readonly logLevel?: 'debug'
   },
   work: (lab: Lab, network: NamespaceNetwork) => Promise<T>,
