@@ -84,6 +84,13 @@ export interface GrowingBlob {
   close(): Promise<void>
 }
 
+/** A download that the store has open. From containerd 2.1, it may still be waiting for a download slot. */
+export interface ListedDownload {
+  readonly digest: Digest
+  readonly sizeBytes: number
+  readonly reachedBytes: number
+}
+
 /** Reads blobs. Each worker creates its own reader from a `BlobSource`. */
 export interface BlobReader {
   /** Undefined where the blob is not there. @throws StarlingError STORE_UNAVAILABLE */
@@ -94,6 +101,11 @@ export interface BlobReader {
    * @throws StarlingError STORE_UNAVAILABLE
    */
   openGrowing?(digest: Digest): Promise<GrowingBlob | undefined>
+  /**
+   * Lists up to 256 open downloads of known size. Cancelled ones are skipped, but those of a killed process look open.
+   * Never rejects.
+   */
+  listGrowing?(): Promise<readonly ListedDownload[]>
   close(): Promise<void>
 }
 

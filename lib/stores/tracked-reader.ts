@@ -35,6 +35,7 @@ export function trackHandles(reader: BlobReader): BlobReader {
   return {
     open: (digest: Digest) => track<BlobHandle>(() => reader.open(digest)),
     ...(openGrowing && { openGrowing: (digest: Digest) => track<GrowingBlob>(() => openGrowing(digest)) }),
+    ...(reader.listGrowing && { listGrowing: reader.listGrowing.bind(reader) }),
     async close() {
       isClosed = true
       await Promise.allSettled([...handles].map((handle) => handle.close()))

@@ -1,6 +1,12 @@
 import { type BigIntStats, constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
-import type { BlobHandle, BlobReader, BlobSource, GrowingBlob } from '../../core/content-store.ts'
+import type {
+  BlobHandle,
+  BlobReader,
+  BlobSource,
+  GrowingBlob,
+  ListedDownload,
+} from '../../core/content-store.ts'
 import { type Digest, parseDigest } from '../../core/digest.ts'
 import { systemErrorCode } from '../../core/errors.ts'
 import { closedError, trackHandles, unreadable } from '../tracked-reader.ts'
@@ -42,6 +48,10 @@ class ContainerdReader implements BlobReader {
     } catch (error) {
       throw unreadable(digest, error)
     }
+  }
+
+  async listGrowing(): Promise<readonly ListedDownload[]> {
+    return (await this.#ingests?.downloads().catch(() => undefined)) ?? []
   }
 
   async close(): Promise<void> {

@@ -2,7 +2,8 @@ import { constants, type Stats } from 'node:fs'
 import { type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import type { GrowingBlob } from '../../core/content-store.ts'
+import { forEachBounded } from '../../core/bounded.ts'
+import type { GrowingBlob, ListedDownload } from '../../core/content-store.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { systemErrorCode } from '../../core/errors.ts'
 import { blobPath } from './content-folder.ts'
@@ -11,6 +12,7 @@ import { watchIngest } from './ingest-watch.ts'
 const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 /** Maximum number of concurrent downloads to inspect. Each pull has about three. */
 const maxIngests = 1024
+const maxListed = 256
 const maxRefs = 4096
 const readConcurrency = 32
 const maxTextSizeBytes = 1024
@@ -42,6 +44,21 @@ export class IngestFolder {
     for (const other of failed === undefined ? others : files) await other.close()
     if (failed !== undefined) throw failed.reason
     return best ?? this.#openBlob(digest)
+  }
+
+  /** @throws a system error if the directory is unreadable */
+  async downloads(): Promise<ListedDownload[]> {
+    const found: ListedDownload[] = []
+    await forEachBounded(await this.#list(), readConcurrency, async (id) => {
+      const digest = await this.#digestOf(id)
+      if (digest === 'none') return
+      const path = join(this.#contentPath, 'ingest', id, 'data')
+      const [data, sizeBytes, closedMs] = await Promise.all([statOf(path), this.#sizeOf(id), attemptOf(path)])
+      // Containerd creates `data` last, so a newer `updatedat` marks a cancellation.
+      if (data === undefined || sizeBytes === undefined || (closedMs ?? 0) > data.mtimeMs) return
+      found.push({ digest, sizeBytes, reachedBytes: data.size })
+    })
+    return found.slice(0, maxListed)
   }
 
   /** Finds the ingests for a digest. Reads run in parallel, because each incurs a scheduling delay on a busy host. */
@@ -91,26 +108,30 @@ export class IngestFolder {
     }
   }
 
+  async #sizeOf(id: string): Promise<number | undefined> {
+    const total = Number(await this.#text(id, 'total'))
+    return Number.isSafeInteger(total) && total > 0 ? total : undefined
+  }
+
   async #openIngest(id: string, digest: Digest): Promise<IngestFile | undefined> {
     const path = join(this.#contentPath, 'ingest', id, 'data')
-    const [opened, text, attempt] = await Promise.allSettled([
+    const [opened, size, attempt] = await Promise.allSettled([
       openIfThere(path),
-      this.#text(id, 'total'),
+      this.#sizeOf(id),
       attemptOf(path),
     ])
     if (opened.status === 'rejected') throw opened.reason
     const file = opened.value
     if (file === undefined) return undefined
-    if (text.status === 'rejected') {
+    if (size.status === 'rejected') {
       await file.close()
-      throw text.reason
+      throw size.reason
     }
-    const total = Number(text.value ?? Number.NaN)
     const ingest = new IngestFile(file, {
       path,
       attemptMs: attempt.status === 'fulfilled' ? attempt.value : undefined,
       blobPath: blobPath(this.#contentPath, digest),
-      sizeBytes: Number.isSafeInteger(total) && total > 0 ? total : undefined,
+      sizeBytes: size.value,
     })
     try {
       await ingest.look()

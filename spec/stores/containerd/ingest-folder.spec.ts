@@ -70,6 +70,19 @@ describe('an in-progress containerd download', () => {
     assert.equal((await (await opened(place.reader)).look()).state, 'done', 'and found as a blob afterwards')
   })
 
+  it('is listed until it is cancelled', async () => {
+    await using place = await folder()
+    const stamp = join(place.ingest, 'updatedat')
+    await writeFile(stamp, '')
+    await utimes(stamp, 1, 1)
+    await utimes(join(place.ingest, 'data'), 1, 1)
+    assert.deepEqual(await place.reader.listGrowing?.(), [
+      { digest, sizeBytes: bytes.length, reachedBytes: 5 },
+    ])
+    await utimes(stamp, 2, 2)
+    assert.deepEqual(await place.reader.listGrowing?.(), [])
+  })
+
   it('is gone when it is deleted or restarted', async () => {
     await using place = await folder()
     const deleted = await opened(place.reader)
