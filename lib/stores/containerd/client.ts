@@ -112,9 +112,11 @@ export class ContainerdClient {
     return answer?.info == null ? undefined : toContentInfo(answer.info)
   }
 
-  /** Lists the namespace's blobs, skipping digest algorithms other than SHA-256. */
-  async *contents(namespace: string): AsyncGenerator<ContentInfo> {
-    const stream = this.#stream(this.#protocol.contentList, {}, namespace, callBounds.listTimeoutMs)
+  /** Lists the namespace's blobs, or only the given ones. Skips digest algorithms other than SHA-256. */
+  async *contents(namespace: string, only?: readonly Digest[]): AsyncGenerator<ContentInfo> {
+    const filters = only?.map((digest) => `digest=="${digest}"`) ?? []
+    const timeoutMs = only === undefined ? callBounds.listTimeoutMs : this.#callTimeoutMs
+    const stream = this.#stream(this.#protocol.contentList, { filters }, namespace, timeoutMs)
     try {
       for await (const message of stream) {
         for (const info of (message as { info: readonly ContentInfoMessage[] }).info) {
@@ -206,12 +208,11 @@ export class ContainerdClient {
     return answer.leases.map(({ id }) => id)
   }
 
-  /** Subscribes to image and content events in the given namespaces. */
-  subscribe(namespaces: readonly string[]): ClientReadableStream<EnvelopeMessage> {
-    const filters = namespaces.flatMap((namespace) => [
-      `namespace==${namespace},topic~="^/images/"`,
-      `namespace==${namespace},topic~="^/content/"`,
-    ])
+  /** Subscribes to the events in the given namespaces whose topics start with one of `topics`. */
+  subscribe(namespaces: readonly string[], topics: readonly string[]): ClientReadableStream<EnvelopeMessage> {
+    const filters = namespaces.flatMap((namespace) =>
+      topics.map((topic) => `namespace==${namespace},topic~="^${topic}"`),
+    )
     return this.#stream(this.#protocol.subscribe, { filters }, undefined)
   }
 

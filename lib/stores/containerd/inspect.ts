@@ -1,25 +1,61 @@
+import { forEachBounded } from '../../core/bounded.ts'
 import type { StoreBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
-import type { FindNode } from '../../core/image-tree.ts'
+import { type FindNode, treeBounds } from '../../core/image-tree.ts'
+import type { ContentInfo } from './client.ts'
 import { fileSize } from './content-folder.ts'
 import type { SessionContext } from './context.ts'
 import { originOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
 
 /**
- * Returns a blob's current state, or undefined if it is absent. `unknown` means that the file exists without a record
- * in a configured namespace: it belongs to another namespace or is being committed.
+ * A blob's current state, or undefined if it is absent. `unknown` means that the file exists without a record in a
+ * configured namespace: it belongs to another namespace or is being committed.
  */
-export async function inspectBlob(
+export type Inspected = StoreBlob | 'unknown' | undefined
+
+/** A filtered listing makes containerd scan the namespace. Scanning this many blobs costs about as much as one call. */
+const scannedPerCall = 200
+/** A listing is a stream, which costs about as much as this many plain calls. */
+const callsPerListing = 2
+const maxBatch = 128
+const concurrency = 16
+
+/** Inspects a batch of blobs, with one API call per namespace where that is cheaper than a call for each. */
+export async function inspectBlobs(
+  context: SessionContext,
+  digests: readonly Digest[],
+): Promise<Map<Digest, Inspected>> {
+  const inspected = new Map<Digest, Inspected>()
+  await forEachBounded(await readRecords(context, digests), concurrency, async ([digest, records]) => {
+    inspected.set(digest, await compareWithFile(context, digest, records))
+  })
+  return inspected
+}
+
+/** Returns each blob's records, one for each namespace that has it. */
+async function readRecords(
+  { client, namespaces, view }: SessionContext,
+  digests: readonly Digest[],
+): Promise<Map<Digest, ContentInfo[]>> {
+  const records = new Map<Digest, ContentInfo[]>(digests.map((digest) => [digest, []]))
+  const add = (info: ContentInfo | undefined): void => void (info && records.get(info.digest)?.push(info))
+  const isListed = digests.length > callsPerListing + view.blobs.size / scannedPerCall
+  for (const namespace of namespaces) {
+    if (isListed) for await (const info of client.contents(namespace, digests)) add(info)
+    else await forEachBounded(digests, concurrency, (one) => client.contentInfo(namespace, one).then(add))
+  }
+  return records
+}
+
+async function compareWithFile(
   context: SessionContext,
   digest: Digest,
-): Promise<StoreBlob | 'unknown' | undefined> {
+  records: readonly ContentInfo[],
+): Promise<Inspected> {
   let found: Pick<StoreBlob, 'sizeBytes' | 'sources' | 'repositories'> | undefined
-  for (const namespace of context.namespaces) {
-    const info = await context.client.contentInfo(namespace, digest)
-    if (info === undefined) continue
-    found = { sizeBytes: info.sizeBytes, ...originOf(info.labels, found, context.filter) }
-  }
+  for (const { sizeBytes, labels } of records)
+    found = { sizeBytes, ...originOf(labels, found, context.filter) }
   if (context.contentPath !== undefined) {
     const size = await fileSize(context.contentPath, digest)
     if (size === undefined) return undefined
@@ -38,11 +74,29 @@ export async function inspectBlob(
   }
 }
 
-/** Returns a lookup function for `walkImage` that queries containerd for each blob. */
+/** Returns a lookup function for `walkImage`. It inspects the children of a manifest together, at the first one's lookup. */
 export function inspectNode(context: SessionContext): FindNode {
+  const batches = new Map<Digest, () => Promise<Map<Digest, Inspected>>>()
+
+  function addBatch(digests: readonly Digest[]): void {
+    let inspected: Promise<Map<Digest, Inspected>> | undefined
+    const inspect = () => {
+      inspected ??= inspectBlobs(context, digests)
+      return inspected
+    }
+    for (const digest of digests) batches.set(digest, inspect)
+  }
+
   return async (digest, manifest) => {
-    const blob = await inspectBlob(context, digest)
+    const blob = (await (batches.get(digest)?.() ?? inspectBlobs(context, [digest]))).get(digest)
     if (blob === undefined || blob === 'unknown') return undefined
-    return manifest ? manifestNode(context, blob) : { blob, index: false }
+    if (!manifest) return { blob, index: false }
+    const node = await manifestNode(context, blob)
+    const unseen = (node?.blob.children ?? []).filter((child) => !batches.has(child))
+    // Further children exceed the limits of the walk, which then never looks them up.
+    const children = unseen.slice(0, treeBounds.maxDigests - batches.size)
+    for (let first = 0; first < children.length; first += maxBatch)
+      addBatch(children.slice(first, first + maxBatch))
+    return node
   }
 }

@@ -3,7 +3,7 @@ import type { Digest } from '../../core/digest.ts'
 import { walkImage } from '../../core/image-tree.ts'
 import { imageKey, sameBlob } from '../../core/store-view.ts'
 import { awaitManifests, type EmitChange, type SessionContext } from './context.ts'
-import { inspectBlob, inspectNode } from './inspect.ts'
+import { type Inspected, inspectNode } from './inspect.ts'
 import { listStore, toStoreImage } from './listing.ts'
 import { manifestNode } from './manifests.ts'
 
@@ -56,15 +56,15 @@ export async function refreshImage(
 }
 
 /**
- * Reloads one blob and emits any change. Returns false if the caller should retry, because the blob has no metadata
+ * Emits any change of an inspected blob. Returns false if the caller should retry, because the blob has no metadata
  * record or source label yet. Containerd sets that label shortly after the commit, without an event.
  */
 export async function refreshDigest(
   context: SessionContext,
   emit: EmitChange,
   digest: Digest,
+  found: Inspected,
 ): Promise<boolean> {
-  const found = await inspectBlob(context, digest)
   const reported = context.view.blobs.get(digest)
   if (found === undefined || found === 'unknown') {
     if (reported !== undefined) await emit({ type: 'blob-deleted', digest })

@@ -3,6 +3,7 @@ import { describeError, StarlingError } from '../../core/errors.ts'
 import { toUnavailable } from './client.ts'
 import type { EmitChange, SessionContext } from './context.ts'
 import { FolderWatch } from './folder-watch.ts'
+import { inspectBlobs } from './inspect.ts'
 import type { EnvelopeMessage } from './protocol.ts'
 import { refreshAll, refreshDigest, refreshImage, type WalkedImages } from './refresh.ts'
 import { SilentNames } from './silent-names.ts'
@@ -23,7 +24,10 @@ export class Session {
   readonly #queue = new WorkQueue()
   readonly #ended = new AbortController()
   readonly #timers = new Set<NodeJS.Timeout>()
-  readonly #newBlobs = new Set<Digest>()
+  /** The blobs that wait for `newBlobDelayMs`, each with the number of its last event. */
+  readonly #newBlobs = new Map<Digest, number>()
+  #blobEvents = 0
+  readonly #subscriptions: { cancel(): void }[] = []
   #watch: FolderWatch | undefined
   #watching = false
 
@@ -39,13 +43,9 @@ export class Session {
   async run(signal: AbortSignal, onListed: () => void): Promise<void> {
     const stopped = (): void => this.#end(new StarlingError('STORE_UNAVAILABLE', 'stopped'))
     signal.addEventListener('abort', stopped, { once: true })
-    const events = this.#context.client.subscribe(this.#context.namespaces)
-    events.on('data', (envelope: EnvelopeMessage) => this.#onEvent(envelope))
-    events.on('error', (error) => this.#end(toUnavailable(error)))
-    events.on('end', () =>
-      this.#end(new StarlingError('STORE_UNAVAILABLE', 'containerd closed the event stream')),
-    )
     this.#watch = this.#watchFolder()
+    // The watch reports new blobs at a fraction of the cost of an API event.
+    this.#subscribe(['/images/', this.#watching ? '/content/delete' : '/content/'])
     try {
       if (signal.aborted) return
       await refreshAll(this.#context, this.#emit, { always: true, onListed })
@@ -57,7 +57,7 @@ export class Session {
       throw this.#ended.signal.reason ?? error
     } finally {
       signal.removeEventListener('abort', stopped)
-      events.cancel()
+      for (const events of this.#subscriptions) events.cancel()
       this.#watch?.close()
       for (const timer of this.#timers) clearTimeout(timer)
       this.#queue.close()
@@ -68,6 +68,16 @@ export class Session {
   /** Requests a full rescan. Resolves once its changes are emitted or the session ends. */
   audit(): Promise<void> {
     return this.#ended.signal.aborted ? Promise.resolve() : this.#queue.markAll()
+  }
+
+  #subscribe(topics: readonly string[]): void {
+    const events = this.#context.client.subscribe(this.#context.namespaces, topics)
+    events.on('data', (envelope: EnvelopeMessage) => this.#onEvent(envelope))
+    events.on('error', (error) => this.#end(toUnavailable(error)))
+    events.on('end', () =>
+      this.#end(new StarlingError('STORE_UNAVAILABLE', 'containerd closed the event stream')),
+    )
+    this.#subscriptions.push(events)
   }
 
   async #work(): Promise<void> {
@@ -93,21 +103,34 @@ export class Session {
       case 'images': {
         // A CRI pull creates three names for one image.
         const trees: WalkedImages = new Map()
+        const lastEvent = this.#blobEvents
         for (const { namespace, name } of work.images) {
           if (signal.aborted) return
           const deleted = await refreshImage(this.#context, this.#emit, namespace, name, trees)
           if (deleted && !this.#watching)
             this.#later(this.#context.timing.collectDelayMs, () => void this.#queue.markAll())
         }
+        this.#forgetWalked(trees, lastEvent)
         break
       }
-      case 'digests':
+      case 'digests': {
+        const found = await inspectBlobs(
+          this.#context,
+          work.digests.map(({ digest }) => digest),
+        )
         for (const { digest, attempt } of work.digests) {
           if (signal.aborted) return
-          const settled = await refreshDigest(this.#context, this.#emit, digest)
+          const settled = await refreshDigest(this.#context, this.#emit, digest, found.get(digest))
           if (!settled) this.#retry(digest, attempt)
         }
+      }
     }
+  }
+
+  /** A new blob needs no inspection of its own if a walk that began after its last event has reported it with its source. */
+  #forgetWalked(trees: WalkedImages, lastEvent: number): void {
+    for (const { digest, sources } of trees.values().flatMap((tree) => tree.blobs))
+      if (sources.length > 0 && (this.#newBlobs.get(digest) ?? 0) <= lastEvent) this.#newBlobs.delete(digest)
   }
 
   #retry(digest: Digest, attempt: number): void {
@@ -145,11 +168,11 @@ export class Session {
     }
     if (this.#newBlobs.size === 0) {
       this.#later(timing.newBlobDelayMs, () => {
-        for (const added of this.#newBlobs) this.#queue.markDigest(added)
+        for (const added of this.#newBlobs.keys()) this.#queue.markDigest(added)
         this.#newBlobs.clear()
       })
     }
-    this.#newBlobs.add(digest)
+    this.#newBlobs.set(digest, ++this.#blobEvents)
   }
 
   #watchFolder(): FolderWatch | undefined {
@@ -161,6 +184,9 @@ export class Session {
       rescan: () => void this.#queue.markAll(),
       failed: (problem) => {
         this.#watching = false
+        if (this.#ended.signal.aborted) return
+        this.#subscribe(['/content/create'])
+        this.#later(this.#context.timing.settleDelayMs, () => void this.#queue.markAll())
         log.warn(
           { contentPath, problem },
           'cannot watch the content directory; relying on containerd events and periodic rescans',
