@@ -105,19 +105,27 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
         reject(new StarlingError('INTERNAL', `the control plane did not respond within ${seconds} s`))
       }, timeoutMs)
       waiting.set(id, { resolve, reject, timer })
-      port.postMessage(question(id))
+      send(question(id))
     })
   }
 
+  /** Routine notices travel with the next question, which is the first to depend on them. */
+  const outgoing = new MessageBatch<Question | Notice>((messages) => port.postMessage(messages))
+
+  function send(message: Question | Notice): void {
+    outgoing.push(message)
+    outgoing.flush()
+  }
+
   const reports = new MessageBatch<RequestReport>((values) => {
-    port.postMessage({ tell: 'requested', values, dropped } satisfies Notice)
+    send({ tell: 'requested', values, dropped })
     dropped = 0
   })
 
   /** Flushes batched reports first, to preserve the order of messages. */
   function tell(notice: Notice): void {
     reports.flush()
-    port.postMessage(notice)
+    send(notice)
   }
 
   return {
@@ -132,8 +140,11 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
     list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
     flight: (query) => ask<void>((id) => ({ ask: 'flight', id, query })),
-    transferStarted: (value) => tell({ tell: 'transferStarted', value }),
-    transferred: (value) => tell({ tell: 'transferred', value }),
+    transferStarted: (value) => outgoing.push({ tell: 'transferStarted', value }),
+    transferred(value) {
+      if (value.outcome === 'complete') outgoing.push({ tell: 'transferred', value })
+      else tell({ tell: 'transferred', value })
+    },
     missing: (value) => tell({ tell: 'missing', value }),
     damaged: (value) => tell({ tell: 'damaged', value }),
     right: (value) => tell({ tell: 'right', value }),
@@ -150,6 +161,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     },
     close() {
       reports.flush()
+      outgoing.flush()
       port.close()
       for (const { reject, timer } of waiting.values()) {
         clearTimeout(timer)
@@ -200,7 +212,7 @@ export function serveControl(
     }
   }
 
-  port.on('message', (message: Question | Notice) => {
+  function receive(message: Question | Notice): void {
     if ('ask' in message) void answer(message)
     else if (message.tell === 'transferStarted') {
       countRunning(message.value, 1)
@@ -223,6 +235,10 @@ export function serveControl(
         read = 0
       }
     }
+  }
+
+  port.on('message', (messages: readonly (Question | Notice)[]) => {
+    for (const message of messages) receive(message)
   })
   return () => {
     if (closed) return

@@ -1,6 +1,8 @@
-/** The first message is sent immediately, and later ones are batched for this long. */
-const intervalMs = 5
-const maxItems = 64
+/** A batch is sent after a pause this long, so that the end of a burst is not held back. */
+const quietMs = 20
+/** The longest delay of an item, and the pause after which an item is sent immediately. */
+const intervalMs = 100
+const maxItems = 256
 
 /**
  * Batches messages between threads, preserving their order, because waking the receiver costs more than the message.
@@ -18,9 +20,10 @@ export class MessageBatch<T> {
 
   push(item: T): void {
     this.#items.push(item)
-    const sinceMs = performance.now() - this.#sentMs
-    if (sinceMs >= intervalMs || this.#items.length >= maxItems) this.flush()
-    else this.#timer ??= setTimeout(() => this.flush(), intervalMs - sinceMs)
+    const leftMs = this.#sentMs + intervalMs - performance.now()
+    if (leftMs <= 0 || this.#items.length >= maxItems) this.flush()
+    else if (this.#timer === undefined) this.#timer = setTimeout(() => this.flush(), quietMs)
+    else if (leftMs > quietMs) this.#timer.refresh()
   }
 
   /** Sends any pending items. */
