@@ -9,6 +9,7 @@ import type { Digest } from '../core/digest.ts'
 import type { TransferControl } from '../core/lookup.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { isReachable, type Member } from '../core/peer.ts'
+import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
 import type { RunningMembership } from '../membership/options.ts'
 import { defaultRegistryLimits, type RegistryCredentials } from '../registry/limits.ts'
@@ -17,8 +18,13 @@ import { runTransfer } from '../registry/transfer/transfer.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
 
 const maxPeers = 3
-/** Containerd is waiting for a tag, so an unresponsive holder must not cause a long delay. */
-const timeoutMs = 2000
+/**
+ * The timeout for all holders together, because containerd is waiting for a tag. It covers a new connection and a request
+ * at a round trip of one second that has not been measured yet. A single unresponsive holder costs only the stall timeout.
+ */
+const timeoutMs = 4000
+/** Measured round trips extend the timeout, for slow start in a large manifest. */
+const roundTrips = 4
 
 /** Discards transfer reports, so that inspecting an image does not affect peer selection. */
 const unmoved: TransferControl = {
@@ -51,6 +57,7 @@ export interface ManifestReaderOptions {
   readonly store: ContentStore
   readonly quarantine: Pick<QuarantineService, 'has'>
   readonly order: (members: readonly Member[]) => readonly Member[]
+  readonly roundTripMs: (peerId: PeerId) => number
   readonly credentials: Credentials
   readonly clock: Clock
 }
@@ -92,11 +99,12 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
         ({ record, state }) =>
           isReachable(state) && record.registryPort !== 0 && !quarantine.has(record.peerId),
       )
-    const candidates = options.order(holders).slice(0, maxPeers).map(toCandidate)
+    const candidates = options
+      .order(holders)
+      .slice(0, maxPeers)
+      .map((member) => ({ ...toCandidate(member), roundTripMs: options.roundTripMs(member.record.peerId) }))
     if (candidates.length === 0) return undefined
-    // Split the timeout, so that one unresponsive holder leaves time for the next.
-    const shareMs = timeoutMs / candidates.length
-    const open: PeerClient['open'] = (request) => peers.open({ ...request, timeoutMs: shareMs })
+    const distanceMs = Math.max(...candidates.map(({ roundTripMs }) => roundTripMs))
     const chunks: Uint8Array[] = []
     const { outcome } = await runTransfer(
       {
@@ -106,15 +114,10 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
         candidates,
         maxSizeBytes: maxManifestSizeBytes,
         urgent: true,
-        signal: AbortSignal.timeout(timeoutMs),
+        signal: AbortSignal.timeout(Math.round(timeoutMs + roundTrips * distanceMs)),
       },
       { begin: () => {}, write: async (bytes) => void chunks.push(Uint8Array.from(bytes)) },
-      {
-        peers: { open },
-        control: unmoved,
-        limits: { ...defaultRegistryLimits, stallTimeoutMs: shareMs },
-        now: () => clock.monotonicMs(),
-      },
+      { peers, control: unmoved, limits: defaultRegistryLimits, now: () => clock.monotonicMs() },
     )
     return outcome === 'finished' ? Buffer.concat(chunks) : undefined
   }

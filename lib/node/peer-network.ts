@@ -24,6 +24,7 @@ import { createHost } from '../network/host.ts'
 import { LinkWatch } from '../network/link-watch.ts'
 import { machineAddresses } from '../network/machine-addresses.ts'
 import { PeerAddresses } from '../network/peer-addresses.ts'
+import { allowForDistance } from '../network/rpc-distance.ts'
 import { createUdpTransport } from '../network/udp-transport.ts'
 import { createIntegrityService } from '../registry/integrity/service.ts'
 import { createRegistryControl } from '../routing/control.ts'
@@ -73,6 +74,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
 
   const attestations = new AttestationStore({ ...common, logger: log, dataDir: config.dataDir })
   const host = createHost({ ...common, attestations, logger: log.child({ part: 'network' }) })
+  const roundTripMs = (peerId: PeerId): number => judge.roundTripMs(peerId)
+  const rpc = allowForDistance(host, roundTripMs)
   const udp = createUdpTransport({
     ...common,
     attestations,
@@ -92,7 +95,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     logger: log,
     metrics,
     datagrams: datagrams.membership,
-    rpc: host,
+    rpc,
     connector: host,
     attestations,
     isSelfRevoked: options.isSelfRevoked,
@@ -118,11 +121,11 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     endpointsOf: (record) => addresses.of(record),
     snapshotPath: join(config.dataDir, 'members'),
   })
-  options.observer.connected({ membership, datagrams: datagrams.activity, rpc: host })
+  options.observer.connected({ membership, datagrams: datagrams.activity, rpc })
   const store = await createStore({ ...options, filter })
   const catalog = createCatalogService({
     bus: host,
-    rpc: host,
+    rpc,
     clock,
     rng,
     logger: log,
@@ -162,7 +165,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   let { stallTimeoutMs } = config.registry
   const link = new LinkWatch({ host: () => addresses.own[0]?.host, clock })
   const quarantine = createQuarantine({
-    ...{ dataDir: config.dataDir, rpc: host, connector: host, clock, metrics },
+    ...{ dataDir: config.dataDir, rpc, connector: host, clock, metrics },
     lengthMs: () => transfer.quarantineMs,
     nameOf: (peerId) => membership.get(peerId)?.record.name ?? peerId,
     doubt: (digest) => integrity.doubt(digest),
@@ -183,13 +186,13 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     ...{ peerId: set.peerId, membership, catalog, settings, config, store, filter, clock, log, metrics },
     memory: options.flightMemory,
     datagrams: datagrams.flights,
-    rpc: host,
+    rpc,
     maxConcurrentUploads: () => transfer.upload.atOnce,
     isWithheld: (digest) => integrity.isWithheld(digest),
     sources: judge,
   })
   const manifests = createManifestReader({
-    ...{ catalog, membership, store, quarantine, credentials, clock },
+    ...{ catalog, membership, store, quarantine, credentials, clock, roundTripMs },
     order: (members) => judge.order(members),
   })
   const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
@@ -198,7 +201,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     probe: ({ registry, repository, tag }) => options.probeAnonymously(registry, repository, tag, []),
   })
   const openness = createOpenness({
-    ...{ config, rpc: host, membership, catalog, clock, rng },
+    ...{ config, rpc, membership, catalog, clock, rng },
     mirrors: () => settings.current().mirrors,
     ask: options.probeAnonymously,
     isReachable: (registry) => options.upstream.isReachable(registry),
@@ -301,7 +304,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
 
   const revocations = createRevocationGossip({
     credentials,
-    rpc: host,
+    rpc,
     connector: host,
     file: config.trust.revocations,
     changed: options.trustChanged,

@@ -6,10 +6,10 @@
  */
 import { type Lab, waitHolders } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
+import { addDistantLink } from '../support/cluster/distance.ts'
 import type { NamespaceNetwork } from '../support/cluster/namespaces.ts'
 import type { LogLine } from '../support/cluster/node-process.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
-import { addDistantLink } from './networks/distance.ts'
 import { saveLogs } from './networks/logs.ts'
 import { type Part, parts, satelliteRoundTripMs } from './networks/parts.ts'
 import { type Pushed, prepareImage, type Round, runRound } from './pulls/round.ts'

@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { startUpstream } from '../integration/containerd-lab.ts'
 import { builtBin } from '../support/built.ts'
+import { addDistantLink } from '../support/cluster/distance.ts'
 import { type NamespaceNetwork, namespaceNetwork } from '../support/cluster/namespaces.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, createCluster, type NodeConfigFile } from '../support/cluster.ts'
@@ -19,6 +20,7 @@ export const nodeCount = 4
 export const workerCount = 2
 /** Slow enough that a fault can hit a layer of a few MiB in mid-transfer. */
 export const linkRate = '200mbit'
+const distantLinkMbit = 20
 const startTimeoutMs = 90_000
 
 /** A network namespace with its own containerd. */
@@ -46,6 +48,8 @@ export interface TestbedOptions {
   readonly binOf?: (index: number) => string | undefined
   /** Every hosts.toml lists an endpoint with this rate and only the `pull` capability before the registry. */
   readonly endpointMbit?: number
+  /** The round trip between the first node and the others. Needs ethtool. */
+  readonly firstRoundTripMs?: number
 }
 
 /** Mirror nodes, two machines without Starling, and a TLS registry. */
@@ -73,6 +77,9 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
   const dir = undo.use(await tempFolder('robustness')).path
   const site = { nodes: [...Array(count).keys()], rate: healthyUplinkRate }
   const network = undo.use(await namespaceNetwork(count + 2, { rate, site }))
+  if (options.firstRoundTripMs !== undefined)
+    for (const index of site.nodes.slice(1))
+      undo.use(await addDistantLink(network, options.firstRoundTripMs, distantLinkMbit, index))
   const { upstream, caFile } = await startUpstream(dir, network.hostAddress, registryKind)
   undo.use(upstream)
   const endpoint =

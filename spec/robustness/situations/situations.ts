@@ -139,6 +139,16 @@ export const situations = {
       await Promise.all([scene.pull(others, image), interrupt()])
     },
   },
+  'distant-holder': {
+    title: 'No registry; the only holder is behind a round trip of 1 s; 1 MB',
+    testbed: { nodes: 3, settings: {}, firstRoundTripMs: 1000 },
+    copies: 0,
+    async play(scene) {
+      const image = await scene.hold({ layerCount: 3, sizeBytes: mb })
+      await scene.testbed.uplink.block('reject', scene.repair)
+      await scene.pull(scene.others, image)
+    },
+  },
   'busy-cpus': {
     title: 'Other programs keep every core busy; 8 nodes pull 200 MiB from a registry behind 100 Mbit/s',
     testbed: { nodes: 8, settings: {} },

@@ -13,6 +13,7 @@ const packages: Readonly<Record<string, string>> = {
   'docker-registry': 'docker-registry',
   iproute2: 'ip',
   nftables: 'nft',
+  ethtool: 'ethtool',
   'nginx-light': 'nginx',
   'kubernetes-client': 'kubectl',
   'qemu-user': 'qemu-aarch64',
