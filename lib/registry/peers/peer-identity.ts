@@ -44,7 +44,9 @@ export class PeerIdentity {
    */
   tlsOptions(peer: CandidatePeer): ConnectionOptions {
     const { serverCaPem, client } = this.#credentials
-    const session = this.#valid(peer)?.session
+    // A session keeps only this node's leaf certificate, which a peer that lacks its intermediates could not verify.
+    const hasIntermediates = client.certPem.split('-----BEGIN CERTIFICATE-----').length > 2
+    const session = hasIntermediates ? undefined : this.#valid(peer)?.session
     this.#context ??= createSecureContext({
       ca: serverCaPem,
       cert: client.certPem,
