@@ -6,7 +6,7 @@ import type { PeerClient } from '../peers/peer-client.ts'
 import { voteOnMaps } from '../transfer/plan/map-vote.ts'
 import type { CheckJob } from '../transfer/transfer-check.ts'
 import type { DisputedClaim, Disputes } from './dispute.ts'
-import { askForMap } from './map-question.ts'
+import { askForMap, questionDelayMs } from './map-question.ts'
 
 export type MapAgreement =
   | { readonly type: 'agreed'; readonly map: ChunkMap; readonly backers: readonly CandidatePeer[] }
@@ -105,11 +105,12 @@ export class AgreedMaps {
         return
       }
     }
+    const distanceMs = questionDelayMs(candidates.slice(0, maxVotes))
     const first = setTimeout(() => {
       late = true
       if (claims.length >= 2) decide()
-    }, mapTimeoutMs)
-    const last = setTimeout(decide, secondMapTimeoutMs)
+    }, mapTimeoutMs + distanceMs)
+    const last = setTimeout(decide, secondMapTimeoutMs + distanceMs)
     void Promise.all(Array.from({ length: maxVotes }, ask)).then(() => decide())
     await decided
     clearTimeout(first)

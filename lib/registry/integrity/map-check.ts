@@ -11,7 +11,7 @@ import {
   type TransferCheck,
 } from '../transfer/transfer-check.ts'
 import type { AgreedMaps } from './agreed-maps.ts'
-import { askForPart } from './map-question.ts'
+import { askForPart, questionDelayMs } from './map-question.ts'
 import { edgesOf, PieceCheck, type PieceEdges } from './piece-check.ts'
 
 /** The time allowed for fetching the edges of a range, from all holders together. */
@@ -47,7 +47,7 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
     { body, path, signal: ended, candidates }: CheckJob,
     backers: readonly CandidatePeer[],
   ): Promise<PieceEdges | undefined> {
-    const signal = AbortSignal.any([ended, AbortSignal.timeout(edgesTimeoutMs)])
+    const signal = AbortSignal.any([ended, AbortSignal.timeout(edgesTimeoutMs + questionDelayMs(candidates))])
     const { before, after } = edgesOf(body)
     const stands = new Set(backers.map(({ peerId }) => peerId))
     const peers = candidates.map(({ peer }) => peer)

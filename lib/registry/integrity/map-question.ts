@@ -1,6 +1,6 @@
 import { type ChunkMap, decodeChunkMap, maxChunkMapSizeBytes } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
-import type { CandidatePeer } from '../../core/lookup.ts'
+import type { Candidate, CandidatePeer } from '../../core/lookup.ts'
 import type { PeerBody, PeerClient } from '../peers/peer-client.ts'
 
 /** Media type of an encoded chunk map. */
@@ -14,6 +14,14 @@ export interface PeerQuestion {
   /** Path and query of the blob. */
   readonly path: string
   readonly signal: AbortSignal
+}
+
+/** A question on a new connection takes this many round trips, including slow start. */
+const roundTrips = 4
+
+/** The time that the distance to the farthest candidate adds to a question. */
+export function questionDelayMs(candidates: readonly Candidate[]): number {
+  return Math.round(roundTrips * Math.max(0, ...candidates.map(({ roundTripMs = 0 }) => roundTripMs)))
 }
 
 /** Fetches a holder's chunk map. Undefined if it is missing or invalid. Never rejects. */

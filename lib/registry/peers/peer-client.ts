@@ -20,7 +20,7 @@ export interface PeerRequest {
   readonly path: string
   /** Value of the `Range` header. */
   readonly range: string | undefined
-  /** The timeout for the handshakes with each address, and for the response headers. Default: the stall timeout. */
+  /** The timeout for each handshake with each address, and for the response headers. Default: the stall timeout. */
   readonly timeoutMs?: number
   /** Ends the request and its body. */
   readonly signal: AbortSignal
@@ -160,6 +160,8 @@ export class PeerClient {
   ): Promise<{ readonly head: HttpHead } | { readonly isStale: true } | Failure> {
     const { peer, method, path, range, timeoutMs = this.#limits.stallTimeoutMs } = request
     try {
+      // Each step takes one round trip, so that the timeout also suits a distant peer that has not been measured.
+      if (isNew) await within(timeoutMs, connection.reached)
       if (isNew) await within(timeoutMs, connection.opened)
     } catch (error) {
       if (error instanceof TimeoutError) return failure('unreachable', `no connection within ${timeoutMs} ms`)

@@ -18,6 +18,8 @@ const headBuffer = Buffer.allocUnsafeSlow(maxHeadSizeBytes)
  */
 export class PeerConnection {
   readonly socket: TLSSocket
+  /** Resolves after the TCP handshake, or when the connection has failed. */
+  readonly reached: Promise<void>
   /** Resolves after the TLS handshake. @throws a system or TLS error */
   readonly opened: Promise<void>
   /** When the peer's certificate expires. */
@@ -52,7 +54,10 @@ export class PeerConnection {
     this.socket.setNoDelay(true)
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     this.opened = promise
-    this.opened.catch(() => {})
+    this.reached = new Promise((reach) => {
+      this.socket.once('connect', reach)
+      this.opened.catch(() => reach())
+    })
     this.socket.once('secureConnect', resolve)
     const over = (error?: Error | boolean): void => {
       this.#failure ??= error instanceof Error ? error : new Error('the connection was closed')

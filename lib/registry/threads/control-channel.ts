@@ -50,8 +50,8 @@ export interface ControlClientOptions {
   /** After this timeout, a call rejects with StarlingError INTERNAL. */
   readonly timeoutMs: number
   /**
-   * The timeout for lookups that claim a blob. It is longer, because they wait for a steward and a failure costs an
-   * upstream copy.
+   * The timeout for lookups that claim a blob or resolve a tag. It is longer, because they wait for a steward or for a
+   * holder's manifest.
    */
   readonly claimTimeoutMs?: number
   /** The limit on pending calls. Further calls fail immediately. */
@@ -132,7 +132,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     lookup: (query) =>
       ask<LookupAnswer>(
         (id) => ({ ask: 'lookup', id, query }),
-        query.claim === undefined ? options.timeoutMs : options.claimTimeoutMs,
+        query.claim === undefined && query.target.kind !== 'tag' ? options.timeoutMs : options.claimTimeoutMs,
       ),
     progressed: (query) => ask<TransferVerdict>((id) => ({ ask: 'progressed', id, query })),
     isLastSource: (query) => ask<boolean>((id) => ({ ask: 'isLastSource', id, query })),
