@@ -75,6 +75,7 @@ export class Exchange {
             claim: {
               lost: [],
               sizeBytes: services.cache.likelySize(target.digest),
+              offset: this.offset,
               canRequeue: this.canRequeue,
             },
           }
@@ -91,6 +92,12 @@ export class Exchange {
     const isPeer = answer.miss === 'still-listing' && this.headers[hopHeader] === '1'
     this.fail(isPeer ? { ...failure, ...askAgain } : failure)
     return undefined
+  }
+
+  /** The offset of the first requested byte, or 0 if the request states none. */
+  get offset(): number {
+    const range = parseRange(this.headers.range)
+    return range !== 'unsatisfiable' && range.kind === 'span' ? range.start : 0
   }
 
   get canRequeue(): boolean {
