@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import { fastestSnapshotter } from '../support/containerd.ts'
+import { eventually } from '../support/eventually.ts'
+import { realisticImage } from '../support/realistic-image.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { ingestedBytes, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
+import { kubeletPull } from './cri-rollout.ts'
+import { mib } from './flights-lab.ts'
+
+const release = '38b9156e'
+/** The download takes three seconds, so the other nodes join it in mid-transfer. */
+const [sizeBytes, bytesPerSecond] = [24 * mib, 8 * mib]
+
+describe('nodes of this version and of 0.3.0', { skip: skipLab || skipWithoutReleased(release) }, () => {
+  let lab: Lab
+  before(async () => {
+    const bin = await releasedBin(release)
+    lab = await startLab({
+      nodes: 4,
+      started: 0,
+      cri: true,
+      registryKind: 'token',
+      bytesPerSecond,
+      snapshotter: fastestSnapshotter(),
+    })
+    for (const { starling } of lab.nodes.slice(2)) starling.bin = bin
+    await Promise.all(lab.nodes.map(({ starling }) => starling.start()))
+    await lab.cluster.waitWhole()
+  })
+  after(() => lab?.[Symbol.asyncDispose]())
+
+  const registryBytes = () =>
+    lab.nodes.reduce((sum, { starling }) => sum + lab.proxy.bytesOf(starling.name), 0)
+
+  /** Pulls a new image on all nodes, and returns the copies that the registry sent. */
+  async function rollOut(tag: string, first?: LabNode): Promise<number> {
+    const image = await realisticImage({ seed: tag, layerCount: 14, sizeBytes })
+    await lab.push(`team/app:${tag}`, image)
+    const bytesBefore = registryBytes()
+    const isDownloading = async ({ containerd }: LabNode) => {
+      const sizes = await Promise.all(image.layers.map(({ digest }) => ingestedBytes(containerd, digest)))
+      return sizes.some((size) => size > 0)
+    }
+    const joining =
+      first &&
+      eventually(() => isDownloading(first), {
+        what: 'the first download',
+        intervalMs: 20,
+        timeoutMs: 30_000,
+      })
+    await Promise.all(
+      lab.nodes.map(async (node) => {
+        if (node !== first) await joining
+        await kubeletPull(node, `${registry}/team/app:${tag}`)
+      }),
+    )
+    return (registryBytes() - bytesBefore) / image.pulledBytes
+  }
+
+  for (const [name, index] of [
+    ['this version starts', 0],
+    ['0.3.0 starts', 2],
+    ['all start together', undefined],
+  ] as const)
+    it(`download one copy when ${name}`, async () => {
+      const copies = await rollOut(
+        `first-${index ?? 'none'}`,
+        index === undefined ? undefined : lab.node(index),
+      )
+      assert.ok(copies >= 1 && copies <= 1.1, `the registry sent ${copies} copies`)
+    })
+})
