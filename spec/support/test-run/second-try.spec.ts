@@ -47,6 +47,12 @@ describe('retries of spec files', () => {
     assert.deepEqual([outcome.unsteady, outcome.tries], [[], 1])
   })
 
+  it('keeps a failure of the robustness suite without a retry', async () => {
+    const results = [resultOf('spec/robustness/robustness.spec.ts', 'failed')]
+    const outcome = await giveSecondTries(results, 2, () => assert.fail('retried'))
+    assert.deepEqual(outcome, { results, unsteady: [], tries: 0 })
+  })
+
   it('retries nothing if more files failed than the limit allows', async () => {
     const results = [resultOf('a', 'failed'), resultOf('b', 'failed'), resultOf('c', 'failed')]
     const outcome = await giveSecondTries(results, 2, () => assert.fail('too many failed'))

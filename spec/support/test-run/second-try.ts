@@ -1,3 +1,4 @@
+import { folderOf } from './groups.ts'
 import type { FileResult } from './run-file.ts'
 import { describeFailures } from './summary.ts'
 
@@ -12,7 +13,7 @@ export interface Unsteady {
 
 /**
  * Retries each failed file alone, because two shared cores can starve one process among twenty. If more than `left`
- * files failed, none is retried.
+ * files failed, none is retried. The robustness suite is never retried: its races and timing are the faults it looks for.
  * @returns the results, with retries in place of first attempts, and the files that passed only on the retry
  */
 export async function giveSecondTries(
@@ -20,7 +21,9 @@ export async function giveSecondTries(
   left: number,
   run: (file: string) => Promise<FileResult>,
 ): Promise<{ results: FileResult[]; unsteady: Unsteady[]; tries: number }> {
-  const failed = results.filter((result) => describeFailures(result) !== '')
+  const failed = results.filter(
+    (result) => describeFailures(result) !== '' && folderOf(result.file) !== 'robustness',
+  )
   if (failed.length === 0 || failed.length > left) {
     return { results: [...results], unsteady: [], tries: 0 }
   }
