@@ -8,8 +8,10 @@ for (const stream of [process.stdout, process.stderr]) {
   // A closed pipe, as in `starling peers | head`, is not an error.
   stream.on('error', (error: NodeJS.ErrnoException) => process.exit(error.code === 'EPIPE' ? 0 : 1))
 }
-const { main } = await import('../lib/cli/main.ts')
-await main(process.argv.slice(2), {
+const argv = process.argv.slice(2)
+const isNode = argv[0] === 'agent' || argv[0] === 'server'
+const { main } = await (isNode ? import('../lib/cli/node-main.ts') : import('../lib/cli/main.ts'))
+await main(argv, {
   write: (text) => process.stdout.write(text),
   note: (line) => process.stderr.write(`${line}\n`),
   setExitCode: (code) => {

@@ -6,10 +6,11 @@
 import { globSync } from 'node:fs'
 import { chmod, copyFile, cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative, resolve } from 'node:path'
-import { type RolldownOutput, rolldown } from 'rolldown'
+import { type InputOption, type OutputOptions, type RolldownOutput, rolldown } from 'rolldown'
 import { runOrFail } from '../spec/support/processes.ts'
 import { projectDir, readPackageFile } from '../spec/support/project.ts'
 import { starlingSource } from '../spec/support/starling-program.ts'
+import { lazyBuiltins, precompute } from './bundle-plugins.ts'
 import { writePausePrograms } from './pause-program.ts'
 import { thirdPartyNotices } from './third-party.ts'
 
@@ -39,8 +40,12 @@ export function publishedPackage(source: Readonly<Record<string, unknown>>): Rec
  */
 export async function buildPackage(target: string, skipDeclarations = false): Promise<void> {
   await rm(target, { recursive: true, force: true })
-  const [bundled] = await Promise.all([bundle(target), skipDeclarations ? undefined : declare(target)])
-  const assets = globSync('lib/**/*.*', { cwd: projectDir }).filter((path) => !path.endsWith('.ts'))
+  const [bundled, transients] = await Promise.all([
+    bundle(target),
+    bundleTransients(target),
+    skipDeclarations ? undefined : declare(target),
+  ])
+  const assets = globSync('lib/**/*.*', { cwd: projectDir }).filter((path) => !/\.(ts|proto)$/.test(path))
   for (const asset of assets) {
     await mkdir(dirname(join(target, asset)), { recursive: true })
     await copyFile(join(projectDir, asset), join(target, asset))
@@ -51,7 +56,9 @@ export async function buildPackage(target: string, skipDeclarations = false): Pr
   }
   await writePausePrograms(join(target, 'libexec'))
   await writeFile(join(target, `${publicApi}.js`), entryOf(bundled))
-  const modules = bundled.output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
+  const modules = [bundled, ...transients]
+    .flatMap(({ output }) => output)
+    .flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
   await writeFile(join(target, noticesFile), await thirdPartyNotices(modules))
   await writeFile(
     join(target, 'package.json'),
@@ -61,31 +68,45 @@ export async function buildPackage(target: string, skipDeclarations = false): Pr
   for (const file of [program, `${program}.js`]) await chmod(join(target, file), 0o755)
 }
 
+function bundle(target: string): Promise<RolldownOutput> {
+  const entries = [program, ...modulesMatching('lib/**/worker.ts')].map((path) => [path, `${path}.ts`])
+  const input = { ...Object.fromEntries(entries), [apiFile]: `${publicApi}.ts` }
+  const names = { entryFileNames: '[name].js', chunkFileNames: 'lib/chunks/[name]-[hash].js' }
+  return writeBundle(input, { dir: target, format: 'esm', ...names })
+}
+
+/** See `loadTransient`. */
+function bundleTransients(target: string): Promise<RolldownOutput[]> {
+  return Promise.all(
+    modulesMatching('lib/**/*.transient.ts').map((path) =>
+      writeBundle(`${path}.ts`, { file: join(target, `${path}.cjs`), format: 'cjs', strict: true }),
+    ),
+  )
+}
+
+/** Returns paths without their extension. */
+function modulesMatching(pattern: string): string[] {
+  return globSync(pattern, { cwd: projectDir }).map((path) => path.slice(0, -'.ts'.length))
+}
+
 /**
  * Minification saves 8 MiB per node; `NODE_OPTIONS=--enable-source-maps` restores readable stack traces. The
  * output is ASCII so that V8 stores it with one byte per character. Licence texts go to THIRD-PARTY.txt.
  */
-async function bundle(target: string): Promise<RolldownOutput> {
-  const workers = globSync('lib/**/worker.ts', { cwd: projectDir }).map((path) =>
-    path.slice(0, -'.ts'.length),
-  )
-  const build = await rolldown({
+async function writeBundle(input: InputOption, options: OutputOptions): Promise<RolldownOutput> {
+  await using build = await rolldown({
     cwd: projectDir,
-    input: {
-      ...Object.fromEntries([program, ...workers].map((path) => [path, `${path}.ts`])),
-      [apiFile]: `${publicApi}.ts`,
-    },
+    input,
     platform: 'node',
+    plugins: [precompute, lazyBuiltins],
+    // gRPC loads it only for its own channelz and ORCA services, which Starling does not use.
+    external: ['@grpc/proto-loader'],
     onLog(level, { message }) {
       if (level === 'warn') throw new Error(message)
     },
   })
-  const names = { entryFileNames: '[name].js', chunkFileNames: 'lib/chunks/[name]-[hash].js' }
   const text = { comments: false, charset: 'ascii', minify: true } as const
-  const maps = { sourcemap: true, sourcemapExcludeSources: true }
-  const output = await build.write({ dir: target, format: 'esm', ...names, ...text, ...maps })
-  await build.close()
-  return output
+  return await build.write({ ...options, ...text, sourcemap: true, sourcemapExcludeSources: true })
 }
 
 /**

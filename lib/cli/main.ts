@@ -2,9 +2,7 @@
  * The `starling` command line. Each command has its own file, writes through a `CliContext`, and throws
  * `StarlingError` for user errors. After changing any help text, run `npm run docs:commands`.
  */
-import { Command, CommanderError } from 'commander'
-import { describeError, StarlingError } from '../core/errors.ts'
-import { version } from '../system/version.ts'
+import type { Command } from 'commander'
 import { addAgentCommand } from './commands/agent.ts'
 import { addCheckCommand } from './commands/check.ts'
 import { addCleanupCommand } from './commands/cleanup.ts'
@@ -32,16 +30,8 @@ import { addTrustCommands } from './commands/trust.ts'
 import { addUninstallCommand } from './commands/uninstall.ts'
 import { addVersionCommand } from './commands/version.ts'
 import { addWhereCommand } from './commands/where.ts'
-import { type CliContext, exitCodeOf, exitCodes } from './context.ts'
-
-/** Reformats a Commander error as a single line without the "error:" prefix. */
-function oneLine(text: string): string {
-  return text
-    .trim()
-    .replace(/^error: /, '')
-    .replaceAll(/\s*\n\s*/g, ' ')
-    .replace(/\.$/, '')
-}
+import type { CliContext } from './context.ts'
+import { emptyProgram, runProgram } from './program.ts'
 
 type CommandEntry = readonly [add: (program: Command, context: CliContext) => void, summary: string]
 
@@ -92,22 +82,7 @@ const commandGroups: Readonly<Record<string, readonly CommandEntry[]>> = {
 
 /** Builds the command tree. Commands import their implementation on demand, which keeps startup fast. */
 export function createProgram(context: CliContext): Command {
-  const program = new Command('starling')
-    .description('A peer-to-peer registry mirror for containerd clusters.')
-    .version(version, '--version', 'print the version')
-    .helpCommand(false)
-    .configureHelp({ subcommandTerm: (command) => command.name() })
-    .showSuggestionAfterError(true)
-    .exitOverride()
-    .configureOutput({
-      writeOut: (text) => context.write(text),
-      writeErr: (text) => context.note(text.trimEnd()),
-      outputError: (text) => context.note(`starling: ${oneLine(text)}; see starling --help`),
-    })
-    .addHelpText(
-      'after',
-      '\nRun "starling COMMAND --help" for options and examples.\nExit codes: 0 success, 1 failure, 2 invalid usage or config, 3 node unreachable.',
-    )
+  const program = emptyProgram(context)
   for (const [heading, entries] of Object.entries(commandGroups)) {
     for (const [add, summary] of entries) {
       const index = program.commands.length
@@ -118,22 +93,7 @@ export function createProgram(context: CliContext): Command {
   return program
 }
 
-/** Runs one command line, without the two leading words of `process.argv`. Never throws; sets the exit code. */
-export async function main(argv: readonly string[], context: CliContext): Promise<void> {
-  try {
-    const program = createProgram(context)
-    if (argv.length === 0) program.outputHelp()
-    else await program.parseAsync([...argv], { from: 'user' })
-  } catch (error) {
-    if (error instanceof CommanderError) {
-      context.setExitCode(error.exitCode === 0 ? exitCodes.ok : exitCodes.usage)
-      return
-    }
-    const lines = describeError(error).split('\n')
-    for (const line of lines) {
-      const hasPlace = error instanceof StarlingError && error.position !== undefined
-      context.note(hasPlace ? line : `starling: ${line}`)
-    }
-    context.setExitCode(exitCodeOf(error))
-  }
+/** Runs any command line. See `runProgram`. */
+export function main(argv: readonly string[], context: CliContext): Promise<void> {
+  return runProgram(createProgram(context), argv, context)
 }

@@ -24,6 +24,8 @@ export async function runNode(
   const log = createLogger({ level: config.log.level })
   const { startWatchdog } = await import('../system/watchdog/watchdog.ts')
   startWatchdog()
+  const { releaseMemoryWhenQuiet } = await import('../system/memory/release.ts')
+  releaseMemoryWhenQuiet(log)
   const { runUntilSignal } = await import('./run-until-signal.ts')
   const code = await runUntilSignal({
     log,

@@ -1,14 +1,18 @@
-import { Ajv2020, type ErrorObject } from 'ajv/dist/2020.js'
+import type { Ajv2020, ErrorObject } from 'ajv/dist/2020.js'
 import { type ErrorCode, StarlingError } from '../core/errors.ts'
 import { isObject } from '../core/is-object.ts'
 import { parseDurationMs } from '../core/units.ts'
+import { loadTransient } from '../system/program-files.ts'
 import { textFormats } from './formats.ts'
 import { describeSchemaError, type SchemaProblem } from './schema-error.ts'
 import type { Schema } from './schema-parts.ts'
 import type { YamlSource } from './yaml-source.ts'
 
 function createAjv(): Ajv2020 {
-  const ajv = new Ajv2020({
+  const { createCompiler } = loadTransient<typeof import('./schema-compiler.transient.ts')>(
+    'lib/config/schema-compiler',
+  )
+  const ajv = createCompiler({
     strict: true,
     allErrors: true,
     verbose: true,
@@ -53,15 +57,17 @@ export type SchemaCheck = (source: YamlSource, file: string, code: ErrorCode) =>
 
 /**
  * Compiles lazily, and only the parts of the schema that the file uses. A file with other keys triggers a new
- * compilation.
+ * compilation. The result is held weakly, because it keeps the compiler in memory.
  */
 export function createSchemaCheck(schema: Schema): SchemaCheck {
-  let compiled: { readonly needed: string; readonly validate: ReturnType<Ajv2020['compile']> } | undefined
+  let compiled:
+    | { readonly needed: string; readonly validate: WeakRef<ReturnType<Ajv2020['compile']>> }
+    | undefined
   return (source, file, code) => {
     const part = neededFor(schema, source.value)
     const needed = JSON.stringify(part)
-    if (compiled?.needed !== needed) compiled = { needed, validate: createAjv().compile(part) }
-    const { validate } = compiled
+    const validate = (compiled?.needed === needed && compiled.validate.deref()) || createAjv().compile(part)
+    compiled = { needed, validate: new WeakRef(validate) }
     const found: SchemaFindings = { errors: [], wrong: [], unknownKeys: [] }
     if (validate(source.value)) return found
     for (const raw of validate.errors ?? []) {

@@ -1,7 +1,6 @@
-import { Client, credentials, type MethodDefinition } from '@grpc/grpc-js'
-import { loadSync } from '@grpc/proto-loader'
+import { Client, credentials } from '@grpc/grpc-js'
 import { callBounds } from '../stores/containerd/client.ts'
-import { protoFolder } from '../stores/containerd/protocol.ts'
+import { methodOf } from '../stores/containerd/protocol.ts'
 import { type ConfigFile, criPlugins, type Table, table } from './cri-settings.ts'
 
 /**
@@ -9,10 +8,10 @@ import { type ConfigFile, criPlugins, type Table, table } from './cri-settings.t
  * containerd 2.x, which omits the image settings.
  */
 export async function askCriSettings(socket: string): Promise<ConfigFile | undefined> {
-  const definition = loadSync('cri-status.proto', { includeDirs: [protoFolder()] })
-  const { Status } = definition['runtime.v1.RuntimeService'] as unknown as Readonly<
-    Record<'Status', MethodDefinition<{ verbose: boolean }, { info: Readonly<Record<string, string>> }>>
-  >
+  const Status = methodOf<{ verbose: boolean }, { info: Readonly<Record<string, string>> }>(
+    'runtime.v1.RuntimeService',
+    'Status',
+  )
   const client = new Client(`unix:${socket}`, credentials.createInsecure(), {
     'grpc.max_receive_message_length': callBounds.maxMessageBytes,
     'grpc.use_local_subchannel_pool': 1,

@@ -1,4 +1,4 @@
-import { type ImportedArchive, type ImportProgress, importArchive } from '../archive/import-archive.ts'
+import type { ImportedArchive, ImportProgress } from '../archive/import-archive.ts'
 import { type NamedDigest, type OtherArchives, planImages, targetOf } from '../archive/plan-images.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
@@ -54,6 +54,8 @@ export async function importFile(
   job: ImportFileJob,
   onProgress: (progress: ImportProgress) => void,
 ): Promise<ImportedArchive> {
+  // A node imports in a worker, so its main thread never needs the decompressors.
+  const { importArchive } = await import('../archive/import-archive.ts')
   const writer = await openWriter(job.store)
   try {
     return await importArchive({ ...job, writer, hostPlatform: hostPlatform(), onProgress })

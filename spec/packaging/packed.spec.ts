@@ -42,7 +42,7 @@ describe('the packed package', () => {
       files.filter((file) => /(?<!\.d)\.ts$|\.spec\.|^spec/.test(file)),
       [],
     )
-    assert.ok(files.some((file) => file.endsWith('.proto')))
+    assert.ok(files.some((file) => file.endsWith('.transient.cjs')))
     const text = await readFile(join(root, 'package.json'), 'utf8')
     assert.doesNotMatch(text, /[dD]ependencies|scripts|node-linux/)
     assert.deepEqual(globSync('node_modules/*', { cwd: installed }), ['node_modules/starling'])

@@ -4,7 +4,8 @@ import { describeError, StarlingError } from '../../core/errors.ts'
 import type { RegistryControl } from '../../core/lookup.ts'
 import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import { systemClock } from '../../system/clock.ts'
-import { collectGarbage } from '../../system/garbage.ts'
+import { requestCollection } from '../../system/memory/collection.ts'
+import { followMemoryRelease } from '../../system/memory/workers.ts'
 import { every } from '../../system/ticker.ts'
 import { watchOthers } from '../../system/watchdog/watchdog.ts'
 import { RecentBytes } from '../transfer/recent-bytes.ts'
@@ -106,7 +107,7 @@ async function main(data: RegistryWorkerData): Promise<void> {
     if (message.type === 'credentials') plane.setCredentials(message.credentials)
     else if (message.type === 'source') void setSource(message.source)
     else if (message.type === 'passing') plane.setPassing(new RecentBytes(message.passing, data.index))
-    else if (message.type === 'collect-garbage') collectGarbage('major')
+    else if (message.type === 'collect-garbage') requestCollection()
     else if (message.type === 'inspect') plane.inspect(message.digest)
     else if (message.type === 'tune') plane.tune(message.tuning)
     else if (message.type === 'retire') plane.retire()
@@ -120,6 +121,7 @@ async function main(data: RegistryWorkerData): Promise<void> {
   })
   followInFlight(plane, String(data.index), control)
   watchOthers()
+  followMemoryRelease(() => plane.requestsInFlight() > 0)
   send({ type: 'listening', addresses: await plane.listen(data.listen, { reusePort: true }) })
 }
 

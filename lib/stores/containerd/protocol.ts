@@ -1,7 +1,6 @@
-import { findPackageJSON } from 'node:module'
-import { dirname, join } from 'node:path'
 import type { MethodDefinition } from '@grpc/grpc-js'
-import { loadSync, type MessageTypeDefinition, type PackageDefinition } from '@grpc/proto-loader'
+import protobuf, { type Type } from 'protobufjs/light.js'
+import { protos } from './protos.precomputed.ts'
 
 /** In all decoded API messages, unset fields have their protobuf default value. */
 export interface ImageMessage {
@@ -79,19 +78,6 @@ export interface Protocol {
   decodeEvent(topic: string, payload: Uint8Array): { name?: string; digest?: string } | undefined
 }
 
-const protoFiles = [
-  'images',
-  'content',
-  'content-events',
-  'events',
-  'leases',
-  'namespaces',
-  'version',
-  'introspection',
-  'cri-images',
-  'transfer',
-]
-
 const eventTypes: Readonly<Record<string, string>> = {
   '/images/create': 'containerd.services.images.v1.ImageCreate',
   '/images/update': 'containerd.services.images.v1.ImageUpdate',
@@ -100,63 +86,73 @@ const eventTypes: Readonly<Record<string, string>> = {
   '/content/delete': 'containerd.events.ContentDelete',
 }
 
+const root = protobuf.Root.fromJSON(protos)
 let loaded: Protocol | undefined
 
-/** Reads the `.proto` files, once for each process or worker. */
+/** Creates the methods, once for each process or worker. */
 export function loadProtocol(): Protocol {
-  loaded ??= readProtocol()
+  loaded ??= createProtocol()
   return loaded
 }
 
-/** Resolved relative to package.json, so that it works both in the repository and in the built package. */
-export function protoFolder(): string {
-  return join(dirname(findPackageJSON(import.meta.url) ?? ''), 'lib', 'stores', 'containerd', 'protos')
-}
-
-function readProtocol(): Protocol {
-  const definitions = loadSync(
-    protoFiles.map((name) => `${name}.proto`),
-    { includeDirs: [protoFolder()], keepCase: false, longs: Number, defaults: true },
-  )
-  const call = <Request extends object, Response extends object>(service: string, name: string) =>
-    methodOf<Request, Response>(definitions, service, name)
+function createProtocol(): Protocol {
   return {
-    version: call('containerd.services.version.v1.Version', 'Version'),
-    plugins: call('containerd.services.introspection.v1.Introspection', 'Plugins'),
-    namespaces: call('containerd.services.namespaces.v1.Namespaces', 'List'),
-    imageGet: call('containerd.services.images.v1.Images', 'Get'),
-    imageList: call('containerd.services.images.v1.Images', 'List'),
-    imageCreate: call('containerd.services.images.v1.Images', 'Create'),
-    imageUpdate: call('containerd.services.images.v1.Images', 'Update'),
-    imageDelete: call('containerd.services.images.v1.Images', 'Delete'),
-    contentUpdate: call('containerd.services.content.v1.Content', 'Update'),
-    contentWrite: call('containerd.services.content.v1.Content', 'Write'),
-    leaseCreate: call('containerd.services.leases.v1.Leases', 'Create'),
-    leaseDelete: call('containerd.services.leases.v1.Leases', 'Delete'),
-    leaseAdd: call('containerd.services.leases.v1.Leases', 'AddResource'),
-    leaseList: call('containerd.services.leases.v1.Leases', 'List'),
-    contentInfo: call('containerd.services.content.v1.Content', 'Info'),
-    contentList: call('containerd.services.content.v1.Content', 'List'),
-    contentRead: call('containerd.services.content.v1.Content', 'Read'),
-    criPull: call('runtime.v1.ImageService', 'PullImage'),
-    transfer: call('containerd.services.transfer.v1.Transfer', 'Transfer'),
-    subscribe: call('containerd.services.events.v1.Events', 'Subscribe'),
+    version: methodOf('containerd.services.version.v1.Version', 'Version'),
+    plugins: methodOf('containerd.services.introspection.v1.Introspection', 'Plugins'),
+    namespaces: methodOf('containerd.services.namespaces.v1.Namespaces', 'List'),
+    imageGet: methodOf('containerd.services.images.v1.Images', 'Get'),
+    imageList: methodOf('containerd.services.images.v1.Images', 'List'),
+    imageCreate: methodOf('containerd.services.images.v1.Images', 'Create'),
+    imageUpdate: methodOf('containerd.services.images.v1.Images', 'Update'),
+    imageDelete: methodOf('containerd.services.images.v1.Images', 'Delete'),
+    contentUpdate: methodOf('containerd.services.content.v1.Content', 'Update'),
+    contentWrite: methodOf('containerd.services.content.v1.Content', 'Write'),
+    leaseCreate: methodOf('containerd.services.leases.v1.Leases', 'Create'),
+    leaseDelete: methodOf('containerd.services.leases.v1.Leases', 'Delete'),
+    leaseAdd: methodOf('containerd.services.leases.v1.Leases', 'AddResource'),
+    leaseList: methodOf('containerd.services.leases.v1.Leases', 'List'),
+    contentInfo: methodOf('containerd.services.content.v1.Content', 'Info'),
+    contentList: methodOf('containerd.services.content.v1.Content', 'List'),
+    contentRead: methodOf('containerd.services.content.v1.Content', 'Read'),
+    criPull: methodOf('runtime.v1.ImageService', 'PullImage'),
+    transfer: methodOf('containerd.services.transfer.v1.Transfer', 'Transfer'),
+    subscribe: methodOf('containerd.services.events.v1.Events', 'Subscribe'),
     decodeEvent(topic, payload) {
       const typeName = Object.hasOwn(eventTypes, topic) ? eventTypes[topic] : undefined
       if (typeName === undefined) return undefined
-      const type = definitions[typeName] as MessageTypeDefinition<object, { name?: string; digest?: string }>
-      return type.deserialize(Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength))
+      return decode(root.lookupType(typeName), payload)
     },
   }
 }
 
-function methodOf<Request extends object, Response extends object>(
-  definitions: PackageDefinition,
+/** @throws Error if the `.proto` files lack the method */
+export function methodOf<Request extends object, Response extends object>(
   service: string,
   name: string,
 ): Method<Request, Response> {
-  const methods = definitions[service] as Readonly<Record<string, Method<Request, Response>>> | undefined
-  const method = methods?.[name]
-  if (method === undefined) throw new Error(`the protocol files lack ${service}.${name}`)
-  return method
+  const method = root.lookupService(service).methods[name]
+  method?.resolve()
+  const { resolvedRequestType: request, resolvedResponseType: response } = method ?? {}
+  if (!request || !response) throw new Error(`the protocol files lack ${service}.${name}`)
+  return {
+    path: `/${service}/${name}`,
+    requestStream: method?.requestStream === true,
+    responseStream: method?.responseStream === true,
+    requestSerialize: (value) => encode(request, value),
+    requestDeserialize: (bytes) => decode(request, bytes),
+    responseSerialize: (value) => encode(response, value),
+    responseDeserialize: (bytes) => decode(response, bytes),
+  }
+}
+
+function encode(type: Type, value: object): Buffer {
+  return bufferOf(type.encode(type.fromObject(value)).finish())
+}
+
+function decode<Message>(type: Type, bytes: Uint8Array): Message {
+  return type.toObject(type.decode(bufferOf(bytes)), { longs: Number, defaults: true }) as Message
+}
+
+function bufferOf(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }

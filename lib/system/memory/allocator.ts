@@ -1,0 +1,34 @@
+import { readFileSync } from 'node:fs'
+
+/** The memory that the kernel cannot reclaim. Without /proc, it falls back to resident memory. */
+export function anonymousBytes(): number {
+  try {
+    const [, kib] = /^RssAnon:\s+(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? []
+    if (kib !== undefined) return 1024 * Number(kib)
+  } catch {
+    // See below.
+  }
+  return process.memoryUsage.rss()
+}
+
+/**
+ * Returns a function that gives the free pages inside malloc's arenas back to the kernel. By itself, glibc only shrinks an
+ * arena from its end. Undefined if that is impossible: Node.js 24 has no `node:ffi`, and musl has no `malloc_trim`.
+ */
+export function findTrim(): (() => void) | undefined {
+  // The warning that node:ffi is experimental would break the JSON log.
+  const { emitWarning } = process
+  process.emitWarning = () => {}
+  try {
+    const libc = process.getBuiltinModule('node:ffi').dlopen(null, {
+      malloc_trim: { arguments: ['u64'], return: 'i32' },
+    })
+    const trim = () => void libc.functions.malloc_trim(0n)
+    trim()
+    return trim
+  } catch {
+    return undefined
+  } finally {
+    process.emitWarning = emitWarning
+  }
+}

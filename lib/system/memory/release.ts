@@ -1,0 +1,65 @@
+import { performance } from 'node:perf_hooks'
+import { setFlagsFromString } from 'node:v8'
+import type { Logger } from '../../core/ports.ts'
+import { every } from '../ticker.ts'
+import { anonymousBytes, findTrim } from './allocator.ts'
+import { requestCollection } from './collection.ts'
+import { codeMaxAgeMs, ReleaseSchedule, tickMs } from './release-schedule.ts'
+import { leadWorkers } from './workers.ts'
+
+/** A quiet process uses less than this share of a core. */
+const quietCpuShare = 0.1
+/** A starved process also uses little CPU time, but its event loop is rarely idle. */
+const quietLoopShare = 0.25
+/** These make a collection compact and shrink the heap. They would slow transfers, so they are on for one tick only. */
+const shrinkFlags = ['optimize-for-size']
+
+/**
+ * Returns memory to the kernel whenever the node has become quiet. It changes V8's flags, so call it only if Starling owns
+ * the process. Call it on the main thread, before starting workers.
+ */
+export function releaseMemoryWhenQuiet(log: Logger, intervalMs = tickMs): void {
+  setFlagsFromString('--flush-baseline-code')
+  setFlagsFromString('--flush-code-based-on-time')
+  setFlagsFromString(`--bytecode-old-time=${codeMaxAgeMs / 1000}`)
+  const schedule = new ReleaseSchedule()
+  const workers = leadWorkers()
+  const isIdle = watchLoad()
+  let trim: (() => void) | undefined
+  let isCollecting = false
+
+  function setCollecting(value: boolean): void {
+    if (value === isCollecting) return
+    isCollecting = value
+    for (const flag of shrinkFlags) setFlagsFromString(`--${value ? '' : 'no-'}${flag}`)
+  }
+
+  every(intervalMs, () => {
+    const wasServing = workers.takeBusy()
+    // On a slow machine, the collection itself counts as load.
+    const isQuiet = (isIdle() || isCollecting) && !wasServing
+    const step = schedule.tick(isQuiet, anonymousBytes())
+    setCollecting(step === 'collect')
+    if (step === 'collect') {
+      workers.collect()
+      requestCollection()
+    } else if (step === 'trim') {
+      trim ??= findTrim()
+      trim?.()
+      log.debug({ anonymousBytes: anonymousBytes(), trimmed: trim !== undefined }, 'released memory')
+    }
+  })
+}
+
+/** Returns a function that reports whether the process was nearly idle since the previous call. */
+function watchLoad(): () => boolean {
+  let cpu = process.cpuUsage()
+  let loop = performance.eventLoopUtilization()
+  return () => {
+    const { user, system } = process.cpuUsage(cpu)
+    const { idle, active, utilization } = performance.eventLoopUtilization(loop)
+    cpu = process.cpuUsage()
+    loop = performance.eventLoopUtilization()
+    return (user + system) / 1000 < quietCpuShare * (idle + active) && utilization < quietLoopShare
+  }
+}
