@@ -20,6 +20,9 @@ interface Probe {
   endMs: number
 }
 
+/** A later ack comes from a member that was suspended, not from a distant one. */
+const maxLateAckMs = 3000
+
 /** Probes a member with a ping, then with indirect pings and TCP, and suspects it if all fail (SWIM paper §3.1). */
 export class Prober {
   readonly #context: MachineContext
@@ -29,6 +32,8 @@ export class Prober {
   readonly #probes = new Map<number, Probe>()
   readonly #tokenByMember = new Map<MemberRow, number>()
   readonly #tokenByEnd = new Map<number, number>()
+  /** Each member's last failed probe. Its late ack is the only way to measure a round trip above the probe's timeout. */
+  readonly #failed = new WeakMap<MemberRow, { readonly token: number; readonly startedMs: number }>()
 
   constructor(context: MachineContext, packets: Packets, updates: MemberUpdates) {
     this.#context = context
@@ -73,12 +78,8 @@ export class Prober {
     this.#tokenByMember.set(member, token)
     if (this.#context.datagrams)
       this.#packets.sendTo(member, messageType.ping, token, { target: member.signed.shortId })
-    this.#context.schedule('ping', this.#context.health.stretch(settings.probeTimeoutMs), token)
-    this.#endIn(
-      token,
-      probe,
-      this.#context.health.stretch(settings.probeTimeoutMs + settings.indirectTimeoutMs),
-    )
+    this.#context.schedule('ping', this.#timeoutMs(member, settings.probeTimeoutMs), token)
+    this.#endIn(token, probe, this.#timeoutMs(member, settings.probeTimeoutMs + settings.indirectTimeoutMs))
     if (urgent || !this.#context.datagrams) this.#connect(token, probe)
   }
 
@@ -115,7 +116,13 @@ export class Prober {
   /** Handles a direct or relayed ack. Returns false if it matches no running probe. */
   acknowledged(token: number, from: MemberRow | undefined): boolean {
     const probe = this.#probes.get(token)
-    if (probe === undefined || from === undefined) return false
+    if (from === undefined) return false
+    if (probe === undefined) {
+      const failed = this.#failed.get(from)
+      const tookMs = this.#context.nowMs - (failed?.startedMs ?? 0)
+      if (failed?.token === token && tookMs <= maxLateAckMs) addRtt(from, tookMs)
+      return false
+    }
     if (from !== probe.member && !probe.helpers.has(from)) return false
     if (from === probe.member && !probe.ambiguous) addRtt(probe.member, this.#context.nowMs - probe.startedMs)
     this.#succeed(token, probe)
@@ -150,6 +157,7 @@ export class Prober {
     const { member, tcp } = probe
     if (!isLive(member.state)) return
     this.#context.observe('probe-failed')
+    this.#failed.set(member, { token, startedMs: probe.startedMs })
     const missedNacks = [...probe.silent].filter((helper) => !this.#isSuspectedByOthers(helper)).length
     if (tcp !== 'refused') this.#context.health.adjust(probe.helpers.size === 0 ? 1 : missedNacks)
     const state = tcp === 'accepted' ? 'stalled' : 'suspect'
@@ -185,7 +193,7 @@ export class Prober {
     const { settings, nowMs } = this.#context
     const { record, shortId } = probe.member.signed
     const end =
-      probe.startedMs + this.#context.health.stretch(settings.probeTimeoutMs + settings.indirectTimeoutMs)
+      probe.startedMs + this.#timeoutMs(probe.member, settings.probeTimeoutMs + settings.indirectTimeoutMs)
     const timeoutMs = Math.max(100, 0.9 * (end - nowMs))
     this.#context.emit({
       type: 'tcp-probe',
@@ -197,6 +205,12 @@ export class Prober {
       timeoutMs,
       answerTimeoutMs: timeoutMs + this.#context.health.stretch(settings.acceptedGraceMs),
     })
+  }
+
+  /** Scales a timeout by local health, or for a distant member so that the direct ping has 1.5 round trips. */
+  #timeoutMs({ rttMs = 0 }: MemberRow, baseMs: number): number {
+    const { health, settings } = this.#context
+    return Math.max(health.stretch(baseMs), (baseMs * 1.5 * rttMs) / settings.probeTimeoutMs)
   }
 
   #endIn(token: number, probe: Probe, afterMs: number): void {
