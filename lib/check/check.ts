@@ -18,6 +18,7 @@ import type { CredentialSet } from '../core/credentials.ts'
 import { describeError } from '../core/errors.ts'
 import type { StatusView } from '../core/ops-view.ts'
 import type { CodeOf } from '../core/problems.ts'
+import { canonicalRegistry } from '../core/reference.ts'
 import { ownEndpoints } from '../network/addresses.ts'
 import { machineAddresses } from '../network/machine-addresses.ts'
 import { diskProblems, diskSpaceOf } from '../node/disk-watch.ts'
@@ -26,7 +27,6 @@ import { certificatesOf } from '../node/status/node-status.ts'
 import { isJoinedConfig, readSharedRegistries } from '../supervisor/shared-registries.ts'
 import { loadCredentials } from '../trust/files.ts'
 import { readKubeletFiles } from '../trust/kubelet-files.ts'
-import { challengeOf } from '../upstream/upstream-probe.ts'
 import { contentFacts } from './content-facts.ts'
 import { exclusionLines } from './exclusion-check.ts'
 import {
@@ -39,6 +39,7 @@ import {
   udpFacts,
 } from './node-facts.ts'
 import { privateLines } from './private-check.ts'
+import { openRegistryClient } from './registry-client.ts'
 import { isAbsent, serverFacts, serverPortFacts } from './server-facts.ts'
 import { tagLines } from './tags-check.ts'
 import {
@@ -131,7 +132,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
     await look('private', () => privateLines(config, registries, options.ops, node?.status))
     lines.push(...exclusionLines(config, registries.mirrors))
     await look('K3s or RKE2', () => rancherCheck(config, registries))
-    await look('passwords', () => passwordLines(registries))
+    await look('passwords', () => passwordLines(config, registries))
   }
   const { store } = config
   if (store.type === 'containerd') {
@@ -276,14 +277,22 @@ async function rancherCheck(config: NodeConfig, registries: RegistriesPlan): Pro
   )
 }
 
-async function passwordLines(registries: RegistriesPlan): Promise<CheckLine[]> {
+async function passwordLines(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {
   const hosts = Object.entries(registries.hosts).filter(
     ([host, { authorization }]) => host !== '*' && authorization !== undefined,
   )
   const lines: CheckLine[] = []
+  using client = openRegistryClient(config, registries)
+  // Credentials for a host do not show that containerd contacts it.
+  const names = [
+    ...registries.entries.map(({ registry }) => registry),
+    ...hosts.map(([host]) => canonicalRegistry(host)),
+  ]
+  const used = hosts.length === 0 ? [] : await Promise.all(names.map((name) => client.hostsOf(name)))
   for (const [host] of hosts.slice(0, maxAskedRegistries)) {
     const reached = host === 'docker.io' ? 'registry-1.docker.io' : host
-    lines.push({ what: 'password', ...challengeVerdict(host, await challengeOf(reached)) })
+    const target = used.flat().find((candidate) => URL.parse(candidate?.url ?? '')?.host === reached)
+    lines.push({ what: 'password', ...challengeVerdict(host, target && (await client.challengeOf(target))) })
   }
   return lines
 }

@@ -1,5 +1,3 @@
-import { tagHosts } from '../config/hosts/asked-hosts.ts'
-import { hasCredentials } from '../config/hosts/host-entry.ts'
 import { namedPrivate } from '../config/private-names.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
 import { forEachBounded } from '../core/bounded.ts'
@@ -8,8 +6,8 @@ import type { NodeConfig } from '../core/config.ts'
 import { isDigest } from '../core/digest.ts'
 import type { ImageView } from '../core/ops-view.ts'
 import { someOf } from '../core/some-of.ts'
-import { probeAnyAnonymously } from '../upstream/ask-openly.ts'
 import type { NodeQuestions } from './node-facts.ts'
+import { openRegistryClient } from './registry-client.ts'
 
 const pageSize = 500
 const maxImages = 10_000
@@ -35,17 +33,18 @@ export async function exposedImagesVerdict(
     ({ registry, repository }) => namedPrivate(entries, registry)?.(repository) !== true,
   )
   const deadline = AbortSignal.timeout(timeoutMs)
+  using client = openRegistryClient(config, plan)
   const exposed: string[] = []
   const byRegistry = Map.groupBy(images, ({ registry }) => registry)
   await forEachBounded(byRegistry, concurrentRegistries, async ([registry, own]) => {
-    const hosts = await tagHosts(config, plan, registry)
+    const hosts = (await client.hostsOf(registry)) ?? []
     // Containerd uses the node's own credentials for every pod, so `private` would change nothing.
-    if (hosts.some(hasCredentials)) return
+    if (hosts.some(({ hasCredentials }) => hasCredentials)) return
     let examples = 0
     let isAvailable = true
     await forEachBounded(own, concurrentProbes, async ({ repository, tag, digest }) => {
       if (!isAvailable || examples >= maxExamples || deadline.aborted) return
-      const result = await probeAnyAnonymously(hosts, repository, tag || digest, [digest].filter(isDigest))
+      const result = await client.probeAccess(registry, repository, tag || digest, [digest].filter(isDigest))
       if (result === 'unknown') isAvailable = false
       if (result !== 'refused') return
       examples++

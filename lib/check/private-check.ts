@@ -1,18 +1,18 @@
-import { registryUrl, tagHosts } from '../config/hosts/asked-hosts.ts'
+import { registryUrl } from '../config/hosts/asked-hosts.ts'
+import { unknownHostsProblem } from '../config/hosts/upstream-hosts.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
 import { forEachBounded } from '../core/bounded.ts'
 import { type CheckLine, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
-import { isDigest } from '../core/digest.ts'
 import type { ImageView, StatusView } from '../core/ops-view.ts'
 import { privateProblemCodes } from '../core/private-problem.ts'
 import { withoutPassword } from '../core/secret-text.ts'
-import type { AskedHost } from '../upstream/anonymous-request.ts'
-import { pingRegistry, probeAnyAnonymously } from '../upstream/ask-openly.ts'
 import { ignoredProxyProblem } from '../upstream/proxy-for.ts'
+import type { RegistryClient } from '../upstream/registry-client.ts'
 import { exposedImagesVerdict } from './exposed-images.ts'
 import type { NodeQuestions } from './node-facts.ts'
+import { openRegistryClient } from './registry-client.ts'
 
 const concurrency = 32
 const maxImages = 100
@@ -34,6 +34,7 @@ export async function privateLines(
   const names = new Set(isAuto ? [...registries.mirrors.names, ...inUse] : images)
   const verdicts =
     status?.privateProblems?.map(({ reason, detail }) => warning(privateProblemCodes[reason], detail)) ?? []
+  using client = openRegistryClient(config, registries)
   await forEachBounded(names, concurrency, async (name) => {
     const [registry = ''] = name.split('/')
     if (!isMirrored(registries.mirrors, registry)) {
@@ -45,11 +46,18 @@ export async function privateLines(
       )
       return
     }
-    const hosts = await tagHosts(config, registries, registry)
-    verdicts.push(
-      isAuto ? await autoVerdict(registry, hosts) : await entryVerdict(name, registry, hosts, ops),
-    )
+    const hosts = await client.hostsOf(registry)
+    if (hosts === undefined) {
+      const detail = `cannot test whether ${registry} authorizes pulls of ${name}: ${config.certsDir} has no readable hosts.toml for it; run starling configure, or list containerd's hosts under endpoint in ${registries.file}`
+      if (!isAuto) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', detail))
+    } else if (hosts.length === 0) verdicts.push(noUpstreamVerdict(name, isAuto))
+    else
+      verdicts.push(
+        await (isAuto ? autoVerdict(registry, client) : entryVerdict(name, registry, client, ops)),
+      )
   })
+  const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
+  if (isAuto && unknownHosts !== undefined) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts))
   const exposed = await exposedImagesVerdict(config, registries, ops)
   if (exposed !== undefined) verdicts.push(exposed)
   if (isAuto && names.size === 0)
@@ -78,13 +86,20 @@ function redirectLines({ transfer }: NodeConfig): CheckLine[] {
   return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
 }
 
-async function autoVerdict(registry: string, hosts: readonly AskedHost[]): Promise<Verdict> {
-  if (hosts.length === 0)
-    return warning(
-      'PRIVATE_EXPOSED',
-      `any pod can pull images of ${registry}: containerd has no upstream endpoint to authorize pulls`,
-    )
-  const { bypass, failure } = await probe(registry, hosts, undefined)
+function noUpstreamVerdict(name: string, isAuto: boolean): Verdict {
+  return isAuto
+    ? warning(
+        'PRIVATE_EXPOSED',
+        `any pod can pull images of ${name}: containerd has no upstream endpoint to authorize pulls`,
+      )
+    : wrong(
+        'PRIVATE_UNENFORCEABLE',
+        `every pull of ${name} fails: containerd has no upstream endpoint to authorize it; turn off disable-default-registry-endpoint, or remove ${name} from private`,
+      )
+}
+
+async function autoVerdict(registry: string, client: RegistryClient): Promise<Verdict> {
+  const { bypass, failure } = await probe(registry, client, undefined)
   if (bypass !== undefined) return warning('PRIVATE_EXPOSED', bypassDetail(registry, bypass))
   if (failure === undefined) return ok(`${registry} determines which of its images are public`)
   return warning(
@@ -96,18 +111,12 @@ async function autoVerdict(registry: string, hosts: readonly AskedHost[]): Promi
 async function entryVerdict(
   name: string,
   registry: string,
-  hosts: readonly AskedHost[],
+  client: RegistryClient,
   ops: Pick<NodeQuestions, 'listImages'>,
 ): Promise<Verdict> {
-  if (hosts.length === 0) {
-    return wrong(
-      'PRIVATE_UNENFORCEABLE',
-      `every pull of ${name} fails: containerd has no upstream endpoint to authorize it; turn off disable-default-registry-endpoint, or remove ${name} from private`,
-    )
-  }
   const { items } = await ops.listImages({ search: name, limit: maxImages }).catch(() => ({ items: [] }))
   const image = items.find((item) => `${item.registry}/${item.repository}/`.startsWith(`${name}/`))
-  const { bypass, failure, isOpen } = await probe(registry, hosts, image)
+  const { bypass, failure, isOpen } = await probe(registry, client, image)
   if (bypass !== undefined) return wrong('PRIVATE_UNENFORCEABLE', bypassDetail(name, bypass))
   if (isOpen)
     return warning(
@@ -129,9 +138,11 @@ function bypassDetail(name: string, url: string): string {
 }
 
 /** `bypass` is an open endpoint other than the registry itself. `failure` is set if no host responded like a registry. */
-async function probe(registry: string, hosts: readonly AskedHost[], image: ImageView | undefined) {
-  const results = await Promise.all(hosts.map((host) => anonymousStatus(host, image)))
-  const open = hosts.filter((_, index) => results[index] === 200)
+async function probe(registry: string, client: RegistryClient, image: ImageView | undefined) {
+  const request = image && { repository: image.repository, reference: image.tag || image.digest }
+  const responses = await client.findOpenHost(registry, request)
+  const results = responses.map(({ status }) => status)
+  const open = responses.flatMap(({ host, status }) => (status === 200 ? [host] : []))
   const itself = URL.parse(registryUrl(registry))?.host
   const hasResponded = results.some((result) => result === 200 || result === 401 || result === 403)
   const reasons = results.map((result) => (typeof result === 'number' ? `HTTP ${result}` : result))
@@ -140,11 +151,4 @@ async function probe(registry: string, hosts: readonly AskedHost[], image: Image
     bypass: open.find(({ url }) => URL.parse(url)?.host !== itself)?.url,
     failure: hasResponded ? undefined : [...new Set(reasons)].join(', '),
   }
-}
-
-async function anonymousStatus(host: AskedHost, image: ImageView | undefined): Promise<number | string> {
-  const answer =
-    image && (await probeAnyAnonymously([host], image.repository, image.tag, [image.digest].filter(isDigest)))
-  if (answer === 'given') return 200
-  return answer === 'refused' ? 401 : pingRegistry(host)
 }

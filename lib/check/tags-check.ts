@@ -1,4 +1,4 @@
-import { tagSources } from '../config/hosts/asked-hosts.ts'
+import { unknownHostsProblem } from '../config/hosts/upstream-hosts.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
 import { resolveTagsOf } from '../config/tag-policy.ts'
 import { forEachBounded } from '../core/bounded.ts'
@@ -6,7 +6,7 @@ import { type CheckLine, ok, warning } from '../core/check-line.ts'
 import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { sectionToChange } from '../system/own-place.ts'
-import { probeUpstream } from '../upstream/upstream-probe.ts'
+import { openRegistryClient } from './registry-client.ts'
 
 const maxRegistries = 16
 const what = 'tags'
@@ -25,25 +25,29 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
       `resolveTags names ${name}, which is not mirrored: correct it, or add it under ${sectionToChange('mirrors', registries.file)}`,
     ),
   }))
+  using client = openRegistryClient(config, registries)
   await forEachBounded(fresh.slice(0, maxRegistries), maxRegistries, async (registry) => {
-    const sources = await tagSources(config, registries, registry)
-    if (sources.length === 0) {
+    const result = await client.probeRegistry(registry)
+    if (result.state === 'hosts-unknown') return
+    if (result.state === 'no-upstream') {
       const detail = `${registry}: peers resolve tags, because containerd has no upstream endpoint; resolveTags: fresh has no effect`
       lines.push({ what, ...warning('CONFIG_INEFFECTIVE', detail) })
       return
     }
-    const problems = await Promise.all(sources.map(probeUpstream))
-    const [problem] = problems
     lines.push({
       what,
-      ...(problems.includes(undefined)
+      ...(result.state !== 'down'
         ? ok(`${registry} resolves tags, and peers take over while it is unreachable`)
         : warning(
             'REGISTRY_UNREACHABLE',
-            `${registry} cannot be reached from here, so peers resolve its tags: ${problem}`,
+            `${registry} cannot be reached from here, so peers resolve its tags: ${result.problem}`,
           )),
     })
   })
+  // With `private: auto`, the check of that setting reports them.
+  const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
+  if (unknownHosts !== undefined && config.private !== 'auto')
+    lines.push({ what, ...warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts) })
   if (wildcard && resolveTagsOf(config, '*') === 'fresh') {
     lines.push({
       what,

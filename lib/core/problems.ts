@@ -77,6 +77,7 @@ export const problemCatalog = {
   PROXY_IGNORED: warning('Upgrade to Node.js 24.5 or later'),
 
   REGISTRY_UNREACHABLE: warning("Check the registry, and Starling's DNS and proxy settings"),
+  REGISTRY_HOSTS_UNKNOWN: warning("Run starling configure, or list containerd's hosts under endpoint"),
   REGISTRY_LIMIT_REACHED: warning('List the important registries under mirrors'),
   TAG_DISPUTED: warning('Pull the tag again on outdated nodes, or set resolveTags to fresh'),
   BLOB_CORRUPT: warning('Remove the image, and pull it again'),

@@ -2,8 +2,8 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { readConfig } from '../config/config-files.ts'
-import { tagHosts, tagSources } from '../config/hosts/asked-hosts.ts'
 import { createHostsTomlSync } from '../config/hosts/hosts-toml-sync.ts'
+import { upstreamHosts } from '../config/hosts/upstream-hosts.ts'
 import { createSettingsWatcher } from '../config/settings-watcher.ts'
 import { createContainerdWatch } from '../containerd-config/containerd-watch.ts'
 import type { NodeConfig } from '../core/config.ts'
@@ -25,9 +25,8 @@ import { createSystemRng, systemClock } from '../system/clock.ts'
 import { lockDataDir } from '../system/data-dir.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { loadCredentials } from '../trust/files.ts'
-import { probeAnyAnonymously } from '../upstream/ask-openly.ts'
 import { measureRegistry } from '../upstream/measure-registry.ts'
-import type { OpenRepositoriesOptions } from '../upstream/open-repositories.ts'
+import { RegistryClient } from '../upstream/registry-client.ts'
 import { createUpstreamReach } from '../upstream/upstream-reach.ts'
 import { createActivity } from './activity.ts'
 import { createCopyGuard } from './copy-guard.ts'
@@ -147,21 +146,19 @@ export async function startNode(
 
     const requests = new RecentRequests()
     const activity = createActivity({ clock, log, problems: () => view.status().problemDetails ?? [], moved })
+    const registryClient = new RegistryClient((registry) => {
+      const now = settings.current()
+      return upstreamHosts(now.config, now.registries, registry)
+    })
+    running.add({ stop: async () => registryClient[Symbol.dispose]() })
     const upstream = createUpstreamReach({
       ...common,
-      sources: (registry) => {
-        const now = settings.current()
-        return tagSources(now.config, now.registries, registry)
-      },
+      client: registryClient,
+      presumesFallback: config.store.type === 'containerd',
     })
-    const probeAnonymously: OpenRepositoriesOptions['ask'] = async (registry, ...image) => {
-      const now = settings.current()
-      const hosts = await tagHosts(now.config, now.registries, registry)
-      return probeAnyAnonymously(hosts, ...image)
-    }
     const measure: PeerNetworkOptions['measureRegistry'] = async (probe) => {
       const now = settings.current()
-      const hosts = await tagHosts(now.config, now.registries, probe.registry).catch(() => [])
+      const hosts = (await upstreamHosts(now.config, now.registries, probe.registry).catch(() => [])) ?? []
       return measureRegistry(hosts, probe, { clock, margin: sourcePolicy.probedMargin })
     }
     const hosts = createHostsTomlSync({
@@ -178,6 +175,7 @@ export async function startNode(
       credentials,
       network: () => network(),
       upstream,
+      registryClient,
       transfers: activity.transfers,
       tell: (event) => activity.events.add(event),
       limitDownloads: (rate) => mirror.limitDownloads(rate),
@@ -207,7 +205,7 @@ export async function startNode(
         credentials,
         settings,
         upstream,
-        probeAnonymously,
+        registryClient,
         measureRegistry: measure,
         isSelfRevoked,
         copies,
@@ -260,6 +258,7 @@ export async function startNode(
         disks,
         containerd,
         upstream,
+        registryClient,
       },
       ...{ activity, requests, metrics, spread, pulls, cpu },
       cluster: agent,

@@ -20,7 +20,7 @@ import type { MachineTags } from '../routing/machine-tags.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
 import type { SilenceView } from '../routing/ranking/peer-records.ts'
 import type { SourceJudgeOptions } from '../routing/source-judge.ts'
-import type { OpenRepositoriesOptions } from '../upstream/open-repositories.ts'
+import type { RegistryClient } from '../upstream/registry-client.ts'
 import type { Openness } from '../upstream/service.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import type { CopyGuard } from './copy-guard.ts'
@@ -45,8 +45,7 @@ export interface PeerNetworkOptions {
   readonly copies: Pick<CopyGuard, 'startedMs' | 'isEarlier' | 'yieldTo'>
   /** Reports whether upstream registries are reachable. */
   readonly upstream: UpstreamReach
-  /** Tests whether a registry serves an image without credentials. */
-  readonly probeAnonymously: OpenRepositoriesOptions['ask']
+  readonly registryClient: RegistryClient
   readonly measureRegistry: SourceJudgeOptions['measure']
   readonly observer: NetworkObserver
   readonly flightMemory: FlightMemory

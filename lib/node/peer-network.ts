@@ -198,13 +198,14 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
   const tagSource = new TagSource({
     ...{ catalog, machineTags, quarantine, clock },
-    probe: ({ registry, repository, tag }) => options.probeAnonymously(registry, repository, tag, []),
+    probe: ({ registry, repository, tag }) => options.registryClient.probeAccess(registry, repository, tag),
   })
   const openness = createOpenness({
     ...{ config, rpc, membership, catalog, clock, rng },
     mirrors: () => settings.current().mirrors,
-    ask: options.probeAnonymously,
-    isReachable: (registry) => options.upstream.isReachable(registry),
+    ask: (...image) => options.registryClient.probeAccess(...image),
+    hasResponded: (registry) => options.registryClient.hasResponded(registry),
+    upstream: options.upstream,
     log: log.child({ part: 'registry' }),
   })
   const createdMs = clock.monotonicMs()

@@ -2,7 +2,6 @@ import { LRUCache } from 'lru-cache'
 import { contentRequestOf } from '../activity/content-request.ts'
 import type { NewEvent } from '../activity/event-log.ts'
 import type { Transfers } from '../activity/transfers.ts'
-import { tagHosts } from '../config/hosts/asked-hosts.ts'
 import { mirrorAccess } from '../config/hosts/configure.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../config/tag-policy.ts'
@@ -21,7 +20,7 @@ import { createSpreadService, type SpreadService } from '../spread/service.ts'
 import type { SpreadUpstream } from '../spread/upstream.ts'
 import type { Measured } from '../spread/worker.ts'
 import { readAuthority } from '../trust/authority.ts'
-import { manifestStatus } from '../upstream/ask-openly.ts'
+import type { RegistryClient } from '../upstream/registry-client.ts'
 import { diskSpaceOf } from './disk-watch.ts'
 import { type ImagePart, imageParts } from './image-parts.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
@@ -34,6 +33,7 @@ export interface NodeSpreadOptions {
   readonly network: () => PeerNetwork | undefined
   readonly transfers: Transfers
   readonly upstream: Pick<SpreadUpstream, 'isReachable'>
+  readonly registryClient: Pick<RegistryClient, 'requestManifest'>
   readonly tell: (event: NewEvent) => void
   /** Applies an additional download rate limit, or removes it if undefined. */
   readonly limitDownloads: (bytesPerSecond: number | undefined) => void
@@ -112,7 +112,12 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
   })
 }
 
-function createSpreadUpstream({ settings, network, upstream }: NodeSpreadOptions): SpreadUpstream {
+function createSpreadUpstream({
+  settings,
+  network,
+  upstream,
+  registryClient,
+}: NodeSpreadOptions): SpreadUpstream {
   return {
     isReachable: (registry) => upstream.isReachable(registry),
     mirrorResolves(reference) {
@@ -131,10 +136,11 @@ function createSpreadUpstream({ settings, network, upstream }: NodeSpreadOptions
       return { [Symbol.dispose]: () => void tags?.delete(reference) }
     },
     async manifestStatuses({ registry, repository, tag = 'latest', digest }) {
-      const { config, registries } = settings.current()
-      const hosts = await tagHosts(config, registries, registry)
-      const statuses = await Promise.all(hosts.map((host) => manifestStatus(host, repository, digest ?? tag)))
-      return statuses.filter((status) => typeof status === 'number')
+      const responses = await registryClient.requestManifest(registry, {
+        repository,
+        reference: digest ?? tag,
+      })
+      return responses.map(({ status }) => status).filter((status) => typeof status === 'number')
     },
   }
 }

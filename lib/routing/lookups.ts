@@ -23,6 +23,7 @@ import type { MachineTags } from './machine-tags.ts'
 import { majorityDigest } from './majority.ts'
 import { findInOtherRegistries } from './other-registries.ts'
 import { PrivateImages } from './private-images.ts'
+import { registryOfDigest } from './registry-of-digest.ts'
 import type { SourceJudge } from './source-judge.ts'
 import type { TagSource } from './tag-source.ts'
 
@@ -36,7 +37,7 @@ export interface LookupOptions {
   /** Classifies repositories for `private: auto`. */
   readonly openness: Pick<OpenRepositories, 'isOpen' | 'isKnownOpen' | 'isOpenImport'>
   /** Used by `resolveTags: fresh`. */
-  readonly upstream: Pick<UpstreamReach, 'isReachable'>
+  readonly upstream: Pick<UpstreamReach, 'decidesTag'>
   readonly machineTags: Pick<MachineTags, 'find'>
   readonly tagSource: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */
@@ -101,9 +102,12 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const { target, fromPeer, exact = false } = query
     const registry = registryOfQuery(query)
     if (typeof registry !== 'string') return undefined
+    const isLocalTag = target.kind === 'tag' && !fromPeer && !exact
+    // Both checks may wait for the registry, so they run concurrently.
+    const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
     const refusal = await privates.refusal(registry, query)
     if (refusal !== undefined) return miss(registry, 'private', refusal)
-    if (target.kind !== 'tag' || fromPeer || exact) return undefined
+    if (!isLocalTag) return undefined
     const isRequested = (other: Reference) =>
       other.registry === registry &&
       other.tag === target.tag &&
@@ -111,10 +115,21 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (options.bypassedTags.values().some(isRequested)) {
       return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)
     }
-    if (options.tagRules(registry).resolve !== 'fresh') return undefined
-    if (!(await options.upstream.isReachable(registry))) return undefined
-    const detail = `${registry} is reachable and resolves its tags: resolveTags is fresh`
+    if (!(await isFresh)) return undefined
+    const detail = `${registry} resolves its tags unless it is known to be down: resolveTags is fresh`
     return miss(registry, 'upstream-decides', detail)
+  }
+
+  /** With `resolveTags: fresh`, the cluster resolves a tag only if the registry cannot. */
+  async function registryDecidesFreshTag(registry: string, asked: string, tag: string): Promise<boolean> {
+    if (options.tagRules(registry).resolve !== 'fresh') return false
+    const [repository, ...others] = originalsOf(registry, asked)
+    if (repository === undefined || others.length > 0) return true
+    const rule = options.privateRule(registry)
+    const isListedPrivate = rule !== 'ask' && rule?.(repository) === true
+    // Other rules decline such a tag in an outage too, so a request would only delay the pull.
+    if (isListedPrivate || !filter.offers(registry, repository, tag)) return false
+    return options.upstream.decidesTag(registry, repository, tag)
   }
 
   async function findInCatalog(query: LookupQuery): Promise<LookupAnswer> {
@@ -154,7 +169,11 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
    * including one whose images the cluster does not hold.
    */
   function registryOfQuery({ registry, target }: LookupQuery) {
-    const found = findRegistry(registry, target.repository)
+    const byDigest =
+      registry === undefined && target.kind === 'digest'
+        ? registryOfDigest(target.repository, target.digest, { catalog, privates, originalsOf })
+        : undefined
+    const found = findRegistry(registry ?? byDigest, target.repository)
     if (registry !== undefined || target.kind !== 'tag' || typeof found !== 'string') return found
     const { names, wildcard } = mirrors()
     if (!wildcard && names.length === 1) return found

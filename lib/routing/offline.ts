@@ -8,7 +8,7 @@ import { probeValidMs, type UpstreamReach } from '../upstream/upstream-reach.ts'
  * @param linkDownSinceMs returns when the link went down, or undefined once it is usable again
  */
 export function watchOffline(
-  upstream: Pick<UpstreamReach, 'isReachable'>,
+  upstream: Pick<UpstreamReach, 'responds'>,
   clock: Clock,
   linkDownSinceMs: () => number | undefined,
 ): (registry: string) => boolean {
@@ -18,8 +18,8 @@ export function watchOffline(
     if (sinceMs === undefined || reachedDuringOutage.get(registry) === sinceMs) return false
     // An earlier probe could return a cached result from before the outage.
     if (clock.monotonicMs() - sinceMs < probeValidMs) return true
-    void upstream.isReachable(registry).then((isReachable) => {
-      if (isReachable) reachedDuringOutage.set(registry, sinceMs)
+    void upstream.responds(registry).then((responds) => {
+      if (responds === true) reachedDuringOutage.set(registry, sinceMs)
     })
     return true
   }

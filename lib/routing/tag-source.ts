@@ -7,7 +7,7 @@ import type { RequestReport } from '../core/lookup.ts'
 import type { Platform } from '../core/platform.ts'
 import type { Clock } from '../core/ports.ts'
 import { within } from '../system/within.ts'
-import type { AnonymousProbeResult } from '../upstream/ask-openly.ts'
+import type { AnonymousProbeResult } from '../upstream/registry-client.ts'
 import type { MachineTags, TagName } from './machine-tags.ts'
 import type { QuarantineService } from './quarantine/service.ts'
 

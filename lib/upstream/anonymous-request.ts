@@ -27,7 +27,7 @@ export interface AskedHost {
   readonly rewrite?: ((repository: string) => string) | undefined
 }
 
-export interface AnonymousRequest {
+interface AnonymousRequest {
   /** Undefined for a request outside any repository. */
   readonly repository?: string | undefined
   readonly method: 'GET' | 'HEAD'

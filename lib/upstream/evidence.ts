@@ -14,7 +14,7 @@ export interface AccessVerdict {
   readonly isPublic: boolean
   /** Wall clock time of the response. */
   readonly atMs: number
-  /** False for a verdict of an earlier release, which took any HTTP 200 for a manifest and lost tokens at redirects. */
+  /** False for a verdict of a version before 0.3.0, which took any HTTP 200 for a manifest and lost tokens at redirects. */
   readonly isVerified: boolean
 }
 
@@ -68,7 +68,7 @@ export class Evidence {
     if (this.#verdicts.delete(`${registry}/${repository}`)) this.#changed(this.#verdicts)
   }
 
-  /** The repositories that only an earlier release found to be public. */
+  /** The repositories that only a version before 0.3.0 found to be public. */
   *unverifiedPublic(): Iterable<{ registry: string; repository: string }> {
     for (const [name, { isPublic, isVerified }] of this.#verdicts) {
       const slash = name.indexOf('/')

@@ -4,10 +4,10 @@ import type { StoreChange, StoreImage } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
 import type { Clock } from '../core/ports.ts'
 import { parseStoredName } from '../core/reference.ts'
-import type { AnonymousProbeResult } from './ask-openly.ts'
 import type { Evidence } from './evidence.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 import type { OpenRepositories } from './open-repositories.ts'
+import type { AnonymousProbeResult } from './registry-client.ts'
 
 /** One repository is classified per interval. */
 export const stepIntervalMs = 1_000
@@ -38,17 +38,18 @@ export interface HeldRepositoriesOptions {
 interface Repository {
   readonly registry: string
   readonly repository: string
-  /** Local images of the repository. Empty if this node has only a verdict of an earlier release. */
+  /** Local images of the repository. Empty if this node has only a verdict from before 0.3.0. */
   readonly images: { readonly reference: string; readonly digest: Digest }[]
 }
 
 /**
  * Obtains verdicts that no pull asks for, so that they exist before an outage: for the repositories that this node holds, and in place
- * of the verdicts of earlier releases. To spare the registry's rate limit, one holder queries it and the others adopt its verdict.
+ * of verdicts from before 0.3.0. To spare the registry's rate limit, one holder queries it and the others adopt its verdict.
  */
 export class HeldRepositories {
   readonly #options: HeldRepositoriesOptions
   readonly #images = new Map<string, StoreImage>()
+  /** By registry, or by registry and repository. */
   readonly #paused = new LRUCache<string, { forMs: number; untilMs: number }>({ max: maxFailures })
   /** Repositories that were left to their leader in an earlier round. This node takes over if they still lack a verdict. */
   readonly #deferred = new Set<string>()
@@ -126,22 +127,30 @@ export class HeldRepositories {
 
   #isDue({ registry, repository }: Omit<Repository, 'images'>): boolean {
     const { evidence, clock } = this.#options
-    if (clock.monotonicMs() < (this.#paused.get(registry)?.untilMs ?? Number.NEGATIVE_INFINITY)) return false
+    const isPaused = (name: string) =>
+      clock.monotonicMs() < (this.#paused.get(name)?.untilMs ?? Number.NEGATIVE_INFINITY)
+    if (isPaused(registry) || isPaused(`${registry}/${repository}`)) return false
     const verdict = evidence.verdict(registry, repository)
     return verdict?.isVerified !== true || Math.abs(clock.wallMs() - verdict.atMs) >= maxVerdictAgeMs
   }
 
   async #classify(entry: Repository): Promise<void> {
-    const { isReachable, clock } = this.#options
+    const { isReachable } = this.#options
     const { registry, repository } = entry
     if (await this.#leaveToLeader(entry)) return
     const result = await this.#query(entry)
     this.#failed.delete(`${registry}/${repository}`)
-    if (result !== 'unknown' && result !== 'no-upstream') return void this.#paused.delete(registry)
+    if (result === 'given' || result === 'refused' || result === 'missing')
+      return void this.#paused.delete(registry)
     if (this.#failed.size < maxFailures) this.#failed.add(`${registry}/${repository}`)
-    const limitMs = (await isReachable(registry)) ? maxLimitedPauseMs : maxOutagePauseMs
-    const forMs = Math.min(2 * (this.#paused.get(registry)?.forMs ?? retryMs / 2), limitMs)
-    this.#paused.set(registry, { forMs, untilMs: clock.monotonicMs() + forMs })
+    // The registry is healthy, so its other repositories need not wait.
+    if (result === 'inconclusive') return void this.#pause(`${registry}/${repository}`, maxLimitedPauseMs)
+    this.#pause(registry, (await isReachable(registry)) ? maxLimitedPauseMs : maxOutagePauseMs)
+  }
+
+  #pause(name: string, limitMs: number): void {
+    const forMs = Math.min(2 * (this.#paused.get(name)?.forMs ?? retryMs / 2), limitMs)
+    this.#paused.set(name, { forMs, untilMs: this.#options.clock.monotonicMs() + forMs })
   }
 
   /** Returns true if the leader had a verdict, or gets until the next round to obtain one. */
@@ -156,7 +165,7 @@ export class HeldRepositories {
     repositories.adopt(query, reports, askedMs)
     if (!this.#isDue(entry) || repositories.isAirGappedImport(registry, query.digest)) return true
     const name = `${registry}/${repository}`
-    // A verdict of an earlier release may be opening a private image.
+    // A verdict from before 0.3.0 may be opening a private image.
     if (this.#deferred.has(name) || evidence.verdict(registry, repository)?.isVerified === false) return false
     this.#deferred.add(name)
     return true

@@ -2,15 +2,19 @@ import { LRUCache } from 'lru-cache'
 import type { CatalogService } from '../core/cluster.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
 import type { Clock, Logger } from '../core/ports.ts'
-import type { AnonymousProbeResult } from './ask-openly.ts'
+import { within } from '../system/within.ts'
 import type { AccessVerdict, Evidence } from './evidence.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
+import type { AnonymousProbeResult } from './registry-client.ts'
+import { probeWaitMs } from './upstream-reach.ts'
 
 const maxProbes = 1_024
 /** How long a registry's verdict is used before the registry is queried again. */
 const validMs = 60_000
 /** The same for a probe that produced no verdict. */
 const retryMs = 15_000
+/** The same for unknown hosts, whose hosts.toml may be about to be written. */
+const unknownHostsMs = 1_000
 /** Limits concurrent probes that no pull is waiting for. */
 const maxBackgroundProbes = 16
 /** A registry stays in `unverified` for this long after the last affected pull. */
@@ -33,7 +37,8 @@ export interface OpenRepositoriesOptions {
     reference: string,
     held: readonly Digest[],
   ) => Promise<AnonymousProbeResult>
-  readonly isReachable: (registry: string) => Promise<boolean>
+  /** Whether the registry has responded to `ask`, even if that gave no verdict. */
+  readonly hasResponded: (registry: string) => boolean
   /** Returns the reports of the peers that responded. */
   readonly askPeers: (query: EvidenceQuery) => Promise<readonly EvidenceReport[]>
   readonly catalog: Pick<CatalogService, 'findTag' | 'findHolders' | 'hasLocal' | 'localAncestors'>
@@ -50,10 +55,12 @@ export interface OpenRepositoriesOptions {
  * - The image was imported, and its registry has never responded. This holds per digest, because containerd may have pulled
  *   other images of the repository through a proxy that Starling lacks.
  * - Containerd has no upstream endpoint for the registry.
+ *
+ * No evidence counts while containerd's hosts for the registry are unknown, because Starling could never learn that it is outdated.
  */
 export class OpenRepositories {
   readonly #options: OpenRepositoriesOptions
-  /** Recent results. `given` applies only to the requested image; any other applies to a repository or a whole registry. */
+  /** Recent results. `given` and `inconclusive` apply only to the requested image; any other applies to a repository or a whole registry. */
   readonly #probes = new LRUCache<string, { answer: AnonymousProbeResult; untilMs: number }>({
     max: maxProbes,
   })
@@ -64,6 +71,7 @@ export class OpenRepositories {
   readonly #unverified = new LRUCache<string, UnverifiedPull>({ max: maxProbes })
   /** Registries that gave a verdict at their latest probe. */
   readonly #responsive = new LRUCache<string, true>({ max: maxProbes })
+  readonly #withUnknownHosts = new LRUCache<string, true>({ max: maxProbes })
 
   constructor(options: OpenRepositoriesOptions) {
     this.#options = options
@@ -95,9 +103,10 @@ export class OpenRepositories {
   isKnownOpen(registry: string, repository: string, reference: string | undefined): boolean {
     const isStale = reference !== undefined && this.#cached(registry, repository, reference) === undefined
     if (isStale && this.#running.size < maxBackgroundProbes) void this.isOpen(registry, repository, reference)
+    if (this.#withUnknownHosts.has(registry)) return false
     if (this.#airGapped.get(registry) === 'no-upstream') return true
     const verdict = this.#options.evidence.verdict(registry, repository)
-    // A verdict of an earlier release counts only while it cannot be verified.
+    // A verdict from before 0.3.0 counts only while it cannot be verified.
     return verdict?.isPublic === true && (verdict.isVerified || !this.#responsive.has(registry))
   }
 
@@ -143,18 +152,24 @@ export class OpenRepositories {
     reference: string,
     held = this.#heldDigests(registry, repository, reference),
   ): Promise<AnonymousProbeResult> {
-    const { ask, isReachable, evidence, clock } = this.#options
-    const reachable = isReachable(registry).catch(() => false)
+    const { ask, hasResponded, evidence, clock } = this.#options
     const answer = await ask(registry, repository, reference, held).catch(() => undefined)
     if (answer === undefined) return 'refused'
-    const hasVerdict = answer !== 'unknown' && answer !== 'no-upstream'
-    if (this.#airGapped.get(registry) === 'no-upstream') this.#airGapped.delete(registry)
+    const isResponse = answer !== 'unknown' && answer !== 'no-upstream' && answer !== 'hosts-unknown'
+    if (this.#airGapped.get(registry) === 'no-upstream' || answer === 'hosts-unknown')
+      this.#airGapped.delete(registry)
     if (answer === 'no-upstream') this.#airGapped.set(registry, answer)
-    else if (hasVerdict || (await reachable)) this.#noteReached(registry)
+    else if (isResponse || hasResponded(registry)) this.#noteReached(registry)
     if (answer !== 'unknown') this.#unverified.delete(registry)
-    this.#responsive.set(registry, hasVerdict || undefined)
+    this.#responsive.set(registry, isResponse || undefined)
+    this.#withUnknownHosts.set(registry, answer === 'hosts-unknown' || undefined)
+    if (!isResponse) return answer
+    // This replaces the result of a pull that stopped waiting.
+    for (const key of [registry, `${registry}/${repository}`])
+      if (this.#probes.peek(key)?.answer === 'unknown') this.#probes.delete(key)
+    if (answer === 'inconclusive') this.#cache(imageKey(registry, repository, reference, held), answer)
     // Some registries hide private repositories behind 404, but a mistyped tag says nothing about its repository.
-    if (!hasVerdict || (answer === 'missing' && held.length === 0)) return answer
+    if (answer === 'inconclusive' || (answer === 'missing' && held.length === 0)) return answer
     const isPublic = answer === 'given'
     evidence.setVerdict(registry, repository, { isPublic, isVerified: true, atMs: clock.wallMs() })
     this.#cache(
@@ -190,7 +205,8 @@ export class OpenRepositories {
   }
 
   #cache(key: string, answer: AnonymousProbeResult): void {
-    const forMs = answer === 'given' || answer === 'refused' ? validMs : retryMs
+    const hasVerdict = answer === 'given' || answer === 'refused'
+    const forMs = hasVerdict ? validMs : answer === 'hosts-unknown' ? unknownHostsMs : retryMs
     this.#probes.set(key, { answer, untilMs: this.#options.clock.monotonicMs() + forMs })
   }
 
@@ -211,12 +227,14 @@ export class OpenRepositories {
     const key = imageKey(registry, repository, reference, this.#heldDigests(registry, repository, reference))
     const known = this.#cached(registry, repository, reference) ?? this.#running.get(key)
     if (known !== undefined) return known
-    const probe = this.verify(registry, repository, reference)
+    const finished = this.verify(registry, repository, reference).finally(() => this.#running.delete(key))
+    // On a slow link the probe outlasts this pull's wait, and its verdict serves the next one.
+    const probe = within(probeWaitMs, finished).catch(() => 'unknown' as const)
     this.#running.set(key, probe)
     const answer = await probe
-    this.#running.delete(key)
+    if (answer === 'unknown' && this.#options.hasResponded(registry)) this.#noteReached(registry)
     // In an air gap that drops packets, one timeout covers all repositories.
-    if (answer === 'unknown' || answer === 'no-upstream')
+    if (answer === 'unknown' || answer === 'no-upstream' || answer === 'hosts-unknown')
       this.#cache(
         this.#options.evidence.wasReached(registry) ? `${registry}/${repository}` : registry,
         answer,

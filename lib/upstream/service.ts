@@ -24,6 +24,7 @@ import {
   encodeReport,
 } from './messages.ts'
 import { OpenRepositories, type OpenRepositoriesOptions } from './open-repositories.ts'
+import type { UpstreamReach } from './upstream-reach.ts'
 
 /** One query goes to this many holders and this many other members, at most. */
 const maxAsked = 8
@@ -31,7 +32,8 @@ const answerBounds = { timeoutMs: 2_000, maxAnswerSizeBytes: 64 } as const
 const listedProbeIntervalMs = 60_000
 
 export interface OpennessOptions
-  extends Pick<OpenRepositoriesOptions, 'ask' | 'isReachable' | 'clock' | 'log'> {
+  extends Pick<OpenRepositoriesOptions, 'ask' | 'hasResponded' | 'clock' | 'log'> {
+  readonly upstream: Pick<UpstreamReach, 'responds'>
   readonly rpc: PeerRpc
   readonly membership: Pick<MembershipService, 'members'>
   readonly catalog: CatalogService
@@ -60,6 +62,7 @@ export function createOpenness(options: OpennessOptions): Openness {
   })
   const held = new HeldRepositories({
     ...{ ...options, evidence, repositories },
+    isReachable: async (registry) => (await options.upstream.responds(registry)) === true,
     askLeader: (query) => askLeader(query, options),
   })
   const classifier = new Poll(stepIntervalMs, async () => {
@@ -80,8 +83,9 @@ export function createOpenness(options: OpennessOptions): Openness {
       async (registry) => {
         const isKnown = evidence.wasReached(registry) || options.catalog.repositories(registry).length > 0
         if (isKnown || !isMirrored(options.mirrors(), registry)) return
-        if ((await options.isReachable(registry)) && timer !== undefined) evidence.addReached(registry)
-        probed.add(registry)
+        const responds = await options.upstream.responds(registry)
+        if (responds === true && timer !== undefined) evidence.addReached(registry)
+        if (responds !== undefined) probed.add(registry)
       },
     )
   }

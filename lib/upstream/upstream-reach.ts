@@ -1,24 +1,35 @@
 import { describeError } from '../core/errors.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
-import { probeUpstream } from './upstream-probe.ts'
+import { within } from '../system/within.ts'
+import type { Availability, RegistryClient } from './registry-client.ts'
 
 /** A probe's result is cached for this long. */
 export const probeValidMs = 2_000
+/**
+ * A pull waits this long for a probe, which continues in the background. It covers one connection timeout and a response from the
+ * next host, and stays below the five seconds that the data plane allows for a lookup.
+ */
+export const probeWaitMs = 3_500
+/** A probe of the API root may also need a connection to the token server. */
+const rootWaitMs = 2 * probeWaitMs
 /** A failure is no longer reported after this time without a new probe. */
 const problemMs = 60_000
 const maxKnown = 1024
-const noPlace = 'containerd has no upstream endpoint'
 /** A repeated request after this time belongs to a new pull. */
 const nextPullMs = 5_000
 /** An unreachable registry is probed again at this interval while pulls have recently needed it. */
 const recheckMs = 20_000
 const neededMs = 600_000
 
-/** Tracks whether upstream registries are reachable. */
+/** Tracks whether upstream registries are reachable. Every promise resolves within a few seconds. */
 export interface UpstreamReach {
-  /** Resolves within a few seconds. */
+  /** Whether containerd can fall back to the registry. */
   isReachable(registry: string): Promise<boolean>
+  /** Like `isReachable`, but presumes nothing. Undefined if the registry's hosts are unknown. */
+  responds(registry: string): Promise<boolean | undefined>
+  /** Whether the tag must be left to the registry: it serves, denies or lacks the tag, or its hosts are unknown. */
+  decidesTag(registry: string, repository: string, tag: string): Promise<boolean>
   /** The registries whose last probe failed, with the reasons. */
   unreachable(): readonly { readonly registry: string; readonly problem: string }[]
   /** Records a miss. A later request for the same content suggests that the fallback failed, and triggers a probe. */
@@ -26,81 +37,119 @@ export interface UpstreamReach {
 }
 
 export interface UpstreamReachOptions {
-  /** The API URLs at which containerd resolves tags. Empty if the mirror is its only host. */
-  readonly sources: (registry: string) => Promise<readonly string[]>
+  readonly client: Pick<RegistryClient, 'probeRegistry' | 'probeTag'>
+  /** Whether a registry with unknown hosts counts as reachable. Containerd has a fallback unless it is configured otherwise. */
+  readonly presumesFallback: boolean
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
-  /** Replaces the network probe in tests. */
-  readonly probe?: (url: string) => Promise<string | undefined>
 }
 
-interface Known {
-  readonly answer: Promise<string | undefined>
+type Probed = 'root' | 'tag'
+
+interface Probe {
+  /** Resolves when the probe or the wait for it ends. */
+  result: Promise<Availability>
   untilMs: number
 }
 
 export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReach {
-  const { sources, clock, log, metrics, probe = probeUpstream } = options
-  const known = createLru<string, Known>(maxKnown, (registry) => problems.delete(registry))
-  const problems = new Map<string, { readonly problem: string; readonly atMs: number }>()
+  const { client, clock, log, metrics } = options
+  /** By registry, or by image reference. */
+  const probes = createLru<string, Probe>(maxKnown)
+  const problems = createLru<string, { problem: string; probed: Probed; atMs: number }>(maxKnown)
   /** The time of the first miss for each registry and target. */
   const misses = createLru<string, number>(maxKnown)
   const needed = new Map<string, number>()
 
-  async function lookUntilBack(registry: string): Promise<void> {
-    if ((await current(registry).answer) === undefined) {
+  async function recheckUntilUp(registry: string): Promise<void> {
+    if ((await probeRoot(registry)).state !== 'down') {
       // The registry is up, so the content does not exist there. Further requests for it trigger no probes.
       setTimeout(() => needed.delete(registry), problemMs).unref()
       return
     }
     setTimeout(() => {
       const isNeeded = clock.monotonicMs() - (needed.get(registry) ?? 0) < neededMs
-      if (isNeeded) void lookUntilBack(registry)
+      if (isNeeded) void recheckUntilUp(registry)
       else needed.delete(registry)
     }, recheckMs).unref()
   }
 
-  /** Returns the reason if none of the URLs is reachable. */
-  async function ask(registry: string): Promise<string | undefined> {
-    metrics.count('starling_upstream_probes_total')
-    try {
-      const answers = await Promise.all((await sources(registry)).map(probe))
-      return answers.includes(undefined) ? undefined : (answers[0] ?? noPlace)
-    } catch (error) {
-      return describeError(error)
+  function record(registry: string, probed: Probed, result: Availability): void {
+    const before = problems.peek(registry)
+    const atMs = clock.monotonicMs()
+    if (result.state === 'down') {
+      const { problem } = result
+      problems.set(registry, { problem, probed, atMs })
+      if (before === undefined)
+        log.warn(
+          { registry, problem },
+          'a registry cannot be reached: only images in the cluster can be pulled',
+        )
+      return
     }
+    // The API root may respond while tags still fail.
+    if (
+      before === undefined ||
+      (probed === 'root' && before.probed === 'tag' && atMs - before.atMs < problemMs)
+    )
+      return
+    problems.delete(registry)
+    log.info({ registry }, 'a registry can be reached again')
   }
 
-  function note(registry: string, problem: string | undefined): void {
-    const before = problems.get(registry)
-    if (problem === undefined) problems.delete(registry)
-    else problems.set(registry, { problem, atMs: clock.monotonicMs() })
-    if ((before === undefined) === (problem === undefined)) return
-    if (problem === undefined) log.info({ registry }, 'a registry can be reached again')
-    else
-      log.warn(
-        { registry, problem },
-        'a registry cannot be reached: only images in the cluster can be pulled',
-      )
-  }
-
-  function current(registry: string): Known {
-    const nowMs = clock.monotonicMs()
-    const last = known.peek(registry)
-    if (last !== undefined && nowMs < last.untilMs) return last
-    // Concurrent callers share the running probe.
-    const next: Known = { answer: ask(registry), untilMs: Number.POSITIVE_INFINITY }
-    known.set(registry, next)
-    void next.answer.then((problem) => {
-      next.untilMs = clock.monotonicMs() + probeValidMs
-      note(registry, problem)
+  /** Concurrent callers share the running probe, and its deadline. */
+  function shared(
+    registry: string,
+    probed: Probed,
+    key: string,
+    run: (onResponse: () => void) => Promise<Availability>,
+  ) {
+    const last = probes.peek(key)
+    if (last !== undefined && clock.monotonicMs() < last.untilMs) return last.result
+    metrics.count('starling_upstream_probes_total')
+    const waitMs = probed === 'tag' ? probeWaitMs : rootWaitMs
+    let respondedMs = Number.NEGATIVE_INFINITY
+    const finished = run(() => {
+      respondedMs = clock.monotonicMs()
     })
-    return next
+      .catch((error: unknown) => ({ state: 'down', problem: describeError(error) }) as const)
+      .then((result) => {
+        Object.assign(probe, { result: Promise.resolve(result), untilMs: clock.monotonicMs() + probeValidMs })
+        record(registry, probed, result)
+        return result
+      })
+    const probe: Probe = {
+      result: within(waitMs, finished).catch(() => {
+        // Responses are still arriving, so the registry is only far away.
+        if (clock.monotonicMs() - respondedMs < waitMs / 2) return { state: 'up' } as const
+        const late = { state: 'down', problem: `${registry} does not respond in time` } as const
+        record(registry, probed, late)
+        return late
+      }),
+      untilMs: Number.POSITIVE_INFINITY,
+    }
+    probes.set(key, probe)
+    return probe.result
+  }
+
+  function probeRoot(registry: string): Promise<Availability> {
+    return shared(registry, 'root', registry, () => client.probeRegistry(registry))
+  }
+
+  async function responds(registry: string): Promise<boolean | undefined> {
+    const { state } = await probeRoot(registry)
+    return state === 'hosts-unknown' ? undefined : state === 'up'
   }
 
   return {
-    isReachable: async (registry) => (await current(registry).answer) === undefined,
+    responds,
+    isReachable: async (registry) => (await responds(registry)) ?? options.presumesFallback,
+    async decidesTag(registry, repository, tag) {
+      const probe = (onResponse: () => void) => client.probeTag(registry, repository, tag, onResponse)
+      const { state } = await shared(registry, 'tag', `${registry}/${repository}:${tag}`, probe)
+      return state === 'up' || state === 'hosts-unknown'
+    },
     missed(registry, target) {
       const key = `${registry} ${target}`
       const nowMs = clock.monotonicMs()
@@ -110,12 +159,12 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       if (beforeMs === undefined || nowMs - beforeMs >= neededMs) return
       const isWatched = needed.has(registry)
       needed.set(registry, nowMs)
-      if (!isWatched) void lookUntilBack(registry)
+      if (!isWatched) void recheckUntilUp(registry)
     },
     unreachable: () =>
-      [...problems]
-        // Having no upstream endpoint is intentional, so it is not reported.
-        .filter(([, { atMs, problem }]) => clock.monotonicMs() - atMs < problemMs && problem !== noPlace)
-        .map(([registry, { problem }]) => ({ registry, problem })),
+      [...problems.entries()]
+        .filter(([, { atMs }]) => clock.monotonicMs() - atMs < problemMs)
+        .map(([registry, { problem }]) => ({ registry, problem }))
+        .sort((a, b) => (a.registry < b.registry ? -1 : 1)),
   }
 }

@@ -111,8 +111,14 @@ describe('starling check for private images', () => {
     ))
 
   it('warns about a registry that does not respond', async () => {
-    assert.match(await said('private: [a.test]', ''), /^PRIVATE_UNVERIFIED .*a\.test .*spelling/)
-    assert.match(await said('private: auto', ''), /^PRIVATE_UNVERIFIED .*a\.test .*HTTPS_PROXY/)
+    const itself = '{endpoint: ["https://a.test"]}'
+    assert.match(await said('private: [a.test]', itself), /^PRIVATE_UNVERIFIED .*a\.test .*spelling/)
+    assert.match(await said('private: auto', itself), /^PRIVATE_UNVERIFIED .*a\.test .*HTTPS_PROXY/)
+  })
+
+  it("warns if containerd's hosts are unknown", async () => {
+    for (const setting of ['[a.test]', 'auto'])
+      assert.match(await said(`private: ${setting}`, ''), /^REGISTRY_HOSTS_UNKNOWN .*a\.test.*r\.yaml$/)
   })
 
   it('warns that redirects expose credentials', async () => {

@@ -5,10 +5,15 @@ import { createServer as createHttpsServer } from 'node:https'
 import { type AddressInfo, createServer } from 'node:net'
 import { describe, it } from 'node:test'
 import { bindError, connectProblem, probeRegistry } from '../../lib/check/probes.ts'
-import { challengeOf } from '../../lib/upstream/upstream-probe.ts'
+import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
 
 const host = '127.0.13.7'
+
+async function challengeOf(address: string): Promise<string | undefined> {
+  using client = new RegistryClient(async () => [])
+  return await client.challengeOf({ url: `https://${address}/v2` })
+}
 
 describe('the probes of the check', () => {
   it('detect whether a TCP or UDP port is in use, and leave it free', async () => {

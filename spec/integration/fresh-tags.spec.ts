@@ -17,6 +17,7 @@ import {
   waitHolders,
   wrongBlobs,
 } from './containerd-lab.ts'
+import { startFailingRegistry } from './private-lab.ts'
 
 const releases = skipLab === false ? await containerdReleases() : []
 const there = releases.filter(({ skip }) => skip === false)
@@ -69,17 +70,31 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
     })
   }
 
-  it('a pull fails if the registry responds 401, 403, 404 or 429 for the tag, even if a peer has it', async () => {
+  it('a pull fails if the registry responds 401, 403 or 404 for the tag, even if a peer has it', async () => {
     const name = `${registry}/team/closed:1`
     await lab.push('team/closed:1', await image('closed'))
     await pull(lab.node(0), 'ctr', name)
     await waitHolders(lab.node(1).starling, name, ['node-1'])
-    for (const status of [401, 403, 404, 429]) {
+    for (const status of [401, 403, 404]) {
       await lab.answerWith(lab.node(1), status)
       await assert.rejects(pull(lab.node(1), 'ctr', name), `after ${status}`)
       lab.admit(lab.node(1))
     }
     await pull(lab.node(1), 'ctr', name)
+  })
+
+  it('the cluster resolves a tag that gets 429 or 503, although the API root responds', async () => {
+    for (const status of [429, 503]) {
+      const name = `${registry}/team/status-${status}:1`
+      const expected = await image(name)
+      await lab.push(`team/status-${status}:1`, expected)
+      await pull(lab.node(0), 'ctr', name)
+      await waitHolders(lab.node(1).starling, name, ['node-1'])
+      using failing = await startFailingRegistry(lab, status, /manifests/)
+      lab.proxy.redirect(lab.node(1).starling.name, failing.host)
+      await pull(lab.node(1), 'kubelet', name).finally(() => lab.admit(lab.node(1)))
+      await has(lab.node(1), name, expected)
+    }
   })
 
   it('pull and check report that the registry resolves tags', async () => {

@@ -14,7 +14,7 @@ import type { TestImage } from '../support/oci-image.ts'
 import { endBy, runOrFail, startOwned } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { skipWithoutSoci, sociDir } from '../support/soci.ts'
-import { type Lab, type LabNode, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
+import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 
 export const plainMirror = '127.0.0.1:5004'
 
@@ -64,7 +64,7 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
   const network = await isolatedNetwork(undo)
   const lab = undo.use(
     await startLab({
-      ...{ nodes: 2, network, cri: true, snapshotter: 'overlayfs', mirrors: [registry] },
+      ...{ nodes: 2, network, cri: true, snapshotter: 'overlayfs', mirrors: [registry, madeUp] },
       configure: (base) => ({
         ...base,
         ...config,

@@ -10,7 +10,7 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { programFiles } from '../support/program-files.ts'
-import { digestOnDisk, registry, waitHolders, wrongBlobs } from './containerd-lab.ts'
+import { digestOnDisk, madeUp, registry, waitHolders, wrongBlobs } from './containerd-lab.ts'
 import { type LazyLab, plainMirror, skipLazyLab, startLazyLab } from './lazy-lab.ts'
 
 const fileSizeBytes = 2 * 2 ** 20
@@ -121,6 +121,14 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     assert.ok(bytes >= fileSizeBytes / 2 && bytes <= 2 * fileSizeBytes, `${bytes} bytes`)
     assert.deepEqual(upstreamReads(image), [])
     assert.equal(await snapshotterVerdict(), 'ok')
+  })
+
+  it('keeps reading after a peer gets the same repository from another registry', async () => {
+    const [, target] = running?.name.split(`${registry}/`) ?? []
+    const name = `${madeUp}/${target}`
+    await scene.lab.import(0, name, await buildImage({ seed: name, layers: [{ sizeBytes: 1000 }] }))
+    await waitHolders(scene.reader.starling, name, ['node-1'])
+    await readNextFile()
   })
 
   it('keeps reading from a slow holder', async () => {

@@ -171,11 +171,13 @@ export async function setPrivate(node: ClusterNode, setting: 'auto' | string[], 
   )
 }
 
-/** A registry that responds to every request with one error status. */
-export async function startFailingRegistry(lab: Lab, status: number) {
+/** A registry that responds with one error status to the matching paths, and with 200 to others. */
+export async function startFailingRegistry(lab: Lab, status: number, paths = /^/) {
   const { certFile, keyFile } = tlsFiles(lab)
   const tls = { cert: await readFile(certFile), key: await readFile(keyFile) }
-  const server = createTlsServer(tls, (_, response) => response.writeHead(status).end())
+  const server = createTlsServer(tls, ({ url = '' }, response) =>
+    response.writeHead(paths.test(url) ? status : 200).end(),
+  )
   return {
     host: `${addressOf(lab)}:${await listening(server, 0, addressOf(lab))}`,
     [Symbol.dispose]: () => server.close().closeAllConnections(),

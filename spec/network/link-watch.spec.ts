@@ -11,7 +11,7 @@ function setUp(registry = { isReachable: false }) {
   const state = { nowMs: 0, machine: [uplink, bridge] as MachineAddress[] }
   const clock = { monotonicMs: () => state.nowMs, wallMs: () => 0 }
   const link = new LinkWatch({ host: () => state.machine[0]?.host, machine: () => state.machine, clock })
-  const upstream = { isReachable: async () => registry.isReachable }
+  const upstream = { responds: async () => registry.isReachable }
   const isOffline = watchOffline(upstream, clock, () => link.downSinceMs())
   return async function isOfflineAfter(delayMs: number, machine: MachineAddress[]) {
     Object.assign(state, { nowMs: state.nowMs + delayMs, machine })

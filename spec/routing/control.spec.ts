@@ -57,7 +57,7 @@ function setUp(
     membership,
     mirrors: () => mirrors,
     ...(tagRules === undefined ? {} : { tagRules }),
-    ...(isReachable === undefined ? {} : { upstream: { isReachable } }),
+    ...(isReachable === undefined ? {} : { upstream: { decidesTag: isReachable } }),
     judge: testJudge({ catalog, membership, quarantine: { has: (peerId) => inQuarantine.includes(peerId) } }),
     quarantine: {
       condemn: (peerId, { evidence }) => void condemned.push(`${peerId} ${evidence}`),

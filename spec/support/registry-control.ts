@@ -37,7 +37,7 @@ export function testControl(options: TestControlOptions): RegistryControl {
     tagRules: () => ({ resolve: true, disputed: 'refuse' }),
     privateRule: () => undefined,
     openness: { isOpen: async () => false, isKnownOpen: () => false, isOpenImport: () => false },
-    upstream: { isReachable: async () => false },
+    upstream: { decidesTag: async () => false },
     machineTags,
     tagSource: new TagSource({
       ...{ catalog, machineTags, clock },

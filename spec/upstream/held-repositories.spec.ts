@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, describe, it } from 'node:test'
-import type { AnonymousProbeResult } from '../../lib/upstream/ask-openly.ts'
 import { Evidence } from '../../lib/upstream/evidence.ts'
 import { HeldRepositories, stepIntervalMs } from '../../lib/upstream/held-repositories.ts'
 import { OpenRepositories } from '../../lib/upstream/open-repositories.ts'
+import type { AnonymousProbeResult } from '../../lib/upstream/registry-client.ts'
 import { fakeCatalog, fakeDigest, recordingLog } from '../support/fake-cluster.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 
@@ -23,7 +23,13 @@ function setUp(answer: (image: string) => AnonymousProbeResult) {
   async function start(...names: string[]) {
     const log = recordingLog()
     const evidence = new Evidence(cleanup.use(await tempFolder('held')).path, log)
-    const common = { catalog, evidence, clock, isReachable: async () => world.isReachable }
+    const common = {
+      catalog,
+      evidence,
+      clock,
+      isReachable: async () => world.isReachable,
+      hasResponded: () => world.isReachable,
+    }
     const repositories = new OpenRepositories({
       ...{ ...common, log, askPeers: async () => [] },
       async ask(_, repository, reference) {

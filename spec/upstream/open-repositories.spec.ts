@@ -5,10 +5,11 @@ import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { FieldWriter } from '../../lib/core/wire.ts'
-import type { AnonymousProbeResult } from '../../lib/upstream/ask-openly.ts'
 import { Evidence } from '../../lib/upstream/evidence.ts'
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../lib/upstream/messages.ts'
 import { OpenRepositories } from '../../lib/upstream/open-repositories.ts'
+import type { AnonymousProbeResult } from '../../lib/upstream/registry-client.ts'
+import { probeWaitMs } from '../../lib/upstream/upstream-reach.ts'
 import { eventually } from '../support/eventually.ts'
 import { fakeCatalog, fakeDigest, recordingLog } from '../support/fake-cluster.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -26,7 +27,7 @@ const catalog = fakeCatalog({
 })
 
 function setUp(answer: AnonymousProbeResult) {
-  const world = { answer, ms: 0, requests: 0, nodes: [] as OpenRepositories[] }
+  const world = { answer, ms: 0, requests: 0, delay: Promise.resolve(), nodes: [] as OpenRepositories[] }
   async function start(options: { dir?: string; skewMs?: number } = {}) {
     const { dir = cleanup.use(await tempFolder('open')).path, skewMs = 0 } = options
     const log = recordingLog()
@@ -37,9 +38,10 @@ function setUp(answer: AnonymousProbeResult) {
       ...{ catalog, evidence, log },
       async ask() {
         world.requests++
+        await world.delay
         return world.answer
       },
-      isReachable: async () => world.answer !== 'unknown',
+      hasResponded: () => world.answer !== 'unknown',
       askPeers: async (query) =>
         world.nodes
           .filter((peer) => peer !== node)
@@ -67,6 +69,44 @@ describe('private: auto', () => {
     assert.deepEqual([await isOpen(), world.requests], [true, 1])
     later('refused')
     assert.deepEqual([await isOpen(), world.requests], [false, 2])
+  })
+
+  it('does not keep a pull waiting for a slow registry, and uses the verdict as soon as it arrives', async (context) => {
+    const { world, start } = setUp('given')
+    const { node, isOpen } = await start()
+    const response = Promise.withResolvers<void>()
+    world.delay = response.promise
+    context.mock.timers.enable({ apis: ['setTimeout'] })
+    const first = isOpen()
+    context.mock.timers.tick(probeWaitMs)
+    context.mock.timers.reset()
+    assert.equal(await first, false)
+    response.resolve()
+    await eventually(() => node.unverified().length === 0)
+    assert.deepEqual([await isOpen(), world.requests], [true, 1])
+  })
+
+  it('opens nothing while the hosts are unknown, whatever the earlier evidence', async () => {
+    const { start, later } = setUp('given')
+    const { node, isOpen } = await start()
+    await isOpen()
+    later('hosts-unknown')
+    assert.deepEqual(
+      [await isOpen(), node.isKnownOpen('a.io', 'app', '1'), node.unverified()],
+      [false, false, []],
+    )
+    later('given')
+    assert.deepEqual([await isOpen(), node.isKnownOpen('a.io', 'app', '1')], [true, true])
+  })
+
+  it('leaves a pull to the registry after an inconclusive response, and keeps the earlier verdict', async () => {
+    const { start, later } = setUp('given')
+    const { isOpen } = await start()
+    await isOpen()
+    later('inconclusive')
+    assert.equal(await isOpen(), false)
+    later('unknown')
+    assert.equal(await isOpen(), true)
   })
 
   it('treats images of an unreachable registry as private, and reports it until the registry responds', async () => {

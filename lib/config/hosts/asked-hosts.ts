@@ -2,29 +2,33 @@ import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { NodeConfig } from '../../core/config.ts'
 import { formatEndpoint } from '../../core/peer.ts'
-import type { RegistriesPlan } from '../registries-file.ts'
-import { rewriterOf } from '../rewritten-names.ts'
-import { mirrorAccess } from './configure.ts'
 import { addressOf, type HostEntry } from './host-entry.ts'
 import { foldersOf } from './hosts-lookup.ts'
 import { type AskedHosts, readHostsToml, registryOnly } from './hosts-read.ts'
 import { mirrorUrl } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
-import { desiredHosts } from './registry-hosts.ts'
 
 /**
  * The hosts that containerd tries for a registry, according to the first matching directory (containerd,
  * docs/hosts.md). If its hosts.toml is missing or invalid, containerd contacts only the registry.
  */
 export async function readAskedHosts(certsDir: string, registry: string): Promise<AskedHosts> {
+  return (await findHostsToml(certsDir, registry)) ?? registryOnly
+}
+
+/** Reads the hosts.toml of the first matching directory. Returns undefined if it is missing, empty, unreadable or invalid. */
+export async function findHostsToml(
+  certsDir: string,
+  registry: string,
+): Promise<(AskedHosts & { readonly dir: string }) | undefined> {
   for (const folder of foldersOf(registry)) {
-    const isThere = await stat(join(certsDir, folder)).catch(() => undefined)
-    if (isThere === undefined) continue
-    const text = await readFile(join(certsDir, folder, 'hosts.toml'), 'utf8').catch(() => '')
+    const dir = join(certsDir, folder)
+    if ((await stat(dir).catch(() => undefined)) === undefined) continue
+    const text = await readFile(join(dir, 'hosts.toml'), 'utf8').catch(() => '')
     const read = readHostsToml(text, isK3sCertsDir(certsDir))
-    return 'problem' in read ? registryOnly : read
+    return text === '' || 'problem' in read ? undefined : { ...read, dir }
   }
-  return registryOnly
+  return undefined
 }
 
 /** The default endpoint that containerd derives from a registry name. */
@@ -34,7 +38,9 @@ export function registryUrl(registry: string): string {
 
 /** Whether the host has the mirror's origin. The path is ignored. */
 export function isMirrorHost({ url }: Pick<HostEntry, 'url'>, mirrorUrl: string): boolean {
-  return url !== undefined && URL.parse(url)?.origin === URL.parse(mirrorUrl)?.origin
+  const originOf = (text: string) =>
+    URL.parse(addressOf({ url: text }))?.origin.replace('//localhost:', '//127.0.0.1:')
+  return url !== undefined && originOf(url) === originOf(mirrorUrl)
 }
 
 /** Returns a predicate that matches this node's TLS and plain HTTP listeners. */
@@ -46,53 +52,4 @@ export function ownMirror({ registry }: NodeConfig): (host: Pick<HostEntry, 'url
     ...(plainListen === undefined ? [] : [`http://${formatEndpoint(plainListen)}`]),
   ]
   return (host) => own.some((url) => isMirrorHost(host, url))
-}
-
-/** A host from which containerd pulls, with everything that shapes its requests. */
-export interface UpstreamHost extends HostEntry {
-  /** The root of its API. */
-  readonly url: string
-  /** The `ns` query parameter, which containerd sends to every host except the registry itself. */
-  readonly namespace: string | undefined
-  readonly rewrite: (repository: string) => string
-}
-
-/** The distinct URLs of `tagHosts`. */
-export async function tagSources(
-  config: NodeConfig,
-  plan: RegistriesPlan,
-  registry: string,
-): Promise<string[]> {
-  return [...new Set((await tagHosts(config, plan, registry)).map(({ url }) => url))]
-}
-
-/**
- * The upstream hosts at which containerd can resolve a tag, with their API URLs. If no visible hosts.toml lists the
- * mirror, the hosts are derived from registries.yaml.
- */
-export async function tagHosts(
-  config: NodeConfig,
-  plan: RegistriesPlan,
-  registry: string,
-): Promise<UpstreamHost[]> {
-  const mirror = mirrorAccess(config)
-  const options = { mirror, disableDefaultEndpoint: config.disableDefaultRegistryEndpoint ?? false }
-  const isMirror = ownMirror(config)
-  const read = await readAskedHosts(config.certsDir, registry)
-  let all = [...read.hosts, read.server]
-  if (!all.some(isMirror)) {
-    const desired = desiredHosts(plan, options)
-    const own =
-      desired.find((entry) => entry.registry === registry) ?? desired.find((entry) => entry.registry === '*')
-    all = [...(own?.hosts ?? []), own?.server ?? { url: undefined }]
-  }
-  return all
-    .filter((host) => !isMirror(host) && host.capabilities?.includes('resolve') !== false)
-    .map((host) => {
-      const url = addressOf({ ...host, url: host.url ?? registryUrl(registry) })
-      const isItself = [registry, URL.parse(registryUrl(registry))?.host].includes(URL.parse(url)?.host)
-      const rewrites = Object.entries(host.rewrites ?? {})
-      const rewrite = rewriterOf(rewrites.map(([pattern, replacement]) => ({ pattern, replacement })))
-      return { ...host, url, namespace: isItself ? undefined : registry, rewrite }
-    })
 }

@@ -1,20 +1,22 @@
-import { tagHosts } from '../../config/hosts/asked-hosts.ts'
-import type { NodeSettings } from '../../config/settings-watcher.ts'
 import type { ExplainView, TransferView } from '../../core/activity-view.ts'
 import { isMirrored } from '../../core/cluster.ts'
 import type { StepCode } from '../../core/explain-codes.ts'
 import type { Reference } from '../../core/reference.ts'
-import { manifestStatus } from '../../upstream/ask-openly.ts'
+import { within } from '../../system/within.ts'
+import type { StatusSources } from './status-sources.ts'
+
+/** Keeps the command responsive if several hosts are slow. */
+const timeoutMs = 7_000
 
 /**
  * Finds the registry error that containerd hides behind the mirror's 404, by requesting the manifest anonymously. It uses GET because
  * registries such as Docker Hub do not rate-limit HEAD. That request counts as a pull, so it is sent only for repositories that a local
  * client recently missed.
- * @returns undefined if no request was sent, or if any upstream host serves the manifest
+ * @returns undefined if no request was sent or completed, or if any upstream host serves the manifest
  */
 export async function explainUpstream(
   { registry, repository, tag = 'latest', digest }: Reference,
-  { config, registries, mirrors }: NodeSettings,
+  { settings, registryClient }: Pick<StatusSources, 'settings' | 'registryClient'>,
   recent: readonly TransferView[],
 ): Promise<ExplainView['steps'][number] | undefined> {
   const wasMissed = recent.some(
@@ -24,17 +26,13 @@ export async function explainUpstream(
       request.registry === registry &&
       request.repository === repository,
   )
-  if (!wasMissed || !isMirrored(mirrors, registry)) return undefined
-  // A host with rewrites knows the repository under another name.
-  const hosts = (await tagHosts(config, registries, registry)).filter(
-    ({ rewrites }) => rewrites === undefined,
-  )
-  const statuses = await Promise.all(
-    hosts.map((host) => manifestStatus(host, repository, digest ?? tag, 'GET')),
-  )
+  if (!wasMissed || !isMirrored(settings.current().mirrors, registry)) return undefined
+  const request = { repository, reference: digest ?? tag, method: 'GET' } as const
+  const responses = await within(timeoutMs, registryClient.requestManifest(registry, request)).catch(() => [])
+  const statuses = responses.map(({ status }) => status)
   if (statuses.length === 0 || statuses.includes(200)) return undefined
-  const text = statuses
-    .map((status, index) => `${URL.parse(hosts[index]?.url ?? '')?.host} ${describeStatus(status)}`)
+  const text = responses
+    .map(({ host, status }) => `${URL.parse(host.url)?.host} ${describeStatus(status)}`)
     .join('; ')
   const codes = statuses.map(codeOf)
   // A host that has the image says more about the pull than one that lacks it or is down.

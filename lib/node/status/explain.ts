@@ -72,7 +72,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   const last = lastOf(reference, digest, content, sources)
   const view = { query, digest, code: found.code, outcome, verdict, steps, content, last }
   if (reference === undefined || outcome === 'cluster' || !hasFallback || !asksMirror) return view
-  const refusal = await explainUpstream(reference, settings, sources.transfers.recent())
+  const refusal = await explainUpstream(reference, sources, sources.transfers.recent())
   if (refusal === undefined) return view
   const needsCredentials = refusal.code === 'credentials-required'
   return {

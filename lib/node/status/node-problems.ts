@@ -1,5 +1,6 @@
 // Collects the problems of a running node. Each is derived from current state, so it disappears with its cause.
 
+import { unknownHostsProblem } from '../../config/hosts/upstream-hosts.ts'
 import type { CheckLine } from '../../core/check-line.ts'
 import type { ImportView } from '../../core/ops-view.ts'
 import { formatEndpoint, type Member } from '../../core/peer.ts'
@@ -46,6 +47,10 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
       `${registry} cannot be reached from here, so only images in the cluster can be pulled: ${reason}`,
     )
   }
+  add(
+    'REGISTRY_HOSTS_UNKNOWN',
+    unknownHostsProblem(settings.current(), sources.registryClient.registriesWithUnknownHosts()),
+  )
   add('HOSTS_BROKEN', sources.hosts.problem())
   problems.push(...sources.clusterProblems())
   add('COPIES_MISSING', ...(sources.keeper?.problems() ?? []))

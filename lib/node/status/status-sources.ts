@@ -4,6 +4,7 @@ import type { Problem } from '../../core/problems.ts'
 import type { ImagesFolder } from '../../import/images-folder.ts'
 import type { Keeper } from '../../spread/keeper.ts'
 import type { ClusterAgent } from '../../supervisor/cluster-agent.ts'
+import type { RegistryClient } from '../../upstream/registry-client.ts'
 import type { UpstreamReach } from '../../upstream/upstream-reach.ts'
 import type { CopyGuard } from '../copy-guard.ts'
 import type { CpuWatch } from '../cpu-watch.ts'
@@ -31,5 +32,6 @@ export interface StatusSources extends ContainerdSources {
   readonly disks: Pick<DiskWatch, 'rooms'>
   readonly cpu: Pick<CpuWatch, 'problem'>
   readonly upstream: Pick<UpstreamReach, 'unreachable'>
+  readonly registryClient: Pick<RegistryClient, 'requestManifest' | 'registriesWithUnknownHosts'>
   readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem'>
 }

@@ -1,11 +1,5 @@
 import assert from 'node:assert/strict'
-import { mkdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { parseConfig } from '../../../lib/config/config-file.ts'
-import { tagSources } from '../../../lib/config/hosts/asked-hosts.ts'
-import { parseRegistries } from '../../../lib/config/registries-file.ts'
-import { tempFolder } from '../../support/temp-folder.ts'
 import { type CertsLab, mirror, startCertsLab } from './certs-lab.ts'
 
 let lab: CertsLab
@@ -74,49 +68,4 @@ configs: {r.test: {tls: {ca_file: ${lab.ca}}, auth: {username: u, password: p}}}
     )
     assert.deepEqual(await read('b.io'), { server: 'https://b.io', host: lab.entry })
   })
-})
-
-describe('upstream hosts that can resolve tags', () => {
-  for (const [what, registries, more, hosts, ...expected] of [
-    ['the registry', 'mirrors: {r.test: }', '', '', 'https://r.test/v2'],
-    ['the registry under _default', 'mirrors: {"*": }', '', '', 'https://r.test/v2'],
-    [
-      'endpoints and the registry',
-      'mirrors: {r.test: {endpoint: [e]}}',
-      '',
-      '',
-      'https://e/v2',
-      'https://r.test/v2',
-    ],
-    [
-      'excludes the plain port of the mirror',
-      'mirrors: {r.test: {endpoint: ["http://127.0.0.1:5004"]}}',
-      'registry: {plainListen: "127.0.0.1:5004"}\n',
-      '',
-      'https://r.test/v2',
-    ],
-    [
-      'none if the default endpoint is disabled',
-      'mirrors: {r.test: }',
-      'disable-default-registry-endpoint: true\n',
-      '',
-    ],
-    [
-      'hosts with the resolve capability in hosts.toml, except the mirror',
-      'mirrors: {r.test: }',
-      '',
-      `server = "${mirror}/last"\n[host."${mirror}"]\n[host."c.test"]\n[host."d.test"]\ncapabilities = ["pull"]\n`,
-      'https://c.test/v2',
-    ],
-  ] as const) {
-    it(what, async () => {
-      await using folder = await tempFolder('ts')
-      if (hosts !== '') {
-        await mkdir(join(folder.path, 'r.test'))
-        await writeFile(join(folder.path, 'r.test', 'hosts.toml'), hosts)
-      }
-      const config = parseConfig(`certsDir: ${folder.path}\n${more}`, 'c.yaml', { hostname: 'h' })
-      assert.deepEqual(await tagSources(config, parseRegistries(registries, 'r.yaml'), 'r.test'), expected)
-    })
-  }
 })

@@ -3,12 +3,11 @@ import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { text } from 'node:stream/consumers'
 import { after, before, beforeEach, describe, it } from 'node:test'
-import { parseDigest } from '../../lib/core/digest.ts'
+import { type Digest, parseDigest } from '../../lib/core/digest.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
-import { requestAnonymously } from '../../lib/upstream/anonymous-request.ts'
-import { manifestStatus, pingRegistry, probeAnyAnonymously } from '../../lib/upstream/ask-openly.ts'
+import type { UpstreamHost } from '../../lib/core/upstream-host.ts'
+import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { eventually } from '../support/eventually.ts'
 
 const address = `127.${10 + (process.pid % 200)}.247.1`
@@ -29,7 +28,7 @@ function respond(request: IncomingMessage, response: ServerResponse): unknown {
   const url = new URL(request.url ?? '', origin)
   seen.push({ origin, method, url, headers })
   const send = (status: number, fields: Record<string, string> = {}, body = '') =>
-    response.writeHead(status, fields).end(body)
+    response.writeHead(status, { ...fields, 'content-length': Buffer.byteLength(body) }).end(body)
   const redirect = (location: string) => send(307, { location })
   const challenge = (realm: string, rest = '') =>
     send(401, { 'www-authenticate': `Bearer realm="${realm}",service="s"${rest}` })
@@ -40,12 +39,12 @@ function respond(request: IncomingMessage, response: ServerResponse): unknown {
   const [, kind, name, rest = ''] =
     /^\/v2\/([^/]+)\/(.+)\/((?:manifests|blobs)\/.+)$/.exec(url.pathname) ?? []
   const serve = (image: string, fields: Record<string, string> = fieldsOf(image)) =>
-    ['manifests/1', `manifests/${digestOf(image)}`].includes(rest)
+    ['manifests/1', `manifests/${digestOf(image)}`, `blobs/${digestOf(image)}`].includes(rest)
       ? send(200, fields, manifestOf(image))
       : send(404)
   const withToken = (refuse: () => unknown) => {
     if (headers.authorization !== `Bearer ${origin}|repository:${kind}/${name}:pull`) return refuse()
-    if (rest.startsWith('blobs/')) return redirect(`${back}/bucket`)
+    if (name === 'stored') return redirect(`${back}/v2/open/app/${rest}`)
     return name === 'closed' ? send(401) : serve('app')
   }
   const token = () => `${origin}|${url.searchParams.get('scope')}`
@@ -56,10 +55,11 @@ function respond(request: IncomingMessage, response: ServerResponse): unknown {
     '/login/v2/': () => redirect('/login'),
     '/null': () => send(200, {}, 'null'),
     '/broken': () => send(503),
-    '/bucket': () => send(206, {}, `${headers.range}`),
     open: () => serve('app'),
     basic: () => send(401, { 'www-authenticate': 'Basic realm="r"' }),
     busy: () => send(429),
+    failing: () => send(503),
+    forbidden: () => send(403),
     token: () => withToken(() => challenge(`${origin}/token`, `,scope="repository:token/${name}:pull"`)),
     'no-scope': () => withToken(() => challenge(`${origin}/oauth`)),
     'two-challenges': () =>
@@ -96,6 +96,13 @@ function respond(request: IncomingMessage, response: ServerResponse): unknown {
   return (routes[kind ?? url.pathname] ?? (() => send(404)))()
 }
 
+const clientOf = (...hosts: UpstreamHost[]) => new RegistryClient(async () => hosts)
+
+async function probe(hosts: UpstreamHost[], repository: string, reference: string, held: Digest[] = []) {
+  using client = clientOf(...hosts)
+  return await client.probeAccess('a.test', repository, reference, held)
+}
+
 describe('anonymous requests to a registry', () => {
   const servers = [createServer(respond), createServer(respond)]
   before(async () => {
@@ -109,6 +116,11 @@ describe('anonymous requests to a registry', () => {
     for (const server of servers) server.close().closeAllConnections()
   })
   const host = () => ({ url: `${front}/v2` })
+  /** A host that behaves like `kind` for every repository. */
+  const hostOf = (kind: string): UpstreamHost =>
+    kind === 'down' ? { url: `${down}/v2` } : { ...host(), rewrite: () => `${kind}/app` }
+  const kindsSeen = () =>
+    seen.map(({ url }) => url.pathname.split('/')[2]).filter((kind) => kind !== undefined)
   const held = [digestOf('app')]
 
   const cases = {
@@ -137,7 +149,7 @@ describe('anonymous requests to a registry', () => {
     for (const kind of kinds) {
       it(`${kind}: ${expected}, by tag and by digest`, async () => {
         for (const reference of ['1', digestOf('app')])
-          assert.equal(await probeAnyAnonymously([host()], `${kind}/app`, reference, held), expected)
+          assert.equal(await probe([host()], `${kind}/app`, reference, held), expected)
         for (const { origin, headers } of seen)
           assert.ok(
             headers.authorization?.startsWith(`Bearer ${origin}|`) ?? true,
@@ -149,11 +161,11 @@ describe('anonymous requests to a registry', () => {
 
   it('is refused with an anonymous token for a private repository, also behind a gateway', async () => {
     for (const kind of ['token', 'gateway'])
-      assert.equal(await probeAnyAnonymously([host()], `${kind}/closed`, '1'), 'refused')
+      assert.equal(await probe([host()], `${kind}/closed`, '1'), 'refused')
   })
 
   it('downloads no manifest from a registry that reports its digest', async () => {
-    await probeAnyAnonymously([host()], 'token/app', '1', held)
+    await probe([host()], 'token/app', '1', held)
     assert.deepEqual(
       seen.map(({ method, url }) => `${method} ${url.pathname}`),
       ['HEAD /v2/token/app/manifests/1', 'GET /token', 'HEAD /v2/token/app/manifests/1'],
@@ -161,40 +173,138 @@ describe('anonymous requests to a registry', () => {
   })
 
   it('accepts a tag that was pushed again, unless another host may be the source of the held image', async () => {
-    assert.equal(await probeAnyAnonymously([host()], 'other/app', '1', held), 'given')
-    const closed = { ...host(), rewrite: () => 'basic/app' }
-    assert.equal(await probeAnyAnonymously([host(), closed], 'other/app', '1', held), 'refused')
-    assert.equal(await probeAnyAnonymously([host(), closed], 'open/app', '1', held), 'given')
+    assert.equal(await probe([host()], 'other/app', '1', held), 'given')
+    assert.equal(await probe([hostOf('basic'), host()], 'other/app', '1', held), 'refused')
+    seen.splice(0)
+    assert.equal(await probe([host(), hostOf('basic')], 'other/app', '1', held), 'inconclusive')
+    assert.equal(await probe([host(), hostOf('basic')], 'open/app', '1', held), 'given')
+    assert.ok(!kindsSeen().includes('basic'))
+  })
+
+  it('does not trust a host without the resolve capability to declare a repository public', async () => {
+    const hosts = [{ ...hostOf('open'), isPullOnly: true }, hostOf('basic')]
+    assert.equal(await probe(hosts, 'app', digestOf('app'), held), 'inconclusive')
+    assert.equal(await probe(hosts, 'app', '1', held), 'refused')
+    assert.deepEqual(kindsSeen(), ['open', 'basic'])
+  })
+
+  it("stops at a host that may accept the node's credentials", async () => {
+    for (const [kind, result] of [
+      ['basic', 'refused'],
+      ['none', 'missing'],
+      ['failing', 'given'],
+    ] as const)
+      assert.equal(
+        await probe([{ ...hostOf(kind), hasCredentials: true }, hostOf('open')], 'app', '1'),
+        result,
+      )
+    assert.deepEqual(kindsSeen(), ['basic', 'none', 'failing', 'open'])
+  })
+
+  it('sends nothing if the hosts are unknown, and reports the registry until they are known', async () => {
+    let hosts: UpstreamHost[] | undefined
+    using client = new RegistryClient(async () => hosts)
+    assert.equal(await client.probeAccess('a.test', 'open/app', '1'), 'hosts-unknown')
+    assert.equal((await client.probeTag('a.test', 'open/app', '1')).state, 'hosts-unknown')
+    assert.deepEqual(client.registriesWithUnknownHosts(), ['a.test'])
+    hosts = [host()]
+    await eventually(() => client.registriesWithUnknownHosts().length === 0)
+    assert.deepEqual(seen, [])
+  })
+
+  for (const [state, ...rows] of [
+    [
+      'up',
+      'open',
+      'token',
+      'basic',
+      'forbidden',
+      'none',
+      'failing open',
+      'down open',
+      'failing basic',
+      'none down',
+    ],
+    [
+      'down',
+      'failing',
+      'busy',
+      'down',
+      'token-broken',
+      'token-down',
+      'none failing',
+      'busy none',
+      'failing down',
+    ],
+  ]) {
+    it(`finds a registry ${state} for a tag if its hosts are: ${rows.join(', ')}`, async () => {
+      for (const row of rows) {
+        using client = clientOf(...row.split(' ').map(hostOf))
+        assert.equal((await client.probeTag('a.test', 'app', '1')).state, state, row)
+      }
+    })
+  }
+
+  it('reuses the connection and the token, except to test for an outage', async () => {
+    using client = clientOf(host())
+    let connections = 0
+    const count = () => connections++
+    servers[0]?.on('connection', count)
+    for (const reference of ['1', digestOf('app'), '1'])
+      await client.probeAccess('a.test', 'token/app', reference)
+    assert.deepEqual([seen.length, connections], [5, 1])
+    await client.probeTag('a.test', 'token/app', '1')
+    assert.equal(seen.at(-2)?.url.pathname, '/token')
+    servers[0]?.off('connection', count)
+  })
+
+  it('finds out whether containerd would get a blob, from its first byte', async () => {
+    const blob = { registry: 'a.test', repository: 'app', digest: digestOf('app') }
+    for (const [access, ...rows] of [
+      ['serves', 'open', 'token', 'gateway', 'down none failing open'],
+      ['denied', 'basic open', 'sso', 'portal'],
+      ['absent', 'none', 'down', 'busy none'],
+    ]) {
+      for (const row of rows) {
+        using client = clientOf(...row.split(' ').map(hostOf))
+        assert.equal((await client.blobAccess(blob)).access, access, row)
+      }
+    }
+    assert.ok(seen.every(({ url, headers }) => url.pathname === '/token' || headers.range === 'bytes=0-0'))
+  })
+
+  it('replaces a connection that the host has just closed', async () => {
+    using client = clientOf(host())
+    await client.probeAccess('a.test', 'open/app', '1')
+    servers[0]?.closeIdleConnections()
+    assert.equal(await client.probeAccess('a.test', 'open/app', '1'), 'given')
   })
 
   it('names the registry in a request to its mirror', async () => {
-    assert.equal(await manifestStatus(host(), 'needs-ns/app', digestOf('app')), 404)
-    assert.equal(
-      await manifestStatus({ ...host(), namespace: 'a.test' }, 'needs-ns/app', digestOf('app')),
-      200,
-    )
+    assert.equal(await probe([host()], 'needs-ns/app', digestOf('app')), 'missing')
+    assert.equal(await probe([{ ...host(), namespace: 'a.test' }], 'needs-ns/app', digestOf('app')), 'given')
   })
 
   it('needs only one responding host', async () => {
-    assert.equal(await probeAnyAnonymously([{ url: `${down}/v2` }, host()], 'open/app', '1'), 'given')
-    assert.equal(await probeAnyAnonymously([{ url: `${down}/v2` }], 'open/app', '1'), 'unknown')
+    assert.equal(await probe([{ url: `${down}/v2` }, host()], 'open/app', '1'), 'given')
+    assert.equal(await probe([{ url: `${down}/v2` }], 'open/app', '1'), 'unknown')
   })
 
   it('reports the status of the API root, and 401 for a login page', async () => {
     const roots = [`${down}/v2`, `${front}/v2`, `${front}/login/v2`]
-    assert.deepEqual(await Promise.all(roots.map((url) => pingRegistry({ url }))), ['ECONNREFUSED', 404, 401])
+    using client = clientOf(...roots.map((url) => ({ url })))
+    assert.deepEqual(
+      (await client.findOpenHost('a.test')).map(({ status }) => status),
+      ['ECONNREFUSED', 404, 401],
+    )
   })
 
-  it('reads a blob range from an object store without sending it the token', async () => {
-    const response = await requestAnonymously(host(), {
-      ...{ repository: 'token/app', method: 'GET', path: `blobs/${digestOf('app')}` },
-      ...{ headers: { range: 'bytes=0-9' }, signal: AbortSignal.timeout(10_000) },
-    })
-    assert.deepEqual([response.statusCode, await text(response)], [206, 'bytes=0-9'])
+  it('reads a manifest from an object store without sending it the token', async () => {
+    assert.equal(await probe([host()], 'token/stored', '1'), 'given')
     assert.deepEqual([seen.at(-1)?.origin, seen.at(-1)?.headers.authorization], [back, undefined])
   })
 
-  it('leaves no connection open', async () => {
+  it('leaves no connection open after it is closed', async () => {
     for (const server of servers)
       await eventually(
         () => new Promise((resolve) => server.getConnections((_, count) => resolve(count === 0))),

@@ -4,8 +4,15 @@ import { createServer as createHttpServer, type RequestListener } from 'node:htt
 import { createServer as createHttpsServer } from 'node:https'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { after, afterEach, before, describe, it } from 'node:test'
-import { probeUpstream } from '../../lib/upstream/upstream-probe.ts'
+import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
+
+/** Returns the problem, or undefined if the host is up. */
+async function probeUpstream(url: string): Promise<string | undefined> {
+  using client = new RegistryClient(async () => [{ url }])
+  const result = await client.probeRegistry('r.test')
+  return result.state === 'down' ? result.problem : undefined
+}
 
 describe('the registry reachability probe', () => {
   const servers: Server[] = []
@@ -74,7 +81,10 @@ describe('the registry reachability probe', () => {
     assert.equal(await probeUpstream(`https://${open}/v2`), undefined)
     const closed = { ...tls, requestCert: true, rejectUnauthorized: true }
     assert.equal(await probeUpstream(`https://${await listen(createHttpsServer(closed))}/v2`), undefined)
-    assert.equal(await probeUpstream(`https://${await listen(createHttpServer())}/v2`), undefined)
+  })
+
+  it('fails if an HTTPS host does not use TLS, as it does for containerd', async () => {
+    assert.match((await probeUpstream(`https://${await listen(createHttpServer())}/v2`)) ?? '', /TLS/)
   })
 
   it('fails if the connection is refused or the host name does not resolve', async () => {

@@ -1,0 +1,188 @@
+import { readFile } from 'node:fs/promises'
+import type { OutgoingHttpHeaders } from 'node:http'
+import { createLru } from '../core/lru.ts'
+import type { UpstreamHost } from '../core/upstream-host.ts'
+import { type HttpRequest, type HttpResponse, RequestFailure, UpstreamConnections } from './connections.ts'
+
+/** Containerd's limit. */
+const maxRedirects = 9
+/** A gateway and the registry behind it may each require a token. */
+const maxTokensPerRequest = 2
+const maxCachedTokens = 256
+/** The shortest lifetime that the token specification allows. Longer use could hide that a repository became private. */
+const tokenLifetimeMs = 60_000
+const maxTokenResponseSizeBytes = 64 * 2 ** 10
+const unknownIssuer = /^(?:UNABLE_TO_(?:GET_ISSUER|VERIFY_LEAF)|SELF_SIGNED_CERT_IN_CHAIN)/
+
+export interface AnonymousRequest {
+  /** The repository's name at this host. Undefined for a request outside any repository, which fetches no token. */
+  readonly repository?: string | undefined
+  readonly method: 'GET' | 'HEAD'
+  readonly headers?: OutgoingHttpHeaders
+  readonly stepTimeoutMs: number
+  /** A longer body is dropped, along with its connection. */
+  readonly maxBodySizeBytes: number
+  /** Ignores cached tokens, so that the request also tests the token server. */
+  readonly needsNewToken?: boolean | undefined
+  /** Called with each URL of the resource before it is requested. Token requests are not reported. */
+  readonly onRequest?: (url: URL) => void
+  /** Called with the status of each response, including redirects, challenges and tokens. */
+  readonly onResponse?: ((status: number) => void) | undefined
+}
+
+export type AnonymousResponse = HttpResponse & { readonly url: URL }
+
+type Send = (
+  url: URL,
+  method: 'GET' | 'HEAD',
+  headers: OutgoingHttpHeaders,
+  maxBodySizeBytes: number,
+) => Promise<HttpResponse>
+
+/** Sends requests as containerd does without credentials, and keeps their connections and tokens for later requests. */
+export class AnonymousSession {
+  readonly #connections = new UpstreamConnections()
+  /** By origin and repository. */
+  readonly #tokens = createLru<string, { readonly token: string; readonly untilMs: number }>(maxCachedTokens)
+
+  /**
+   * Follows redirects, and fetches an anonymous token if a host requires one (RFC 6750 §3). A token is sent only to the origin that
+   * required it.
+   *
+   * @returns the final response. It is a redirect after a loop or a downgrade to HTTP, a 401 if no token was issued, and the token
+   *   server's own response if that is 429 or 5xx.
+   * @throws RequestFailure
+   */
+  async request(host: UpstreamHost, url: URL, request: AnonymousRequest): Promise<AnonymousResponse> {
+    const { repository, method, headers } = request
+    const sender = await this.#senderFor(host, request.stepTimeoutMs)
+    const send: Send = async (...sent) => {
+      const response = await sender(...sent)
+      request.onResponse?.(response.status)
+      return response
+    }
+    const issued = new Map<string, string>()
+    const cached = (origin: string) => {
+      const entry = request.needsNewToken ? undefined : this.#tokens.get(`${origin} ${repository}`)
+      return entry !== undefined && performance.now() < entry.untilMs ? entry.token : undefined
+    }
+    for (;;) {
+      const response = await followRedirects(url, async (target) => {
+        const token = issued.get(target.origin) ?? cached(target.origin)
+        request.onRequest?.(target)
+        const next = await send(
+          target,
+          method,
+          {
+            ...headers,
+            ...(token && { authorization: `Bearer ${token}` }),
+          },
+          request.maxBodySizeBytes,
+        )
+        // Some registries reject an outdated token with 403, which starts no new challenge.
+        if (next.status === 401 || next.status === 403) this.#tokens.delete(`${target.origin} ${repository}`)
+        return next
+      })
+      const { origin } = response.url
+      if (response.status !== 401 || !repository || issued.has(origin) || issued.size === maxTokensPerRequest)
+        return response
+      const server = tokenUrl(response, repository)
+      if (server === undefined) return response
+      const untilMs = performance.now() + tokenLifetimeMs
+      const grant = await followRedirects(server, (target) =>
+        send(target, 'GET', { accept: 'application/json' }, maxTokenResponseSizeBytes),
+      )
+      if (grant.status === 429 || grant.status >= 500) return grant
+      const token = tokenOf(grant)
+      if (token === undefined) return response
+      issued.set(origin, token)
+      this.#tokens.set(`${origin} ${repository}`, { token, untilMs })
+    }
+  }
+
+  close(): void {
+    this.#connections.close()
+  }
+
+  async #senderFor(host: UpstreamHost, stepTimeoutMs: number): Promise<Send> {
+    const ca = await Promise.all((host.ca ?? []).map((file) => readFile(file, 'utf8').catch(() => '')))
+    const sendWith = (
+      trust: HttpRequest['tls'],
+      ...[url, method, headers, maxBodySizeBytes]: Parameters<Send>
+    ) =>
+      this.#connections.send(url, {
+        ...{ method, headers, stepTimeoutMs },
+        tls: { ...trust, rejectUnauthorized: host.skipVerify !== true },
+        maxBodySizeBytes,
+      })
+    const send: Send = async (...request) => {
+      if (ca.length === 0) return sendWith({}, ...request)
+      // `ca` replaces the CAs of Node.js, and parsing both sets for every connection would block the event loop.
+      return sendWith({ ca }, ...request).catch((error: unknown) => {
+        if (error instanceof RequestFailure && unknownIssuer.test(error.code)) return sendWith({}, ...request)
+        throw error
+      })
+    }
+    if (host.triesTlsFirst !== true) return send
+    return (url, ...rest) => {
+      if (url.origin !== new URL(host.url).origin) return send(url, ...rest)
+      return send(new URL(url.href.replace(/^http:/, 'https:')), ...rest).catch((error: unknown) => {
+        if (error instanceof RequestFailure && error.kind !== 'tls') return send(url, ...rest)
+        throw error
+      })
+    }
+  }
+}
+
+/** @param path relative to the API root, such as `/team/app/manifests/1` */
+export function contentUrl(host: UpstreamHost, path: string): URL {
+  const url = new URL(host.url)
+  url.pathname = url.pathname.replace(/\/*$/, '') + path
+  if (host.namespace !== undefined) url.searchParams.set('ns', host.namespace)
+  return url
+}
+
+async function followRedirects(
+  url: URL,
+  get: (url: URL) => Promise<HttpResponse>,
+): Promise<AnonymousResponse> {
+  for (let at = url, redirects = 0; ; redirects++) {
+    const response = await get(at)
+    const { status, headers } = response
+    const isRedirect = status >= 300 && status < 400 && redirects < maxRedirects
+    const next = isRedirect && headers.location !== undefined ? URL.parse(headers.location, at.href) : null
+    if (next === null || !isSafeStep(at, next)) return { ...response, url: at }
+    at = next
+  }
+}
+
+/** Excludes other protocols, and a downgrade from HTTPS to HTTP. */
+function isSafeStep(from: URL, to: URL): boolean {
+  return to.protocol === 'https:' || to.protocol === from.protocol
+}
+
+/** The URL that issues the token which a 401 asks for, or undefined if it has no usable Bearer challenge. */
+export function tokenUrl({ headers, url }: AnonymousResponse, repository?: string): URL | undefined {
+  // A gateway may put a challenge of its own first.
+  const [challenge = ''] = /(?:^|,)\s*bearer .*/i.exec(headers['www-authenticate'] ?? '') ?? []
+  const parameter = (name: string) => new RegExp(`\\b${name}="([^"]*)"`, 'i').exec(challenge)?.[1] ?? ''
+  const realm = URL.parse(parameter('realm'))
+  if (realm === null || !isSafeStep(url, realm)) return undefined
+  if (parameter('service') !== '') realm.searchParams.set('service', parameter('service'))
+  const scopes =
+    repository === undefined ? [] : [...parameter('scope').split(' '), `repository:${repository}:pull`]
+  for (const scope of new Set(scopes)) if (scope !== '') realm.searchParams.append('scope', scope)
+  return realm
+}
+
+/** Returns undefined for a refusal, a login page or any other response without a token. */
+function tokenOf({ status, body }: HttpResponse): string | undefined {
+  if (status !== 200) return undefined
+  try {
+    const document = JSON.parse(body?.toString() ?? '') as Record<string, unknown>
+    const token = document.access_token || document.token
+    return typeof token === 'string' && /^[\x21-\x7e]+$/.test(token) ? token : undefined
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,72 @@
+import { hash } from 'node:crypto'
+import { isDigest } from '../core/digest.ts'
+import { parseManifest } from '../core/manifest.ts'
+import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../core/media-types.ts'
+import type { UpstreamHost } from '../core/upstream-host.ts'
+import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
+import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
+
+/** A pull-through cache may have to query its own upstream first. */
+const stepTimeoutMs = 10_000
+const accept = Object.values(mediaTypes)
+  .filter((type) => type !== mediaTypes.octetStream)
+  .join(', ')
+
+export interface ManifestRequest extends Pick<AnonymousRequest, 'needsNewToken' | 'onResponse'> {
+  readonly repository: string
+  /** A tag or a digest. */
+  readonly reference: string
+  /** Defaults to HEAD, because registries such as Docker Hub count only GET requests as pulls. */
+  readonly method?: 'GET' | 'HEAD'
+}
+
+/** Requests a manifest from one host. The status is 200 only for the requested manifest, and 401 for anything else in its place. */
+export async function requestManifest(
+  session: AnonymousSession,
+  host: UpstreamHost,
+  request: ManifestRequest,
+): Promise<HostResponse> {
+  const { reference, method = 'HEAD' } = request
+  const repository = host.rewrite?.(request.repository) ?? request.repository
+  const path = `/${repository}/manifests/${reference}`
+  let finalPath = path
+  const onRequest = (target: URL) => {
+    finalPath = target.pathname.replaceAll(/%3a/gi, ':')
+  }
+  const refused = { host, status: 401 }
+  // After a redirect to a login service, even its failure means that the registry requires credentials.
+  const unlessLogin = (failed: HostResponse) =>
+    /manifests\/|[0-9a-f]{64}/.test(finalPath) ? failed : refused
+  const download = () => requestManifest(session, host, { ...request, method: 'GET', needsNewToken: false })
+  try {
+    const options = { ...request, repository, method, headers: { accept }, stepTimeoutMs, onRequest }
+    const {
+      status,
+      headers,
+      body,
+      url: at,
+    } = await session.request(host, contentUrl(host, path), {
+      ...options,
+      maxBodySizeBytes: maxManifestSizeBytes,
+    })
+    const type = headers['content-type']?.replace(/\s*;.*/, '').toLowerCase() ?? ''
+    const declared = String(headers['docker-content-digest'])
+    if (method === 'HEAD' && status === 405) return await download()
+    if (status >= 400) return unlessLogin(errorResponse(host, status, at))
+    if (status !== 200 || type === 'text/html') return refused
+    if (method === 'HEAD' && !(isManifestMediaType(type) && isDigest(declared))) return await download()
+    const digest = method === 'HEAD' ? declared : digestOf(body)
+    if (!isDigest(digest) || (isDigest(reference) && digest !== reference)) return refused
+    return { host, status, digest, isRenamed: !finalPath.endsWith(path) }
+  } catch (error) {
+    return unlessLogin(noResponse(host, error))
+  }
+}
+
+/** Returns an empty string unless the body is a manifest or an index. */
+function digestOf(body: Buffer | undefined): string {
+  if (body === undefined) return ''
+  // JSON may start with white space, which `parseManifest` does not expect.
+  const isManifest = parseManifest(body.subarray(body.findIndex((byte) => byte > 0x20))) !== undefined
+  return isManifest ? `sha256:${hash('sha256', body, 'hex')}` : ''
+}
