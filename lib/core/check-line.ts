@@ -1,24 +1,30 @@
-import { type CodeOf, type ProblemCode, problemCatalog } from './problems.ts'
+import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
+import { type CodeOf, type ProblemCode, problemCatalog, problemCodes } from './problems.ts'
 
 /** How a finding affects pulls: containerd bypasses the mirror, images are not shared, or they are shared slowly. */
 export const costs = ['passed-by', 'not-shared', 'slower'] as const
 export type Cost = (typeof costs)[number]
 
+export const checkLineSchema = object(
+  {
+    what: text,
+    verdict: choice('ok', 'warning', 'wrong'),
+    /** Absent if the verdict is `ok`, and in the findings of nodes before 0.3.0. */
+    code: optional(choice(...problemCodes)),
+    /** The finding and its fix. */
+    detail: text,
+    /** The general fix for `code`. */
+    fix: optional(text),
+    /** A snippet to copy into the file that `detail` names. */
+    lines: optional(list(text)),
+    /** Absent if the finding does not affect pulls. */
+    cost: optional(choice(...costs)),
+  },
+  'CheckLine',
+)
+
 /** The result of one check. */
-export interface CheckLine {
-  readonly what: string
-  readonly verdict: 'ok' | 'warning' | 'wrong'
-  /** Absent if the verdict is `ok`, and in the findings of nodes before 0.3.0. */
-  readonly code?: ProblemCode
-  /** The finding and its fix. */
-  readonly detail: string
-  /** The general fix for `code`. */
-  readonly fix?: string
-  /** A snippet to copy into the file that `detail` names. */
-  readonly lines?: readonly string[]
-  /** Absent if the finding does not affect pulls. */
-  readonly cost?: Cost
-}
+export interface CheckLine extends TypeOf<typeof checkLineSchema> {}
 
 export type Verdict = Omit<CheckLine, 'what'>
 

@@ -1,3 +1,5 @@
+import type { TypeOf } from './api/shape.ts'
+import type { storeStatus } from './api/store.ts'
 import type { Digest } from './digest.ts'
 
 /** A complete blob in the store. */
@@ -36,18 +38,7 @@ export type StoreChange =
   | { readonly type: 'blob-put'; readonly blob: StoreBlob }
   | { readonly type: 'blob-deleted'; readonly digest: Digest }
 
-export interface StoreStatus {
-  readonly kind: 'containerd' | 'oci-layout'
-  readonly state: 'connected' | 'waiting' | 'stopped'
-  /** Version of containerd, or of the layout. */
-  readonly version: string | undefined
-  /** Why it is not connected, in one line. */
-  readonly problem: string | undefined
-  /** Why blobs are read through the slower API instead of from files, if they are. */
-  readonly contentProblem?: string
-  /** Wall clock, milliseconds since 1970, of the last change of state. */
-  readonly sinceMs: number
-}
+export interface StoreStatus extends TypeOf<typeof storeStatus> {}
 
 /** A blob that is open; it stays readable when the store deletes it meanwhile. */
 export interface BlobHandle {

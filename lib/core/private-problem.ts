@@ -1,3 +1,4 @@
+import { choice, object, type TypeOf, text } from './api/shape.ts'
 import type { ProblemCode } from './problems.ts'
 
 /** The values of the `reason` label of `starling_private_problems`; docs/security.md explains each. */
@@ -9,12 +10,14 @@ export const privateProblemReasons = [
   'proxy-ignored',
 ] as const
 
-/** A misconfiguration that concerns private images. */
-export interface PrivateProblem {
-  readonly reason: (typeof privateProblemReasons)[number]
+export const privateProblemSchema = object({
+  reason: choice(...privateProblemReasons),
   /** The problem and its fix, in one line. */
-  readonly detail: string
-}
+  detail: text,
+})
+
+/** A misconfiguration that concerns private images. */
+export interface PrivateProblem extends TypeOf<typeof privateProblemSchema> {}
 
 export const privateProblemCodes = {
   'node-differs': 'PRIVATE_SETTING_DIFFERS',

@@ -1,6 +1,8 @@
 // The catalog of problems that status, check, the dashboard, the log and the metrics report. A released code keeps its
 // meaning. docs/troubleshooting.md lists the same entries.
 
+import { choice, object, type TypeOf, text } from './api/shape.ts'
+
 /** `error`: pulls, sharing or the protection of images fail now. `warning`: they are degraded or at risk. */
 export const severities = ['error', 'warning'] as const
 export type Severity = (typeof severities)[number]
@@ -97,14 +99,19 @@ export type CodeOf<S extends Severity> = {
   [Code in ProblemCode]: (typeof problemCatalog)[Code]['severity'] extends S ? Code : never
 }[ProblemCode]
 
+export const problemSchema = object(
+  {
+    code: choice(...problemCodes),
+    severity: choice(...severities),
+    /** One line with the actual values. Its wording may change with any version. */
+    message: text,
+    fix: text,
+  },
+  'Problem',
+)
+
 /** One occurrence of a problem. */
-export interface Problem {
-  readonly code: ProblemCode
-  readonly severity: Severity
-  /** One line with the actual values. Its wording may change with any version. */
-  readonly message: string
-  readonly fix: string
-}
+export interface Problem extends TypeOf<typeof problemSchema> {}
 
 export function problem(code: ProblemCode, message: string): Problem {
   const { severity, fix } = problemCatalog[code]

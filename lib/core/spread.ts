@@ -1,3 +1,5 @@
+import type { TypeOf } from './api/shape.ts'
+import type * as api from './api/spread.ts'
 import type { Digest } from './digest.ts'
 import { StarlingError } from './errors.ts'
 import type { PeerId } from './peer-id.ts'
@@ -35,21 +37,11 @@ export interface SpreadOrder {
 }
 
 /** `fetched`: the content is stored, but the image is not yet tagged or pinned. */
-export type SpreadItemState = 'waiting' | 'pulling' | 'fetched' | 'done' | 'failed'
+export type SpreadItemState = SpreadImageView['state']
 
 /** A node's progress with one image. */
-export interface SpreadReport {
-  readonly name: string
-  readonly state: SpreadItemState
-  /** Provisional until the state is `done`. */
+export interface SpreadReport extends SpreadImageView {
   readonly digest?: Digest
-  readonly bytes: number
-  /** The total for this node's platform; absent until it is known. */
-  readonly sizeBytes?: number
-  /** Why it failed, in one line. */
-  readonly reason?: string
-  /** Set if the cluster resolved the tag instead of the registry. */
-  readonly warning?: string
 }
 
 /** A pull failed before any host had resolved the reference to a manifest. */
@@ -103,43 +95,11 @@ export interface SpreadRequest {
   readonly authority?: string | undefined
 }
 
-export type SpreadImageView = Omit<SpreadReport, 'digest'> & { readonly digest?: string }
+/** A node's progress with one image, as the API shows it. */
+export interface SpreadImageView extends TypeOf<typeof api.spreadImage> {}
 
 /** The orders that a node recently coordinated, and those that it is executing. */
-export interface SpreadsView {
-  readonly given: readonly SpreadView[]
-  readonly fetching: readonly {
-    readonly id: string
-    /** The name of the coordinating node. */
-    readonly by: string
-    readonly images: readonly SpreadImageView[]
-  }[]
-}
+export interface SpreadsView extends TypeOf<typeof api.spreads> {}
 
 /** The progress of an order, as shown by `starling spread` and the dashboard. */
-export interface SpreadView {
-  readonly id: string
-  readonly state: 'running' | 'done' | 'failed' | 'stopped'
-  readonly startedAt: string
-  readonly images: readonly {
-    readonly name: string
-    readonly digest: string | null
-    /** Why the tag could not be resolved, or why the image was skipped. */
-    readonly reason: string | null
-    /** Set if the cluster resolved the tag instead of the registry. */
-    readonly warning?: string
-  }[]
-  readonly nodes: readonly {
-    readonly name: string
-    readonly peerId: string
-    readonly zone: string
-    readonly state: 'waiting' | 'pulling' | 'done' | 'failed' | 'down'
-    /** The number of images that the node has finished. */
-    readonly images: number
-    readonly bytes: number
-    /** Null while it is not known. */
-    readonly sizeBytes: number | null
-    readonly bytesPerSecond: number
-    readonly reason: string | null
-  }[]
-}
+export interface SpreadView extends TypeOf<typeof api.spread> {}

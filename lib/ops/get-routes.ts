@@ -1,3 +1,9 @@
+import { clusterActivity, explain, history, transfers } from '../core/api/activity.ts'
+import { drain, image, peer, request, where } from '../core/api/cluster.ts'
+import { type JsonSchema, list, type TypedSchema } from '../core/api/shape.ts'
+import { spreads } from '../core/api/spread.ts'
+import { health, ready, status } from '../core/api/status.ts'
+import { registrySummary } from '../core/api/store.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { ListQuery, NodeView, Page } from '../core/ops-view.ts'
 import {
@@ -8,10 +14,6 @@ import {
   type QueryParameter,
   stateParameter,
 } from './list-query.ts'
-import { clusterActivity, explain, history, transfers } from './schema/activity.ts'
-import { drain, health, images, peers, ready, registries, request, status, where } from './schema/node.ts'
-import type { JsonSchema, TypedSchema } from './schema/shape.ts'
-import { spread } from './schema/spread.ts'
 
 const maxImageLength = 2048
 
@@ -82,7 +84,7 @@ export const getRoutes: readonly GetRoute[] = [
   route(
     '/api/v1/peers',
     'Known cluster members, including this node',
-    peers,
+    list(peer),
     (view, { query }) =>
       listed(
         peersQueryOf(query),
@@ -94,7 +96,7 @@ export const getRoutes: readonly GetRoute[] = [
   route(
     '/api/v1/registries',
     'Mirrored registries, with tag and digest counts',
-    registries,
+    list(registrySummary),
     (view, { query }) =>
       listed(
         listQueryOf(query),
@@ -106,7 +108,7 @@ export const getRoutes: readonly GetRoute[] = [
   route(
     '/api/v1/images',
     'Images and the nodes that hold them',
-    images,
+    list(image),
     (view, { query }) =>
       listed(
         listQueryOf(query),
@@ -127,7 +129,7 @@ export const getRoutes: readonly GetRoute[] = [
   route('/api/v1/transfers', 'Active and recent manifest and blob requests', transfers, (view) => ({
     body: view.transfers(),
   })),
-  route('/api/v1/spread', 'Pre-pull jobs that this node started or takes part in', spread, (view) => ({
+  route('/api/v1/spread', 'Pre-pull jobs that this node started or takes part in', spreads, (view) => ({
     body: view.spread(),
   })),
   route('/api/v1/history', 'Requests and bytes per minute for the last 12 hours', history, (view) => ({

@@ -1,7 +1,7 @@
+import { memberState } from '../core/api/enums.ts'
+import type { JsonSchema } from '../core/api/shape.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { ListQuery, PeersQuery } from '../core/ops-view.ts'
-import type { JsonSchema } from './schema/shape.ts'
-import { memberState } from './schema/words.ts'
 
 export type Query = Readonly<Record<string, string | readonly string[] | undefined>>
 

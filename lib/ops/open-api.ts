@@ -1,16 +1,9 @@
+import { event } from '../core/api/activity.ts'
+import { type JsonSchema, object, text } from '../core/api/shape.ts'
 import { version } from '../system/version.ts'
 import { type GetRoute, getRoutes } from './get-routes.ts'
-import { event } from './schema/activity.ts'
-import { type JsonSchema, object, text } from './schema/shape.ts'
 
-interface ErrorBody {
-  readonly error: { readonly code: string; readonly message: string }
-}
-
-const errorBody = object<ErrorBody>(
-  { error: object<ErrorBody['error']>({ code: text, message: text }) },
-  'Error',
-)
+const errorBody = object({ error: object({ code: text, message: text }) }, 'Error')
 
 const json = (schema: unknown) => ({ 'application/json': { schema } })
 

@@ -1,11 +1,18 @@
-import type { RequestSource, WhereCode } from '../../core/lookup.ts'
-import type { MemberState } from '../../core/peer.ts'
-import { type RequestReason, requestReasons } from '../../core/request-reason.ts'
+import type { AvoidCause, RequestSource, WhereCode } from '../lookup.ts'
+import type { MemberState } from '../peer.ts'
+import { type RequestReason, requestReasons } from '../request-reason.ts'
 import { choice, type TypedSchema } from './shape.ts'
 
 export const requestSource: TypedSchema<RequestSource> = choice('local', 'peer', 'memory', 'none', 'redirect')
 
 export const requestReason: TypedSchema<RequestReason> = choice(...requestReasons)
+
+export const avoidCause: TypedSchema<AvoidCause> = choice(
+  'failed',
+  'slower-than-peer',
+  'slower-than-registry',
+  'unresponsive',
+)
 
 export const memberState: TypedSchema<MemberState> = choice('alive', 'suspect', 'stalled', 'dead', 'left')
 

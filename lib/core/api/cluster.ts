@@ -1,0 +1,139 @@
+import { avoidCause, memberState, requestReason, requestSource, whereCode } from './enums.ts'
+import { choice, flag, list, nullable, number, object, optional, text, time } from './shape.ts'
+import { quarantine } from './status.ts'
+
+export const peerFlight = object(
+  {
+    registry: text,
+    digest: text,
+    /** `lead` means that the member downloads from the registry or holds the blob. */
+    role: choice('lead', 'follow'),
+    parent: nullable(text),
+    reachedBytes: number,
+    sizeBytes: nullable(number),
+  },
+  'PeerFlight',
+)
+
+export const avoided = object({
+  cause: avoidCause,
+  /** The cause and its effect, in one sentence. */
+  reason: text,
+  since: time,
+  until: time,
+})
+
+export const peer = object(
+  {
+    name: text,
+    peerId: text,
+    self: flag,
+    state: memberState,
+    incarnation: number,
+    since: time,
+    addresses: list(text),
+    registryPort: number,
+    zone: text,
+    role: text,
+    version: text,
+    registries: list(text),
+    registriesCount: number,
+    digests: number,
+    rttMs: nullable(number),
+    connected: flag,
+    /** Present if this node has quarantined the peer. */
+    quarantine: optional(quarantine),
+    /** Present while this node avoids the peer as a source. */
+    avoided: optional(avoided),
+    /** The peer's roles in shared downloads, if any are known. */
+    flights: optional(list(peerFlight)),
+  },
+  'Peer',
+)
+
+export const image = object(
+  {
+    reference: text,
+    registry: text,
+    repository: text,
+    /** Empty for an image that is named only by its digest. */
+    tag: text,
+    digest: text,
+    local: flag,
+    /** The nodes that hold the manifest or index. A paged list shows at most 20. */
+    holders: list(text),
+    /** The exact number of holders. Absent before 0.1.0. */
+    holdersCount: optional(number),
+    /** The nodes that hold the complete image for a platform that this node also has, or null if that is unknown. */
+    whole: nullable(list(text)),
+    wholeCount: optional(nullable(number)),
+  },
+  'Image',
+)
+
+export const where = object(
+  {
+    query: text,
+    digest: nullable(text),
+    /** Where a pull would get it now, and why, in one line. */
+    verdict: text,
+    /** The machine-readable verdict. */
+    code: whereCode,
+    holders: list(
+      object({
+        registry: text,
+        name: text,
+        peerId: text,
+        state: memberState,
+        self: flag,
+        zone: text,
+        address: text,
+      }),
+    ),
+    /** The nodes that hold the complete image for a platform that this node also has, or null if that is unknown. */
+    whole: nullable(list(text)),
+    /** For an undisputed tag, the number of nodes that announce it. A node announces the content before the tag. */
+    tagHolders: optional(number),
+    /** For a disputed tag, each digest and its number of holders. */
+    disputed: list(object({ digest: text, holders: number })),
+  },
+  'Where',
+)
+
+export const drain = object(
+  {
+    name: text,
+    peerId: text,
+    state: memberState,
+    digests: number,
+    /** The digests that no other live node holds. */
+    onlyThereCount: number,
+    onlyThere: list(object({ registry: text, digest: text })),
+    /** The images whose only complete copy or only manifest is on that node. */
+    imagesCount: number,
+    images: list(text),
+    /** The references under which `images` are copied, each with its digest. Absent before 0.3.0. */
+    copyAs: optional(list(text)),
+    verdict: text,
+    /** The machine-readable verdict. */
+    code: choice('nothing-lost', 'something-lost'),
+  },
+  'Drain',
+)
+
+export const request = object(
+  {
+    id: text,
+    status: number,
+    source: requestSource,
+    /** The decision and its reason in one line. */
+    reason: text,
+    /** Absent before 0.3.0. */
+    reasonCode: optional(requestReason),
+    /** The bytes that each peer served. */
+    shares: list(object({ peer: text, bytes: number })),
+    bytes: number,
+    durationMs: number,
+  },
+  'Request',
+)

@@ -1,0 +1,203 @@
+import { checkLineSchema } from '../check-line.ts'
+import type { ResolveTags } from '../config.ts'
+import { privateProblemSchema } from '../private-problem.ts'
+import { problemSchema } from '../problems.ts'
+import {
+  choice,
+  flag,
+  list,
+  nullable,
+  number,
+  object,
+  optional,
+  orUndefined,
+  record,
+  type TypedSchema,
+  text,
+  time,
+} from './shape.ts'
+import { registrySummary, storeStatus } from './store.ts'
+
+const resolveTags: TypedSchema<ResolveTags> = { json: { enum: [true, false, 'fresh'] } }
+
+const privateImages: TypedSchema<'auto' | readonly string[]> = {
+  json: { anyOf: [{ const: 'auto' }, list(text).json] },
+}
+
+const quarantineFields = {
+  name: text,
+  peerId: text,
+  since: time,
+  until: time,
+  /** The blob that was corrupt. */
+  digest: text,
+  /** A short description of the evidence. */
+  reason: text,
+}
+
+export const quarantine = object(
+  {
+    ...quarantineFields,
+    /** The number of quarantines so far. */
+    times: number,
+  },
+  'Quarantine',
+)
+
+export const accusation = object(quarantineFields, 'Accusation')
+
+export const imports = object(
+  {
+    folder: text,
+    /** Why imports cannot run, in one line. */
+    problem: orUndefined(text),
+    current: orUndefined(
+      object({
+        file: text,
+        readBytes: number,
+        totalBytes: number,
+        bytesPerSecond: number,
+        /** The total in the file, once it is known. */
+        images: orUndefined(number),
+        /** The files that are queued after this one. */
+        filesLeft: number,
+      }),
+    ),
+    files: list(
+      object({
+        file: text,
+        images: list(text),
+        /** Imported images that have been removed from the store since. They are not in `images`. Absent before 0.3.0. */
+        missing: optional(list(text)),
+        problem: orUndefined(text),
+        /** References of a list that no node has yet, and why each could not be pulled. */
+        waiting: list(object({ name: text, reason: text })),
+      }),
+    ),
+    /** Up to 100 skipped files, with the reasons. */
+    leftAlone: optional(list(object({ file: text, reason: text }))),
+  },
+  'Imports',
+)
+
+export const cluster = object(
+  {
+    /** Names of all servers. */
+    servers: list(text),
+    /** The server that currently sends updates, or null if none responds. */
+    follows: nullable(text),
+    /** Mirroring is on for the whole cluster. */
+    embeddedRegistry: flag,
+    /** Identifies the last state received from the servers. */
+    revision: text,
+    /** The key rotation in progress, or null. */
+    rotation: nullable(
+      object({
+        kind: choice('psk', 'ca'),
+        stage: choice('spread', 'switch'),
+        /** The rotation is being rolled back. */
+        back: flag,
+      }),
+    ),
+    /** The names of revoked nodes. */
+    revoked: list(text),
+  },
+  'Cluster',
+)
+
+export const flight = object(
+  {
+    registry: text,
+    digest: text,
+    /** This node's role: leader, follower or coordinating steward. */
+    role: choice('lead', 'follow', 'steward'),
+    steward: nullable(text),
+    /** The node that downloads from the registry or holds the blob, or null if this node does not know it. */
+    leader: nullable(text),
+    parent: nullable(text),
+    state: choice('absent', 'open', 'done', 'gone', 'wrong', 'stuck'),
+    /** For a steward, the highest offset of any participant. */
+    reachedBytes: number,
+    sizeBytes: nullable(number),
+    /** The bytes that the known participants received from peers instead of the registry. */
+    savedBytes: number,
+    participants: number,
+    /** For a follower: how long it has received no data, if that is more than a few seconds. */
+    waitingMs: optional(number),
+    /** For a steward, the distribution tree. */
+    tree: list(
+      object({
+        node: text,
+        parent: nullable(text),
+        leads: flag,
+        reachedBytes: number,
+      }),
+    ),
+  },
+  'Flight',
+)
+
+export const keep = object({
+  /** The server that manages replication, or null if none is available. */
+  by: nullable(text),
+  /** The number of under-replicated images. Only the managing server reports it. */
+  short: optional(number),
+})
+
+export const status = object(
+  {
+    name: text,
+    peerId: text,
+    version: text,
+    role: choice('agent', 'server'),
+    zone: text,
+    startedAt: time,
+    uptimeMs: number,
+    /** Whether this node shares images, and the reason if it does not. */
+    sharing: object({ active: flag, reason: text }),
+    /** The `resolveTags` setting by registry, with `*` for the rest. Absent if peers resolve all tags. */
+    resolveTags: optional(record(resolveTags)),
+    /** The `private` setting, if any. `open` lists the air-gapped registries, which cannot authorize pulls. */
+    private: optional(object({ images: privateImages, open: list(text) })),
+    /** The subset of `problems` that concerns private images; absent if there are none. */
+    privateProblems: optional(list(privateProblemSchema)),
+    registryListen: list(text),
+    p2pListen: list(text),
+    udp: flag,
+    store: storeStatus,
+    members: object({ alive: number, suspect: number, stalled: number, dead: number, left: number }),
+    connections: number,
+    registries: list(registrySummary),
+    certificates: list(object({ name: text, notAfter: time })),
+    imports: optional(imports),
+    /** Present on servers and on nodes that joined one. */
+    cluster: optional(cluster),
+    /** Absent without `keep`. */
+    keep: optional(keep),
+    /** The shared downloads in progress. */
+    flights: optional(list(flight)),
+    /** Absent while nothing is shared. */
+    quarantine: optional(object({ peers: list(quarantine), by: list(accusation) })),
+    /** The findings of `starling check` about containerd. Absent for other stores. */
+    containerd: optional(list(checkLineSchema)),
+    /** The subset of `problems` that concerns connections to peers. */
+    contacts: optional(list(text)),
+    /** The problems that need an operator's attention, one line each. */
+    problems: list(text),
+    /** The same problems in the same order, with codes. Nodes before 0.3.0 omit it. */
+    problemDetails: optional(list(problemSchema)),
+  },
+  'Status',
+)
+
+export const ready = object(
+  {
+    ready: flag,
+    reasons: list(text),
+    /** Why containerd bypasses this mirror, if it is known to. */
+    passedBy: optional(text),
+  },
+  'Ready',
+)
+
+export const health = object({ healthy: flag }, 'Health')
