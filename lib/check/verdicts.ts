@@ -170,7 +170,7 @@ export function udpVerdict({
       'received UDP packets are encrypted with another PSK; use the same psk file on all nodes',
     )
   if (received === 0) {
-    return wrong(
+    return warning(
       'UDP_BLOCKED',
       `no UDP packets received from peers; allow UDP port ${port} in the firewall, or set p2p.udp to false`,
     )

@@ -53,7 +53,7 @@ export const problemCatalog = {
   PEER_PSK_MISMATCH: error('Use the same PSK on all nodes'),
   PEER_CERTIFICATE_REJECTED: error('Issue valid certificates from one CA, and synchronize the clocks'),
   PEER_MTU_MISMATCH: error('Set the MTU of both interfaces to that of the network'),
-  UDP_BLOCKED: error('Allow the p2p port for UDP, or set p2p.udp to false'),
+  UDP_BLOCKED: warning('Allow the p2p port for UDP, or set p2p.udp to false'),
   UDP_DEGRADED: warning('Free the p2p port for UDP, and allow it on every node'),
   CLOCK_SKEWED: warning('Synchronize the clocks with NTP'),
   CLOCK_WRONG: error('Synchronize the clocks with NTP'),

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { it } from 'node:test'
 import { benchmarkChart, chartFile } from '../../scripts/benchmark-chart.ts'
 import { projectDir } from '../support/project.ts'
+import { sectionsWithoutClaims, securityClaims } from './security-claims.ts'
 
 const read = (page: string) => readFileSync(join(projectDir, page), 'utf8')
 const exists = (path: string) => existsSync(join(projectDir, path))
@@ -34,17 +35,21 @@ it('the benchmark chart matches its table', () => {
   assert.equal(readFileSync(chartFile, 'utf8'), benchmarkChart(), 'run npm run docs:chart')
 })
 
-it('the tests that the threat model cites and the files that the contributor guide names exist', () => {
-  const specs = matches('docs/security.md', /`([a-z-]+(?:\/[a-z-]+)+)`/g).filter(
-    (name) => name !== 'pods/exec',
-  )
-  const paths = [
-    ...specs.map((name) => `spec/${name}.spec.ts`),
-    ...matches('CONTRIBUTING.md', /`((?:lib|spec)\/[^`]*)`/g),
-  ]
-  assert.ok(specs.length > 10)
+it('the files that the contributor guide names exist', () => {
   assert.deepEqual(
-    paths.filter((path) => !exists(path)),
+    matches('CONTRIBUTING.md', /`((?:lib|spec)\/[^`]*)`/g).filter((path) => !exists(path)),
+    [],
+  )
+})
+
+it('every section of the security page is linked to the tests that enforce it', () => {
+  assert.deepEqual(
+    Object.keys(securityClaims),
+    anchorsOf('docs/security.md').filter((anchor) => !sectionsWithoutClaims.includes(anchor)),
+  )
+  const specs = Object.values(securityClaims).flatMap((claims) => Object.values(claims).flat())
+  assert.deepEqual(
+    specs.filter((name) => !exists(`spec/${name}.spec.ts`)),
     [],
   )
 })

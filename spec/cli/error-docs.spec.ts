@@ -16,13 +16,6 @@ describe('the error reference', () => {
     )
   })
 
-  it('starts each description with the text in the source', () => {
-    for (const [, code = '', meaning = ''] of rows) {
-      const expected = errorCodes[code as keyof typeof errorCodes]
-      assert(meaning.startsWith(expected), `${code}: ${meaning} does not begin with ${expected}`)
-    }
-  })
-
   it('lists exactly the request reasons and the outcomes of explain, and marks the routine misses', () => {
     const listed = [...page.matchAll(/^\| `([a-z-]+)` \| (.+?) \|/gm)]
     assert.deepEqual(

@@ -16,7 +16,7 @@ async function documented(registry: string, mirror: string, trustDir: string): P
   const block = /```yaml\n([^`]*)```/.exec(page.slice(page.indexOf('## With K3s and RKE2')))?.[1] ?? ''
   return block
     .replaceAll('docker.io', registry)
-    .replaceAll('127.0.0.1:6443', mirror)
+    .replaceAll('127.0.0.1:5002', mirror)
     .replaceAll('/etc/starling/trust', trustDir)
 }
 

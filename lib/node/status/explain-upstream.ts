@@ -12,6 +12,9 @@ const timeoutMs = 7_000
  * Finds the registry error that containerd hides behind the mirror's 404, by requesting the manifest anonymously. It uses GET because
  * registries such as Docker Hub do not rate-limit HEAD. That request counts as a pull, so it is sent only for repositories that a local
  * client recently missed.
+ *
+ * Another status from the mirror would hide the error too. A redirect would reveal it, but containerd would then contact the registry
+ * with the mirror's TLS settings, and ahead of the configured endpoints.
  * @returns undefined if no request was sent or completed, or if any upstream host serves the manifest
  */
 export async function explainUpstream(

@@ -1,0 +1,92 @@
+/** The specs that enforce each claim of docs/security.md, by section. `integration/gates` is `spec/integration/gates.spec.ts`. */
+export const securityClaims: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
+  'private-images': {
+    'The registry authorizes each pull, and layers come from peers': ['integration/private-images'],
+    'Private content is served only under its own name': [
+      'routing/private-images',
+      'routing/registry-of-digest',
+    ],
+  },
+  'automatic-detection': {
+    'An image is private without evidence that it is public': [
+      'integration/private-auto',
+      'upstream/open-repositories',
+      'upstream/registry-client',
+    ],
+    'Held repositories are classified in the background': ['upstream/held-repositories'],
+    "Only containerd's hosts are contacted": ['integration/registry-hosts'],
+  },
+  'proxy-and-company-ca': {
+    "Requests follow containerd's proxy rules": ['upstream/proxy-for'],
+  },
+  'detecting-misconfiguration': {
+    'Status and the metric report each reason': ['integration/private-auto', 'node/status/private-problems'],
+    'Check reports exposed images and open endpoints': ['check/private-check'],
+  },
+  'excluding-images': {
+    'Patterns are matched in linear time': ['config/reference-pattern'],
+    'Excluded content is not shared': ['integration/registries-tags', 'routing/excluded-pulls'],
+  },
+  'installation-methods': {
+    'Join tokens': ['supervisor/joining', 'integration/revocation'],
+    'Static certificates': ['integration/gates', 'spread/order'],
+    'The chart': ['packaging/chart', 'integration/kubernetes'],
+    'Only kubelets are accepted, under their own names': [
+      'integration/kubelet-certificates',
+      'trust/kubelet-names',
+    ],
+  },
+  'what-pods-and-other-unauthenticated-clients-can-reach': {
+    'Gossip and the registry API reveal nothing': ['integration/gates'],
+    'The join API reveals only the CA certificates': ['supervisor/endpoint'],
+    'The health port reveals only readiness and metrics': ['ops/probe-server'],
+    'The plain mirror serves no private image': ['routing/private-images'],
+    'Floods lock no member out': ['integration/flood', 'integration/strangers', 'supervisor/slow-clients'],
+  },
+  'what-stolen-credentials-allow': {
+    'The PSK': ['integration/gates'],
+    'A node token': ['supervisor/joining'],
+    "A node's keys": ['integration/gates', 'supervisor/endpoint'],
+    'The CA keys and the PSK': ['spread/order', 'spread/service'],
+    'A server token': ['supervisor/revoked', 'integration/ways-back'],
+    'A backup': ['trust/join-token'],
+  },
+  'malicious-members': {
+    'Containerd stores no corrupt content': ['integration/lying-containerd'],
+    'Quarantine needs verified evidence': ['registry/integrity/dispute'],
+    'A failed transfer resumes': ['integration/transfer-faults'],
+    "A peer's responses never reach containerd, and peers get no credentials": ['integration/peer-responses'],
+  },
+  'tags-and-digests': {
+    'Manifests with external URLs are refused': ['integration/peer-responses'],
+    'With fresh, peers resolve tags only in an outage': ['integration/fresh-tags'],
+  },
+  'with-join-tokens': {
+    'A revoked node cannot return': ['integration/revocation', 'integration/ways-back'],
+  },
+  'with-the-helm-chart': {
+    'The keys can be rotated': ['integration/kubernetes'],
+  },
+  'keys-and-credentials': {
+    'Containerd sends no pull secret to Starling': ['integration/private-images'],
+    'Secrets appear in no output': ['node/secrets', 'integration/join'],
+    'Revocation and expiry apply to open connections': [
+      'registry/http/tls',
+      'ops/tls-listener',
+      'supervisor/revoked',
+    ],
+    'A token is sent only to its own CA': ['supervisor/joining'],
+    "Certificates name only the node's own identity": ['trust/signing-request'],
+    'Clocks may differ by five minutes': ['network/gates'],
+  },
+}
+
+/** These sections contain only an overview or manual steps. */
+export const sectionsWithoutClaims: readonly string[] = [
+  'security',
+  'what-to-decide',
+  'threat-model',
+  'compromised-nodes',
+  'with-static-certificates',
+  'afterwards',
+]
