@@ -5,9 +5,10 @@ import {
   type PeerRpc,
   rpcProtocols,
 } from '../core/messaging.ts'
-import type { Member } from '../core/peer.ts'
+import type { Endpoint, Member } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Metrics } from '../core/ports.ts'
+import { bundle, bundleOverheadBytes, unbundle } from './bundle.ts'
 import { decodeFlightMessage, encodeFlightMessage, type FlightMessage } from './planner/messages.ts'
 
 const requestTimeoutMs = 2000
@@ -30,6 +31,14 @@ export interface FlightTransportParts {
   readonly receive: (from: PeerId, message: FlightMessage) => void
 }
 
+/** The messages that will share one datagram. */
+interface Outgoing {
+  readonly endpoint: Endpoint
+  readonly first: Uint8Array
+  readonly others: Uint8Array[]
+  sizeBytes: number
+}
+
 /** Sends the messages of flights as datagrams, or over libp2p streams if datagrams don't work. The planner handles losses. */
 export class FlightTransport {
   readonly #parts: FlightTransportParts
@@ -38,6 +47,9 @@ export class FlightTransport {
   /** The recent response time of the slower peers. */
   #responseMs = 0
   #inFlight = 0
+  /** Whether each peer's last datagram declared that it reads bundles. A downgraded peer revokes that with its first. */
+  readonly #readsBundles = new LRUCache<PeerId, boolean>({ max: 4096 })
+  readonly #outbox = new Map<PeerId, Outgoing>()
   /** The peer whose stream request is being handled. Messages for it are returned on that stream. */
   #answering: { readonly to: PeerId; readonly bodies: Uint8Array[] } | undefined
 
@@ -48,7 +60,9 @@ export class FlightTransport {
       const tookMs = nowMs - (this.#unanswered.get(from)?.sinceMs ?? nowMs)
       this.#responseMs = Math.max(Math.min(tookMs, requestTimeoutMs), easing * this.#responseMs)
       this.#unanswered.delete(from)
-      this.#received(from, body)
+      const { readsBundles, others } = unbundle(body)
+      this.#readsBundles.set(from, readsBundles)
+      for (const one of [body, ...others]) this.#received(from, one)
     })
     parts.rpc.handle(rpcProtocols.flights, (from, body) => this.#answer(from, body))
   }
@@ -72,7 +86,29 @@ export class FlightTransport {
     }
     if (message.type === 'claim' || message.type === 'ask')
       this.#unanswered.set(to, { count: count + 1, sinceMs })
-    datagrams.send(endpoint, body)
+    this.#post(to, endpoint, body)
+  }
+
+  /** Messages for one peer share a datagram if they arise together. None waits for a timer. */
+  #post(to: PeerId, endpoint: Endpoint, body: Uint8Array): void {
+    const sizeBytes = body.length + bundleOverheadBytes
+    const queued = this.#outbox.get(to)
+    if (queued !== undefined && queued.sizeBytes + sizeBytes <= maxDatagramBodySizeBytes) {
+      queued.others.push(body)
+      queued.sizeBytes += sizeBytes
+      return
+    }
+    this.#flush(to)
+    if (sizeBytes > maxDatagramBodySizeBytes) this.#parts.datagrams.send(endpoint, body)
+    else this.#outbox.set(to, { endpoint, first: body, others: [], sizeBytes })
+    if (this.#readsBundles.get(to) === true) queueMicrotask(() => this.#flush(to))
+    else this.#flush(to)
+  }
+
+  #flush(to: PeerId): void {
+    const queued = this.#outbox.get(to)
+    this.#outbox.delete(to)
+    if (queued !== undefined) this.#parts.datagrams.send(queued.endpoint, bundle(queued.first, queued.others))
   }
 
   async #request(to: PeerId, body: Uint8Array): Promise<void> {

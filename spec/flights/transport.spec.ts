@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import fc from 'fast-check'
+import { maxDatagramBodySizeBytes } from '../../lib/core/messaging.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
+import { bundle, unbundle } from '../../lib/flights/bundle.ts'
 import { decodeFlightMessage, encodeFlightMessage } from '../../lib/flights/planner/messages.ts'
 import { FlightTransport } from '../../lib/flights/transport.ts'
 import { fakeDigest, fakeMember, recordingMetrics } from '../support/fake-cluster.ts'
@@ -13,13 +16,17 @@ const answer = { ...question, type: 'word', state: 'open', offset: 7, sizeBytes:
 function setUp() {
   const ways: string[] = []
   const received: string[] = []
+  const sent: Uint8Array[] = []
   let deliver = (_from: PeerId, _body: Uint8Array): void => {}
   const time = { ms: 0 }
   const transport = new FlightTransport({
     clock: { monotonicMs: () => time.ms, wallMs: () => time.ms },
     datagrams: {
       available: () => true,
-      send: () => void ways.push('datagram'),
+      send(_to, body) {
+        ways.push('datagram')
+        sent.push(body)
+      },
       onDatagram: (listener) => {
         deliver = (from, body) => listener(from, body, { host: '127.0.0.1', port: 1 })
       },
@@ -36,7 +43,7 @@ function setUp() {
     metrics: recordingMetrics(),
     receive: (_from, { type }) => void received.push(type),
   })
-  return { transport, time, ways, received, deliver: (body: Uint8Array) => deliver(peerId, body) }
+  return { transport, time, ways, received, sent, deliver: (body: Uint8Array) => deliver(peerId, body) }
 }
 
 test('falls back to a stream for a peer that datagrams do not reach', async () => {
@@ -77,4 +84,42 @@ test('keeps using datagrams for a peer that responds', () => {
     deliver(encodeFlightMessage(answer))
   }
   assert.deepEqual(new Set(ways), new Set(['datagram']))
+})
+
+test('joins simultaneous messages for a peer that reads bundles, in order and within the size limit', async () => {
+  const [sender, receiver] = [setUp(), setUp()]
+  receiver.transport.send(peerId, question)
+  for (const body of receiver.sent) sender.deliver(body)
+  const messages = Array.from({ length: 60 }, (_, index) => (index % 3 === 0 ? question : answer))
+  for (const message of messages) sender.transport.send(peerId, message)
+  await new Promise(setImmediate)
+  assert.ok(sender.sent.length <= 5, `${sender.sent.length} datagrams`)
+  assert.ok(sender.sent.every(({ length }) => length <= maxDatagramBodySizeBytes))
+  for (const body of sender.sent) receiver.deliver(body)
+  assert.deepEqual(
+    receiver.received,
+    messages.map(({ type }) => type),
+  )
+})
+
+test('sends one message per datagram to a peer that was downgraded', async () => {
+  const { transport, sent, deliver } = setUp()
+  deliver(bundle(encodeFlightMessage(question), []))
+  deliver(encodeFlightMessage(question))
+  for (let layer = 0; layer < 3; layer++) transport.send(peerId, question)
+  await new Promise(setImmediate)
+  assert.deepEqual(sent.map(decodeFlightMessage), [question, question, question])
+})
+
+test('a damaged bundle never throws, and yields no more bytes than it has', () => {
+  const whole = bundle(encodeFlightMessage(question), [encodeFlightMessage(answer)])
+  const place = fc.nat(whole.length - 1)
+  const property = fc.property(place, place, fc.nat(255), (end, at, byte) => {
+    const damaged = Uint8Array.from(whole).fill(byte, at, at + 1)
+    for (const body of [damaged, damaged.subarray(0, end)]) {
+      assert.ok(Buffer.concat(unbundle(body).others).length <= body.length)
+      setUp().deliver(body)
+    }
+  })
+  fc.assert(property, { seed: 1, numRuns: 300 })
 })
