@@ -29,8 +29,8 @@ export interface LoadNetwork {
 }
 
 /**
- * Queries peers for their traffic totals of the last hour, and responds to their queries. Older versions do not
- * respond.
+ * Queries peers for their traffic totals of the last hour, and responds to their queries. Versions before 0.1.0 may
+ * not respond.
  */
 export class ClusterLoad {
   readonly #clock: Clock

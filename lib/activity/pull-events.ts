@@ -19,7 +19,7 @@ interface Pull {
   lastMs: number
   bytes: number
   missed: number
-  /** An event has reported a miss that a fault caused. */
+  /** Whether an event has already reported a miss that was not routine. */
   hasFault: boolean
   /** Why the tag lookup fell back to the upstream registry. The image content may still come from the cluster. */
   tagReason: Reason | undefined
@@ -29,8 +29,8 @@ interface Pull {
 }
 
 /**
- * Summarizes the requests of a pull in up to three events: the first download from the registry, the first one that a fault
- * caused, and the end. An event includes a reason only if something is wrong.
+ * Summarizes the requests of a pull in up to three events: its first fallback to the registry, its first fallback because of a
+ * fault, and its end. An event includes a reason only if something is wrong.
  */
 export class PullEvents {
   readonly #clock: Clock

@@ -65,7 +65,7 @@ const maxAskedRegistries = 16
 /** A node probes one peer per second, and tries TCP after UDP has failed. */
 const udpSampleMs = 5_000
 
-/** The problem that an exception in each check indicates. */
+/** The problem code to report if a check throws, by the name of the check. */
 const failureCodes: Readonly<Record<string, CodeOf<'error'>>> = {
   certificates: 'CERTIFICATE_INVALID',
   content: 'STORE_UNAVAILABLE',
@@ -148,7 +148,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   return node === undefined ? lines : [...lines, ...remainingProblems(node.status, lines)]
 }
 
-/** The running node's problems that no check has covered. */
+/** Lists the running node's problems that no earlier check has reported. */
 function remainingProblems(
   { problemDetails = [], containerd = [] }: StatusView,
   lines: readonly CheckLine[],
@@ -192,7 +192,7 @@ async function nodeLines(
     ...contacts.map((detail) => ({
       what: 'other nodes',
       ...finding(codeOf(detail) ?? 'PEER_DOWN', detail),
-      // Trouble with one peer fails the check only if no other peer is left.
+      // A failed connection to one peer is an error only if no other peer responds.
       verdict: peers.length > 0 ? ('warning' as const) : ('wrong' as const),
     })),
     ...(peers.length === 0 && contacts.length > 0

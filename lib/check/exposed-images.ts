@@ -15,7 +15,7 @@ const maxImages = 10_000
 const timeoutMs = 5_000
 const concurrentRegistries = 16
 const concurrentProbes = 4
-/** This many repositories of one registry are enough for the advice. */
+/** The check of a registry ends once it has found this many exposed repositories. */
 const maxExamples = 4
 
 /**
@@ -58,7 +58,7 @@ export async function exposedImagesVerdict(
   )
 }
 
-/** Returns nothing if the node is not running. */
+/** Returns an empty list if the node is not running. */
 async function oneImagePerRepository(ops: Pick<NodeQuestions, 'listImages'>): Promise<ImageView[]> {
   const images = new Map<string, ImageView>()
   for (let offset = 0; offset < maxImages; offset += pageSize) {

@@ -39,7 +39,7 @@ export async function askNode(ops: NodeQuestions): Promise<NodeAnswers | string>
   try {
     const parts = there.map(async (state) => {
       const { items } = await ops.listPeers({ state, limit: maxPeers + 1 })
-      // An older node ignores the state filter.
+      // Nodes before 0.1.0 may ignore the state filter.
       return items.filter((peer) => peer.state === state)
     })
     const peers = (await Promise.all(parts)).flat()
@@ -118,7 +118,10 @@ async function askRegistry(
   return { problem: problems.join(', '), skewMs: undefined }
 }
 
-/** @param earlier metrics whose counts are subtracted */
+/**
+ * Reads the node's UDP counters from its metrics.
+ * @param earlier an earlier scrape. If given, only datagrams since then are counted.
+ */
 export function udpFacts(
   config: NodeConfig,
   { status, peers, metrics }: NodeAnswers,

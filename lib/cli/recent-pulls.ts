@@ -19,7 +19,7 @@ export interface RecentPull {
   /** Number of manifests and blobs requested. `missed` counts those that fell back to the registry. */
   readonly parts: number
   readonly missed: number
-  /** The reason for a miss, preferably one that a fault caused. Otherwise that of a failure, or of the last request. */
+  /** The most relevant reason: of a miss caused by a fault, else of any miss, else of a failure, else of the last request. */
   readonly reason: string
   /** Null if the node is older than 0.3.0. */
   readonly reasonCode: RequestReason | null

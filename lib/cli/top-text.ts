@@ -67,7 +67,7 @@ function pullsTable(snapshot: Snapshot, before: Snapshot | undefined): string {
   return `${formatTable(['image', 'client', 'rate', 'source', 'progress'], rows, { quiet: true })}${more > 0 ? `and ${more} more\n` : ''}`
 }
 
-/** Containerd's downloads from the registry are not requests to the mirror, but this node leads their flights. */
+/** Downloads from the registry bypass the mirror, so they are listed from the flights that this node leads. */
 function registryRows({ status, transfers, atMs }: Snapshot, before: Snapshot | undefined): string[][] {
   const isLed = ({ role, state }: FlightView) => role === 'lead' && (state === 'open' || state === 'absent')
   return (status.flights ?? []).filter(isLed).map(({ digest, reachedBytes, sizeBytes }) => {

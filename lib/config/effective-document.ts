@@ -128,7 +128,7 @@ export function shownDocument(
   document: EffectiveDocument,
 ): Omit<EffectiveDocument, 'trust'> & { trust: Partial<EffectiveDocument['trust']> } {
   const { authority, kubelet } = document.trust
-  // With either key, the node generates the other files.
+  // With `trust.kubelet` or `trust.authority`, the node generates its trust files, so their paths are omitted.
   if (kubelet !== undefined) return { ...document, trust: { kubelet } }
   return authority === undefined ? document : { ...document, trust: { authority } }
 }

@@ -16,7 +16,7 @@ export interface ContainerdFacts {
   readonly place: Place
   /** Containerd is running, and the files have not changed since it started. */
   readonly isLoaded?: boolean
-  /** The third number of the running containerd's version. */
+  /** The patch version of the running containerd. */
   readonly patch?: number | undefined
   /** The value of `transfer.lazyPulls`. */
   readonly lazyPulls?: boolean | undefined

@@ -43,7 +43,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     const { store } = configNow()
     if (store.type !== 'containerd' || (file === undefined && !isKnownSocket(store.socket))) return []
     const files = file === undefined ? containerdConfigFiles(store.socket) : [file]
-    // The directory also holds the usual imports and the templates of K3s.
+    // Watching the directory also covers the usual imported files and the templates of K3s.
     return isResponding ? [store.socket, ...files.map((path) => dirname(path))] : undefined
   }
 

@@ -5,7 +5,7 @@ import { type ContainerdVersion, criPlugins } from './cri-settings.ts'
 
 export interface RunningContainerd {
   readonly version: ContainerdVersion
-  /** The third number of the version, if it has one. */
+  /** The patch version, if containerd reports one. */
   readonly patch?: number | undefined
   /** The CRI plugin's initialization error. Undefined if the plugin loaded or is disabled. */
   readonly criProblem: string | undefined

@@ -11,7 +11,7 @@ const firstSafePatch: Readonly<Record<number, number>> = { 2: 4, 3: 1 }
 
 /**
  * Suggests parallel unpacking where it is safe and CRI would use it, and warns where it is enabled but unsafe.
- * @param patch the third number of the running containerd's version
+ * @param patch the patch version of the running containerd
  */
 export function unpackLines(
   files: readonly ConfigFile[],

@@ -11,7 +11,7 @@ export const explainOutcomes = [
 
 export type ExplainOutcome = (typeof explainOutcomes)[number]
 
-/** The findings of each step of `explain`. */
+/** The codes that each step of `explain` can report. */
 export const stepCodes = {
   hosts: ['mirror-first', 'mirror-later', 'mirror-absent', 'no-directory', 'hosts-unusable', 'config-path'],
   rule: ['mirrored', 'rewritten', 'not-mirrored', 'excluded', 'private', 'air-gapped'],

@@ -60,11 +60,11 @@ export interface MemberRecord {
   readonly registriesHash: Uint8Array
   /** SHA-256 of the SubjectPublicKeyInfo of its serving certificate; 32 bytes. */
   readonly certificateKeyHash: Uint8Array
-  /** The process start time in Unix milliseconds. Older versions omit it. */
+  /** The process start time in Unix milliseconds. Absent before 0.1.0. */
   readonly startedMs?: number
   /** Identifies its `private` setting in 16 hex digits; absent in records of version 0.1. */
   readonly privateHash?: string
-  /** A bit set of `memberFeatures`; absent in records of older versions. */
+  /** A bit set of `memberFeatures`; absent before 0.3.0. */
   readonly features?: number
 }
 

@@ -8,7 +8,7 @@ export interface InstallRecord {
   readonly version: 1
   /** Files and directories in creation order. */
   readonly made: readonly string[]
-  /** Checksums of the files as written. Absent in records from earlier releases. */
+  /** Checksums of the files as written. Absent in records from before 0.1.0. */
   readonly written?: Readonly<Record<string, string>>
 }
 

@@ -70,7 +70,7 @@ export function createActivity({ clock, log, problems, moved }: ActivityOptions)
   function sweep(): void {
     pulls.sweep()
     if (clock.monotonicMs() < nextLookMs) return
-    // Elapsed time would include throttling and stalls, and then postpone their report by minutes.
+    // This measures CPU time. Elapsed time would include throttling and stalls, and delay the next check by minutes.
     const before = process.threadCpuUsage()
     const current = problems()
     warnings.look(current.map(({ message }) => message))

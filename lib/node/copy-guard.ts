@@ -26,7 +26,7 @@ export function createCopyGuard({ log }: { readonly log: Logger }): CopyGuard {
   const problem = createValue<string | undefined>(undefined)
   return {
     startedMs,
-    // Older versions omit `startedMs`, but their sequence number starts at that time.
+    // Versions before 0.1.0 omit `startedMs`, but their sequence number starts at that time.
     isEarlier: (record) => (record.startedMs ?? record.sequence) < startedMs,
     yieldTo({ name, p2p }) {
       if (problem.current() !== undefined) return

@@ -9,7 +9,7 @@ const intervalMs = 5_000
 const minThrottledShare = 0.2
 /** Below this share of the limit, other processes in the cgroup cause the throttling. */
 const minUsedShare = 0.5
-/** Bridges the pauses in which containerd unpacks layers. */
+/** The problem stays reported for this long, so that it does not clear whenever containerd pauses to unpack a layer. */
 const reportMs = 30_000
 
 /** Detects that a cgroup's CPU limit slows this process. */

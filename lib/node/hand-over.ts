@@ -7,7 +7,7 @@ const maxWaitMs = 10_000
 /** The longest time for which a restart delays a pull. It usually takes a second. */
 const maxDelayMs = 3000
 
-/** The part of the cluster that a peer network knows. */
+/** How many members and inventories a peer network has discovered. */
 export interface KnownCluster {
   readonly reachableMembers: number
   readonly catalog: readonly Pick<RegistrySummary, 'registry' | 'origins'>[]

@@ -175,7 +175,7 @@ export class LazyCopies implements Service {
     )
   }
 
-  /** An ordinary request shares its download with other nodes. If it is sent to the registry, a lazy read continues it. */
+  /** Tries an ordinary request first, which can share its download. If the mirror declines it, a lazy read waits for the holders. */
   async *#download({ registry, repository, digest }: Layer, sizeBytes: number): AsyncGenerator<Uint8Array> {
     const { signal } = this.#stopped
     const mirror = await MirrorClient.open(mirrorAccess(this.#options.config()))

@@ -48,7 +48,7 @@ export class Mirror {
   #network: PeerNetwork | undefined
   /** The previous network's view, which the new one must catch up with. */
   #known: KnownCluster = { reachableMembers: 0, catalog: [] }
-  /** Present from the stop of a network until another one takes over. */
+  /** Set while the peer network restarts: from the stop of the old network until the new one handles lookups. */
   #interim:
     | { readonly stopped: RegistryControl; readonly next: PromiseWithResolvers<RegistryControl> }
     | undefined
@@ -231,7 +231,7 @@ export class Mirror {
     log.warn({}, 'this change of config.yaml restarts the peer network; the registry API stays available')
     this.#problem = problem('SHARING_PAUSED', 'sharing is restarting with a changed configuration')
     this.#known = this.#handOver?.known() ?? knownBy(network)
-    // If this network has not taken over yet, its predecessor continues, with a new deadline.
+    // If this network stops before it has handled lookups, the one before it keeps handling them, with a new deadline.
     this.#interim ??= { stopped: network.control, next: Promise.withResolvers() }
     this.#registry?.setControl(interimControl(this.#interim.stopped, this.#interim.next.promise))
     this.#handOver?.cancel()

@@ -267,7 +267,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     const origin = isReachable(state) ? 'live' : 'down'
     if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId), record.features)
     if (state === 'dead') gone.closeConnections(peerId)
-    // A peer on a congested link refutes one suspicion after another without recovering.
+    // Refuting a suspicion is no sign of recovery: a peer on a congested link does so repeatedly.
     if (state === 'alive' && change.from !== 'suspect') judge.sources.peers.recovered(peerId)
     flights.memberChanged(change)
     options.observer.memberChanged(change)

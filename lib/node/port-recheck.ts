@@ -12,7 +12,7 @@ import { registryCredentials } from './manifest-reader.ts'
 
 const intervalMs = 5_000
 const timeoutMs = 3_000
-/** Each probe listens to one signal, and Node.js warns above ten listeners. */
+/** All probes share one abort signal, and Node.js warns if that has more than ten listeners. */
 const maxProbes = 8
 
 export interface PortRecheckOptions {

@@ -1,4 +1,4 @@
-// Keeps containerd working while this node does not: during a start that waits for a server, and after one that failed.
+// Removes the mirror from hosts.toml while this node cannot serve pulls: while it waits for a server at startup, or after a failed start.
 
 import { configureHosts, hasBrokenMirrorEntry } from '../config/hosts/configure.ts'
 import type { NodeConfig } from '../core/config.ts'

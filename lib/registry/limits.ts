@@ -10,7 +10,7 @@ export interface RegistryCredentials {
   readonly serverCaPem: string
   readonly clientCaPem: string
   readonly revocations: readonly Revocation[]
-  /** See `CredentialSet`. */
+  /** Only the certificates of kubelets are accepted, because the CAs are those of Kubernetes. */
   readonly kubeletsOnly?: boolean
   readonly serving: KeyPair
   readonly client: KeyPair

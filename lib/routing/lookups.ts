@@ -227,7 +227,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const majority = rules.disputed === 'majority'
     const startedMs = clock.monotonicMs()
     const ifServable = async (digest: Digest) => {
-      // With `fresh`, the registry has had its turn already.
+      // With `fresh`, this point is reached only during an outage of the registry.
       if (fromPeer || exact || rules.resolve === 'fresh') return digest
       const why = await options.tagSource.whyRegistry({
         registry,

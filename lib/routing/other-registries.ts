@@ -15,7 +15,7 @@ export interface OtherRegistriesOptions {
 
 /**
  * Finds content that the cluster holds only under another mirrored registry, such as a common base layer. These holders
- * replace the upstream registry and nothing else. A node first joins the shared download, and only its leader tries them, so a
+ * are used only in place of the upstream registry. A node first joins the shared download, and only its leader tries them, so a
  * holder that refuses never causes a second download from the registry.
  * @param miss the result of the lookup in the requested registry
  * @returns undefined if no other registry has the content
@@ -30,8 +30,8 @@ export function findInOtherRegistries(
   if (registry === undefined) return undefined
   const { catalog, membership, privates, candidatesFor } = options
   const { digest } = target
-  // The client is not authorized for any repository of the other registry, even one with the same name as its own. Under a
-  // name that owns nothing, a holder serves only public content.
+  // The client is not authorized for any repository of the other registry, even one with the same name as its own. This
+  // repository name does not exist, so a holder serves only public content under it.
   const repository = `sha256/${digestHex(digest)}`
   const candidates = new Map<PeerId, Candidate>()
   let local = false
@@ -66,8 +66,8 @@ export function findInOtherRegistries(
 }
 
 /**
- * Whether a peer withholds what this node would. Versions without a `privateHash` may offer private or excluded content by
- * digest.
+ * Whether a peer protects the same content as this node. Versions before 0.2.0 announce no `privateHash`, and may offer private or
+ * excluded content by digest.
  */
 export function enforcesRules(
   peerId: PeerId,

@@ -13,8 +13,8 @@ import type { QuarantineService } from './quarantine/service.ts'
 
 /** The data plane gives up on a lookup after five seconds. */
 const lookupBudgetMs = 4000
-/** The lifetime exceeds the kubelet's longest backoff. */
-const attemptMemory = { max: 256, ttl: 600_000 }
+/** Limits the remembered attempts. Their lifetime exceeds the kubelet's longest backoff. */
+const attemptCacheLimits = { max: 256, ttl: 600_000 }
 /** A request that is repeated after this time is a retry, not a concurrent pull. The kubelet waits ten seconds. */
 const retryGapMs = 5000
 
@@ -43,8 +43,8 @@ interface Attempt {
   parts: ReadonlySet<Digest>
   /** The parts that the mirror did not serve, and that have not reached the store since. */
   readonly unserved: Set<Digest>
-  /** When the tag was left to the registry. Cleared by a request by digest, which shows that the tag was resolved. */
-  leftMs: number | undefined
+  /** When the tag was delegated to the registry. Cleared by a request by digest, which shows that the tag was resolved. */
+  delegatedMs: number | undefined
 }
 
 /**
@@ -59,7 +59,7 @@ export class TagSource {
   constructor(options: TagSourceOptions) {
     this.#options = options
     const perf = { now: () => options.clock.monotonicMs() }
-    this.#attempts = new LRUCache({ ...attemptMemory, ttlResolution: 0, perf })
+    this.#attempts = new LRUCache({ ...attemptCacheLimits, ttlResolution: 0, perf })
   }
 
   /** Returns why the registry must resolve the tag, or undefined if peers may. */
@@ -75,15 +75,15 @@ export class TagSource {
     const [lacking = [...attempt.unserved][0]] = gaps
     if (lacking === undefined) return undefined
     const result = (await inTime(probe({ registry, repository, tag }))) ?? 'unknown'
-    const isNeeded = gaps.some((part) => attempt.unserved.has(part))
-    if (!this.#usesRegistry(attempt, result, isNeeded)) return undefined
+    const needsMissingPart = gaps.some((part) => attempt.unserved.has(part))
+    if (!this.#usesRegistry(attempt, result, needsMissingPart)) return undefined
     const cause =
       gaps.length > 0 ? `no live node holds ${lacking}` : `peers recently failed to serve ${lacking}`
     return `the registry resolves ${name}, because ${cause} of the cluster's image`
   }
 
-  /** @param isNeeded an earlier pull requested a part that no node holds, so peers alone cannot finish this one */
-  #usesRegistry(attempt: Attempt, result: AnonymousProbeResult, isNeeded: boolean): boolean {
+  /** @param needsMissingPart an earlier pull requested a part that no node holds, so peers alone cannot finish this one */
+  #usesRegistry(attempt: Attempt, result: AnonymousProbeResult, needsMissingPart: boolean): boolean {
     const nowMs = this.#options.clock.monotonicMs()
     switch (result) {
       case 'given':
@@ -91,13 +91,13 @@ export class TagSource {
       case 'no-upstream':
         return false
       case 'refused':
-        // Containerd may have credentials. If it did not get further with them, the retry uses the cluster's digest.
-        attempt.leftMs ??= nowMs
-        return isNeeded || nowMs - attempt.leftMs < retryGapMs
+        // Containerd may have credentials. If the registry does not resolve the tag with them either, the retry uses the cluster's digest.
+        attempt.delegatedMs ??= nowMs
+        return needsMissingPart || nowMs - attempt.delegatedMs < retryGapMs
       default:
         // Containerd may reach a registry that Starling cannot. Pulls that keep failing alternate between the sources.
-        if (isNeeded) attempt.unserved.clear()
-        return isNeeded
+        if (needsMissingPart) attempt.unserved.clear()
+        return needsMissingPart
     }
   }
 
@@ -110,7 +110,7 @@ export class TagSource {
     for (const attempt of this.#attempts.values()) {
       if (attempt.registry !== report.registry) continue
       const isPart = attempt.parts.has(target)
-      if (isPart || attempt.repository === repository) attempt.leftMs = undefined
+      if (isPart || attempt.repository === repository) attempt.delegatedMs = undefined
       if (!isPart) continue
       if (isUnserved && !this.#options.catalog.hasLocal(attempt.registry, target))
         attempt.unserved.add(target)
@@ -128,7 +128,7 @@ export class TagSource {
     const known = this.#attempts.get(name)
     if (known?.digest === digest) {
       known.parts = new Set(parts)
-      // Each retry extends the memory of a failure, so that the kubelet's backoff never outlasts it.
+      // Each retry renews the entry, so that it cannot expire during the kubelet's backoff.
       this.#attempts.set(name, known)
       return known
     }
@@ -138,7 +138,7 @@ export class TagSource {
       digest,
       parts: new Set(parts),
       unserved: new Set<Digest>(),
-      leftMs: undefined,
+      delegatedMs: undefined,
     }
     this.#attempts.set(name, attempt)
     return attempt

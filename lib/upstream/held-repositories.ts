@@ -51,7 +51,7 @@ export class HeldRepositories {
   readonly #images = new Map<string, StoreImage>()
   /** By registry, or by registry and repository. */
   readonly #paused = new LRUCache<string, { forMs: number; untilMs: number }>({ max: maxFailures })
-  /** Repositories that were left to their leader in an earlier round. This node takes over if they still lack a verdict. */
+  /** Repositories that were left to their leader, the holder with the lowest peer ID, in an earlier round. This node takes over if they still lack a verdict. */
   readonly #deferred = new Set<string>()
   /** Repositories whose probe gave no verdict, oldest first. They go last, so that one broken repository blocks no others. */
   readonly #failed = new Set<string>()
@@ -113,7 +113,7 @@ export class HeldRepositories {
       // Excluded images are not in the catalog. Contacting the registry of an air-gapped import would make it private.
       if (!catalog.hasLocal(registry, digest) || repositories.isAirGappedImport(registry, digest)) continue
       const { images } = entryOf(registry, repository)
-      // A tag also proves a repository from which the held manifest was deleted.
+      // Tags go first: a tag shows that the repository is public even if the registry has deleted the held manifest.
       if (tag === undefined) images.push({ reference: digest, digest })
       else images.unshift({ reference: tag, digest })
     }
@@ -153,7 +153,7 @@ export class HeldRepositories {
     this.#paused.set(name, { forMs, untilMs: this.#options.clock.monotonicMs() + forMs })
   }
 
-  /** Returns true if the leader had a verdict, or gets until the next round to obtain one. */
+  /** Returns whether this node can skip the registry: the leader had a verdict, or has until the next round to obtain one. */
   async #leaveToLeader(entry: Repository): Promise<boolean> {
     const { askLeader, repositories, evidence, clock } = this.#options
     const { registry, repository, images } = entry
@@ -165,7 +165,7 @@ export class HeldRepositories {
     repositories.adopt(query, reports, askedMs)
     if (!this.#isDue(entry) || repositories.isAirGappedImport(registry, query.digest)) return true
     const name = `${registry}/${repository}`
-    // A verdict from before 0.3.0 may be opening a private image.
+    // A verdict from before 0.3.0 may wrongly mark a private image as public, so its check is never deferred.
     if (this.#deferred.has(name) || evidence.verdict(registry, repository)?.isVerified === false) return false
     this.#deferred.add(name)
     return true

@@ -13,7 +13,7 @@ const maxProbes = 1_024
 const validMs = 60_000
 /** The same for a probe that produced no verdict. */
 const retryMs = 15_000
-/** The same for unknown hosts, whose hosts.toml may be about to be written. */
+/** The same if the registry's hosts are unknown. It is short, because a hosts.toml may be missing only during a restart. */
 const unknownHostsMs = 1_000
 /** Limits concurrent probes that no pull is waiting for. */
 const maxBackgroundProbes = 16
@@ -88,7 +88,7 @@ export class OpenRepositories {
     return [...this.#unverified].flatMap(([registry, { atMs }]) => (atMs > sinceMs ? [registry] : [])).sort()
   }
 
-  /** Probes one registry of `unverified` again if it is due, because no further pull may do so. Never rejects. */
+  /** Probes one registry of `unverified` again if it is due, because there may be no further pull to trigger a probe. Never rejects. */
   async recheckUnverified(): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs()
     for (const registry of this.unverified()) {

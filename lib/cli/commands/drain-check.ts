@@ -69,7 +69,7 @@ async function copyAway(
 ): Promise<void> {
   const node = await findNode(options, spreadAnswerMs)
   const named = [...(copyAs ?? [])]
-  // An older node reports only tags.
+  // A node before 0.3.0 reports only tags.
   for (const image of copyAs === undefined ? images : []) {
     const { digest } = await node.where(image)
     if (digest !== null) named.push(`${image}@${digest}`)

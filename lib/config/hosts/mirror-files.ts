@@ -17,7 +17,10 @@ function copiesIn(certsDir: string): MirrorFiles {
   return { serverCa: join(certsDir, mirrorFileNames.ca), clientCert: client, clientKey: client }
 }
 
-/** Returns the files for hosts.toml to name. Copies need a running node to renew them, and a user's own files need none. */
+/**
+ * Returns the TLS files that hosts.toml names. These are copies only if the node generates the originals in its data directory and
+ * has `manageHosts`, because only a running node renews copies.
+ */
 export function mirrorFilesOf({ trust, dataDir, certsDir, manageHosts }: NodeConfig): MirrorFiles {
   const areGenerated = [trust.serverCa, trust.clientCert, trust.clientKey].some((file) =>
     file.startsWith(join(dataDir, '/')),

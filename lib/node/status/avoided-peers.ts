@@ -11,7 +11,7 @@ const descriptions: Readonly<Record<AvoidCause, string>> = {
   unresponsive: 'its requests time out, so the registry is preferred if it is reachable',
 }
 
-/** @param penalty its times are monotonic */
+/** Describes a peer's penalty for the API, and converts its monotonic times to the wall clock. */
 export function avoidedView(
   penalty: { readonly cause: AvoidCause; readonly sinceMs: number; readonly untilMs: number } | undefined,
   clock: Clock,

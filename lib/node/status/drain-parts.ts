@@ -10,7 +10,7 @@ import type { ManifestReader } from '../manifest-reader.ts'
 const budgetMs = 2500
 const concurrency = 16
 
-/** An image whose target other nodes hold too, and its manifests that would no longer be complete. */
+/** An image whose top-level manifest other nodes hold too, with the manifests that would lose a config or a layer. */
 export interface PartialLoss {
   readonly image: CatalogTag
   readonly manifests: readonly Digest[]

@@ -20,7 +20,7 @@ export interface Conclusion {
   readonly verdict: string
 }
 
-/** A conclusion that holds while the registry is available. `needs` is why the pull fails without it. */
+/** The predicted outcome if the registry is available. `needs` explains why the pull would fail without the registry. */
 interface Plan extends Conclusion {
   readonly needs?: string
 }

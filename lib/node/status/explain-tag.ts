@@ -74,7 +74,7 @@ export function majorityOf(
 
 /**
  * Explains whether peers or the registry resolve the tag.
- * @param pull `hasFallback`: containerd has another host, which is not known to be unreachable
+ * `hasFallback` means that containerd has a host after the mirror, and that it is not known to be unreachable.
  */
 export function explainTag(
   reference: Reference,

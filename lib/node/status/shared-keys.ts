@@ -1,7 +1,7 @@
 import { isReachable, type Member } from '../../core/peer.ts'
 import { someOf } from '../../core/some-of.ts'
 
-/** Reports live peers whose serving certificate has this node's key, as older K3s and RKE2 versions arrange. */
+/** Reports live peers whose serving certificate has this node's key. Older K3s and RKE2 versions issue one key to all kubelets. */
 export function sharedKeyLine(members: readonly Member[], ownName: string): string | undefined {
   const live = members.filter(({ state }) => isReachable(state)).map(({ record }) => record)
   const ownKey = live.find(({ name }) => name === ownName)?.certificateKeyHash
