@@ -19,6 +19,8 @@ const peerWaitMs = 750
 const maxMappedSizeBytes = 64 * 2 ** 20
 /** The rate of background hashing, in bytes per second. */
 const backgroundBytesPerSecond = 128 * 2 ** 20
+/** Each read wakes two threads, so reads span several blocks. */
+const hashReadBytes = 4 * blockSizeBytes
 const maxCachedBytes = 4 * 2 ** 20
 
 /** How one response is verified. */
@@ -196,7 +198,7 @@ export class LocalIntegrity {
     rate = Number.POSITIVE_INFINITY,
   ): Promise<HashResult> {
     const maker = new LocalMapMaker(digest, blob.stamp, proof)
-    const buffer = largeBuffer(blockSizeBytes)
+    const buffer = largeBuffer(Math.min(hashReadBytes, blob.sizeBytes))
     let made: HashResult = 'unreadable'
     let offset = 0
     try {

@@ -1,5 +1,5 @@
-import { LRUCache } from 'lru-cache'
 import type { Digest } from '../../core/digest.ts'
+import { BriefCache } from './brief-cache.ts'
 
 const keptMs = 1000
 const maxAsked = 256
@@ -18,11 +18,9 @@ export interface HotBlob {
  * the same config, and a read through the thread pool costs more than encrypting 64 KiB.
  */
 export class HotBlobs {
-  readonly #asked = new LRUCache<Digest, true>({ max: maxAsked, ttl: keptMs })
-  readonly #kept = new LRUCache<Digest, HotBlob>({
+  readonly #asked = new BriefCache<Digest, true>(keptMs, { max: maxAsked })
+  readonly #kept = new BriefCache<Digest, HotBlob>(keptMs, {
     maxSize: maxKeptBytes,
-    ttl: keptMs,
-    ttlAutopurge: true,
     sizeCalculation: ({ bytes }) => bytes.length + 256,
   })
 

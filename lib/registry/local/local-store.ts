@@ -1,7 +1,7 @@
-import { LRUCache } from 'lru-cache'
 import type { BlobHandle, BlobReader, GrowingBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
+import { BriefCache } from './brief-cache.ts'
 import { Semaphore } from './semaphore.ts'
 
 export interface LocalStoreLimits {
@@ -39,10 +39,8 @@ export class LocalStore {
   readonly #gate: Semaphore
   #current: ReaderUse
   /** A deleted blob stays readable through its cached handle for at most `keptMs`. */
-  readonly #kept = new LRUCache<Digest, OpenBlob>({
+  readonly #kept = new BriefCache<Digest, OpenBlob>(keptMs, {
     max: maxKept,
-    ttl: keptMs,
-    ttlAutopurge: true,
     dispose: (blob) => {
       blob.isKept = false
       this.#closeUnused(blob)
@@ -125,7 +123,7 @@ export class LocalStore {
   #share(digest: Digest, blob: OpenBlob): LocalBlob {
     const { handle } = blob
     const forget = (): void => {
-      if (this.#kept.peek(digest) === blob) this.#kept.delete(digest)
+      if (this.#kept.peek(digest, { allowStale: true }) === blob) this.#kept.delete(digest)
     }
     blob.users++
     return new LocalBlob(handle, {
