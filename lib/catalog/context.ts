@@ -1,7 +1,7 @@
 import type { KeyObject } from 'node:crypto'
-import { LRUCache } from 'lru-cache'
 import type { MirrorSet } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
+import { createLru } from '../core/lru.ts'
 import type { BroadcastBus, PeerRpc } from '../core/messaging.ts'
 import { type PeerId, publicKeyFromPeerId, publicKeyObject, shortIdOf } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Rng } from '../core/ports.ts'
@@ -81,7 +81,7 @@ export class CatalogContext {
   readonly registriesOf = new Map<PeerId, readonly string[]>()
   readonly #members = new Map<PeerId, 'live' | 'down'>()
   readonly #byShortId = new Map<string, PeerId>()
-  readonly #keys = new LRUCache<PeerId, KeyObject>({ max: maxKeys })
+  readonly #keys = createLru<PeerId, KeyObject>(maxKeys)
 
   constructor(options: CatalogOptions, timers: CatalogTimers) {
     this.options = options

@@ -1,4 +1,4 @@
-import { LRUCache } from 'lru-cache'
+import { createLru } from '../core/lru.ts'
 import {
   type DatagramTransport,
   maxDatagramBodySizeBytes,
@@ -43,12 +43,12 @@ interface Outgoing {
 export class FlightTransport {
   readonly #parts: FlightTransportParts
   /** The UDP requests to each peer since its last datagram, and the time of the first. */
-  readonly #unanswered = new LRUCache<PeerId, { count: number; sinceMs: number }>({ max: 4096 })
+  readonly #unanswered = createLru<PeerId, { count: number; sinceMs: number }>(4096)
   /** The recent response time of the slower peers. */
   #responseMs = 0
   #inFlight = 0
   /** Whether each peer's last datagram declared that it reads bundles. A downgraded peer revokes that with its first. */
-  readonly #readsBundles = new LRUCache<PeerId, boolean>({ max: 4096 })
+  readonly #readsBundles = createLru<PeerId, boolean>(4096)
   readonly #outbox = new Map<PeerId, Outgoing>()
   /** The peer whose stream request is being handled. Messages for it are returned on that stream. */
   #answering: { readonly to: PeerId; readonly bodies: Uint8Array[] } | undefined

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
-import { LRUCache } from 'lru-cache'
 import type { Credentials } from '../core/credentials.ts'
 import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts'
+import { createLru } from '../core/lru.ts'
 import type { AttestationRegistry, DatagramTransport } from '../core/messaging.ts'
 import { type Endpoint, formatEndpoint } from '../core/peer.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
@@ -56,7 +56,7 @@ class EncryptedUdpTransport implements UdpTransport {
   readonly #opener: DatagramOpener
   readonly #sealer: DatagramSealer
   /** The socket that last received from each address. Replies use it so that they have the expected source address. */
-  readonly #routes = new LRUCache<string, BoundSocket>({ max: maxReplyRoutes })
+  readonly #routes = createLru<string, BoundSocket>(maxReplyRoutes)
   #sockets: BoundSocket[] = []
   #listener: Listener | undefined
 

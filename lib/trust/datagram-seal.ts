@@ -1,8 +1,9 @@
 import { createCipheriv, createDecipheriv, hash, type KeyObject, sign, verify } from 'node:crypto'
-import { LRUCache } from 'lru-cache'
+import type { LRUCache } from 'lru-cache'
 import { evictOldest } from '../core/bounded.ts'
 import type { Keyring, Psk } from '../core/credentials.ts'
 import { StarlingError } from '../core/errors.ts'
+import { createLru } from '../core/lru.ts'
 import { maxDatagramSizeBytes } from '../core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey } from '../core/peer-id.ts'
 import {
@@ -155,7 +156,7 @@ export class DatagramOpener {
 
   constructor(options: DatagramOpenerOptions) {
     this.#options = options
-    this.#senders = new LRUCache({ max: options.maxSenders ?? defaultMaxSenders })
+    this.#senders = createLru(options.maxSenders ?? defaultMaxSenders)
   }
 
   open(bytes: Uint8Array): OpenedDatagram {

@@ -1,7 +1,7 @@
-import { LRUCache } from 'lru-cache'
 import type { Expectation } from '../../core/cluster.ts'
 import type { StoreBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
+import { createLru } from '../../core/lru.ts'
 import { canonicalRegistry } from '../../core/reference.ts'
 
 /** Maximum number of tracked blob requests. After eviction, only images and labels attribute a blob to a registry. */
@@ -22,14 +22,14 @@ export class SourceLabels {
   /** Hosts that appear with a port in local image names. */
   #withPort: ReadonlySet<string> = new Set()
   /** The registry from which each blob was requested, recorded only if it has a port. */
-  readonly #expected = new LRUCache<Digest, string>({ max: maxExpected })
+  readonly #expected = createLru<Digest, string>(maxExpected)
   /**
    * The repository of the latest request for each blob. Containerd runs one download per blob, so that request is its
    * source.
    */
-  readonly #repositories = new LRUCache<Digest, string>({ max: maxExpected })
+  readonly #repositories = createLru<Digest, string>(maxExpected)
   /** Blobs requested for excluded images. Their source labels are ignored. */
-  readonly #excluded = new LRUCache<Digest, true>({ max: maxExpected })
+  readonly #excluded = createLru<Digest, true>(maxExpected)
 
   /** Records that a local client requested a blob from this registry, before the blob is stored. */
   expect(registry: string, digest: Digest, { isExcluded = false, repository }: Expectation): void {

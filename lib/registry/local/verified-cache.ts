@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import type { Digest } from '../../core/digest.ts'
+import { createLru } from '../../core/lru.ts'
 import type { ParsedManifest } from '../../core/manifest.ts'
 
 /** Content that was checked against its digest. It never gets stale, because a digest names its content. */
@@ -21,8 +22,8 @@ const maxCachedManifestSizeBytes = 256 * 2 ** 10
 
 /** Sizes and media types for HEAD, and small manifests, because a GET follows each HEAD. Bounded. */
 export class VerifiedCache {
-  readonly #descriptors = new LRUCache<Digest, VerifiedContent>({ max: maxDescriptors })
-  readonly #claimedSizes = new LRUCache<Digest, number>({ max: maxDescriptors })
+  readonly #descriptors = createLru<Digest, VerifiedContent>(maxDescriptors)
+  readonly #claimedSizes = createLru<Digest, number>(maxDescriptors)
   readonly #manifests = new LRUCache<Digest, Manifest>({
     maxSize: maxManifestBytes,
     maxEntrySize: maxCachedManifestSizeBytes,

@@ -8,7 +8,7 @@ import { StarlingError } from '../../core/errors.ts'
 import type { RegistryControl } from '../../core/lookup.ts'
 import { type Endpoint, formatEndpoint, needsIpv6Only, type RegistryEndpoint } from '../../core/peer.ts'
 import type { Logger, Metrics, Service } from '../../core/ports.ts'
-import { collectGarbage } from '../../system/garbage.ts'
+import { requestCollection } from '../../system/memory/collection.ts'
 import { bindAddress } from '../http/bind-address.ts'
 import {
   defaultRegistryLimits,
@@ -148,7 +148,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
     if (isRenewed) {
       isRenewed = false
       for (const thread of threads.values()) thread.send({ type: 'collect-garbage' })
-      collectGarbage('major')
+      requestCollection()
     }
     if (passed === 0) return
     passing = createRecentBytesMemory()

@@ -1,11 +1,11 @@
 import { constants, type Stats } from 'node:fs'
 import { type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { LRUCache } from 'lru-cache'
 import { forEachBounded } from '../../core/bounded.ts'
 import type { GrowingBlob, ListedDownload } from '../../core/content-store.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { systemErrorCode } from '../../core/errors.ts'
+import { createLru } from '../../core/lru.ts'
 import { blobPath } from './content-folder.ts'
 import { watchIngest } from './ingest-watch.ts'
 
@@ -24,7 +24,7 @@ const maxTextSizeBytes = 1024
 export class IngestFolder {
   readonly #contentPath: string
   /** Entries never become stale, because an ingest's name is the hash of its `ref`. */
-  readonly #digests = new LRUCache<string, Digest | 'none'>({ max: maxRefs })
+  readonly #digests = createLru<string, Digest | 'none'>(maxRefs)
 
   constructor(contentPath: string) {
     this.#contentPath = contentPath
