@@ -19,6 +19,7 @@ const connectTimeoutMs = 3_000
 const stepMargin = 4
 /** Containerd's timeout for response headers. */
 const maxStepTimeoutMs = 30_000
+const tunnelGraceMs = 1_000
 const agentOptions = {
   keepAlive: true,
   /** Closes an idle connection before the kubelet's second retry, so that it cannot hide an outage of DNS for long. */
@@ -78,6 +79,8 @@ export class UpstreamConnections {
     const { method, headers, tls } = request
     const options = {
       ...{ ...tls, method, agent: await agent, signal: AbortSignal.any([this.#closed.signal]) },
+      // Destroying a request does not close a tunnel that is still being set up, which would keep a command from exiting.
+      timeout: request.stepTimeoutMs + tunnelGraceMs,
       headers: { 'user-agent': `starling/${version}`, ...headers },
     }
     for (;;) {
