@@ -135,7 +135,7 @@ async function declare(target: string): Promise<void> {
   const needed = new Set([`${publicApi}.d.ts`])
   for (const path of needed) {
     const text = await readFile(join(all, path), 'utf8')
-    for (const [, imported = ''] of text.matchAll(/from '(\.[^']+)\.ts'/g))
+    for (const [, imported = ''] of text.matchAll(/(?:from '|import\(")(\.[^'"]+)\.ts['"]/g))
       needed.add(`${join(dirname(path), imported)}.d.ts`)
     await mkdir(dirname(join(target, path)), { recursive: true })
     await writeFile(join(target, path), text)

@@ -18,18 +18,26 @@ export const precompute: Plugin = {
 const builtinPrefix = '\0builtin:'
 
 /**
- * Loads Node.js's own modules as CommonJS. An ES import reads every export, including the lazy ones, so importing `node:http`
- * would load a WebSocket client into each thread.
+ * Reads only the used exports of Node.js's own modules. An ES import reads them all, including the lazy ones, so importing
+ * `node:http` would load a WebSocket client into each thread.
  */
 export const lazyBuiltins: Plugin = {
   name: 'lazy-builtins',
   resolveId(id, importer, { kind }) {
-    // The bundler's own runtime, which implements CommonJS, is a virtual module too.
+    // The bundler's own runtime is a virtual module too, and must not depend on others.
     if (!isBuiltin(id) || kind !== 'import-statement' || importer?.startsWith('\0')) return null
     return builtinPrefix + id.replace(/^(node:)?/, 'node:')
   },
-  load: (id) =>
-    id.startsWith(builtinPrefix)
-      ? `module.exports = process.getBuiltinModule('${id.slice(builtinPrefix.length)}')`
-      : null,
+  load(id) {
+    if (!id.startsWith(builtinPrefix)) return null
+    const name = id.slice(builtinPrefix.length)
+    const builtin = `process.getBuiltinModule('${name}')`
+    // The annotation lets the bundler drop the unused exports.
+    const exported = (value: string, as: string, index: number) =>
+      `const _${index} = /* @__PURE__ */ (() => ${value})(); export { _${index} as ${as} }`
+    const keys = Object.keys(process.getBuiltinModule(name) ?? {})
+    return ['default', ...keys]
+      .map((key, index) => exported(index === 0 ? builtin : `${builtin}.${key}`, key, index))
+      .join('\n')
+  },
 }

@@ -24,7 +24,7 @@ export async function runNode(
   const log = createLogger({ level: config.log.level })
   const { startWatchdog } = await import('../system/watchdog/watchdog.ts')
   startWatchdog()
-  const { releaseMemoryWhenQuiet } = await import('../system/memory/release.ts')
+  const { limitCompiledCode, releaseMemoryWhenQuiet } = await import('../system/memory/release.ts')
   releaseMemoryWhenQuiet(log)
   const { runUntilSignal } = await import('./run-until-signal.ts')
   const code = await runUntilSignal({
@@ -38,6 +38,7 @@ export async function runNode(
       const configWithZone = pod === undefined ? config : await readConfig(configFile, role)
       const node = await startNode(configWithZone, log, { configFile, role, signal })
       pendingReason = () => node.joinPending()
+      limitCompiledCode()
       setTimeout(growHeapSlowly, settledAfterMs).unref()
       return node
     },

@@ -1,4 +1,5 @@
-import { LRUCache } from 'lru-cache'
+import type { LRUCache } from 'lru-cache'
+import { createLru } from '../core/lru.ts'
 
 export interface ReceiveGateOptions {
   /** Invalid datagrams allowed per second before datagrams from unknown sources are dropped unread. */
@@ -28,7 +29,7 @@ export class ReceiveGate {
 
   constructor(options: ReceiveGateOptions = defaultReceiveGate) {
     this.#options = options
-    this.#known = new LRUCache({ max: options.maxSources })
+    this.#known = createLru(options.maxSources)
     this.#tokens = options.refusalsPerSecond
   }
 

@@ -12,8 +12,11 @@ const entry = workerEntry('lib/registry/threads/worker')
 const startTimeoutMs = 60_000
 /** A worker is terminated this long after its grace period. */
 const extraStopMs = 4000
-/** Workers stream their data, so exceeding this heap limit is a defect. Only that worker crashes. */
-const maxHeapMb = 128
+/**
+ * Workers stream their data, so exceeding this heap limit is a defect. Only that worker crashes. V8 pauses a thread for a
+ * complete collection when off-heap memory grows by half of the limit, so that half must exceed what `requestCollection` allocates.
+ */
+const maxHeapMb = 160
 
 export interface RegistryThreadHooks {
   readonly control: RegistryControl

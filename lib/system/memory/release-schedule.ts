@@ -10,6 +10,8 @@ export const growthBytes = 6 * 2 ** 20
  * code. The second discards unused code. The third frees what that code, idle connections and flight buffers held.
  */
 const collectionTicks: readonly number[] = [2, 7, 9]
+/** V8 starts aging code only at a thread's second collection. */
+const startupTicks: readonly number[] = [1, ...collectionTicks]
 const lastTick = Math.max(...collectionTicks) + 1
 
 /** `trim` returns to the kernel what the preceding `collect` has freed. */
@@ -24,17 +26,19 @@ type State =
 /** Decides when a node releases memory: after startup and after each burst, and never while it is busy. */
 export class ReleaseSchedule {
   #state: State = { name: 'releasing', quietTicks: 0 }
+  #ticks = startupTicks
 
   tick(isQuiet: boolean, anonymousBytes: number): ReleaseStep | undefined {
     const state = this.#state
     if (state.name === 'resting' && anonymousBytes < state.restBytes + growthBytes) return undefined
     if (state.name === 'released' && isQuiet) {
+      this.#ticks = collectionTicks
       this.#state = { name: 'resting', restBytes: anonymousBytes }
       return undefined
     }
     const quietTicks = isQuiet ? 1 + (state.name === 'releasing' ? state.quietTicks : 0) : 0
     this.#state = quietTicks === lastTick ? { name: 'released' } : { name: 'releasing', quietTicks }
-    if (collectionTicks.includes(quietTicks)) return 'collect'
-    return collectionTicks.includes(quietTicks - 1) ? 'trim' : undefined
+    if (this.#ticks.includes(quietTicks)) return 'collect'
+    return this.#ticks.includes(quietTicks - 1) ? 'trim' : undefined
   }
 }

@@ -11,17 +11,24 @@ import { leadWorkers } from './workers.ts'
 const quietCpuShare = 0.1
 /** A starved process also uses little CPU time, but its event loop is rarely idle. */
 const quietLoopShare = 0.25
-/** These make a collection compact and shrink the heap. They would slow transfers, so they are on for one tick only. */
-const shrinkFlags = ['optimize-for-size']
+
+/**
+ * Makes V8 keep less compiled code. Call it after the workers have started, because any changed flag invalidates the cached code
+ * of Node.js's own modules, and only if Starling owns the process.
+ */
+export function limitCompiledCode(): void {
+  // Baseline machine code takes 4 to 10 MiB. Hot functions still reach the optimizing compilers.
+  setFlagsFromString('--no-sparkplug')
+  setFlagsFromString('--flush-baseline-code')
+  setFlagsFromString('--flush-code-based-on-time')
+  setFlagsFromString(`--bytecode-old-time=${codeMaxAgeMs / 1000}`)
+}
 
 /**
  * Returns memory to the kernel whenever the node has become quiet. It changes V8's flags, so call it only if Starling owns
  * the process. Call it on the main thread, before starting workers.
  */
 export function releaseMemoryWhenQuiet(log: Logger, intervalMs = tickMs): void {
-  setFlagsFromString('--flush-baseline-code')
-  setFlagsFromString('--flush-code-based-on-time')
-  setFlagsFromString(`--bytecode-old-time=${codeMaxAgeMs / 1000}`)
   const schedule = new ReleaseSchedule()
   const workers = leadWorkers()
   const isIdle = watchLoad()
@@ -31,7 +38,8 @@ export function releaseMemoryWhenQuiet(log: Logger, intervalMs = tickMs): void {
   function setCollecting(value: boolean): void {
     if (value === isCollecting) return
     isCollecting = value
-    for (const flag of shrinkFlags) setFlagsFromString(`--${value ? '' : 'no-'}${flag}`)
+    // This makes a collection compact and shrink the heap. It would slow transfers, so it is on for one tick only.
+    setFlagsFromString(value ? '--optimize-for-size' : '--no-optimize-for-size')
   }
 
   every(intervalMs, () => {
