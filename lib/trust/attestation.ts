@@ -4,17 +4,18 @@ import { StarlingError } from '../core/errors.ts'
 import type { Attestation } from '../core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey, publicKeySizeBytes } from '../core/peer-id.ts'
 import { FieldWriter, readVersioned } from '../core/wire.ts'
+import { type CaBundle, readCaBundle } from './ca-bundle.ts'
 import {
   certificateKeyHashOf,
   extensionsOf,
   findChainFault,
   isNamedBy,
-  isSelfSigned,
   maxChainCertificates,
   readCertificate,
   readCertificates,
   serverAuthUsage,
   subjectOf,
+  withoutRoots,
 } from './certificate-chain.ts'
 import { bearerNameOf } from './common-name.ts'
 import { ed25519PublicKey, ed25519SignatureSizeBytes, signWithKey, verifyWithKey } from './key-signature.ts'
@@ -70,7 +71,7 @@ export function makeAttestation(credentials: CredentialSet): Attestation {
   const chain = readCertificates(credentials.serving.certPem)
   const leaf = chain[0]
   if (leaf === undefined) throw new StarlingError('TRUST_FILE_INVALID', 'there is no serving certificate')
-  const sent = [leaf, ...chain.slice(1).filter((certificate) => !isSelfSigned(certificate))]
+  const sent = withoutRoots(chain)
   const { identityPublicKey, identityPrivateKey } = credentials
   const key = createPrivateKey(credentials.serving.keyPem)
   const writer = new FieldWriter().bytes(fields.publicKey, identityPublicKey)
@@ -104,7 +105,8 @@ export function checkAttestation(
   const peerId = peerIdFromPublicKey(publicKey)
   const leaf = chain[0] as X509Certificate
   const options = { nowMs, skewToleranceMs: attestationSkewToleranceMs, usage: serverAuthUsage }
-  const fault = findChainFault(leaf, chain.slice(1), anchorsOf(serverCaPem), options)
+  const { certificates, anchors } = bundleOf(serverCaPem)
+  const fault = findChainFault(leaf, [...certificates, ...chain.slice(1)], anchors, options)
   if (fault !== undefined) {
     throw new AttestationRefusedError(
       fault.reason,
@@ -133,12 +135,12 @@ export function checkAttestation(
   return describe(peerId, leaf, Uint8Array.from(bytes))
 }
 
-let lastAnchors: { readonly pem: string; readonly certificates: readonly X509Certificate[] } | undefined
+let lastBundle: (CaBundle & { readonly pem: string }) | undefined
 
 /** Parses the CA bundle and caches the result, because the bundle changes only during a rotation. */
-function anchorsOf(pem: string): readonly X509Certificate[] {
-  if (lastAnchors?.pem !== pem) lastAnchors = { pem, certificates: readCertificates(pem) }
-  return lastAnchors.certificates
+function bundleOf(pem: string): CaBundle {
+  if (lastBundle?.pem !== pem) lastBundle = { pem, ...readCaBundle(pem) }
+  return lastBundle
 }
 
 /** The certificate of an attestation that has passed `checkAttestation`. */

@@ -88,11 +88,18 @@ export function isNamedBy(leaf: X509Certificate, name: string): boolean {
   })
 }
 
-/** Whether a certificate is self-signed. As in OpenSSL, only such a certificate can end a chain. */
 export const isSelfSigned = memoized((certificate) => isIssuedBy(certificate, certificate))
 
 /**
- * Searches for a chain from `leaf` to a self-signed anchor in which every certificate is valid at `nowMs` (RFC 5280
+ * Returns the leaf and its intermediates. A verifier needs no root from its peer, and OpenSSL stops at one even if a
+ * cross-signed copy follows, as after a CA rotation in K3s.
+ */
+export function withoutRoots(chain: readonly X509Certificate[]): X509Certificate[] {
+  return chain.filter((certificate, index) => index === 0 || !isSelfSigned(certificate))
+}
+
+/**
+ * Searches for a chain from `leaf` to one of the `anchors` in which every certificate is valid at `nowMs` (RFC 5280
  * §6). Policies, names and name constraints are not checked. A leaf without extended key usages is valid for any usage
  * (§4.2.1.12).
  * @returns undefined if a valid chain exists, otherwise the most specific failure
@@ -132,7 +139,7 @@ class ChainSearch {
     this.#visited.add(idOf(certificate))
     const own = this.#faultOf(certificate)
     if (own !== undefined) return own
-    if (this.#anchors.has(idOf(certificate)) && isSelfSigned(certificate)) return undefined
+    if (this.#anchors.has(idOf(certificate))) return undefined
     let nearest: ChainFault | undefined
     if (depth < maxChainCertificates) {
       for (const issuer of this.#issuers) {

@@ -4,16 +4,17 @@ import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { peerIdsNamedBy } from './attestation.ts'
+import { type CaBundle, readCaBundle } from './ca-bundle.ts'
 import {
   type ChainFault,
   clientAuthUsage,
   findChainFault,
   isNamedBy,
-  isSelfSigned,
   maxChainCertificates,
   readCertificates,
   serverAuthUsage,
   subjectOf,
+  withoutRoots,
 } from './certificate-chain.ts'
 import { type Identity, readIdentity } from './identity.ts'
 
@@ -25,16 +26,17 @@ export interface TrustText {
 
 /**
  * Parses and validates a CA bundle.
- * @throws StarlingError TRUST_FILE_INVALID if it is empty, contains a non-CA certificate or lacks a self-signed root
+ * @throws StarlingError TRUST_FILE_INVALID if it is empty, contains a non-CA certificate or lacks an anchor
  */
-export function checkCaBundle({ file, text }: TrustText): readonly X509Certificate[] {
+export function checkCaBundle({ file, text }: TrustText): CaBundle {
   const certificates = certificatesOf({ file, text })
   const notCa = certificates.find((certificate) => !certificate.ca)
   if (notCa !== undefined) {
     const hint = 'include only CA certificates in this file'
     throw invalid(file, 'not-a-ca', `the certificate ${nameOf(notCa)} is not a CA certificate`, hint)
   }
-  if (!certificates.some(isSelfSigned)) {
+  const bundle = readCaBundle(text)
+  if (bundle.anchors.length === 0) {
     const hint = 'add the root of the chain to this file'
     throw invalid(
       file,
@@ -43,7 +45,7 @@ export function checkCaBundle({ file, text }: TrustText): readonly X509Certifica
       hint,
     )
   }
-  return certificates
+  return bundle
 }
 
 export interface KeyPairTexts {
@@ -61,8 +63,7 @@ export interface KeyPairTexts {
 export function checkKeyPair({ kind, cert, key, ca }: KeyPairTexts, nowMs: number): X509Certificate {
   const chain = certificatesOf(cert)
   const [leaf, ...rest] = chain as [X509Certificate, ...X509Certificate[]]
-  const intermediates = rest.filter((certificate) => !isSelfSigned(certificate))
-  if (intermediates.length >= maxChainCertificates) {
+  if (withoutRoots(chain).length > maxChainCertificates) {
     const message = `the chain of the ${kind} certificate has more than ${maxChainCertificates} certificates`
     throw invalid(cert.file, 'too-many', message, 'include only the intermediates needed to reach the root')
   }
@@ -77,8 +78,12 @@ export function checkKeyPair({ kind, cert, key, ca }: KeyPairTexts, nowMs: numbe
     )
   }
   const usage = kind === 'serving' ? serverAuthUsage : clientAuthUsage
-  const roots = checkCaBundle(ca)
-  const fault = findChainFault(leaf, rest, roots, { nowMs, skewToleranceMs: 0, usage })
+  const { certificates, anchors } = checkCaBundle(ca)
+  const fault = findChainFault(leaf, [...certificates, ...rest], anchors, {
+    nowMs,
+    skewToleranceMs: 0,
+    usage,
+  })
   if (fault !== undefined) throw chainError(fault, { kind, cert, key, ca }, chain)
   return leaf
 }
@@ -122,11 +127,15 @@ export function checkIdentity(identity: TrustText): Identity {
   return readIdentity(identity.text)
 }
 
+/** Returns a validated pair as the node presents it in TLS handshakes. */
 export function keyPairOf(cert: TrustText, key: TrustText): KeyPair {
-  return { certPem: cert.text, keyPem: key.text }
+  const chain = readCertificates(cert.text)
+  const presented = withoutRoots(chain)
+  return { certPem: presented.length < chain.length ? presented.join('') : cert.text, keyPem: key.text }
 }
 
-function certificatesOf({ file, text }: TrustText): readonly X509Certificate[] {
+/** @throws StarlingError TRUST_FILE_INVALID if the file has no certificate, or an invalid one */
+export function certificatesOf({ file, text }: TrustText): readonly X509Certificate[] {
   let certificates: readonly X509Certificate[]
   try {
     certificates = readCertificates(text)

@@ -1,8 +1,9 @@
 import { createPrivateKey } from 'node:crypto'
 import type { KubeletFiles } from '../core/config.ts'
 import { StarlingError, systemErrorCode } from '../core/errors.ts'
-import { readCertificates, subjectOf } from './certificate-chain.ts'
-import { checkKeyPair, type TrustText } from './credential-checks.ts'
+import { formatAnchors } from './ca-bundle.ts'
+import { subjectOf } from './certificate-chain.ts'
+import { certificatesOf, checkKeyPair, type TrustText } from './credential-checks.ts'
 import { formatKeyring, parseKeyring } from './keyring.ts'
 import { kubeletOf, kubeletOfServing } from './kubelet-names.ts'
 import { readTrustText } from './text.ts'
@@ -17,14 +18,26 @@ const issuingHint = `set serverTLSBootstrap: true in the kubelet's configuration
 export const kubeletRenewalHint =
   'the kubelet renews it once its request is approved (kubectl get csr); on K3s and RKE2, restart the service'
 
-/** TRUST_FILE_INVALID for a certificate that the kubelet may not have received yet. */
+/** TRUST_FILE_INVALID for a serving certificate that the kubelet may not have received yet. */
 export class KubeletCertificateMissingError extends StarlingError {
-  constructor(kind: Kind, file: string) {
-    super('TRUST_FILE_INVALID', `the kubelet's ${kind} certificate does not exist`, {
-      hint: kind === 'serving' ? issuingHint : pathsHint,
+  constructor(file: string) {
+    super('TRUST_FILE_INVALID', "the kubelet's serving certificate does not exist", {
+      hint: issuingHint,
       position: { file },
     })
   }
+}
+
+/** A kubelet gets its client certificate before it requests a serving certificate, so waiting would not help. */
+function noClientCertificateError(file: string): StarlingError {
+  const message =
+    'the kubelet has no client certificate here; on EKS and other clusters whose kubelets authenticate with tokens, it has none at all'
+  const hint = `on such a cluster, set the chart's trust.certificates to self-issued; otherwise ${pathsHint}`
+  return new StarlingError('TRUST_FILE_INVALID', message, {
+    reason: 'no-certificate',
+    hint,
+    position: { file },
+  })
 }
 
 /**
@@ -39,10 +52,10 @@ export async function readKubeletFiles(
 ): Promise<KubeletTexts> {
   const readPair = async (kind: Kind, caFile: string) => {
     const { cert, key } = await readCertificateAndKey(kind, files[`${kind}Cert`], files[`${kind}Key`])
-    const ca = await readTrustText(caFile, { what: `the CA of the ${kind} certificates`, secret: false })
+    const ca = await readKubernetesCa(kind, caFile)
     checkKubeletPair({ kind, cert, key, ca }, nodeName, nowMs)
     const keyPem = createPrivateKey(key.text).export({ type: 'pkcs8', format: 'pem' }).toString()
-    return { ca: certificatesIn(ca), cert: certificatesIn(cert), key: keyPem }
+    return { ca: ca.text, cert: certificatesOf(cert).join(''), key: keyPem }
   }
   const serving = await readPair('serving', files.serverCa)
   const client = await readPair('client', files.clientCa)
@@ -58,13 +71,23 @@ export async function readKubeletFiles(
   }
 }
 
+/** As in Kubernetes, every CA in the file is an anchor, and other certificates in it do no harm. */
+async function readKubernetesCa(kind: Kind, file: string): Promise<TrustText> {
+  const read = await readTrustText(file, { what: `the CA of the ${kind} certificates`, secret: false })
+  const authorities = certificatesOf(read).filter(({ ca }) => ca)
+  return authorities.length === 0 ? read : { file, text: formatAnchors(authorities) }
+}
+
 /** A combined file is read once, so that a renewal cannot come between the certificate and its key. */
 async function readCertificateAndKey(kind: Kind, certFile: string, keyFile: string) {
   const isCombined = certFile === keyFile
   const what = `the kubelet's ${kind} certificate`
   const cert = await readTrustText(certFile, { what, secret: isCombined }).catch((error: unknown) => {
     const isMissing = error instanceof StarlingError && systemErrorCode(error.cause) === 'ENOENT'
-    throw isMissing ? new KubeletCertificateMissingError(kind, certFile) : error
+    if (!isMissing) throw error
+    throw kind === 'serving'
+      ? new KubeletCertificateMissingError(certFile)
+      : noClientCertificateError(certFile)
   })
   if (isCombined) return { cert, key: cert }
   return { cert, key: await readTrustText(keyFile, { what: `the kubelet's ${kind} key`, secret: true }) }
@@ -72,7 +95,7 @@ async function readCertificateAndKey(kind: Kind, certFile: string, keyFile: stri
 
 function checkKubeletPair(pair: Parameters<typeof checkKeyPair>[0], nodeName: string, nowMs: number): void {
   const { kind, cert } = pair
-  const leaf = withKubeletHint(() => checkKeyPair(pair, nowMs))
+  const leaf = withKubeletHint(kind, () => checkKeyPair(pair, nowMs))
   const mismatch = (problem: string, hint: string) => {
     const message = `the ${kind} certificate ${JSON.stringify(subjectOf(leaf))} ${problem}`
     return new StarlingError('CERTIFICATE_MISMATCH', message, { hint, position: { file: cert.file } })
@@ -85,17 +108,16 @@ function checkKubeletPair(pair: Parameters<typeof checkKeyPair>[0], nodeName: st
     throw mismatch(`lacks the DNS name ${name}`, "make the Node's name one of its addresses")
 }
 
-/** Replaces the advice for an expired certificate, which otherwise names a Starling command. */
-function withKubeletHint<T>(check: () => T): T {
+/** Replaces the advice for static certificates, which does not apply to those that Kubernetes issues. */
+function withKubeletHint<T>(kind: Kind, check: () => T): T {
   try {
     return check()
   } catch (error) {
-    if (!(error instanceof StarlingError) || error.code !== 'CERTIFICATE_EXPIRED') throw error
-    const hint = `check the system clock; ${kubeletRenewalHint}`
-    throw new StarlingError(error.code, error.message, { hint, position: error.position })
+    if (!(error instanceof StarlingError)) throw error
+    const { code, message, reason, position } = error
+    const withHint = (hint: string) => new StarlingError(code, message, { hint, position })
+    if (code === 'CERTIFICATE_EXPIRED') throw withHint(`check the system clock; ${kubeletRenewalHint}`)
+    if (reason !== 'untrusted') throw error
+    throw withHint(kind === 'serving' ? `a kubelet signs it itself by default; ${issuingHint}` : pathsHint)
   }
-}
-
-function certificatesIn({ text }: TrustText): string {
-  return readCertificates(text).join('')
 }

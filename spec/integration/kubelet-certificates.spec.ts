@@ -44,24 +44,29 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
   async function issue(
     node: ClusterNode,
     terms: Partial<ForeignTerms> = {},
+    issuer = pki,
   ): Promise<() => Promise<unknown>> {
     // The expiry time identifies the certificate.
     serial += 1
     const notAfterMs = Math.floor(Date.now() / 1000 + 365 * 86_400 + serial) * 1000
-    const serving = await pki.serving(node.name, { ips: ['127.0.0.1', node.address], notAfterMs, ...terms })
-    await pki.write(agentDir(node), serving, await pki.client(node.name))
+    const serving = await issuer.serving(node.name, {
+      ips: ['127.0.0.1', node.address],
+      notAfterMs,
+      ...terms,
+    })
+    await issuer.write(agentDir(node), serving, await issuer.client(node.name))
     const isServed = async () =>
       (await node.metric('starling_certificate_expiry_timestamp_seconds', '"serving"')) === notAfterMs / 1000
     return () => eventually(isServed, { ...waits, what: `${node.name} has the new certificate` })
   }
 
-  /** Pulls, through CRI, a new image that only the holder has. */
-  async function pullFromPeer(): Promise<void> {
+  /** Pulls, through CRI, a new image that only the other node has. */
+  async function pullFromPeer(index = 1): Promise<void> {
     serial += 1
     const name = `${madeUp}/team/app:${serial}`
-    await lab.import(0, name, await buildImage({ seed: name, layers: [{ sizeBytes: 50_000 }] }))
-    await waitHolders([puller], name, [holder], waits.timeoutMs)
-    using cri = openCri(lab.node(1).containerd.socket)
+    await lab.import(1 - index, name, await buildImage({ seed: name, layers: [{ sizeBytes: 50_000 }] }))
+    await waitHolders([lab.node(index).starling], name, [lab.node(1 - index).starling], waits.timeoutMs)
+    using cri = openCri(lab.node(index).containerd.socket)
     await cri.pull(name)
   }
 
@@ -114,6 +119,14 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     await writeFile(clientKey, good)
   })
 
+  it('share in both directions while only one node has the CAs of a cross-signed rotation', async () => {
+    await (await issue(puller, {}, await pki.rotated()))()
+    for (const index of [1, 0, 1, 0]) await pullFromPeer(index)
+    // Concurrent pulls open further connections, which may resume a TLS session.
+    await Promise.all([1, 1, 1, 1].map(pullFromPeer))
+    for (const node of [holder, puller]) assert.equal(await readiness(node), 200)
+  })
+
   it('refuse every other certificate of the CA, even after trust.kubelet is removed from the file', async () => {
     const others = [
       await pki.client('', { name: 'system:kube-proxy' }),
@@ -152,6 +165,22 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     assert.deepEqual(found, [['CERTIFICATE_INVALID', 'passed-by']])
     await (await issue(puller))()
     assert.equal(await readiness(puller), 200)
+  })
+
+  it('share with an intermediate CA as the only anchor, and refuse its siblings and its root', async () => {
+    const [own, sibling] = [await pki.subordinate(), await pki.subordinate()]
+    await Promise.all([holder, puller].map(async (node) => (await issue(node, {}, own))()))
+    await lab.cluster.waitWhole([0, 1])
+    // These CAs replace the old ones without an overlap, and containerd's copies follow a moment later.
+    await eventually(() => pullFromPeer().then(() => true), waits)
+    const lines: CheckLine[] = await starling(puller, 'check')
+    assert.deepEqual(
+      lines.filter(({ verdict }) => verdict === 'wrong'),
+      [],
+    )
+    assert.equal(await statusFor(await own.client('node-9')), 200)
+    assert.equal(await statusFor(await own.client('', { name: 'system:kube-proxy' })), 403)
+    for (const other of [sibling, pki]) await assert.rejects(statusFor(await other.client('node-9')))
   })
 
   it('report a rejected configuration in a metric, and in starling status', async () => {

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import { readCaBundle } from '../../lib/trust/ca-bundle.ts'
+import { subjectOf } from '../../lib/trust/certificate-chain.ts'
 import { KubeletCertificateMissingError, readKubeletFiles } from '../../lib/trust/kubelet-files.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { k3sFilesIn, makeK3sPki } from './kubelet-pki.ts'
@@ -60,5 +62,24 @@ describe("the kubelet's files", () => {
     await assert.rejects(read, (error) => !(error instanceof KubeletCertificateMissingError))
     await rm(files.servingCert)
     await assert.rejects(read, KubeletCertificateMissingError)
+  })
+
+  it('are not waited for if the kubelet has no client certificate', async () => {
+    await using dir = await tempFolder('kubelet')
+    const files = await pki.write(dir.path, serving, client)
+    await rm(files.clientCert)
+    const read = () => readKubeletFiles(files, 'a', Date.now())
+    await assert.rejects(read, { code: 'TRUST_FILE_INVALID', reason: 'no-certificate' })
+    await assert.rejects(read, (error) => !(error instanceof KubeletCertificateMissingError))
+  })
+
+  it('may have a CA file with only an intermediate CA, or with a leaf', async () => {
+    await using dir = await tempFolder('kubelet')
+    const own = await pki.subordinate()
+    const files = await own.write(dir.path, await own.serving('a'), await own.client('a'))
+    await writeFile(files.clientCa, await own.client('b').then(({ certPem }) => certPem))
+    const texts = await readKubeletFiles(files, 'a', Date.now())
+    assert.deepEqual(readCaBundle(texts.serverCa).anchors.map(subjectOf), ['server-ca'])
+    assert.deepEqual(readCaBundle(texts.clientCa).certificates.map(subjectOf), ['client-ca'])
   })
 })

@@ -16,6 +16,10 @@ export interface K3sPki {
   client(name: string, terms?: Partial<ForeignTerms>): Promise<KeyPair>
   /** Overwrites the files of an agent directory in place, as K3s does. */
   write(dir: string, serving: KeyPair, client: KeyPair): Promise<KubeletFiles>
+  /** The PKI after `k3s certificate rotate-ca`, with new roots that the current ones have cross-signed. */
+  rotated(): Promise<K3sPki>
+  /** A PKI whose CA files contain only an intermediate CA below the current one. */
+  subordinate(): Promise<K3sPki>
 }
 
 export function k3sFilesIn(dir: string): KubeletFiles {
@@ -30,11 +34,23 @@ export function k3sFilesIn(dir: string): KubeletFiles {
   }
 }
 
+const makeCa = (name: string, terms?: Partial<ForeignTerms>) =>
+  makeForeignCertificate({ name, ca: {}, notAfterMs: Date.now() + 10 * yearMs, ...terms })
+
+/** The CA file has K3s's order: the issuing CA, the new root, its cross-signed copy and the old root. */
+async function rotateCa(kind: string, old: KeyPair): Promise<KeyPair> {
+  const rootName = `k3s-${kind}-root@1800000000`
+  const root = await makeCa(rootName)
+  const crossSigned = await makeCa(rootName, { issuer: old, keyPem: root.keyPem })
+  const ca = await makeCa(`k3s-${kind}-ca@1800000000`, { issuer: root })
+  return { ...ca, certPem: [ca, root, crossSigned, old].map(({ certPem }) => certPem).join('') }
+}
+
 export async function makeK3sPki(): Promise<K3sPki> {
-  const makeCa = (name: string) =>
-    makeForeignCertificate({ name, ca: {}, notAfterMs: Date.now() + 10 * yearMs })
-  const serverCa = await makeCa('k3s-server-ca@1700000000')
-  const clientCa = await makeCa('k3s-client-ca@1700000000')
+  return pkiOf(await makeCa('k3s-server-ca@1700000000'), await makeCa('k3s-client-ca@1700000000'))
+}
+
+function pkiOf(serverCa: KeyPair, clientCa: KeyPair): K3sPki {
   const issue = async (issuer: KeyPair, terms: ForeignTerms) => {
     const { certPem, keyPem } = await makeForeignCertificate({
       issuer,
@@ -47,6 +63,9 @@ export async function makeK3sPki(): Promise<K3sPki> {
   return {
     serverCa,
     clientCa,
+    rotated: async () => pkiOf(await rotateCa('server', serverCa), await rotateCa('client', clientCa)),
+    subordinate: async () =>
+      pkiOf(await makeCa('server-ca', { issuer: serverCa }), await makeCa('client-ca', { issuer: clientCa })),
     serving: (name, terms) =>
       issue(serverCa, {
         name,
