@@ -74,6 +74,16 @@ describe("a node that cannot read containerd's configuration", { skip: skipLab }
       await containerd.ctr('content', 'fetch', `${registry}/ctr-${name}:1`)
       await waitHolders(starling, `${registry}/ctr-${name}:1`, [starling.name])
     }
+    // Talos pulls with its own resolver, adds these names and drops the layers.
+    for (const name of ['talos-a', 'talos-b', 'talos-c']) {
+      const image = await imageOf(name)
+      const [tag, { digest }] = [`${registry}/${name}:1`, image.root]
+      await lab.push(`${name}:1`, image)
+      await containerd.ctr('content', 'fetch', tag)
+      await containerd.ctr('images', 'tag', tag, digest, `${registry}/${name}@${digest}`)
+      await waitHolders(starling, `${registry}/${name}@${digest}`, [starling.name])
+      await containerd.ctr('content', 'rm', image.layers[0]!.digest)
+    }
     assert.equal(await digestOnDisk(containerd, base.layers[0]!.digest), undefined)
     assert.deepEqual(await inferred(), [])
 

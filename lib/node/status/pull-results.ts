@@ -1,4 +1,4 @@
-// Judges containerd by the outcome of its pulls, because managed platforms hide its configuration from pods.
+// Infers problems with containerd's configuration from its pulls, because managed platforms hide that configuration from pods.
 
 import { LRUCache } from 'lru-cache'
 import { contentRequestOf } from '../../activity/content-request.ts'
@@ -13,7 +13,7 @@ import { someOf } from '../../core/some-of.ts'
 import { imageKey, StoreView } from '../../core/store-view.ts'
 
 /** A request or download that is older than this does not belong to a pull that ends now. */
-const pullMs = 3_600_000
+const maxPullMs = 3_600_000
 const maxNames = 4096
 const maxPulls = 64
 /** One image can be an accident, such as a pull during Starling's restart or a manual removal of content. */
@@ -27,7 +27,7 @@ interface Pull {
   readonly key: string
   /** The layers that it downloaded. Containerd skips those whose snapshots exist. */
   readonly downloaded: readonly Digest[]
-  /** It sent no request to the mirror, and no pull from this registry has sent one since. */
+  /** The pull sent no request to the mirror, and no pull from this registry has sent one since. */
   isBypass: boolean
 }
 
@@ -46,18 +46,21 @@ export class PullResults {
   readonly #requested: LRUCache<string, true>
   /** Blobs that were requested or stored, and that belong to no finished pull yet. */
   readonly #downloads: LRUCache<string, true>
-  /** Blobs that were stored after the last bypass. Concurrent pulls thus count once, as do all that began before the node. */
-  readonly #fresh: LRUCache<string, true>
+  /**
+   * Blobs that were stored after the last bypass. A pull counts as a bypass only if its manifest is among them, so
+   * concurrent pulls count once. They may all have begun before Starling wrote hosts.toml.
+   */
+  readonly #storedSinceBypass: LRUCache<string, true>
   readonly #pulls = new LRUCache<Digest, Pull>({ max: maxPulls })
   #connectedMs: number | undefined
   #isListed = false
 
   constructor(options: PullResultsOptions) {
     this.#options = options
-    const limits = { max: maxNames, ttl: pullMs, perf: { now: () => options.clock.monotonicMs() } }
+    const limits = { max: maxNames, ttl: maxPullMs, perf: { now: () => options.clock.monotonicMs() } }
     this.#requested = new LRUCache(limits)
     this.#downloads = new LRUCache(limits)
-    this.#fresh = new LRUCache(limits)
+    this.#storedSinceBypass = new LRUCache(limits)
   }
 
   requested(report: RequestReport): void {
@@ -78,25 +81,23 @@ export class PullResults {
     this.#isListed ||= change.type === 'snapshot'
     for (const { digest } of blobs) {
       if (this.#store.blobs.has(digest)) continue
-      this.#fresh.set(digest, true)
+      this.#storedSinceBypass.set(digest, true)
       this.#downloads.set(digest, true)
     }
     this.#store.apply(change)
-    for (const image of images) if (this.#downloads.has(image.target)) this.#judge(image)
+    for (const image of images) if (this.#downloads.has(image.target)) this.#record(image)
   }
 
   /**
    * Reports the inferred problems.
-   * @param known the findings about the configuration. One with the same cost names the cause, and replaces the inference.
+   * @param known problems found in the configuration itself. One with the same `cost` replaces the inferred problem.
    */
   lines(known: readonly CheckLine[]): CheckLine[] {
     this.#forgetAfterRestart()
     const mirrors = this.#options.mirrors()
-    const pulls = [...this.#pulls.rvalues()].flatMap((pull) => {
-      const image = pull && this.#store.images.get(pull.key)
-      // K3s labels an import only after it has created the names.
-      return pull && image && image.imported !== true && isMirrored(mirrors, pull.registry) ? pull : []
-    })
+    const pulls = [...this.#pulls.rvalues()].flatMap((pull) =>
+      pull && this.#isFromCri(pull) && isMirrored(mirrors, pull.registry) ? pull : [],
+    )
     // The evidence must not outlast a cause that is corrected without a restart of containerd.
     if (known.some(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))
       for (const pull of pulls) pull.isBypass = false
@@ -119,8 +120,16 @@ export class PullResults {
     ]
   }
 
-  #judge({ namespace, name, target, imported }: StoreImage): void {
-    // Only CRI adds a digest name to each pull. Other clients, such as ctr, use the mirror only if told to.
+  /** Whether the image still exists and came from CRI. Other clients reveal themselves only after creating its name. */
+  #isFromCri({ key }: Pull): boolean {
+    const image = this.#store.images.get(key)
+    if (image === undefined || image.imported === true) return false
+    // Talos pulls without the mirror, drops the layers and names the image by its target. CRI uses the config's digest.
+    return !this.#store.images.has(imageKey(image.namespace, image.target))
+  }
+
+  #record({ namespace, name, target, imported }: StoreImage): void {
+    // CRI adds a digest name to each pull. Clients such as ctr add none, and use the mirror only if configured to.
     const { registry, repository, digest } = parseStoredName(name) ?? {}
     if (registry === undefined || repository === undefined || digest !== target || imported === true) return
     // Imported content has no source label, and that of an excluded repository is hidden.
@@ -130,10 +139,10 @@ export class PullResults {
     const layers = this.#layersOf(target)
     const downloaded = layers.filter((layer) => this.#downloads.delete(layer))
     const isBypass =
-      this.#fresh.has(target) &&
+      this.#storedSinceBypass.has(target) &&
       isMirrored(this.#options.mirrors(), registry) &&
       ![repository, target, ...layers].some((key) => this.#requested.has(key))
-    if (isBypass) this.#fresh.clear()
+    if (isBypass) this.#storedSinceBypass.clear()
     this.#pulls.set(target, { registry, repository, key: imageKey(namespace, name), downloaded, isBypass })
   }
 
@@ -149,7 +158,7 @@ export class PullResults {
     if (connectedMs === this.#connectedMs) return
     this.#connectedMs = connectedMs
     this.#isListed = false
-    for (const evidence of [this.#pulls, this.#downloads, this.#fresh]) evidence.clear()
+    for (const evidence of [this.#pulls, this.#downloads, this.#storedSinceBypass]) evidence.clear()
   }
 }
 

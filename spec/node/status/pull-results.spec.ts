@@ -51,6 +51,10 @@ function setUp({ isListed = true } = {}) {
         results.stored({ type: 'image-put', image: { ...named, ...labels }, blobs })
         return this
       },
+      nameByTarget() {
+        results.stored({ type: 'image-put', image: { ...named, name: index.digest }, blobs: [] })
+        return this
+      },
       discard: () => results.stored({ type: 'blob-deleted', digest: layer.digest }),
       remove: () => results.stored({ type: 'image-deleted', ...named }),
     }
@@ -104,6 +108,8 @@ describe('the results of pulls', () => {
       image(name).request({ lazy: true }).end({ hasLayer: false }),
     'imports that are labelled afterwards': ({ image }, name) =>
       image(name).end().end({ imported: true }).discard(),
+    'pulls of tags by Talos': ({ image }, name) => image(name).nameByTarget().end().discard(),
+    'pulls of digests by Talos': ({ image }, name) => image(name).end().nameByTarget().discard(),
     'imported or excluded content': ({ image }, name) => image(name, { sources: [] }).end().discard(),
     'registries that are not mirrored': ({ image }, name) =>
       image(name, { registry: 'c.io' }).end().discard(),
