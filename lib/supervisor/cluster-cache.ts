@@ -53,7 +53,7 @@ export async function writeClusterCache(dataDir: string, cache: ClusterCache): P
  */
 export async function ownPassword(dataDir: string): Promise<string> {
   const file = join(dataDir, passwordFile)
-  // Only a lost password is replaced: with a new one, this machine cannot claim its name.
+  // The servers know the stored password, so it is replaced only if it is missing or damaged.
   const kept = (await readIfIntact(file, true))?.trim()
   if (kept !== undefined && /^[\x20-\x7e]+$/.test(kept)) return kept
   const password = randomBytes(32).toString('hex')

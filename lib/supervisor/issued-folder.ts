@@ -17,8 +17,8 @@ import {
 } from './trust-folder.ts'
 
 /**
- * The trust files that a node can generate again at any time. Memory holds the authoritative copy, so the node starts on a full disk,
- * and restores a damaged or deleted directory without changing its identity.
+ * The trust files that a node can generate again at any time. The copy in memory is authoritative, so the node can start
+ * on a full disk, and can restore a damaged or deleted directory without changing its identity.
  */
 export class IssuedFolder {
   readonly #config: NodeConfig
@@ -55,7 +55,7 @@ export class IssuedFolder {
   }
 
   /**
-   * Puts the files in use, and writes them unless the disk has them. A failed write is reported by `problem`.
+   * Makes `next` the current files, and writes them if the disk's copy differs. A failed write is reported by `problem`.
    * @returns whether the node must reload its credentials
    */
   async set(next: TrustFolder): Promise<boolean> {
@@ -98,7 +98,7 @@ export class IssuedFolder {
   }
 }
 
-/** This includes keys that other users can read, which are replaced. */
+/** Treats an invalid or unsafe file as missing, so that it is generated again. Other errors are rethrown. */
 function ignoreUnusable(error: unknown): undefined {
   if (error instanceof StarlingError) return undefined
   throw error

@@ -202,7 +202,7 @@ export async function writeTrustFolder(
     })
   } catch (cause) {
     await rm(join(versions, version), { recursive: true, force: true }).catch(() => undefined)
-    // The name of the version is left out, so that a repeated failure has the same message.
+    // The message omits the versioned directory, so that a repeated failure has the same message.
     if (cause instanceof StarlingError) throw folderError(link, cause.cause)
     if (['ENOSPC', 'EDQUOT'].includes(systemErrorCode(cause) ?? '')) throw folderError(link, cause)
     throw new StarlingError(

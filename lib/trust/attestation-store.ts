@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { LRUCache } from 'lru-cache'
 import type { CredentialSet, Credentials, Revocation } from '../core/credentials.ts'
 import { describeError } from '../core/errors.ts'
+import { createLru } from '../core/lru.ts'
 import type { Attestation, AttestationRegistry } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
@@ -58,7 +58,7 @@ export class AttestationStore implements AttestationRegistry, Service {
   readonly #entries = new Map<PeerId, Entry>()
   readonly #ownerOfKey = new Map<string, PeerId>()
   /** Verified attestations by hash. Peers present the same attestation repeatedly. */
-  readonly #checked = new LRUCache<string, Attestation>({ max: checkedCacheEntries })
+  readonly #checked = createLru<string, Attestation>(checkedCacheEntries)
   readonly #listeners = new Set<(attestation: Attestation) => void>()
   readonly #unsubscribe: () => void
   readonly #kubeletsOnly: boolean
@@ -167,7 +167,7 @@ export class AttestationStore implements AttestationRegistry, Service {
   }
 
   isNamed(attestation: Attestation, name: string): boolean {
-    // A kubelet chooses its own alternative names.
+    // A kubelet can request any alternative names, so only the subject proves its node name.
     return this.#kubeletsOnly ? attestation.subject === name : isNamedIn(attestation, name)
   }
 

@@ -128,7 +128,7 @@ export async function rotateAuthority(
   }
 }
 
-/** The same three steps for a Secret without CAs. */
+/** Performs the next of the three rotation steps on a Secret that holds only the PSK. */
 async function rotatePsk(
   { 'next-psk': announced, ...data }: AuthorityData,
   fresh: () => Promise<AuthorityFiles>,
