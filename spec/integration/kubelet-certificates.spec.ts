@@ -75,16 +75,19 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
       .status
   }
 
-  before(async () => {
+  async function launchNodes(prepare?: (node: ClusterNode) => Promise<unknown>): Promise<void> {
     lab = await startLab({ nodes: 2, started: 0, cri: true })
     ;[holder, puller] = [lab.node(0).starling, lab.node(1).starling]
     for (const node of [holder, puller]) {
       const trust = { kubelet: k3sFilesIn(agentDir(node)) }
       const health = { listen: `${node.address}:${healthPort}` }
       await editConfig(node, (config) => ({ ...config, trust, health, manageHosts: true }))
+      await prepare?.(node)
       node.launch()
     }
-  })
+  }
+
+  before(() => launchNodes())
   after(() => lab?.[Symbol.asyncDispose]())
 
   it('wait for their certificates, and share images although old versions give them one key', async () => {
@@ -167,12 +170,21 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     assert.equal(await readiness(puller), 200)
   })
 
-  it('share with an intermediate CA as the only anchor, and refuse its siblings and its root', async () => {
+  it('report a rejected configuration in a metric, and in starling status', async () => {
+    assert.equal(await puller.metric('starling_config_rejected'), 0)
+    await editConfig(puller, (config) => ({ ...config, private: 'Auto' }))
+    await eventually(async () => (await puller.metric('starling_config_rejected')) === 1, waits)
+    const status: StatusView = await starling(puller, 'status')
+    assert.match(problemText(status, 'CONFIG_REJECTED'), /config\.yaml:\d+:\d+: private/)
+  })
+
+  it('start and share with an intermediate CA as the only anchor, and refuse its siblings and its root', async () => {
     const [own, sibling] = [await pki.subordinate(), await pki.subordinate()]
-    await Promise.all([holder, puller].map(async (node) => (await issue(node, {}, own))()))
+    await lab[Symbol.asyncDispose]()
+    await launchNodes((node) => issue(node, {}, own))
     await lab.cluster.waitWhole([0, 1])
-    // These CAs replace the old ones without an overlap, and containerd's copies follow a moment later.
-    await eventually(() => pullFromPeer().then(() => true), waits)
+    await eventually(async () => (await readiness(puller)) === 200, waits)
+    await pullFromPeer()
     const lines: CheckLine[] = await starling(puller, 'check')
     assert.deepEqual(
       lines.filter(({ verdict }) => verdict === 'wrong'),
@@ -181,13 +193,5 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
     assert.equal(await statusFor(await own.client('node-9')), 200)
     assert.equal(await statusFor(await own.client('', { name: 'system:kube-proxy' })), 403)
     for (const other of [sibling, pki]) await assert.rejects(statusFor(await other.client('node-9')))
-  })
-
-  it('report a rejected configuration in a metric, and in starling status', async () => {
-    assert.equal(await puller.metric('starling_config_rejected'), 0)
-    await editConfig(puller, (config) => ({ ...config, private: 'Auto' }))
-    await eventually(async () => (await puller.metric('starling_config_rejected')) === 1, waits)
-    const status: StatusView = await starling(puller, 'status')
-    assert.match(problemText(status, 'CONFIG_REJECTED'), /config\.yaml:\d+:\d+: private/)
   })
 })
