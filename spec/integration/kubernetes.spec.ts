@@ -20,6 +20,7 @@ import { type KubeCluster, refusePod, runPod, startKubernetes } from '../support
 import { importImage, pushImage, sleepingImage } from '../support/kube/images.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
+import { codeBlocks } from '../support/manual.ts'
 import { endBy, runOrFail } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { starlingBin } from '../support/starling-program.ts'
@@ -58,7 +59,6 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   let first: KubeMachine
   let second: KubeMachine
   let untouched: string
-  let notes: string
   const kubectl = (...args: readonly string[]) => cluster.control.kubectl(...args)
   const authority = () => kubectl('get', 'secret', 'starling-authority', ...inStarling, '-o', 'json')
   const podOn = (node: KubeMachine) => starlingPodOn(cluster, node)
@@ -103,7 +103,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
 
   it('lets a node pull an image that only a peer has, seconds after the installation', async (test) => {
     const startedMs = performance.now()
-    notes = await installChart(cluster)
+    await installChart(cluster)
     await eventually(() => second.pull(localImage), { timeoutMs: 120_000, intervalMs: 100 })
     const seconds = (performance.now() - startedMs) / 1000
     test.diagnostic(`${seconds.toFixed(1)} s from helm install to a pull that the other node served`)
@@ -137,7 +137,10 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     const reasons = /violates PodSecurity "baseline:latest": (.*)/.exec(stderr)?.[1] ?? ''
     const named = [...reasons.matchAll(/(?:^|, )([a-zA-Z ]+) \(/g)].map(([, name]) => name)
     assert.deepEqual(named, ['host namespaces', 'hostPath volumes', 'hostPort', 'seLinuxOptions'], stderr)
-    const remedy = /kubectl (label .*pod-security.*)/.exec(notes)?.[1] ?? ''
+    const remedy =
+      /kubectl (label .*pod-security.*)/.exec(
+        codeBlocks('docs/kubernetes.md', 'sh', 'Install').join(),
+      )?.[1] ?? ''
     await kubectl(...remedy.replace('starling', 'baseline').split(' '))
     await eventually(
       async () => (await cluster.control.run('kubectl', words, JSON.stringify(pod))).code === 0,
@@ -296,14 +299,14 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     prePullTests(() => cluster, privatePort)
   })
 
-  it('cleans up on uninstall, and its notes provide a cleanup command for a node that was off', async () => {
+  it('cleans up on uninstall, and the manual has a cleanup command for a node that was off', async () => {
     await second.halt()
     await cluster.control.helm('uninstall', 'starling', ...inStarling, '--wait=false')
     await eventually(async () => (await hostsFiles(first)) === untouched, { timeoutMs: 60_000 })
     await eventually(async () => (await keysOn(first)) === 'identity.key\n', { timeoutMs: 60_000 })
     await second.boot()
     await second.pull(registryImage)
-    const command = /^ {2}(for .*)$/m.exec(notes)?.[1] ?? ''
+    const [command = ''] = codeBlocks('docs/kubernetes.md', 'sh', 'Uninstall')
     await second.type('sh', '-c', command)
     assert.equal(await hostsFiles(second), untouched)
     assert.equal(await keysOn(second), '')

@@ -113,6 +113,8 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       ['starling'],
     )
     assert.deepEqual(stdout.match(/kind: Job|verbs: .*\]/g), ['verbs: [create]', 'kind: Job'])
+    // A Job that deletes itself fails `helm --wait` during a slow rollout.
+    assert.doesNotMatch(stdout, /ttlSecondsAfterFinished/)
   })
 
   const kubeletMounts = {
@@ -154,13 +156,37 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.equal(await advises('--set', 'config.private=auto'), false)
   })
 
-  it('prints notes on checking the rollout, building the image and cleaning up', async () => {
+  it('prints notes that fit on one screen, with the next command and links that exist', async () => {
     const words = ['install', 'starling', chart, '--namespace', 'starling', '--dry-run=client', ...given]
-    const notes = (await run(...words)).stdout.split('\nNOTES:\n')[1] ?? ''
+    const wordiest = ['--set', 'startupTaint=true,podMonitor.enabled=true,prometheusRule.enabled=true']
+    const notes = (await run(...words, ...wordiest)).stdout.split('\nNOTES:\n')[1] ?? ''
     assert.match(notes, /kubectl rollout status -n starling daemonset\/starling\n/)
-    assert.match(notes, /namespace starling pod-security\.kubernetes\.io\/enforce=privileged\n/)
-    assert.match(notes, /docker build --tag starling:\d+\.\d+\.\d+ \.\n/)
-    assert.match(notes, / \/etc\/containerd\/certs\.d\/\*\/hosts\.toml/)
+    // Helm prints eight lines of its own before them.
+    const lines = notes.trimEnd().split('\n')
+    assert.ok(lines.length <= 16 && lines.every(({ length }) => length <= 100), notes)
+    const links = [...notes.matchAll(/(docs\/\S+\.md)#([\w-]+)/g)]
+    assert.ok(links.length > 0)
+    for (const [, page = '', anchor = ''] of links) {
+      const heading = new RegExp(`^#+ ${anchor.replaceAll('-', '\\W+')}$`, 'im')
+      assert.match(readFileSync(join(projectDir, page), 'utf8'), heading)
+    }
+  })
+
+  it('gives the Job a new name whenever it changes, because a Job is immutable', async () => {
+    const nameWith = async (values: string) =>
+      parse((await render('--set', `trust.existingSecret=,${values}`)).stdout).find(
+        ({ kind }) => kind === 'Job',
+      )?.metadata.name
+    const first = await nameWith('image.tag=a')
+    assert.equal(await nameWith('image.tag=a,private=auto'), first)
+    assert.notEqual(await nameWith('image.tag=b'), first)
+  })
+
+  it('rejects kubelet certificates on EKS, unless a client certificate is specified', async () => {
+    const onEks = (values: string) => render('--kube-version', 'v1.33.5-eks-3025e55', '--set', values)
+    assert.equal((await onEks('trust.certificates=self-issued')).code, 0)
+    assert.match((await onEks('trust.certificates=kubelet')).stderr, /EKS/)
+    assert.equal((await onEks('trust.certificates=kubelet,trust.kubelet.clientCert=/pki/own.pem')).code, 0)
   })
 
   it('mirrors only the listed registries, or all registries by default', async () => {

@@ -8,6 +8,8 @@ import type { StatusView } from '../../lib/core/ops-view.ts'
 import { LayoutWriter } from '../../lib/stores/oci-layout/writer.ts'
 import { loopbackNetwork } from '../support/cluster/network.ts'
 import { opsGet, opsJson } from '../support/cluster/ops-client.ts'
+import { containerdAvailable, startContainerd } from '../support/containerd.ts'
+import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { endOwned, type Outcome, runOrFail, runToEnd, startOwned } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
@@ -165,6 +167,20 @@ describe('the Dockerfile', { skip: skipWithout('root', 'buildah', 'npm') }, () =
       await endOwned(node)
       assert.equal(node.exitCode, 0)
     }
+  })
+
+  it('can be saved as an archive, which containerd imports for CRI as K3s does', {
+    skip: containerdAvailable() ?? false,
+  }, async () => {
+    const archive = join(folder.path, 'starling.tar')
+    await buildah('push', '--quiet', image, `docker-archive:${archive}:${image}`)
+    await using undo = new AsyncDisposableStack()
+    const dir = undo.use(await tempFolder('cd')).path
+    const containerd = await startContainerd({ dir, cri: { certsDir: join(dir, 'certs.d') } })
+    undo.defer(() => containerd.kill())
+    await containerd.ctr('images', 'import', '--all-platforms', archive)
+    using cri = openCri(containerd.socket)
+    await eventually(async () => JSON.stringify(await cri.images()).includes(image), { timeoutMs: 30_000 })
   })
 
   it('adds little to its base image', async (t) => {

@@ -107,7 +107,7 @@ export function helmKeysTests(getCluster: () => KubeCluster): void {
         assert.notEqual(rotated.psk, first.psk)
         await helm('rollback', 'starling', '1')
         // This revision has the Job, which must leave an existing Secret alone.
-        await kubectl('wait', '--for=condition=Complete', '--timeout=90s', 'job/starling-keys-1')
+        await kubectl('wait', '--for=condition=Complete', '--timeout=90s', 'jobs', '--all')
         assert.equal(await revisionsWith(first), 0)
         await helm('uninstall', 'starling')
         await install(chart)

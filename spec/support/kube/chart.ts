@@ -25,13 +25,18 @@ export async function provideStarling({ dir, machines }: KubeCluster): Promise<v
   await Promise.all(machines.map((machine) => machine.importImages(archive)))
 }
 
-/** The values that every release in this cluster needs. It has no kube-proxy to route the API server's service address. */
-export function clusterValues({ registry }: KubeCluster): string[] {
+/** The values that every release in this cluster needs. */
+export function clusterValues(cluster: KubeCluster): string[] {
+  return ['--set', `image.repository=${repository}`, ...apiServerValues(cluster)]
+}
+
+/** This cluster has no kube-proxy to route the API server's service address. */
+export function apiServerValues({ registry }: KubeCluster): string[] {
   const env = [
     { name: 'KUBERNETES_SERVICE_HOST', value: registry.host.split(':')[0] },
     { name: 'KUBERNETES_SERVICE_PORT', value: '6443' },
   ]
-  return ['--set', `image.repository=${repository}`, '--set-json', `extraEnv=${JSON.stringify(env)}`]
+  return ['--set-json', `extraEnv=${JSON.stringify(env)}`]
 }
 
 /** Installs the chart or upgrades it, with more arguments for Helm; returns its notes. */

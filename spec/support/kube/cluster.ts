@@ -7,6 +7,7 @@ import { makeTestCluster } from '../test-trust.ts'
 import { startUpstreamRegistry, type UpstreamOptions, type UpstreamRegistry } from '../upstream-registry.ts'
 import { type ControlPlane, type Pod, startControlPlane } from './control-plane.ts'
 import { importImage, sleepingImage } from './images.ts'
+import { standardLayout } from './layouts.ts'
 import { type KubeMachine, kubeMachine, type Registration } from './machine.ts'
 import type { KubePrograms } from './programs.ts'
 
@@ -32,7 +33,11 @@ export interface KubeCluster extends AsyncDisposable {
 const sandboxImage = 'images.test/sandbox:1'
 
 /** Starts the cluster and waits until all machines are ready, which takes 10 s on an idle host. */
-export async function startKubernetes(programs: KubePrograms, count: number): Promise<KubeCluster> {
+export async function startKubernetes(
+  programs: KubePrograms,
+  count: number,
+  layout = standardLayout,
+): Promise<KubeCluster> {
   const undo = new AsyncDisposableStack()
   try {
     const { path: dir } = undo.use(await tempFolder('kube'))
@@ -57,7 +62,7 @@ export async function startKubernetes(programs: KubePrograms, count: number): Pr
       const name = `node-${index + 1}`
       const { kubelet } = programs
       const { kubeconfig } = control
-      const place = { name, dir: file(name), network, index, kubelet, kubeconfig, sandboxImage }
+      const place = { name, dir: file(name), network, index, kubelet, kubeconfig, sandboxImage, layout }
       const machine = undo.use(await kubeMachine({ ...place, ...registration, caFile: file('ca.crt') }))
       await machine.boot()
       await importImage([machine], sandboxImage, await sleepingImage('sandbox'))

@@ -1,12 +1,13 @@
 import { spawnSync } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { stringify } from 'yaml'
 import type { CuttableNetwork } from '../cluster/network.ts'
 import { openCri } from '../cri/client.ts'
 import { eventually } from '../eventually.ts'
 import { endBy, type Outcome, onEarlyExit, runToEnd, startOwned } from '../processes.ts'
+import type { Layout } from './layouts.ts'
 import { cniDir } from './programs.ts'
 
 /** A Kubernetes machine with its own containerd, kubelet, directories, processes and control groups. */
@@ -15,6 +16,8 @@ export interface KubeMachine extends AsyncDisposable {
   readonly address: string
   /** Runs a command there; never throws for its exit code. */
   run(file: string, args: readonly string[], input?: string): Promise<Outcome>
+  /** The command line that runs its further arguments there, while the machine is on. */
+  entry(): readonly string[]
   /** Runs a command as root and returns its output. @throws Error if it fails */
   type(command: string, ...words: readonly string[]): Promise<string>
   /** Pulls an image as its kubelet does; returns its id. @throws the error of gRPC */
@@ -38,6 +41,7 @@ export interface Registration {
 }
 
 export interface MachinePlace extends Registration {
+  readonly layout: Layout
   readonly name: string
   readonly dir: string
   readonly network: CuttableNetwork
@@ -70,7 +74,7 @@ exec nsenter --net=/run/netns/$network unshare --mount --uts --ipc --pid --cgrou
   --propagation private sh -c "$machine" machine "$@"`
 
 /** The machine's init process. It prints its host PID and restarts the services when they exit. */
-const machine = `dir=$1 name=$2 kubelet=$3 address=$4 zone=$5
+const machine = `dir=$1 name=$2 kubelet=$3 address=$4 zone=$5 startContainerd=$6
 read -r id rest </proc/self/stat
 mount -t proc proc /proc && mount -t tmpfs tmpfs /run && mkdir -p /run/lock /run/parameters || exit 1
 mount -t overlay overlay -o lowerdir=/etc,upperdir="$dir/etc",workdir="$dir/work" /etc || exit 1
@@ -92,7 +96,7 @@ keep() {
   service=$1; shift
   while :; do "$@" >>/var/log/$service.log 2>&1 & echo $! >/run/$service.pid; wait $!; sleep 0.2; done
 }
-keep containerd containerd &
+eval "$startContainerd"
 echo $id
 until [ -e /var/lib/kubelet-enabled ]; do sleep 0.1; done
 keep kubelet "$kubelet" --config=/etc/kubernetes/kubelet.yaml --kubeconfig=/etc/kubernetes/kubelet.conf \\
@@ -114,7 +118,11 @@ const podNetwork = {
 }
 
 // Without CAP_SYS_RESOURCE runc can't lower a process's OOM score: restrict_oom_score_adj.
-const containerdConfig = (sandboxImage: string) => `version = 2
+const containerdConfig = ({ sandboxImage, layout }: MachinePlace) => `version = 2
+root = "${layout.root}"
+state = "${dirname(layout.socket)}"
+[grpc]
+address = "${layout.socket}"
 [plugins."io.containerd.internal.v1.opt"]
 path = "/var/lib/containerd/opt"
 [plugins."io.containerd.grpc.v1.cri"]
@@ -123,10 +131,10 @@ restrict_oom_score_adj = true
 [plugins."io.containerd.grpc.v1.cri".cni]
 bin_dir = "${cniDir}"
 [plugins."io.containerd.grpc.v1.cri".registry]
-config_path = "/etc/containerd/certs.d"
+config_path = "${layout.configDir}/certs.d"
 `
 
-const kubeletConfig = (dnsServer: string) => ({
+const kubeletConfig = (dnsServer: string, socket: string) => ({
   apiVersion: 'kubelet.config.k8s.io/v1beta1',
   kind: 'KubeletConfiguration',
   authentication: { anonymous: { enabled: true }, webhook: { enabled: false } },
@@ -134,7 +142,7 @@ const kubeletConfig = (dnsServer: string) => ({
   cgroupDriver: 'cgroupfs',
   clusterDNS: [dnsServer],
   clusterDomain: 'cluster.local',
-  containerRuntimeEndpoint: 'unix:///run/containerd/containerd.sock',
+  containerRuntimeEndpoint: `unix://${socket}`,
   volumePluginDir: '/var/lib/kubelet/volume-plugins',
   failSwapOn: false,
   failCgroupV1: false,
@@ -149,14 +157,16 @@ const kubeletConfig = (dnsServer: string) => ({
 })
 
 async function writeFiles(place: MachinePlace): Promise<void> {
-  const { dir, network, kubeconfig, sandboxImage } = place
-  for (const name of ['work', 'lib', 'log', 'etc/containerd/certs.d', 'etc/kubernetes', 'etc/cni/net.d'])
+  const { dir, network, kubeconfig, layout } = place
+  // The machine mounts `lib` at /var/lib, and lays `etc` over /etc.
+  const configDir = layout.configDir.replace(/^\/(var\/)?/, '')
+  for (const name of ['work', 'lib', 'log', `${configDir}/certs.d`, 'etc/kubernetes', 'etc/cni/net.d'])
     await mkdir(join(dir, name), { recursive: true })
+  await writeFile(join(dir, configDir, 'config.toml'), containerdConfig(place), { mode: 0o600 })
   const files = {
-    'containerd/config.toml': containerdConfig(sandboxImage),
     'cni/net.d/00-pods.conflist': JSON.stringify(podNetwork),
     'kubernetes/kubelet.yaml': stringify({
-      ...kubeletConfig(network.hostAddress),
+      ...kubeletConfig(network.hostAddress, layout.socket),
       registerWithTaints: place.taints,
     }),
     'kubernetes/kubelet.conf': await readFile(kubeconfig, 'utf8'),
@@ -168,18 +178,23 @@ async function writeFiles(place: MachinePlace): Promise<void> {
 
 /** Creates a machine that is powered off. Needs cgroup v1. */
 export async function kubeMachine(place: MachinePlace): Promise<KubeMachine> {
-  const { name, dir, network, index } = place
+  const { name, dir, network, index, layout } = place
   const address = network.addressOf(index)
   const namespace = network.commandFor(index, 'true', []).at(-2) ?? ''
   const group = `${namespace}-${name}`
-  const env = { PATH: process.env.PATH, HOME: '/root', SSL_CERT_FILE: place.caFile }
+  const env = {
+    PATH: process.env.PATH,
+    HOME: '/root',
+    SSL_CERT_FILE: place.caFile,
+    CONTAINERD_ADDRESS: layout.socket,
+  }
   const forget = onEarlyExit(() => spawnSync('sh', ['-c', removeGroups(group)]))
   let holder: ReturnType<typeof startOwned> | undefined
   let firstProcess = ''
   await writeFiles(place)
 
+  const all = ['--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup', '--root', '--wd']
   const run: KubeMachine['run'] = (file, args, input) => {
-    const all = ['--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup', '--root', '--wd']
     const options = { env, ...(input === undefined ? {} : { input }) }
     return runToEnd('nsenter', ['--target', firstProcess, ...all, file, ...args], options)
   }
@@ -188,7 +203,7 @@ export async function kubeMachine(place: MachinePlace): Promise<KubeMachine> {
     if (code === 0) return stdout
     throw new Error(`${command} ${words.join(' ')} ended with ${code} on ${name}\n${stderr}${stdout}`)
   }
-  const openOwnCri = () => openCri(`/proc/${firstProcess}/root/run/containerd/containerd.sock`)
+  const openOwnCri = () => openCri(`/proc/${firstProcess}/root${layout.socket}`)
   const containerdAnswers = () =>
     eventually(
       async () => {
@@ -203,6 +218,7 @@ export async function kubeMachine(place: MachinePlace): Promise<KubeMachine> {
     name,
     address,
     run,
+    entry: () => ['nsenter', '--target', firstProcess, ...all],
     type,
     async pull(reference) {
       using cri = openOwnCri()
@@ -229,7 +245,7 @@ export async function kubeMachine(place: MachinePlace): Promise<KubeMachine> {
     async boot() {
       await network.setLink(index, true)
       const log = openSync(join(dir, 'log', 'boot.log'), 'a')
-      const words = [group, namespace, machine, dir, name, place.kubelet, address, place.zone]
+      const words = [group, namespace, machine, dir, name, place.kubelet, address, place.zone, layout.start]
       const started = startOwned('sh', ['-c', enter, 'enter', ...words], {
         env,
         stdio: ['ignore', 'pipe', log],

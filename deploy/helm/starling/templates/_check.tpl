@@ -13,6 +13,9 @@
 {{- if and $config.trust.kubelet (has ($config.transfer | default dict).mode (list "redirect" "auto")) }}
 {{- fail "config.transfer.mode must be proxy with trust.certificates=kubelet; remove it" }}
 {{- end }}
+{{- if and $config.trust.kubelet (contains "-eks-" .Capabilities.KubeVersion.Version) (not (.Values.trust.kubelet | default dict).clientCert) }}
+{{- fail "trust.certificates=kubelet does not work on EKS, whose kubelets authenticate with tokens and have no client certificate; set it to self-issued" }}
+{{- end }}
 {{- range $key := list "server" "token" "tokenFile" "embedded-registry" "supervisor-metrics" }}
 {{- if and (get $config $key) (or $config.trust.authority $config.trust.kubelet) }}
 {{- fail (printf "config.%s needs Starling servers, which the chart does not run; remove it" $key) }}

@@ -22,7 +22,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{- define "starling.image" -}}
 {{- $image := .Values.image }}
-{{- $repository := required "image.repository is required: build the image from the Dockerfile, push it to your registry and set its repository here" $image.repository }}
+{{- $repository := required "image.repository is required: build the image from the Dockerfile, push it or import it on each node, and set its repository here" $image.repository }}
 {{- if $image.digest }}{{ $repository }}@{{ $image.digest }}{{ else }}{{ $repository }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
@@ -137,9 +137,4 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- $keys := pick $config "node" "dataDir" "ops" "health" "log" "metrics" "shutdownGrace" "server" "token" "tokenFile" }}
 {{- with $config.trust.kubelet }}{{ $_ := set $keys "kubelet" . }}{{ end }}
 {{- dict "keys" $keys "authority" $config.trust.authority | toJson | sha256sum }}
-{{- end }}
-
-{{- /* A shell command that removes Starling's hosts.toml files, restores the original ones and deletes the keys. */}}
-{{- define "starling.cleanup" -}}
-for f in $(grep -ls '^# Written by starling' {{ .Values.containerd.certsDir }}/*/hosts.toml); do mv "$f.kept-by-starling" "$f" 2>/dev/null || { rm "$f"; rmdir "${f%/*}" 2>/dev/null; }; done; rm -f {{ .Values.containerd.certsDir }}/.starling.*.pem; rm -r {{ .Values.dataDir }}/issued*
 {{- end }}

@@ -62,7 +62,9 @@ spec:
       automountServiceAccountToken: {{ if or $startupTaint .Values.zoneFromNode }}true{{ else }}false{{ end }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
-      priorityClassName: {{ .Values.priorityClassName | quote }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       tolerations: {{- include "starling.tolerations" . | nindent 8 }}
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       {{- with .Values.affinity }}

@@ -1,6 +1,7 @@
 {{- /*
 Helm stores everything that a chart renders, so a rendered Secret would be restored by `helm rollback`. This Job creates the
-keys inside the cluster instead. It is not a hook, because it may need a namespace or pull secret from the same release.
+keys inside the cluster instead. It is not a hook, because it may need a namespace or pull secret from the same release, and
+because Helm would wait for its pods on dead nodes.
 */}}
 {{- $namespace := include "starling.namespace" . }}
 {{- if include "starling.replacesEarlierChart" . }}
@@ -40,56 +41,15 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $namespace | quote }}}
 ---
+{{- $spec := include "starling.keysJob" . }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A Job is immutable, so each revision has its own.
-  name: {{ $name }}-{{ .Release.Revision }}
+  # A Job is immutable, so its name changes with its spec and with each revision.
+  name: {{ $name }}-{{ print .Release.Revision $spec | sha256sum | trunc 7 }}
   namespace: {{ $namespace }}
   labels: {{- include "starling.labels" . | nindent 4 }}
-  # Argo CD would otherwise report the finished and deleted Job as missing.
-  annotations: {argocd.argoproj.io/hook: Sync}
-spec:
-  backoffLimit: 20
-  ttlSecondsAfterFinished: 300
-  template:
-    metadata:
-      labels:
-        app.kubernetes.io/name: starling-keys
-        app.kubernetes.io/instance: {{ .Release.Name | quote }}
-        {{- with omit (merge (dict) (.Values.podLabels | default dict) (.Values.commonLabels | default dict)) "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-    spec:
-      restartPolicy: OnFailure
-      serviceAccountName: {{ $name }}
-      automountServiceAccountToken: true
-      # Like the DaemonSet, the Job needs no pod network and runs on tainted nodes.
-      hostNetwork: true
-      tolerations: {{- include "starling.tolerations" . | nindent 8 }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      {{- with .Values.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: keys
-          image: {{ include "starling.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [trust, secret, --create, --name={{ $secret }}, --namespace={{ $namespace }}{{ if include "starling.usesKubelet" . }}, --psk-only{{ end }}]
-          {{- with .Values.extraEnv }}
-          env: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+  # Without pruning, Argo CD would otherwise report an earlier Job as drift.
+  annotations: {argocd.argoproj.io/compare-options: IgnoreExtraneous}
+spec: {{- $spec }}
 {{- end }}

@@ -1,0 +1,50 @@
+import { mkdir, symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { writeDockerArchive } from '../oci-files.ts'
+import { runOrFail } from '../processes.ts'
+import { projectDir } from '../project.ts'
+import { apiServerValues } from './chart.ts'
+import type { KubeCluster } from './cluster.ts'
+import { starlingImage } from './images.ts'
+import type { KubePrograms } from './programs.ts'
+
+const quote = (words: readonly string[]) =>
+  words.map((word) => `'${word.replaceAll("'", `'\\''`)}'`).join(' ')
+
+/**
+ * Creates a user's shell in a clone, with the real kubectl and Helm. Its `ssh` enters the cluster's machines. Its
+ * `docker` provides `starlingImage`, because `spec/packaging` builds the Dockerfile itself.
+ * @param tag the only image that `docker` agrees to build and save
+ * @returns a function that runs commands, keeps their variables for the next call, and returns their output
+ */
+export async function openWorkstation(
+  cluster: KubeCluster,
+  programs: KubePrograms,
+  tag: string,
+): Promise<(commands: string) => Promise<string>> {
+  const [bin, clone] = [join(cluster.dir, 'bin'), join(cluster.dir, 'clone')]
+  for (const dir of [bin, clone]) await mkdir(dir)
+  for (const name of ['deploy', 'Dockerfile']) await symlink(join(projectDir, name), join(clone, name))
+  await writeDockerArchive(join(bin, 'image.tar'), tag, await starlingImage())
+  const logins = cluster.machines.map((node) => `${node.name}) exec ${quote(node.entry())} sh -c "$2";;`)
+  const scripts = {
+    docker: `case "$*" in
+      'build --tag ${tag} .') test -f Dockerfile && mv ${bin}/image.tar ${bin}/built.tar;;
+      "save --output $3 ${tag}") cp ${bin}/built.tar "$3";;
+      *) exit 1;;
+    esac`,
+    ssh: `case $1 in ${logins.join(' ')} *) exit 255;; esac`,
+    sudo: 'exec "$@"',
+    helm: `exec ${programs.helm} "$@" ${quote(apiServerValues(cluster))}`,
+    kubectl: `exec ${programs.kubectl} "$@"`,
+  }
+  for (const [name, script] of Object.entries(scripts))
+    await writeFile(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
+  const variables = join(bin, 'variables')
+  await writeFile(variables, '')
+  const env = { PATH: `${bin}:${process.env.PATH}`, HOME: clone, KUBECONFIG: cluster.control.kubeconfig }
+  return async (commands) => {
+    const script = `. ${variables}\n${commands}\nexport -p >${variables}`
+    return (await runOrFail('sh', ['-euac', script], { cwd: clone, env, timeoutMs: 240_000 })).stdout
+  }
+}
