@@ -29,6 +29,8 @@ export interface StoreTiming {
    * announcement costs every node CPU time. Meanwhile, peers find the blobs through their flights.
    */
   readonly newBlobDelayMs: number
+  /** Changed names are collected for this long. CRI creates three for each pull, which then share one walk and announcement. */
+  readonly newNameDelayMs: number
   /** Polling interval for image changes that containerd 1.7 makes without an event. */
   readonly namesIntervalMs: number
 }
@@ -41,6 +43,7 @@ export const defaultTiming: StoreTiming = Object.freeze({
   settleDelayMs: 2000,
   collectDelayMs: 3000,
   newBlobDelayMs: 1000,
+  newNameDelayMs: 25,
   namesIntervalMs: 1000,
 })
 

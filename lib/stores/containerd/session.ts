@@ -27,6 +27,7 @@ export class Session {
   /** The blobs that wait for `newBlobDelayMs`, each with the number of its last event. */
   readonly #newBlobs = new Map<Digest, number>()
   #blobEvents = 0
+  readonly #newNames: { readonly namespace: string; readonly name: string }[] = []
   readonly #subscriptions: { cancel(): void }[] = []
   #watch: FolderWatch | undefined
   #watching = false
@@ -152,8 +153,19 @@ export class Session {
     if (subject === undefined || !this.#context.namespaces.includes(envelope.namespace)) return
     this.#context.metrics.count('starling_store_events_total', { topic: envelope.topic })
     const { name, digest } = subject
-    if (name !== undefined && name !== '') this.#queue.markImage(envelope.namespace, name)
+    if (name !== undefined && name !== '') this.#imageChanged(envelope.namespace, name)
     if (digest !== undefined && isDigest(digest)) this.#blobChanged(digest)
+  }
+
+  #imageChanged(namespace: string, name: string): void {
+    if (this.#newNames.length >= queueBounds.batch || this.#timers.size >= maxTimers) {
+      this.#queue.markImage(namespace, name)
+      return
+    }
+    if (this.#newNames.push({ namespace, name }) > 1) return
+    this.#later(this.#context.timing.newNameDelayMs, () => {
+      for (const image of this.#newNames.splice(0)) this.#queue.markImage(image.namespace, image.name)
+    })
   }
 
   #blobChanged(digest: Digest): void {

@@ -154,6 +154,25 @@ describe('events from a scripted containerd', () => {
     assert.ok((scripted.calls.get('imageGet') ?? 0) <= 2000, `${scripted.calls.get('imageGet')} look-ups`)
   })
 
+  for (const [what, storedBlobs, layerCount, calls] of [
+    ['with one listing', 0, 40, { contentList: 1, contentInfo: 1 }],
+    ['one by one if a listing would scan a large store', 1000, 4, { contentList: 0, contentInfo: 5 }],
+  ] as const) {
+    it(`inspects the layers of an image ${what}`, async () => {
+      for (let index = 0; index < storedBlobs; index++) addBlob(`stored ${index}`)
+      const told = await settled()
+      const [config, ...layers] = Array.from({ length: layerCount }, (_, index) => ({
+        digest: addBlob(`new ${index}`),
+      }))
+      scripted.state.images.set('registry.test/many:1', addBlob(JSON.stringify({ config, layers })))
+      scripted.calls.clear()
+      scripted.tell('/images/create', 'registry.test/many:1')
+      await eventually(() => told.view.blobs.size === storedBlobs + layerCount + 1)
+      for (const [name, count] of Object.entries(calls))
+        assert.equal(scripted.calls.get(name) ?? 0, count, name)
+    })
+  }
+
   it('ignores malformed events, names, digests and labels', async () => {
     scripted.state.images.set('registry.test/short:1', 'sha256:12')
     scripted.state.images.set('registry.test/other-hash:1', `sha512:${'0'.repeat(128)}`)
