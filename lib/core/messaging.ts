@@ -44,6 +44,7 @@ export const rpcProtocols = {
   activity: '/starling/activity/1',
   reached: '/starling/reached/1',
   spread: '/starling/spread/1',
+  rates: '/starling/rates/1',
 } as const
 
 export type RpcProtocol = (typeof rpcProtocols)[keyof typeof rpcProtocols]

@@ -1,5 +1,11 @@
 import { createHash } from 'node:crypto'
-import type { BlobReader, BlobSource, GrowingBlob, StoreStatus } from '../core/content-store.ts'
+import type {
+  BlobReader,
+  BlobSource,
+  GrowingBlob,
+  ListedDownload,
+  StoreStatus,
+} from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import type { Progress } from './planner/messages.ts'
@@ -19,6 +25,7 @@ const readSizeBytes = 2 ** 20
 export class Downloads {
   readonly #store: DownloadStore
   readonly #open = new Map<string, GrowingBlob>()
+  readonly #watched = new WeakSet<GrowingBlob>()
   readonly #judged = new Map<string, Promise<Progress | undefined>>()
   #reader: { readonly of: string; readonly reader: BlobReader } | undefined
   #isClosed = false
@@ -42,8 +49,14 @@ export class Downloads {
     const judged = this.#judged.get(text)
     if (judged !== undefined) return await judged
     try {
-      const blob = this.#open.get(text) ?? (await this.#openDownload(key))
+      const known = this.#open.get(text)
+      const blob = known ?? (await this.#openDownload(key))
       if (blob === undefined) return undefined
+      // A watch makes further looks free, but costs more than the single look at a short download.
+      if (known !== undefined && !this.#watched.has(blob)) {
+        this.#watched.add(blob)
+        blob.watch?.(() => {})
+      }
       const { state, reachedBytes, sizeBytes } = await blob.look()
       // A containerd that dies or stops leaves its downloads in place, where they look like those on a slow link.
       const isRunning =
@@ -90,6 +103,11 @@ export class Downloads {
       this.#judged.delete(text)
       await blob.close().catch(() => {})
     }
+  }
+
+  /** Never rejects. */
+  async list(): Promise<readonly ListedDownload[]> {
+    return this.#isClosed ? [] : ((await this.#current().listGrowing?.()) ?? [])
   }
 
   /** Identifies containerd's current attempt at a download that `look` found. */

@@ -22,7 +22,8 @@ export function hasEnoughHolders(
 export async function withSharedDownload(
   query: LookupQuery,
   answer: LookupAnswer,
-  flights: Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'>,
+  flights: Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'> &
+    Partial<Pick<FlightsService, 'expect' | 'lead'>>,
   peers: { parentOf(peerId: PeerId): Candidate | undefined; isHealthyAndNear(peerId: PeerId): boolean },
 ): Promise<LookupAnswer> {
   const { target, fromPeer, claim } = query
@@ -31,10 +32,17 @@ export async function withSharedDownload(
   const { digest } = target
   const key = { registry, digest }
   if (fromPeer) {
-    if (answer.found || answer.miss !== 'not-local' || !flights.serves(key)) return answer
+    if (answer.found || answer.miss !== 'not-local') return answer
+    if (!flights.serves(key) && query.head !== true)
+      await flights.expect?.({ ...key, repository: target.repository })
+    if (!flights.serves(key)) return answer
     return { found: true, registry, digest, local: false, candidates: [], holders: 0, flight: 'serve' }
   }
   if (claim === undefined) return answer
+  if (!answer.found && answer.isTrial) {
+    await flights.lead?.({ ...key, repository: target.repository })
+    return answer
+  }
   if (answer.found ? answer.local : answer.miss !== 'no-holder') return answer
   const { lost } = claim
   const known = answer.found ? answer.candidates.filter(({ peer }) => !lost.includes(peer.peerId)) : []

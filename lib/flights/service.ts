@@ -1,29 +1,33 @@
 // Lets nodes share a download that is still in progress (a flight). The pure `planner/` assigns leaders and parents,
 // and this service connects it to timers, the network and containerd's downloads.
 
+import type { ListedDownload, StoreChange } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
-import type { FlightNote, TransferProgress, WaitingRequest } from '../core/lookup.ts'
+import type { BlobName, FlightNote, TransferProgress, WaitingRequest } from '../core/lookup.ts'
 import type { DatagramTransport, PeerRpc } from '../core/messaging.ts'
 import type { FlightView } from '../core/ops-view.ts'
 import type { Member, MemberChange } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
 import { type DownloadStore, Downloads } from './downloads.ts'
+import { ExpectedBlobs } from './expected-blobs.ts'
 import { Claimant } from './planner/claimant.ts'
-import type { ClaimantEffect, ClaimantEvent, SourceModel } from './planner/claimant-events.ts'
+import type { ClaimantEffect, ClaimantEvent, SourceModel, Want } from './planner/claimant-events.ts'
+import type { QueuedDownload } from './planner/download-queue.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
+import { isReadDirectly } from './planner/image-leaders.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
 import type { FollowerVerdict } from './planner/role-health.ts'
 import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
-import { type Flight, Steward, type StewardEffect, type StewardEvent } from './planner/steward.ts'
+import { type Flight, Steward } from './planner/steward.ts'
+import { StewardRunner } from './steward-runner.ts'
 import { Stewards } from './stewards.ts'
 import { FlightTransport } from './transport.ts'
 import { flightViews } from './views.ts'
 
 /** Where this zone has holders, smaller blobs are read from them without a claim, which would take as long as the blob. */
 const arrangedFromBytes = 256 * 2 ** 10
-const tickMs = 1000
 /** The maximum number of children, unless the upload limit is lower. */
 const maxSlots = 4
 /** If the store does not respond in this time, the node can follow but cannot be a parent. */
@@ -87,9 +91,19 @@ export interface FlightsService extends Service {
   /** See `Claimant.watch`. */
   watch(progress: TransferProgress, uploadRate: number | undefined): FollowerVerdict
   /** See `RegistryControl.commitEarly`. */
-  commitEarly(request: WaitingRequest): number | undefined
+  commitEarly(request: WaitingRequest): Promise<number | undefined>
+  /** Lists containerd's open downloads. Never rejects. */
+  list(): Promise<readonly ListedDownload[]>
+  /** Leads a blob's flight without a claim, whether or not it has a leader. */
+  lead(blob: BlobName): Promise<void>
+  /** Counts a requeue, and leaves the blob's flight. False if another requeue could fail the pull. */
+  requeue(key: FlightKey): Promise<boolean>
   /** Whether this node is downloading the blob, so that peers may read it here. */
   serves(key: FlightKey): boolean
+  /** Waits while this node leads the blob's image, and its containerd may be about to request the blob. */
+  expect(blob: BlobName): Promise<void>
+  /** Must be called after the catalog has applied the change. */
+  storeChanged(change: StoreChange): void
   hasRoles(): boolean
   /** The number of live nodes that mirror a registry. */
   nodeCount(registry: string): number
@@ -104,11 +118,13 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   const { roles, flights } = options.memory ?? new FlightMemory()
   const stewards = new Stewards(options)
   const steward = new Steward(settings, zoneOf, flights)
+  const expected = new ExpectedBlobs()
   const claimant = new Claimant(
     settings,
     {
       stewardsOf: (key) => stewards.of(key),
       isHeld: ({ registry, digest }) => options.hasLocal(registry, digest),
+      isExpected: (key) => expected.has(key),
       sources,
     },
     roles,
@@ -119,9 +135,9 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   const createdAtMs = clock.wallMs()
   let nextRequest = 1
   let wake: { readonly atMs: number; readonly timer: NodeJS.Timeout } | undefined
-  let ticker: NodeJS.Timeout | undefined
   let running = false
 
+  const stewardRunner = new StewardRunner({ steward, send, nameOf, clock, log, metrics })
   const transport = new FlightTransport({ ...options, receive })
 
   function zoneOf(peerId: PeerId): string {
@@ -136,39 +152,13 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     if (!running) return
     if (message.type === 'claim' || message.type === 'progress') {
       if (!isEnabled(message.registry)) return
-      stepSteward({ type: 'message', from, zone: zoneOf(from), message })
+      stewardRunner.step({ type: 'message', from, zone: zoneOf(from), message })
     } else step({ type: 'message', from, message })
   }
 
   function send(to: PeerId, message: FlightMessage): void {
     if (to === self) receive(self, message)
     else transport.send(to, message)
-  }
-
-  function stepSteward(event: StewardEvent): void {
-    for (const effect of steward.step(event, clock.monotonicMs())) performAsSteward(effect)
-    metrics.set('starling_flights', steward.size, { role: 'steward' })
-    if (steward.size === 0) return
-    ticker ??= setTimeout(() => {
-      ticker = undefined
-      stepSteward({ type: 'tick' })
-      countRoles()
-      arm()
-    }, tickMs).unref()
-  }
-
-  function performAsSteward(effect: StewardEffect): void {
-    if (effect.type === 'send') {
-      if (effect.message.type === 'verdict')
-        metrics.count('starling_flight_verdicts_total', { verdict: effect.message.verdict })
-      send(effect.to, effect.message)
-    } else {
-      const node = memberOf(effect.peerId)?.record.name
-      log.error(
-        { node, peerId: effect.peerId, digest: effect.key.digest },
-        'a node downloaded corrupt data from the registry and may not lead flights for a while',
-      )
-    }
   }
 
   function step(event: ClaimantEvent): void {
@@ -223,6 +213,38 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     return undefined
   }
 
+  /** Containerd's current attempt at a download that `glance` has found. */
+  function queued(key: FlightKey): QueuedDownload | undefined {
+    const attempt = downloads.attemptMs(key)
+    return attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs }
+  }
+
+  /** Sends an event to the claimant, and waits for its verdict. */
+  function request(eventOf: (request: number) => ClaimantEvent): Promise<Source> {
+    if (!running) return Promise.resolve(undefined)
+    const { promise, resolve } = Promise.withResolvers<Source>()
+    waiting.set(nextRequest, resolve)
+    step(eventOf(nextRequest++))
+    return promise
+  }
+
+  function want(facts: Omit<Want, 'request' | 'slots'>): Promise<Source> {
+    const slots = Math.min(maxSlots, options.maxConcurrentUploads())
+    const source = request((request) => ({ type: 'want', request, slots, ...facts }))
+    expected.requested(facts)
+    return source
+  }
+
+  /** Runs `use` with the state of a download, which stays open afterwards only for a role. */
+  async function withDownload<T>(
+    key: FlightKey,
+    use: (seen: Progress | undefined) => T | Promise<T>,
+  ): Promise<T> {
+    const result = await use(options.isWithheld(key.digest) ? undefined : await glance(key))
+    if (!claimant.hasRole(key)) downloads.forget(key)
+    return result
+  }
+
   /** Sets the single timer to the claimant's next deadline. */
   function arm(): void {
     const atMs = claimant.wakeAtMs
@@ -241,50 +263,55 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   return {
     async start() {
       running = true
-      stepSteward({ type: 'tick' })
+      stewardRunner.step({ type: 'tick' })
+      // Roles may have continued from the previous service.
+      countRoles()
+      arm()
     },
     async stop() {
       running = false
-      clearTimeout(ticker)
+      stewardRunner.stop()
       clearTimeout(wake?.timer)
       for (const done of waiting.values()) done(undefined)
       waiting.clear()
+      expected.close()
       await downloads.close()
     },
     async holdersFor(key, { repository, lost, holders, hasNearHolder, sizeBytes, canRequeue }) {
-      const isSmall = (size: number) => hasNearHolder && size < arrangedFromBytes
+      const needsNoTree = (size: number) => hasNearHolder && size < arrangedFromBytes
       // A size from the manifest avoids a file system lookup.
-      const isKnownSmall = sizeBytes !== undefined && isSmall(sizeBytes)
+      const isKnownSmall = sizeBytes !== undefined && needsNoTree(sizeBytes)
       // After a lost parent, a complete copy is safer than another peer that may depend on the same source.
       const prefersHolders = lost.length > 0 && hasNearHolder
       if (!running || !isEnabled(key.registry) || isKnownSmall || prefersHolders) return holders
-      const seen = options.isWithheld(key.digest) ? undefined : await glance(key)
-      // The service stopped during the lookup, so no verdict would arrive.
-      if (!running) return holders
-      let parent: Source
-      if (!isSmall(seen?.sizeBytes ?? 0)) {
-        const request = nextRequest++
-        const { promise, resolve } = Promise.withResolvers<Source>()
-        waiting.set(request, resolve)
+      const nodes = stewards.count(key.registry)
+      const leader =
+        holders.length + lost.length > 0
+          ? undefined
+          : claimant.directLeader({ ...key, repository }, clock.monotonicMs())
+      const claim = async (seen: Progress | undefined) => {
+        if (needsNoTree(seen?.sizeBytes ?? 0)) return undefined
         const startedMs = clock.monotonicMs()
-        const slots = Math.min(maxSlots, options.maxConcurrentUploads())
-        const attempt = canRequeue === true ? downloads.attemptMs(key) : undefined
-        const download = attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs }
+        const download = canRequeue === true ? queued(key) : undefined
         // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
         const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
-        step({ type: 'want', request, ...key, repository, seen, slots, lost, holders: roots, download })
-        parent = await promise
+        const isSmall = isReadDirectly(seen?.sizeBytes, nodes)
+        const source = await want({ ...key, repository, seen, lost, holders: roots, download, isSmall })
         log.debug(
           {
             ...key,
             role: claimant.roles.get(keyText(key))?.role,
-            parent: parent === 'requeue' ? undefined : parent && nameOf(parent),
+            parent: source === 'requeue' ? undefined : source && nameOf(source),
             durationMs: Math.round(clock.monotonicMs() - startedMs),
           },
           'a claim was answered',
         )
+        return source
       }
-      if (!claimant.hasRole(key)) downloads.forget(key)
+      const parent =
+        leader !== undefined && isReadDirectly(sizeBytes, nodes)
+          ? await claim({ state: 'absent', offset: 0, sizeBytes })
+          : await withDownload(key, claim)
       if (parent === 'requeue') return 'requeue'
       return parent === undefined ? holders : [parent, ...holders.filter((holder) => holder !== parent)]
     },
@@ -294,8 +321,37 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       if (role !== undefined) role.unanswered = 0
       return claimant.watch(progress, uploadRate, clock.monotonicMs())
     },
-    commitEarly: (request) => claimant.commitEarly(request),
+    commitEarly: ({ isResume, ...key }) =>
+      withDownload(key, (seen) => {
+        const download = queued(key)
+        const isAffordable =
+          seen?.sizeBytes !== undefined && download && claimant.commitEarly({ ...key, isResume }, download)
+        return isAffordable ? seen.sizeBytes : undefined
+      }),
+    list: () => downloads.list(),
+    async lead({ registry, repository, digest }) {
+      const key = { registry, digest }
+      const facts = { ...key, repository, lost: [], holders: [], isTrial: true } as const
+      if (isEnabled(registry)) await withDownload(key, (seen) => want({ ...facts, seen }))
+    },
+    async requeue({ registry, digest }) {
+      const key = { registry, digest }
+      const verdict = await withDownload(key, () => {
+        const download = queued(key)
+        return download && request((request) => ({ type: 'requeue', request, key, download }))
+      })
+      return verdict === 'requeue'
+    },
     nodeCount: (registry) => stewards.count(registry),
+    expect: (blob) =>
+      expected.wait(blob, () => (running ? claimant.expectsUntilMs(blob) - clock.monotonicMs() : 0)),
+    storeChanged(change) {
+      const blobs =
+        change.type === 'blob-put' ? [change.blob] : change.type === 'image-put' ? change.blobs : []
+      for (const { key } of [...roles.values()])
+        if (blobs.some(({ digest }) => digest === key.digest) && options.hasLocal(key.registry, key.digest))
+          step({ type: 'held', key })
+    },
     hasRoles: () => claimant.roles.size > 0,
     serves: (key) => isEnabled(key.registry) && claimant.serves(key) && !options.isWithheld(key.digest),
     async note({ registry, digest, parent, what, bytes }) {
@@ -313,8 +369,9 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       stewards.changed()
       step({ type: 'members' })
       if (member.state === 'dead' || member.state === 'left')
-        stepSteward({ type: 'member-gone', peerId: member.record.peerId })
+        stewardRunner.step({ type: 'member-gone', peerId: member.record.peerId })
     },
-    views: () => flightViews(self, claimant.roles.values(), steward.summaries(), memberOf),
+    views: () =>
+      flightViews(self, claimant.roles.values(), steward.summaries(), memberOf, clock.monotonicMs()),
   }
 }

@@ -1,11 +1,13 @@
 import type { FlightView, PeerFlightView } from '../core/ops-view.ts'
 import type { Member } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
-import type { OwnRole } from './planner/roles.ts'
+import { ancestorsOf, type OwnRole } from './planner/roles.ts'
 import type { FlightSummary } from './planner/steward.ts'
 
 /** Participants beyond this limit are counted but not listed. */
 const maxShown = 100
+/** A follower's shorter pauses are not reported. */
+const minWaitingMs = 2000
 
 /** Flights in which this node has a role, or of which it is a steward. */
 export function flightViews(
@@ -13,15 +15,20 @@ export function flightViews(
   roles: Iterable<Readonly<OwnRole>>,
   summaries: readonly FlightSummary[],
   memberOf: (peerId: PeerId) => Member | undefined,
+  nowMs: number,
 ): FlightView[] {
   const name = (peerId: PeerId): string => memberOf(peerId)?.record.name ?? peerId
   const maybe = (peerId: PeerId | undefined): string | null => (peerId === undefined ? null : name(peerId))
-  const own = [...roles].map(
-    ({ key, role, steward, parent, progress }): FlightView => ({
+  const own = [...roles].map((one): FlightView => {
+    const { key, role, steward, parent, progress } = one
+    const waitingMs = Math.round(nowMs - Math.max(one.waitsSinceMs, one.passedMs))
+    const isWaiting = role === 'follow' && progress.state !== 'done' && waitingMs >= minWaitingMs
+    return {
       ...key,
+      ...(isWaiting && { waitingMs }),
       role,
       steward: maybe(steward),
-      leader: role === 'lead' ? name(self) : null,
+      leader: role === 'lead' ? name(self) : maybe(ancestorsOf(one).at(-1)),
       parent: maybe(parent),
       state: progress.state,
       reachedBytes: progress.offset,
@@ -29,8 +36,8 @@ export function flightViews(
       savedBytes: role === 'follow' ? progress.offset : 0,
       participants: 1,
       tree: [],
-    }),
-  )
+    }
+  })
   const arranged = summaries.map(({ registry, digest, participants }): FlightView => {
     const sizes = participants.flatMap(({ sizeBytes }) => sizeBytes ?? [])
     return {

@@ -18,14 +18,12 @@ import { createMetrics } from '../ops/metrics.ts'
 import { createProbeServer } from '../ops/probe-server.ts'
 import { createOpsServer } from '../ops/server.ts'
 import { peerActions } from '../routing/quarantine/release.ts'
-import { sourcePolicy } from '../routing/ranking/policy.ts'
 import { RecentRequests } from '../routing/recent-requests.ts'
 import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
 import { createSystemRng, systemClock } from '../system/clock.ts'
 import { lockDataDir } from '../system/data-dir.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { loadCredentials } from '../trust/files.ts'
-import { measureRegistry } from '../upstream/measure-registry.ts'
 import { RegistryClient } from '../upstream/registry-client.ts'
 import { createUpstreamReach } from '../upstream/upstream-reach.ts'
 import { createActivity } from './activity.ts'
@@ -36,7 +34,7 @@ import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createNodeKeeper } from './keep.ts'
 import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
-import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
+import type { PeerNetwork } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
@@ -156,11 +154,6 @@ export async function startNode(
       client: registryClient,
       presumesFallback: config.store.type === 'containerd',
     })
-    const measure: PeerNetworkOptions['measureRegistry'] = async (probe) => {
-      const now = settings.current()
-      const hosts = (await upstreamHosts(now.config, now.registries, probe.registry).catch(() => [])) ?? []
-      return measureRegistry(hosts, probe, { clock, margin: sourcePolicy.probedMargin })
-    }
     const hosts = createHostsTomlSync({
       ...common,
       async knowsReferrers(config) {
@@ -206,7 +199,6 @@ export async function startNode(
         settings,
         upstream,
         registryClient,
-        measureRegistry: measure,
         isSelfRevoked,
         copies,
         trustChanged: () => settings.reload(),

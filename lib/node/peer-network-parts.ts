@@ -19,7 +19,6 @@ import type { LastSeen } from '../routing/last-seen.ts'
 import type { MachineTags } from '../routing/machine-tags.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
 import type { SilenceView } from '../routing/ranking/peer-records.ts'
-import type { SourceJudgeOptions } from '../routing/source-judge.ts'
 import type { RegistryClient } from '../upstream/registry-client.ts'
 import type { Openness } from '../upstream/service.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
@@ -46,7 +45,6 @@ export interface PeerNetworkOptions {
   /** Reports whether upstream registries are reachable. */
   readonly upstream: UpstreamReach
   readonly registryClient: RegistryClient
-  readonly measureRegistry: SourceJudgeOptions['measure']
   readonly observer: NetworkObserver
   readonly flightMemory: FlightMemory
   /** The registry API, which receives the content's location and requests to verify blobs. */

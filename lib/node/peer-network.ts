@@ -32,7 +32,6 @@ import { LastSeen } from '../routing/last-seen.ts'
 import { MachineTags } from '../routing/machine-tags.ts'
 import { watchOffline } from '../routing/offline.ts'
 import { createQuarantine } from '../routing/quarantine/service.ts'
-import { SourceJudge } from '../routing/source-judge.ts'
 import { TagSource } from '../routing/tag-source.ts'
 import { createStore } from '../stores/create-store.ts'
 import { ServiceStack } from '../system/service-stack.ts'
@@ -48,6 +47,7 @@ import { GoneMembers } from './gone-members.ts'
 import { createManifestReader } from './manifest-reader.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createPortRecheck } from './port-recheck.ts'
+import { createSources, type NodeSources } from './sources.ts'
 import { avoidedView } from './status/avoided-peers.ts'
 
 const datagramVersions = { flights: flightsVersion, activity: loadVersion }
@@ -175,13 +175,11 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     },
     log: log.child({ part: 'quarantine' }),
   })
-  const judge: SourceJudge = new SourceJudge({
-    ...{ catalog, membership, quarantine, heard, clock, rng, metrics },
+  const sources: NodeSources = createSources(options, {
+    ...{ catalog, membership, quarantine, heard, rpc, downloads: () => flights },
     settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
-    isReachable: (registry) => options.upstream.isReachable(registry),
-    measure: options.measureRegistry,
-    log: log.child({ part: 'sources' }),
   })
+  const { judge } = sources
   const flights = createNodeFlights({
     ...{ peerId: set.peerId, membership, catalog, settings, config, store, filter, clock, log, metrics },
     memory: options.flightMemory,
@@ -284,7 +282,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     openness.storeChanged(change)
     await catalog.applyStoreChange(change)
     integrity.storeChanged(change)
-    judge.storeChanged(change)
+    sources.storeChanged(change)
+    flights.storeChanged(change)
     tagSource.storeChanged(change)
     options.observer.stored(change)
     if (change.type !== 'snapshot') return
@@ -332,7 +331,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     hasInventory: () => hasInventory,
     async start() {
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)
-      await services.start(openness, flights, portRecheck, {
+      await services.start(openness, sources.rates, flights, portRecheck, {
         start: () => store.start(onStoreChange),
         stop: () => store.stop(),
       })

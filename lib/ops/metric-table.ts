@@ -133,9 +133,11 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
     'cause',
   ),
   starling_registry_measurements_total: counter(
-    'Anonymous range requests that measured a registry',
+    'Anonymous requests that checked whether a registry serves a blob',
     'access',
   ),
+  starling_registry_trials_total: counter('Layers that measured a registry against a slow peer', 'result'),
+  starling_sources_left_total: counter('Requests that left a peer', 'reason'),
   starling_hedges_total: counter('Failovers from a slow peer to another peer', 'outcome'),
   starling_parked_slots_total: counter(
     'Transfer slot events caused by stalled clients',

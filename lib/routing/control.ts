@@ -1,5 +1,6 @@
 import type { PeerHint } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
+import type { LeaveReason } from '../core/leave-reason.ts'
 import type { RegistryControl, RequestReport, TransferReport } from '../core/lookup.ts'
 import type { Logger } from '../core/ports.ts'
 import type { FlightsService } from '../flights/service.ts'
@@ -35,6 +36,17 @@ const hints: Readonly<Record<TransferReport['outcome'], PeerHint | undefined>> =
   busy: 'answered',
 }
 
+/** The reasons for leaving a source that a worker observes itself. Any other one is a verdict of the judge. */
+const failureReasons: Readonly<Partial<Record<TransferReport['outcome'], LeaveReason>>> = {
+  refused: 'failed',
+  unreachable: 'failed',
+  broken: 'failed',
+  stalled: 'stalled',
+  'wrong-bytes': 'corrupt',
+  disputed: 'corrupt',
+  busy: 'busy',
+}
+
 /**
  * The control plane's interface to the registry API. It handles lookups, and turns reports into log lines, metrics and
  * hints for membership.
@@ -44,22 +56,18 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
   return {
     ...createLookups(options),
     flight: async (note) => flights.note(note),
-    commitEarly: async (blob) => flights.commitEarly(blob),
+    commitEarly: (blob) => flights.commitEarly(blob),
     isOffline: async (registry) => options.isOffline(registry),
-    async progressed(progress) {
-      const parent = flights.watch(progress, judge.sources.uploadRate(progress.peerId))
-      if (parent === 'lost') return { action: 'leave', reason: 'the shared download made no progress' }
-      if (parent === undefined || !('backTo' in parent)) return await judge.progressed(progress, parent)
-      const verdict = await judge.progressed(progress, undefined)
-      const to = verdict.action === 'stay' ? judge.parentOf(parent.backTo) : undefined
-      return to === undefined ? verdict : { action: 'switch', to }
-    },
+    progressed: (progress) =>
+      judge.progressed(progress, flights.watch(progress, judge.sources.uploadRate(progress.peerId))),
     isLastSource: (request) => judge.isLastSource(request),
     transferStarted: (peerId) => judge.started(peerId),
     transferred(report) {
       judge.finished(report)
       const hint = hints[report.outcome]
       if (hint !== undefined) membership.hint(report.peerId, hint)
+      const reason = failureReasons[report.outcome]
+      if (reason !== undefined) metrics.count('starling_sources_left_total', { reason })
       metrics.count('starling_transfers_total', { outcome: report.outcome })
       metrics.count('starling_transfer_bytes_total', {}, report.bytes)
       if (report.outcome === 'wrong-bytes') {

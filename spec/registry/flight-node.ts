@@ -93,7 +93,7 @@ export class FlightControl extends SpecControl {
   override async progressed(progress: TransferProgress): Promise<TransferVerdict> {
     this.progress.push(progress)
     return this.lostParents.has(progress.peerId)
-      ? { action: 'leave', reason: 'lost' }
+      ? { action: 'leave', reason: 'parent-failed' }
       : { action: 'stay', isFlowing: false }
   }
 

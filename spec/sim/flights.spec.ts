@@ -20,8 +20,7 @@ async function smallBlob(more: Partial<Network>, runs: number) {
     outcomes.push(outcome)
   }
   const copies = outcomes.reduce((sum, { registryCopies }) => sum + registryCopies, 0) / runs
-  const probes = outcomes.reduce((sum, { probeCopies }) => sum + probeCopies, 0) / runs
-  return { copies, probes, seconds: Math.max(...outcomes.map(({ seconds }) => seconds)) }
+  return { copies, seconds: Math.max(...outcomes.map(({ seconds }) => seconds)) }
 }
 
 test(`followers keep their parent while a small blob arrives slowly (seed ${seed})`, async () => {
@@ -31,10 +30,8 @@ test(`followers keep their parent while a small blob arrives slowly (seed ${seed
 })
 
 test('twenty nodes that are starved of CPU half of the time download at most 1.3 copies', async () => {
-  const { copies, probes } = await smallBlob({ pauseMs: 1000 }, 3)
-  assert.ok(copies - probes <= 1.3, `${copies - probes} copies`)
-  // Their parents really are slow, so each node probes the registry.
-  assert.ok((probes * 3.1 * mib) / 20 <= 256 * 2 ** 10, `${probes} copies for probes`)
+  const { copies } = await smallBlob({ pauseMs: 1000 }, 3)
+  assert.ok(copies <= 1.3, `${copies} copies`)
 })
 
 test('twenty nodes download one copy despite 10% message loss or a round trip of 800 ms', async () => {

@@ -1,18 +1,30 @@
+import type { Clock } from '../../lib/core/ports.ts'
 import { defaultRegistryLimits } from '../../lib/registry/limits.ts'
+import { RateService, type RateServiceOptions } from '../../lib/routing/rates/service.ts'
 import { SourceJudge, type SourceJudgeOptions } from '../../lib/routing/source-judge.ts'
 import { systemClock } from '../../lib/system/clock.ts'
 import { seededRng } from '../sim/random.ts'
 import { fakeCatalog, fakeMembership, recordingLog, recordingMetrics } from './fake-cluster.ts'
 
+/** The rates of a node whose peers do not respond to requests for theirs. */
+export function loneRates(membership: RateServiceOptions['membership'], clock: Clock): RateService {
+  return new RateService({
+    ...{ membership, clock, isImported: () => false },
+    rpc: { handle: () => {}, request: async () => [] },
+    file: { load: async () => [], save: async () => {} },
+  })
+}
+
 /** A real judge with default settings. Unless specified, the cluster has no other node and no registry is reachable. */
 export function testJudge(options: Partial<SourceJudgeOptions> = {}): SourceJudge {
+  const { membership = fakeMembership([]), clock = systemClock } = options
   return new SourceJudge({
     catalog: fakeCatalog({ registries: [] }),
-    membership: fakeMembership([]),
+    ...{ membership, clock, rates: loneRates(membership, clock) },
+    downloads: () => ({ list: async () => [], lead: async () => {}, requeue: async () => false }),
     settings: () => ({ stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs, isMetered: false }),
     isReachable: async () => false,
-    measure: async () => ({ access: 'absent', bytesPerSecond: 0, isSustained: false, durationMs: 0 }),
-    clock: systemClock,
+    checkAccess: async () => ({ access: 'absent', durationMs: 0 }),
     rng: seededRng(1),
     log: recordingLog(),
     metrics: recordingMetrics(),

@@ -1,3 +1,4 @@
+import type { Digest } from '../../core/digest.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { QueuedDownload } from './download-queue.ts'
 import type { FlightKey } from './flight-key.ts'
@@ -15,6 +16,10 @@ export interface Want extends FlightKey {
   readonly holders: readonly PeerId[]
   /** Present if the request holds one of containerd's download slots and can still be requeued. */
   readonly download?: QueuedDownload | undefined
+  /** This node leads without a claim. */
+  readonly isTrial?: true
+  /** The blob is small enough to be read from the image's leader without a claim. */
+  readonly isSmall?: boolean
 }
 
 /** The outcome of a request. `upstream`: download from the registry without followers. */
@@ -25,6 +30,13 @@ export type ClaimantEvent =
   | { readonly type: 'message'; readonly from: PeerId; readonly message: FlightMessage }
   /** The state of the local download: undefined if it is missing, and `wrong` after a digest mismatch. */
   | { readonly type: 'seen'; readonly key: FlightKey; readonly progress: Progress | undefined }
+  /** A request gives up its download slot, if containerd can afford that. */
+  | {
+      readonly type: 'requeue'
+      readonly request: number
+      readonly key: FlightKey
+      readonly download: QueuedDownload
+    }
   /** The catalog now lists the blob on this node. */
   | { readonly type: 'held'; readonly key: FlightKey }
   /** The parent's data did not match the digest. */
@@ -57,8 +69,10 @@ export interface SourceModel {
   isHealthyAndNear(peerId: PeerId): boolean
   /** A parent has stopped responding. */
   unresponsive(peerId: PeerId): void
-  /** Counts a leader's own download. */
-  received(bytes: number, waitedMs: number): void
+  /** Records the length of a download that this node leads. */
+  grew(digest: Digest, offset: number, sizeBytes: number | undefined): void
+  /** An upper bound of the rate at which this node downloads from a repository. Undefined if it has just started. */
+  maxDownloadRate(name: { readonly registry: string; readonly repository: string }): number | undefined
   /** Records the response time of a steward or parent. */
   responded(peerId: PeerId, tookMs: number): void
   /** The configured timeout, or more while peers respond slowly. */
@@ -73,5 +87,7 @@ export interface ClaimantView {
   stewardsOf(key: FlightKey): readonly PeerId[]
   /** Whether the local store has the complete blob. */
   isHeld(key: FlightKey): boolean
+  /** Whether a peer is waiting for this node's containerd to request the blob. */
+  isExpected(key: FlightKey): boolean
   readonly sources: SourceModel
 }

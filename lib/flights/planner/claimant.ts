@@ -4,35 +4,32 @@ import type { PeerId } from '../../core/peer-id.ts'
 import type { ClaimantEffect, ClaimantEvent, ClaimantView, ClaimVerdict, Want } from './claimant-events.ts'
 import { DownloadQueue, type QueuedDownload } from './download-queue.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
-import { type FlightMessage, maxNamedPeers, type Progress, type Role } from './messages.ts'
+import { ImageLeaders, type ImageName } from './image-leaders.ts'
+import type { FlightMessage, Progress, Role } from './messages.ts'
 import { PendingClaims } from './pending-claims.ts'
 import {
   type Conditions,
   type FollowerVerdict,
-  isParentLost,
   isUnresponsive,
-  needsStatus,
+  parentLoss,
   parentView,
   registryRate,
-  reportedProgress,
   statusFor,
   unknownParent,
   wayBack,
 } from './role-health.ts'
+import { dueWork, ownRate, report, stewardsOf } from './role-reports.ts'
 import {
   type AssignedRole,
   beginRole,
   hasStarted,
-  nextMultiple,
   noteLag,
   noteSource,
   noteStatus,
   noteTransfer,
   type OwnRole,
   type PendingClaim,
-  progressOf,
   type RoleEnd,
-  reachedBytes,
   roleEnd,
 } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
@@ -51,9 +48,9 @@ export class Claimant {
   readonly #wrongBytes: OwnCorruptDownloads
   readonly #queue: DownloadQueue
   readonly #waits: SlotWaits
+  readonly #leaders = new ImageLeaders()
   #busyMs = Number.NEGATIVE_INFINITY
   #ledMs = 0
-  #nextId = 1
 
   /** @param roles the roles of a previous claimant, which continue */
   constructor(settings: FlightSettings, view: ClaimantView, roles = new Map<string, OwnRole>()) {
@@ -82,6 +79,18 @@ export class Claimant {
     return this.hasRole(key) || (this.#claims.get(key)?.message.slots ?? 0) > 0
   }
 
+  /** The leader from which this node can read the image's small blobs without a claim. */
+  directLeader(image: ImageName, nowMs: number): PeerId | undefined {
+    const leader = this.#leaders.leaderOf(image, nowMs)
+    const isUsable = leader !== undefined && this.#view.sources.isHealthyAndNear(leader)
+    return isUsable && !this.#waits.hasQueuedLead() ? leader : undefined
+  }
+
+  /** See `ImageLeaders.expectsUntilMs`. */
+  expectsUntilMs(image: ImageName): number {
+    return this.#leaders.expectsUntilMs(image)
+  }
+
   hasRole(key: FlightKey): boolean {
     return this.#roles.has(keyText(key))
   }
@@ -99,22 +108,22 @@ export class Claimant {
     if (role?.role !== 'follow' || (isParent && role.parent !== peerId)) {
       // A request to a holder has its own timeout, so the followers of a leader need not judge that wait.
       if (bytes > 0 || (isWaiting && !isParent)) this.#busyMs = nowMs
-      return isParent ? unknownParent : undefined
+      return isParent ? { parent: unknownParent } : undefined
     }
+    this.#leaders.continues(progress, nowMs)
     const hasBacklog = noteTransfer(role, { offset, isWaiting, uploadRate }, nowMs)
     if (bytes > 0 || (isWaiting && !(isParent && hasBacklog))) this.#busyMs = nowMs
-    if (!isParent) return wayBack(role)
+    if (!isParent) return { backTo: wayBack(role) }
     const conditions = this.#conditions(nowMs)
     if (isUnresponsive(role, conditions, this.#settings)) this.#view.sources.unresponsive(peerId)
-    const isLost = isParentLost(role, conditions, this.#settings) || this.#waits.shouldYield(role, nowMs)
-    return isLost ? 'lost' : parentView(role, hasBacklog, conditions)
+    const yields = this.#waits.shouldYield(role, nowMs)
+    const lost = parentLoss(role, conditions, this.#settings) ?? (yields ? 'slot-needed' : undefined)
+    return { parent: parentView(role, hasBacklog, conditions), lost }
   }
 
-  /** Returns the size of a followed blob, if containerd can afford a response that may end without data. */
-  commitEarly({ isResume, ...key }: WaitingRequest): number | undefined {
-    const role = this.#roles.get(keyText(key))
-    if (role?.download === undefined || role.progress.sizeBytes === undefined) return undefined
-    return this.#queue.commitEarly(key, role.download, isResume) ? role.progress.sizeBytes : undefined
+  /** Whether containerd can afford a response that begins now and may end without data. */
+  commitEarly({ isResume, ...key }: WaitingRequest, download: QueuedDownload): boolean {
+    return this.#queue.commitEarly(key, download, isResume)
   }
 
   #conditions(nowMs: number): Conditions {
@@ -131,7 +140,13 @@ export class Claimant {
     if (event.type === 'want') this.#want(event, nowMs, effects)
     else if (event.type === 'message') this.#message(event.from, event.message, nowMs, effects)
     else if (event.type === 'seen') this.#seen(event.key, event.progress, nowMs, effects)
-    else if (event.type === 'held') this.#end(event.key, 'complete', effects)
+    else if (event.type === 'requeue') {
+      const { request, key, download } = event
+      const verdict = this.#queue.canRequeue(key, download)
+        ? this.#leave(key, download, nowMs, effects)
+        : 'upstream'
+      effects.push({ type: 'verdict', request, key, verdict, parent: undefined })
+    } else if (event.type === 'held') this.#held(event.key, nowMs, effects)
     else if (event.type === 'wrong') this.#wrong(event.key, nowMs, effects)
     else if (event.type === 'wake') this.#wake(nowMs, effects)
     // A new steward must know the leaders before it appoints others.
@@ -148,12 +163,15 @@ export class Claimant {
     const { download } = want
     if (role === undefined) this.#busyMs = nowMs
     if (role?.role === 'lead') {
-      this.#queue.leadQueued(role.awaitedSinceMs)
-      this.#ledMs = nowMs
+      this.#led(role, nowMs)
       verdict('lead')
       return
     }
-    if (role?.parent !== undefined && !isParentLost(role, this.#conditions(nowMs), this.#settings)) {
+    if (
+      want.isTrial !== true &&
+      role?.parent !== undefined &&
+      parentLoss(role, this.#conditions(nowMs), this.#settings) === undefined
+    ) {
       if (!want.lost.includes(role.parent)) {
         role.watchedMs = nowMs
         verdict('follow', role.parent)
@@ -176,31 +194,22 @@ export class Claimant {
       return
     }
     const lost = role?.parent === undefined ? want.lost : [role.parent, ...want.lost]
-    const { offset = 0, sizeBytes } = want.seen ?? {}
-    const mayWait = this.#waits.mayWait(key, role === undefined ? download : undefined)
-    const message = {
-      type: 'claim',
-      ...(mayWait === 'no' && ({ cannotWait: true } as const)),
-      id: this.#nextId++,
-      ...key,
-      slots: want.seen === undefined || !this.#wrongBytes.mayLead(nowMs) ? 0 : want.slots,
-      offset,
-      sizeBytes,
-      lost: [...new Set([...lost, ...this.#view.sources.skipped()])].slice(0, maxNamedPeers),
-      holders: want.holders.slice(0, maxNamedPeers),
-    } as const
-    const asked = { askedMs: nowMs, sent: 0, resendMs: nowMs }
-    const claim: PendingClaim = {
-      message,
-      repository: want.repository,
-      download,
-      // The new leader of a waiting request may have been appointed after this node's own downloads.
-      mayDeadlock: role !== undefined || mayWait === 'risky',
-      requests: [want.request],
-      ...asked,
+    if (lost.length > 0) this.#leaders.follows(want, undefined, nowMs)
+    const leader = want.holders.length > 0 ? undefined : this.#leaders.leaderOf(want, nowMs)
+    const direct = want.isSmall === true && leader !== undefined ? this.directLeader(want, nowMs) : undefined
+    const canServe = direct === undefined && want.seen !== undefined && this.#wrongBytes.mayLead(nowMs)
+    const claim = this.#claims.create(want, nowMs, {
+      ...{ lost, leader, slots: canServe ? want.slots : 0, hadRole: role !== undefined },
+      mayWait: this.#waits.mayWait(key, role === undefined ? download : undefined),
+    })
+    if (direct === undefined && want.isTrial !== true) {
+      this.#claims.add(claim)
+      this.#ask(claim, nowMs, effects)
+      return
     }
-    this.#claims.add(claim)
-    this.#ask(claim, nowMs, effects)
+    if (direct !== undefined) this.#leaders.continues(want, nowMs)
+    const own = direct !== undefined ? 'follow' : canServe ? 'lead' : 'none'
+    this.#decided(claim, { role: own, parent: direct, steward: undefined, intervalMs: 0 }, nowMs, effects)
   }
 
   /** Sends or resends a claim. After the timeout, this node leads if peers can follow it. */
@@ -219,6 +228,8 @@ export class Claimant {
       const { id, verdict: role, parent, intervalMs } = message
       const claim = this.#claims.find(id, from)
       if (claim === undefined) return
+      if (message.leader !== undefined)
+        this.#leaders.follows({ ...claim.message, repository: claim.repository }, message.leader, nowMs)
       // A stand-in responds late because the first steward did not.
       this.#view.sources.responded(this.#view.stewardsOf(claim.message)[0] ?? from, nowMs - claim.askedMs)
       if (role !== 'lead' || this.#claims.mayAppointLeader(claim, from))
@@ -229,16 +240,18 @@ export class Claimant {
         role: this.#roles.get(keyText(message)),
         claim: this.#claims.get(message),
         isHeld: this.#view.isHeld(message),
+        isExpected: this.#view.isExpected(message),
       }
       const word = {
         ...statusFor(from, own, this.#conditions(nowMs)),
         ...registryRate(own.role, this.#roles.values(), nowMs),
+        ...ownRate(own.role, this.#view.sources),
         ...(this.#waits.isUnblocked(own.role) && ({ isUnblocked: true } as const)),
       }
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {
       const role = this.#roles.get(keyText(message))
-      if (role?.role === 'lead' && message.state === 'wrong' && this.#stewardsOf(role).has(from))
+      if (role?.role === 'lead' && message.state === 'wrong' && stewardsOf(role, this.#view).has(from))
         this.#wrong(role.key, nowMs, effects)
       if (role?.parent !== from) return
       if (message.isUnblocked) this.#waits.progressMs = nowMs
@@ -267,16 +280,25 @@ export class Claimant {
       const begun = beginRole(claim, { role, ...given }, this.#roles.get(text), nowMs, this.#settings)
       this.#roles.set(text, begun)
       const wasRequeued = download !== undefined && this.#queue.count(key, download) > 0
+      begun.isSuccessor ||= role === 'lead' && claim.sent === 0
       const hadLeader = begun.isSuccessor || wasRequeued
       if (!hadLeader) begun.awaitedSinceMs = claim.askedMs
-      if (role === 'lead') this.#queue.leadQueued(begun.awaitedSinceMs)
-      if (role === 'lead') this.#ledMs = nowMs
+      if (role === 'lead') this.#led(begun, nowMs)
       // Another steward of this blob must know of the leader before it appoints a second one.
-      if (role === 'lead' || claim.sent > 1) this.#report(begun, begun.progress, effects)
+      const informed = claim.sent === 1 ? given.steward : undefined
+      if (role === 'lead' || claim.sent > 1)
+        effects.push(...report(begun, begun.progress, this.#view, informed))
       verdict = role
     }
     for (const request of requests)
       effects.push({ type: 'verdict', request, key, verdict, parent: given.parent })
+  }
+
+  /** Containerd has been sent to the registry for a blob that this node leads. */
+  #led({ key, repository, awaitedSinceMs }: OwnRole, nowMs: number): void {
+    this.#queue.leadQueued(awaitedSinceMs)
+    this.#ledMs = nowMs
+    this.#leaders.leads({ registry: key.registry, repository }, nowMs)
   }
 
   /** Leaves the flight: the request is requeued if `download` allows that, and falls back to the registry otherwise. */
@@ -305,13 +327,17 @@ export class Claimant {
     }
     const grew = progress.offset > role.progress.offset || progress.state !== role.progress.state
     if (grew) role.grewMs = this.#busyMs = this.#waits.progressMs = nowMs
-    if (role.role === 'lead' && role.progress.state !== 'done')
-      this.#view.sources.received(
-        Math.max(0, progress.offset - reachedBytes(role)),
-        this.#settings.checkIntervalMs,
-      )
+    if (role.role === 'lead') this.#view.sources.grew(key.digest, progress.offset, progress.sizeBytes)
     role.progress = progress
     noteLag(role, grew, nowMs)
+  }
+
+  #held(key: FlightKey, nowMs: number, effects: ClaimantEffect[]): void {
+    const role = this.#roles.get(keyText(key))
+    this.#end(key, 'complete', effects)
+    const isSibling = ({ repository }: OwnRole) => repository === role?.repository
+    if (role?.role === 'lead' && !this.#roles.values().some(isSibling))
+      this.#leaders.leads({ registry: key.registry, repository: role.repository }, nowMs)
   }
 
   #wake(nowMs: number, effects: ClaimantEffect[]): void {
@@ -327,34 +353,8 @@ export class Claimant {
         this.#end(role.key, why, effects)
         continue
       }
-      // Most roles of a pull are waiting for their first data, and need fewer looks and reports.
-      const isIdle = !hasStarted(role)
-      if (role.nextLookMs <= nowMs) {
-        const { checkIntervalMs } = this.#settings
-        role.nextLookMs = nextMultiple(nowMs, checkIntervalMs)
-        if (!isIdle || role.nextLookMs % (2 * checkIntervalMs) !== 0)
-          effects.push({ type: 'look', key: role.key })
-        if (role.parent !== undefined && needsStatus(role, nowMs, this.#settings)) {
-          if (role.unanswered++ === 0) role.askedMs = nowMs
-          effects.push({ type: 'send', to: role.parent, message: { type: 'ask', ...role.key } })
-        }
-      }
-      if (role.nextReportMs > nowMs) continue
-      role.nextReportMs = nextMultiple(nowMs, (isIdle ? 1.5 : 1) * role.intervalMs)
-      this.#report(role, reportedProgress(role, conditions), effects)
+      effects.push(...dueWork(role, conditions, this.#settings, this.#view))
     }
-  }
-
-  /** The steward that assigned the role, and the current one. The stand-in only needs to know the leader. */
-  #stewardsOf({ key, steward, role }: OwnRole): Set<PeerId> {
-    const stewards = new Set(this.#view.stewardsOf(key).slice(0, role === 'lead' ? undefined : 1))
-    if (steward !== undefined) stewards.add(steward)
-    return stewards
-  }
-
-  #report(role: OwnRole, progress: Progress, effects: ClaimantEffect[]): void {
-    const message = progressOf(role, progress)
-    for (const to of this.#stewardsOf(role)) effects.push({ type: 'send', to, message })
   }
 
   #wrong(key: FlightKey, nowMs: number, effects: ClaimantEffect[]): void {
@@ -369,7 +369,7 @@ export class Claimant {
     this.#roles.delete(keyText(key))
     // The steward keeps a complete node as a parent until the catalog lists it, which prevents a second leader.
     const state = why === 'complete' ? 'done' : why === 'wrong' ? 'wrong' : 'gone'
-    this.#report(role, { ...role.progress, state }, effects)
+    effects.push(...report(role, { ...role.progress, state }, this.#view))
     effects.push({ type: 'ended', key: role.key, role: role.role, why })
   }
 }

@@ -15,7 +15,7 @@ export interface Participant {
   depth: number
   /** The participant leads or holds the complete blob, so it needs no parent. */
   root: boolean
-  /** The participant is known only as a holder, and sends no reports. */
+  /** The participant is known only as a holder or as its image's leader, and sends no reports. */
   silent: boolean
   heardMs: number
   /** Time of this steward's last verdict for it. */

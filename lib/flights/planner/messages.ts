@@ -33,6 +33,8 @@ export type FlightMessage =
       readonly holders: readonly PeerId[]
       /** The sender must not wait for a leader that has not started. Stewards of 0.1.0 ignore this. */
       readonly cannotWait?: true
+      /** The leader of the image, which is expected to claim this blob too. Stewards of 0.3.0 and earlier ignore it. */
+      readonly leader?: PeerId
     } & FlightKey &
       Pick<Progress, 'offset' | 'sizeBytes'>)
   /**
@@ -46,6 +48,8 @@ export type FlightMessage =
       /** The new leader replaces one that is starved. Only nodes of 0.2.0 and earlier read this. */
       readonly isPatient?: true
       readonly parent: PeerId | undefined
+      /** The leader at the root of that parent's tree. Nodes of 0.3.0 and earlier ignore it. */
+      readonly leader?: PeerId
       /** Interval of the progress reports that the steward wants. */
       readonly intervalMs: number
     }
@@ -65,15 +69,17 @@ export type FlightMessage =
       readonly quietMs: number
       /** A follower's own parent, that node's parent, and so on. Nodes of 0.1.0 neither send nor read this. */
       readonly ancestors?: readonly PeerId[]
-      /** The follower's own parent has data for it, and uploads this many bytes per second. Released nodes ignore it. */
+      /** The follower's own parent has data for it, and uploads this many bytes per second. Nodes of 0.2.0 and earlier ignore it. */
       readonly sourceRate?: number
-      /** The rate at which the flight's leader downloads, if it is in the sender's zone. Released nodes ignore it. */
+      /** The rate at which the flight's leader downloads, if it is in the sender's zone. Nodes of 0.2.0 and earlier ignore it. */
       readonly registryRate?: number
-      /** The time since the leader last sent its containerd to the registry. Released nodes ignore it. */
+      /** The time since the leader last sent its containerd to the registry. Nodes of 0.2.0 and earlier ignore it. */
       readonly activeMs?: number
-      /** The leader's containerd is downloading, so it is in no cycle of waits. Released nodes ignore it. */
+      /** An upper bound of the rate at which the leader downloads this image. Nodes of 0.3.0 and earlier ignore it. */
+      readonly leaderRate?: number
+      /** The leader's containerd is downloading, so it is in no cycle of waits. Nodes of 0.2.0 and earlier ignore it. */
       readonly isUnblocked?: true
-      /** The leader has taken over from another node. Released nodes ignore it. */
+      /** The leader has taken over from another node. Nodes of 0.2.0 and earlier ignore it. */
       readonly isPatient?: true
     } & FlightKey &
       Progress)
@@ -110,6 +116,8 @@ const field = {
   registryRate: 19,
   active: 20,
   unblocked: 21,
+  leaderRate: 22,
+  leader: 23,
 } as const
 
 const code = <T>(list: readonly T[], value: T): number => list.indexOf(value) + 1
@@ -141,8 +149,10 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
     writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
     writePeers(field.ancestor, message.ancestors, maxAncestors)
     writer.uint(field.sourceRate, message.sourceRate).uint(field.registryRate, message.registryRate)
-    writer.uint(field.active, message.activeMs)
+    writer.uint(field.active, message.activeMs).uint(field.leaderRate, message.leaderRate)
   }
+  if ('leader' in message && message.leader !== undefined)
+    writer.bytes(field.leader, publicKeyFromPeerId(message.leader))
   if ('cannotWait' in message) writer.uint(field.cannotWait, 1)
   if ('isUnblocked' in message) writer.uint(field.unblocked, 1)
   if ('isPatient' in message) writer.uint(field.patient, 1)
@@ -164,6 +174,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const holders: PeerId[] = []
   const ancestors: PeerId[] = []
   let parent: PeerId | undefined
+  let named: { leader?: PeerId } = {}
   let registry = ''
   let digest: FlightKey['digest'] | undefined
   readVersioned(
@@ -175,7 +186,8 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.holder) add(holders, entry)
       else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
-      else if (entry.number <= field.unblocked) numbers.set(entry.number, entry.uint())
+      else if (entry.number === field.leader) named = { leader: peerOf(entry) }
+      else if (entry.number <= field.leaderRate) numbers.set(entry.number, entry.uint())
     },
     flightsVersion,
   )
@@ -185,7 +197,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const role = roles[number('role') - 1]
   if (type === 'verdict') {
     if (role === undefined || (role === 'follow' && parent === undefined)) return undefined
-    const verdict = { type, id, verdict: role, parent, intervalMs: number('interval') }
+    const verdict = { type, id, verdict: role, parent, intervalMs: number('interval'), ...named }
     return number('patient') === 1 ? { ...verdict, isPatient: true } : verdict
   }
   if (type === undefined) return undefined
@@ -197,20 +209,21 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const slots = number('slots')
   const sizeBytes = numbers.get(field.size)
   if (type === 'claim') {
-    const claim = { type, ...key, id, slots, offset, sizeBytes, lost, holders }
+    const claim = { type, ...key, id, slots, offset, sizeBytes, lost, holders, ...named }
     return number('cannotWait') === 1 ? { ...claim, cannotWait: true } : claim
   }
   const state = states[number('state') - 1]
   if (state === undefined) return undefined
   if (type === 'word') {
     const [sourceRate, registryRate] = [numbers.get(field.sourceRate), numbers.get(field.registryRate)]
-    const activeMs = numbers.get(field.active)
+    const [activeMs, leaderRate] = [numbers.get(field.active), numbers.get(field.leaderRate)]
     return {
       ...{ type, ...key, state, offset, sizeBytes, quietMs: number('quiet') },
       ...(ancestors.length > 0 && { ancestors }),
       ...(sourceRate !== undefined && { sourceRate }),
       ...(registryRate !== undefined && { registryRate }),
       ...(activeMs !== undefined && { activeMs }),
+      ...(leaderRate !== undefined && { leaderRate }),
       ...(number('unblocked') === 1 && { isUnblocked: true }),
       ...(number('patient') === 1 && { isPatient: true }),
     }

@@ -1,11 +1,22 @@
 import type { PeerId } from '../../core/peer-id.ts'
-import type { ClaimantView } from './claimant-events.ts'
+import type { ClaimantView, Want } from './claimant-events.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
+import { maxNamedPeers } from './messages.ts'
 import type { PendingClaim } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
 
 /** A claim goes only to the first steward this many times, because two stewards that respond may build two trees. */
 const aloneAttempts = 2
+
+interface ClaimTerms {
+  readonly lost: readonly PeerId[]
+  /** The image's leader. */
+  readonly leader: PeerId | undefined
+  readonly slots: number
+  /** See `SlotWaits.mayWait`. */
+  readonly mayWait: 'yes' | 'risky' | 'no'
+  readonly hadRole: boolean
+}
 
 /** The claims that wait for a verdict, and the choice of stewards for each attempt. */
 export class PendingClaims {
@@ -14,6 +25,7 @@ export class PendingClaims {
   readonly #claims = new Map<string, PendingClaim>()
   /** Stewards that did not respond, and until when claims also go to their stand-ins from the first attempt. */
   readonly #unresponsive = new Map<PeerId, number>()
+  #nextId = 1
 
   constructor(settings: FlightSettings, view: ClaimantView) {
     this.#settings = settings
@@ -26,6 +38,36 @@ export class PendingClaims {
 
   get(key: FlightKey): PendingClaim | undefined {
     return this.#claims.get(keyText(key))
+  }
+
+  /** Creates the claim for a request, without adding it. */
+  create(
+    { registry, digest, repository, request, seen, holders, download }: Want,
+    nowMs: number,
+    { lost, leader, slots, mayWait, hadRole }: ClaimTerms,
+  ): PendingClaim {
+    const { sources } = this.#view
+    const message = {
+      type: 'claim',
+      ...{ id: this.#nextId++, registry, digest, slots },
+      ...{ offset: seen?.offset ?? 0, sizeBytes: seen?.sizeBytes },
+      ...(leader !== undefined && !sources.isAvoided(leader) && { leader }),
+      ...(mayWait === 'no' && ({ cannotWait: true } as const)),
+      lost: [...new Set([...lost, ...sources.skipped()])].slice(0, maxNamedPeers),
+      holders: holders.slice(0, maxNamedPeers),
+    } as const
+    // The new leader of a waiting request may have been appointed after this node's own downloads.
+    const mayDeadlock = hadRole || mayWait === 'risky'
+    return {
+      message,
+      repository,
+      download,
+      mayDeadlock,
+      requests: [request],
+      askedMs: nowMs,
+      sent: 0,
+      resendMs: nowMs,
+    }
   }
 
   add(claim: PendingClaim): void {

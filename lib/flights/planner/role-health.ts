@@ -1,10 +1,21 @@
 /** The facts that parents and followers exchange. Rates are judged elsewhere: see lib/routing/ranking. */
-import type { ParentView } from '../../core/lookup.ts'
+import type { LeaveReason } from '../../core/leave-reason.ts'
+import { downloadSlots, ingestStepBytes, type ParentView } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { FlightKey } from './flight-key.ts'
 import type { FlightMessage, Progress } from './messages.ts'
-import { ancestorsOf, hasStarted, type OwnRole, type PendingClaim, reachedBytes } from './roles.ts'
+import {
+  ancestorsOf,
+  hasStarted,
+  nextMultiple,
+  type OwnRole,
+  type PendingClaim,
+  reachedBytes,
+} from './roles.ts'
 import type { FlightSettings } from './settings.ts'
+
+/** A leader that is busy with other transfers gets this many timeouts to start its download. */
+const queuedPatiences = 3
 
 /** The state of this node at the time of a decision. */
 export interface Conditions {
@@ -26,7 +37,7 @@ export function reportedProgress(role: OwnRole, { nowMs, patienceMs }: Condition
 
 /**
  * The status for a child. A node that holds the blob is `done`, because the child may still be reading. A node with a
- * pending claim is `open`, because its verdict may be in transit. A leader whose download may be queued behind others that
+ * pending or expected claim is `open`, because its role is about to begin. A leader whose download may be queued behind others that
  * are running is `absent`. A follower that cannot read its own download is `gone`. Only a leader reports its time without progress.
  *
  * Invariant "follow cycles are short-lived": one steward never builds a cycle, but two that disagree can, for example
@@ -38,11 +49,12 @@ export function statusFor(
   own: {
     readonly role: OwnRole | undefined
     readonly isHeld: boolean
+    readonly isExpected: boolean
     readonly claim: PendingClaim | undefined
   },
   conditions: Conditions,
 ): Omit<Extract<FlightMessage, { type: 'word' }>, 'type' | keyof FlightKey> {
-  const { role, isHeld, claim } = own
+  const { role, isHeld, isExpected, claim } = own
   const { nowMs, patienceMs, busyMs, ledMs } = conditions
   if (role?.role === 'lead') {
     const mayBeQueued = role.progress.state === 'open' && !hasStarted(role)
@@ -63,7 +75,8 @@ export function statusFor(
     }
   }
   if (isHeld) return { state: 'done', offset: 0, sizeBytes: undefined, quietMs: 0 }
-  if (claim === undefined) return { state: 'gone', offset: 0, sizeBytes: undefined, quietMs: 0 }
+  if (claim === undefined)
+    return { state: isExpected ? 'open' : 'gone', offset: 0, sizeBytes: undefined, quietMs: 0 }
   const { offset, sizeBytes } = claim.message
   return { state: 'open', offset, sizeBytes, quietMs: 0 }
 }
@@ -87,7 +100,8 @@ export function needsStatus(role: OwnRole, nowMs: number, settings: FlightSettin
   const { checkIntervalMs, patienceMs } = settings
   const isQuiet = nowMs - role.passedMs >= 1.5 * checkIntervalMs
   if (isQuiet && (role.unanswered > 0 || role.parentStatus === undefined)) return true
-  const isDue = nowMs - role.askedMs > (patienceMs - checkIntervalMs) / 2
+  // All roles ask at the same moments, so that their messages share a datagram.
+  const isDue = nowMs >= nextMultiple(role.askedMs, patienceMs / 2)
   return isDue && (isQuiet || role.parentStatus?.state !== 'done')
 }
 
@@ -98,31 +112,32 @@ export function isUnresponsive(role: OwnRole, conditions: Conditions, settings: 
   return conditions.nowMs - role.parentHeardMs >= conditions.patienceMs && role.unanswered >= asks
 }
 
-/** Whether the parent has failed or does not respond. */
-export function isParentLost(role: OwnRole, conditions: Conditions, settings: FlightSettings): boolean {
+/** Why the parent is lost, if it has failed or does not respond. */
+export function parentLoss(
+  role: OwnRole,
+  conditions: Conditions,
+  settings: FlightSettings,
+): LeaveReason | undefined {
   const { nowMs, patienceMs } = conditions
   const { parentStatus: status, lagsSinceMs = nowMs } = role
-  if (isUnresponsive(role, conditions, settings)) return true
-  if (status === undefined) return false
-  if (status.state === 'gone' || status.state === 'wrong' || status.state === 'stuck') return true
+  if (isUnresponsive(role, conditions, settings)) return 'unresponsive'
+  if (status === undefined) return undefined
+  if (status.state === 'gone' || status.state === 'wrong' || status.state === 'stuck') return 'parent-failed'
   // This connection is broken, although the parent's others may work.
-  if (nowMs - lagsSinceMs >= settings.silentForMs + patienceMs && role.waitedMs === role.watchedMs)
-    return true
-  return status.state === 'open' && status.quietMs >= settings.ceilingMs
+  const isBroken =
+    nowMs - lagsSinceMs >= settings.silentForMs + patienceMs && role.waitedMs === role.watchedMs
+  return isBroken || (status.state === 'open' && status.quietMs >= settings.ceilingMs) ? 'stalled' : undefined
 }
 
 /** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
-  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, quietMs: 0 },
-  ...{ isQueued: false, isReplacement: false, activeMs: 0, timeoutMs: Number.POSITIVE_INFINITY },
+  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0 },
+  ...{ leaderRate: Number.POSITIVE_INFINITY, isReplacement: false, timeoutMs: Number.POSITIVE_INFINITY },
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */
-export function parentView(
-  role: OwnRole,
-  hasBacklog: boolean,
-  { nowMs, patienceMs }: Conditions,
-): ParentView {
+export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Conditions): ParentView {
+  const { nowMs, patienceMs } = conditions
   const { state = 'open', quietMs = 0, sourceRate, isPatient = false } = role.parentStatus ?? {}
   const waitsFor =
     sourceRate !== undefined ? 'source' : quietMs > 0 && state !== 'done' ? 'registry' : 'elsewhere'
@@ -133,23 +148,38 @@ export function parentView(
     starvedMs: role.waitedMs === nowMs ? nowMs - (role.lagsSinceMs ?? nowMs) : 0,
     bytesPerSecond: sourceRate ?? 0,
     registryRate: role.parentStatus?.registryRate,
-    quietMs: Math.min(quietMs, nowMs - role.passedMs),
-    isQueued: state === 'absent',
+    leaderRate: leaderRate(role, conditions),
     isReplacement: isPatient,
-    activeMs: role.parentStatus?.activeMs ?? nowMs - role.waitsSinceMs,
     timeoutMs: patienceMs,
   }
 }
 
-/** `lost`: the parent has failed. `backTo`: the transfer should return to that parent. Undefined: the peer is a holder. */
-export type FollowerVerdict = ParentView | 'lost' | { readonly backTo: PeerId } | undefined
+/** A leader that has just started, or is of version 0.3.0 or earlier, states no bound, so its last steps are assumed unseen. */
+function leaderRate({ parentStatus, waitsSinceMs }: OwnRole, { nowMs, patienceMs }: Conditions): number {
+  const { state, leaderRate, registryRate = 0, activeMs = nowMs - waitsSinceMs } = parentStatus ?? {}
+  // Its download may be queued behind requests to peers.
+  const isQueued = state === 'absent' && registryRate === 0
+  if (activeMs < (isQueued ? queuedPatiences : 1) * patienceMs) return Number.POSITIVE_INFINITY
+  return leaderRate ?? registryRate + (downloadSlots * ingestStepBytes * 1000) / activeMs
+}
+
+/** A flight's facts about a running transfer. Undefined if it is not part of one. */
+export type FollowerVerdict =
+  | {
+      /** Absent if the peer is a holder. */
+      readonly parent?: ParentView
+      readonly lost?: LeaveReason | undefined
+      /** The transfer should return to this parent. */
+      readonly backTo?: PeerId | undefined
+    }
+  | undefined
 
 /**
  * A follower cannot tell whether its parent's link is slow or that of the parent's source, so it tries the source. If that
  * uploads less than twice as much to both, its link is the slow one, and the blob should cross it only once.
  */
-export function wayBack({ bypassed, sourceRate }: OwnRole): FollowerVerdict {
+export function wayBack({ bypassed, sourceRate }: OwnRole): PeerId | undefined {
   const isNoFaster =
     bypassed !== undefined && sourceRate !== undefined && sourceRate < 2 * bypassed.sourceRate
-  return isNoFaster ? { backTo: bypassed.parent } : undefined
+  return isNoFaster ? bypassed.parent : undefined
 }

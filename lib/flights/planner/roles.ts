@@ -32,7 +32,7 @@ export interface OwnRole {
   progress: Progress
   slots: number
   /** This role may replace a lost or skipped peer. */
-  readonly isSuccessor: boolean
+  isSuccessor: boolean
   /** A node has the complete blob, so the flight probably needs no leader. */
   readonly hasHolder: boolean
   /** The request waits although it should have been requeued: see download-queue.ts. */
@@ -129,6 +129,11 @@ export function beginRole(
     nextLookMs: nextMultiple(nowMs, checkIntervalMs),
     nextReportMs: nextMultiple(nowMs, interval),
   }
+}
+
+/** Whether a follower reads from its image's leader without a claim. No steward knows it, and it has no children. */
+export function isDirect({ role, steward }: OwnRole): boolean {
+  return role === 'follow' && steward === undefined
 }
 
 /** Aligns the timers of all roles, so that the node wakes once for them. */

@@ -21,7 +21,7 @@ export class SlotWaits {
 
   /** Whether a new request may wait for a leader that has not started. `risky`: only with a timeout. */
   mayWait(key: FlightKey, download: QueuedDownload | undefined): 'yes' | 'risky' | 'no' {
-    const hasQueuedLead = this.#hasQueuedLead()
+    const hasQueuedLead = this.hasQueuedLead()
     this.#isDeadlocked &&= hasQueuedLead
     if (download === undefined || !hasQueuedLead || this.#queue.mayWait(key, download)) return 'yes'
     return this.#isDeadlocked || this.#queue.canRequeue(key, download) ? 'no' : 'risky'
@@ -51,10 +51,10 @@ export class SlotWaits {
 
   /** Whether the role and a download that this node leads could be waiting for each other. */
   #isInCycle({ mayDeadlock, parentStatus }: OwnRole): boolean {
-    return mayDeadlock && (parentStatus?.offset ?? 0) === 0 && this.#hasQueuedLead()
+    return mayDeadlock && (parentStatus?.offset ?? 0) === 0 && this.hasQueuedLead()
   }
 
-  #hasQueuedLead(): boolean {
+  hasQueuedLead(): boolean {
     return this.#roles.values().some((own) => own.role === 'lead' && !hasStarted(own))
   }
 }

@@ -45,6 +45,8 @@ export interface Flight {
 }
 
 const isComplete = ({ progress }: Participant): boolean => progress.state === 'done'
+/** The image's leader, which other nodes have named but which has not claimed this blob itself. */
+const isAwaited = (one: Participant): boolean => one.silent && !isComplete(one)
 const hasData = (one: Participant): boolean => isComplete(one) || one.progress.offset > 0
 
 type Of<T extends FlightMessage['type']> = Extract<FlightMessage, { type: T }>
@@ -108,7 +110,10 @@ export class Steward {
     const verdict = (what: Of<'verdict'>['verdict'], parent?: PeerId): StewardEffect[] => {
       const tree = this.#flights.get(keyText(claim))?.tree
       const intervalMs = this.#intervalMs(tree?.size ?? 0)
-      const message = { type: 'verdict', id: claim.id, verdict: what, parent, intervalMs } as const
+      const above = parent && tree?.get(parent)
+      const root = above && tree?.rootOf(above)
+      const leader = root?.root === true && !(root.silent && isComplete(root)) && { leader: root.peerId }
+      const message = { type: 'verdict', id: claim.id, verdict: what, parent, intervalMs, ...leader } as const
       const isPatient =
         what === 'lead' && [...(tree?.all() ?? [])].some((one) => one.root && one.progress.state === 'stuck')
       return [{ type: 'send', to: from, message: isPatient ? { ...message, isPatient } : message }]
@@ -120,13 +125,15 @@ export class Steward {
       this.#spoiled.renew(text, from)
     }
     const mayLead = claim.slots > 0 && !this.#spoiled.isBarred(from, nowMs)
-    const flight = this.#flightFor(claim, mayLead || claim.holders.length > 0)
+    const flight = this.#flightFor(claim, mayLead || claim.holders.length > 0 || claim.leader !== undefined)
     if (flight === undefined) return verdict('none')
     const { tree } = flight
     this.#addHolders(tree, claim.holders, from, nowMs)
+    if (tree.size === 0 && claim.leader !== undefined && claim.leader !== from)
+      this.#addRoot(tree, claim.leader, nowMs)
     const known = tree.get(from)
     // The claimant has deleted the blob since it was recorded as a holder.
-    if (known !== undefined && isComplete(known)) tree.remove(known)
+    if (known !== undefined && (isComplete(known) || (isAwaited(known) && !mayLead))) tree.remove(known)
     const me = tree.get(from) ?? tree.add(from, nowMs)
     const { offset, sizeBytes } = claim
     const heard = { heardMs: nowMs, decidedMs: nowMs, silent: false }
@@ -169,14 +176,20 @@ export class Steward {
   #addHolders(tree: FlightTree, holders: readonly PeerId[], claimant: PeerId, nowMs: number): void {
     for (const peer of holders) {
       if (peer === claimant) continue
-      const holder = tree.get(peer) ?? tree.add(peer, nowMs)
-      if (!holder.silent) {
-        tree.makeRoot(holder)
-        Object.assign(holder, { silent: true, zone: this.#zoneOf(peer), slots: this.#settings.maxFanout })
-      }
+      const holder = this.#addRoot(tree, peer, nowMs)
       holder.progress = { ...holder.progress, state: 'done' }
-      holder.heardMs = nowMs
     }
+  }
+
+  /** Adds a root that a claimant has named, and that sends no reports itself. */
+  #addRoot(tree: FlightTree, peerId: PeerId, nowMs: number): Participant {
+    const root = tree.get(peerId) ?? tree.add(peerId, nowMs)
+    if (!root.silent) {
+      tree.makeRoot(root)
+      Object.assign(root, { silent: true, zone: this.#zoneOf(peerId), slots: this.#settings.maxFanout })
+    }
+    root.heardMs = nowMs
+    return root
   }
 
   /**
@@ -196,7 +209,7 @@ export class Steward {
     child.lost.add(peer)
     if (lost === undefined) return
     if (isNews) lost.doubts++
-    if (nowMs - lost.heardMs > this.#settings.patienceMs) tree.remove(lost)
+    if (isAwaited(lost) || nowMs - lost.heardMs > this.#settings.patienceMs) tree.remove(lost)
   }
 
   #progress(from: PeerId, zone: string, told: Of<'progress'>, nowMs: number): StewardEffect[] {

@@ -22,14 +22,16 @@ export function followFlight(
   services: Needs<'control' | 'limits'>,
   repository: string,
   found: Found,
-): Required<Pick<TransferJob, 'parents' | 'replace' | 'name'>> {
+): Required<Pick<TransferJob, 'parents' | 'replace' | 'name' | 'canFallBack'>> {
   const inFlight = new Set(found.candidates.map(({ peer }) => peer.peerId))
   let replacements = 0
   return {
     name: { registry: found.registry, repository },
+    canFallBack: true,
     parents: {
       timeoutMs: services.limits.flightCeilingMs,
       has: (peerId) => inFlight.has(peerId),
+      add: (peerId) => void inFlight.add(peerId),
       ended: (peerId, givenBytes) => note(services, found, peerId, 'ended', givenBytes),
       wrong: (peerId) => note(services, found, peerId, 'wrong', 0),
     },
@@ -88,7 +90,12 @@ export async function claimAgain(
   lost: readonly PeerId[],
 ): Promise<Found | undefined> {
   const target = { kind: 'digest', repository, digest } as const
-  const query = { registry, target, fromPeer: false, claim: { lost, canRequeue: exchange.canRequeue } }
+  const query = {
+    registry,
+    target,
+    fromPeer: false,
+    claim: { lost, offset: exchange.offset, canRequeue: exchange.canRequeue },
+  }
   const answer = await control.lookup(query).catch(() => undefined)
   if (answer?.found !== true || answer.local) return undefined
   if (answer.flight === 'requeue') {

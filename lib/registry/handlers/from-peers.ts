@@ -5,6 +5,7 @@ import {
   resolveWanted,
   wholeBody,
 } from '../../core/byte-range.ts'
+import { leaveReasons } from '../../core/leave-reason.ts'
 import type { Candidate } from '../../core/lookup.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
@@ -40,6 +41,7 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetr
     const isNew = next?.candidates.some(({ peer }) => !lost.includes(peer.peerId))
     if (next !== undefined && isNew) return fromPeers({ ...request, found: next }, services, true)
   }
+  if (result.outcome === 'requeue' && exchange.canRequeue) exchange.requeue()
   const hasResponded =
     exchange.isRequeued || (result.outcome === 'disputed' && (await fromVerifiedCopy(request, services)))
   if (hasResponded) return true
@@ -70,6 +72,7 @@ async function transfer(
     candidates: found.candidates,
     name: { registry: found.registry, repository: name },
     canFallBack: true,
+    hasResponded: () => out.headSent,
     begunSizeBytes: resume?.sizeBytes,
     signal: out.signal,
     tell: (attempts) => {
@@ -77,27 +80,27 @@ async function transfer(
     },
   }
   const { headersAfterMs, transfer: settings } = services.limits
-  if (found.flight === 'follow') {
-    const commitEarly = async () => {
-      const blob = { registry: found.registry, digest, isResume: wanted.kind !== 'span' || wanted.start > 0 }
-      const sizeBytes = exchange.canRequeue ? await services.control.commitEarly(blob) : undefined
-      const body = sizeBytes === undefined ? undefined : resolveWanted(wanted, sizeBytes)
-      if (body === undefined || out.headSent || out.signal.aborted) return
-      begin(body)
-      out.flush()
-    }
-    const timer = setTimeout(() => commitEarly().catch(() => {}), headersAfterMs)
-    const deps = { ...services, startCheck: checkAndPass(services.passing) }
-    const following = { ...job, ...followFlight(exchange, services, name, found) }
-    return await runTransfer(following, sink, deps).finally(() => clearTimeout(timer))
+  const commitEarly = async () => {
+    const blob = { registry: found.registry, digest, isResume: wanted.kind !== 'span' || wanted.start > 0 }
+    const sizeBytes = exchange.canRequeue ? await services.control.commitEarly(blob) : undefined
+    const body = sizeBytes === undefined ? undefined : resolveWanted(wanted, sizeBytes)
+    if (body === undefined || out.headSent || out.signal.aborted) return
+    begin(body)
+    out.flush()
   }
-  const stripes = { thresholdBytes: settings.stripeThresholdBytes, maxHolders: settings.stripeWidth }
-  const deps = settings.verify === 'full' ? services : { ...services, startCheck: startNoCheck }
-  return runTransfer(
-    { ...job, stripes, refreshHolders: () => currentHolders(services, name, found) },
-    sink,
-    deps,
-  )
+  const timer = setTimeout(() => commitEarly().catch(() => {}), headersAfterMs)
+  try {
+    if (found.flight === 'follow') {
+      const deps = { ...services, startCheck: checkAndPass(services.passing) }
+      return await runTransfer({ ...job, ...followFlight(exchange, services, name, found) }, sink, deps)
+    }
+    const stripes = { thresholdBytes: settings.stripeThresholdBytes, maxHolders: settings.stripeWidth }
+    const deps = settings.verify === 'full' ? services : { ...services, startCheck: startNoCheck }
+    const refreshHolders = () => currentHolders(services, name, found)
+    return await runTransfer({ ...job, stripes, refreshHolders }, sink, deps)
+  } finally {
+    clearTimeout(timer)
+  }
 }
 
 /** Settles a disagreement between holders by downloading and verifying one complete copy. */
@@ -134,7 +137,10 @@ function finish({ exchange, found }: BlobRequest, services: PeerDeps, result: Tr
     exchange.reason = { code, text: found.flight === 'follow' ? `in flight ${text}` : text }
     finishBody(exchange)
   } else if (result.outcome === 'unsatisfiable') unsatisfiable(exchange, result.sizeBytes)
-  else exchange.fail(allHoldersFailed(found, result.attempts, 'BLOB_UNKNOWN'))
+  else if (result.outcome === 'release') {
+    const message = `falling back to ${found.registry} for ${digest}: ${leaveReasons.trial}`
+    exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', reason: 'holders-avoided', message })
+  } else exchange.fail(allHoldersFailed(found, result.attempts, 'BLOB_UNKNOWN'))
 }
 
 /** Repeats the lookup, because more nodes may have received the blob in the meantime. */

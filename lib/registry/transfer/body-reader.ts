@@ -6,7 +6,7 @@ import { firstPart, type PartSizing, partEnd, stripeEnd } from './part-sizes.ts'
 import { readAhead } from './read-ahead.ts'
 import { ThreadLoad } from './thread-load.ts'
 import type { TransferAttempt } from './transfer-attempt.ts'
-import type { TransferDeps, TransferJob } from './transfer-job.ts'
+import type { RunningJob, TransferDeps } from './transfer-job.ts'
 
 /** Above this event loop utilization the thread is the bottleneck, so more holders would not help. */
 const maxLoad = 0.7
@@ -33,7 +33,7 @@ interface Part {
  */
 export class BodyReader {
   readonly attempts: TransferAttempt[] = []
-  readonly #job: TransferJob
+  readonly #job: RunningJob
   readonly #deps: TransferDeps
   readonly #holders: Holders
   readonly #sizing: PartSizing
@@ -48,12 +48,20 @@ export class BodyReader {
   #clientMs = 0
 
   /** `begun` reports whether the client has received a part of the body. */
-  constructor(job: TransferJob, deps: TransferDeps, begun: () => boolean) {
+  constructor(job: RunningJob, deps: TransferDeps, begun: () => boolean) {
     this.#job = job
     this.#deps = deps
     this.#begun = begun
-    const { now, limits } = deps
-    this.#holders = new Holders({ ...job, now, patienceMs: limits.openBudgetMs })
+    const { now, limits, control } = deps
+    const { name, digest, canFallBack, parents } = job
+    this.#holders = new Holders({
+      ...{ ...job, now, patienceMs: limits.openBudgetMs, ceilingMs: limits.flightCeilingMs },
+      isLastSource: async (peerId, trouble) =>
+        name !== undefined &&
+        canFallBack === true &&
+        parents?.has(peerId) !== true &&
+        control.isLastSource({ ...name, digest, peerId, trouble }).catch(() => false),
+    })
     const thresholdBytes = this.#holders.several ? job.stripes?.thresholdBytes : undefined
     this.#sizing = { wanted: job.wanted, thresholdBytes }
     this.#watchedMs = now()
@@ -123,6 +131,11 @@ export class BodyReader {
     }
   }
 
+  /** Whether the transfer must keep waiting, because no other source works. */
+  isAtLastSource(): Promise<boolean> {
+    return this.#holders.keepLast()
+  }
+
   /** Prepares another `open` with the holders that reported a different size. False if there are none. */
   startOver(): boolean {
     this.close()
@@ -134,7 +147,7 @@ export class BodyReader {
     this.#opened = undefined
   }
 
-  #firstPart(from: number, body: BodySpan, job: TransferJob): Part {
+  #firstPart(from: number, body: BodySpan, job: RunningJob): Part {
     const opened = this.#opened
     if (opened !== undefined && opened.start === from) {
       return { end: opened.end, bytes: this.#read(from, opened.end, body, job), reservedBytes: 0 }
@@ -145,7 +158,7 @@ export class BodyReader {
   }
 
   /** The bytes `start` to `end`, from one holder after the other. */
-  async *#read(start: number, end: number, body: BodySpan, job: TransferJob): AsyncGenerator<ReceivedChunk> {
+  async *#read(start: number, end: number, body: BodySpan, job: RunningJob): AsyncGenerator<ReceivedChunk> {
     for (let next = start; next <= end; ) {
       const opened = this.#opened?.start === next ? this.#opened.answer : undefined
       if (opened !== undefined) this.#opened = undefined
@@ -173,7 +186,7 @@ export class BodyReader {
     if (head.start !== start || head.end !== end) throw unexpectedRange()
   }
 
-  async #ask(start: number, job: TransferJob): Promise<HolderAnswer> {
+  async #ask(start: number, job: RunningJob): Promise<HolderAnswer> {
     const holder = await this.#holders.next(start, this.#begun(), job.signal)
     const answer = new HolderAnswer(holder, this.#holders, job, this.#deps, start)
     this.attempts.push(answer.attempt)
@@ -191,7 +204,7 @@ export class BodyReader {
   }
 
   /** Prefetches the parts after `end` from other holders if the client has mostly been waiting. */
-  #readAhead(ahead: Part[], end: number, body: BodySpan, job: TransferJob): void {
+  #readAhead(ahead: Part[], end: number, body: BodySpan, job: RunningJob): void {
     const { stripes } = job
     const { now, budget } = this.#deps
     if (stripes === undefined || body.end - body.start < stripes.thresholdBytes) return

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { BodySpan, RequestedRange } from '../../core/byte-range.ts'
+import { leaveReasons } from '../../core/leave-reason.ts'
 import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../core/lookup.ts'
 import { every } from '../../system/ticker.ts'
 import { TimeoutError, within } from '../../system/within.ts'
@@ -10,7 +11,7 @@ import type { Holder, Holders } from './holders.ts'
 import type { FlowSlot } from './plan/transfer-limiter.ts'
 import { parseUploadLoad, uploadLoadHeader } from './plan/upload-load.ts'
 import { TransferAttempt } from './transfer-attempt.ts'
-import type { TransferDeps, TransferJob } from './transfer-job.ts'
+import type { RunningJob, TransferDeps } from './transfer-job.ts'
 
 /** The delay before retrying when this node has no free download slot. */
 const slotRetryMs = 250
@@ -28,7 +29,7 @@ export class HolderAnswer {
   readonly #isParent: boolean
   readonly #holders: Holders
   #start: number
-  readonly #job: TransferJob
+  readonly #job: RunningJob
   readonly #deps: TransferDeps
   readonly #stallTimeoutMs: number
   readonly #abort = new AbortController()
@@ -52,7 +53,7 @@ export class HolderAnswer {
   #paidAtMs = 0
 
   /** @param start the offset of the first byte to request */
-  constructor(holder: Holder, holders: Holders, job: TransferJob, deps: TransferDeps, start: number) {
+  constructor(holder: Holder, holders: Holders, job: RunningJob, deps: TransferDeps, start: number) {
     this.attempt = new TransferAttempt(holder.peer, deps)
     this.holder = holder
     this.#holders = holders
@@ -96,9 +97,10 @@ export class HolderAnswer {
     if (!answer.ok && this.#abandoned !== undefined) throw this.#abandoned
     if (!answer.ok && answer.crowded === true) throw noDownloadSlot()
     if (!answer.ok) {
-      const failure = new HolderFailure('failed', answer.outcome, answer.reason)
       const isSilent = answer.outcome === 'stalled' || answer.outcome === 'unreachable'
-      throw isSilent && now() - sentMs >= this.#stallTimeoutMs / 2 ? await this.#timedOut(failure) : failure
+      if (!isSilent || now() - sentMs < this.#stallTimeoutMs / 2)
+        throw new HolderFailure('failed', answer.outcome, answer.reason)
+      throw this.#timedOut('failed', answer.outcome, answer.reason)
     }
     this.#body = answer.body
     const { status, headers } = answer.head
@@ -166,21 +168,28 @@ export class HolderAnswer {
   /** Reports the progress, and follows the control plane's verdict. */
   async #tick(): Promise<void> {
     const { control, metrics } = this.#deps
-    const { name, canFallBack = false } = this.#job
+    const { name, wanted, canFallBack = false, parents } = this.#job
     this.#parkIfUnread()
     if (name === undefined) return
-    const place = { peerId: this.holder.peer.peerId, offset: this.#next, sizeBytes: this.#sizeBytes }
-    const verdict = await control.progressed({ ...name, ...place, ...this.#takeMeasurements(), canFallBack })
+    const verdict = await control.progressed({
+      ...{ ...name, ...this.#takeMeasurements(), canFallBack, hasResponded: this.#job.hasResponded() },
+      ...{ peerId: this.holder.peer.peerId, offset: this.#next, sizeBytes: this.#sizeBytes },
+      startOffset: wanted.kind === 'span' ? wanted.start : 0,
+    })
+    // The control plane has counted on a release, even if this request has ended meanwhile.
+    if (verdict.action === 'release' || verdict.action === 'requeue') this.#job.release(verdict.action)
     if (this.#isEnded) return
-    if (verdict.action === 'leave') this.#abandon(new HolderFailure('failed', 'slow', verdict.reason))
-    else if (verdict.action !== 'switch') {
+    if ('isFlowing' in verdict) {
       this.#isFlowing = verdict.isFlowing
       this.attempt.sawFlow ||= verdict.isFlowing
+      if (verdict.action === 'ask-load') await this.#askLoad()
+    } else if (verdict.action !== 'switch') {
+      this.#abandon(new HolderFailure('failed', 'slow', leaveReasons[verdict.reason]))
     } else if (this.#holders.prefer(verdict.to, this.holder)) {
+      if (verdict.isParent) parents?.add(verdict.to.peer.peerId)
       metrics?.count('starling_hedges_total', { outcome: 'sent' })
-      this.#abandon(new HolderFailure('slow', 'slow', 'another holder is faster'))
+      this.#abandon(new HolderFailure('slow', 'slow', leaveReasons[verdict.reason]))
     }
-    if (verdict.action === 'ask-load') await this.#askLoad()
   }
 
   #takeMeasurements(): NonNullable<TransferReport['rest']> {
@@ -241,14 +250,10 @@ export class HolderAnswer {
           const isLast = waitedMs >= timeoutMs
           if (!isLast && (this.#isFlowing || !this.#holders.hasFree(this.#next))) continue
           work.catch(() => {})
-          const failure = new HolderFailure(
-            isLast ? 'broke-off' : 'slow',
-            'stalled',
-            `no data for ${waitedMs} ms`,
-          )
-          if (isLast) throw await this.#timedOut(failure)
+          const reason = `no data for ${waitedMs} ms`
+          if (isLast) throw this.#timedOut('broke-off', 'stalled', reason)
           this.#deps.metrics?.count('starling_hedges_total', { outcome: 'sent' })
-          throw failure
+          throw new HolderFailure('slow', 'stalled', reason)
         }
       }
     } finally {
@@ -258,18 +263,13 @@ export class HolderAnswer {
 
   /**
    * On a saturated link, packet loss can starve a connection. The holder is therefore requested again if its other
-   * connections keep flowing, or if giving it up would fail the pull.
+   * connections keep flowing.
    */
-  async #timedOut(failure: HolderFailure): Promise<HolderFailure> {
-    const { name, canFallBack } = this.#job
+  #timedOut(kind: HolderFailure['kind'], outcome: TransferReport['outcome'], reason: string): HolderFailure {
     const retry = { retryAfterMs: congestedRetryMs }
-    if (this.#isParent) return failure
-    if (this.#isFlowing)
-      return new HolderFailure('busy', 'slow', 'the request timed out on a congested link', retry)
-    if (name === undefined || canFallBack !== true) return failure
-    const request = { ...name, digest: this.#job.digest, peerId: this.holder.peer.peerId }
-    const isLast = await this.#deps.control.isLastSource(request).catch(() => false)
-    return isLast ? new HolderFailure('busy', failure.outcome, failure.message, retry) : failure
+    return this.#isFlowing && !this.#isParent
+      ? new HolderFailure('busy', 'slow', 'the request timed out on a congested link', retry)
+      : new HolderFailure(kind, outcome, reason, { ...retry, isTimeout: true })
   }
 }
 

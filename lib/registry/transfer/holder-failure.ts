@@ -1,4 +1,4 @@
-import type { TransferReport } from '../../core/lookup.ts'
+import type { HolderTrouble, TransferReport } from '../../core/lookup.ts'
 
 /** Ends a request to a holder. `kind` determines whether and when `Holders` selects that holder again. */
 export class HolderFailure extends Error {
@@ -6,17 +6,27 @@ export class HolderFailure extends Error {
   readonly outcome: TransferReport['outcome']
   readonly status: number | undefined
   readonly retryAfterMs: number
+  /** Undefined if waiting for the holder cannot help, as after a 404. */
+  readonly trouble: HolderTrouble | undefined
 
   constructor(
     kind: HolderFailure['kind'],
     outcome: TransferReport['outcome'],
     reason: string,
-    more: { readonly status?: number | undefined; readonly retryAfterMs?: number } = {},
+    more: {
+      readonly status?: number | undefined
+      readonly retryAfterMs?: number
+      readonly isTimeout?: boolean
+    } = {},
   ) {
     super(reason)
     this.kind = kind
     this.outcome = outcome
     this.status = more.status
     this.retryAfterMs = more.retryAfterMs ?? 0
+    if (kind === 'busy') this.trouble = 'busy'
+    else if (more.isTimeout === true) this.trouble = 'stalled'
+    else if (outcome === 'stalled' || outcome === 'unreachable' || outcome === 'broken')
+      this.trouble = 'failed'
   }
 }

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Candidate, CandidatePeer } from '../../core/lookup.ts'
+import type { Candidate, CandidatePeer, HolderTrouble } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { HolderFailure } from './holder-failure.ts'
 
@@ -15,7 +15,9 @@ export interface Holder {
   slow: 'stalled' | 'reserve' | undefined
   /** When a busy holder may be retried, in monotonic milliseconds. */
   retryAtMs: number
-  busyAnswers: number
+  /** Why its last request failed, if waiting for it could help, and since when it has failed without progress. */
+  trouble: HolderTrouble | undefined
+  troubledSinceMs: number
   /** The body offset at the last failure. */
   failedAt: number
   failedAtMs: number
@@ -33,14 +35,18 @@ export interface HoldersOptions {
   readonly refreshHolders?: (() => Promise<readonly Candidate[]>) | undefined
   /** Finds replacements for lost holders. If absent, interrupted holders are retried once. */
   readonly replace?: (lost: readonly PeerId[]) => Promise<readonly Candidate[]>
-  /** The maximum wait while all holders are busy. */
+  /** Whether the transfer must keep waiting for a holder, instead of giving up. */
+  readonly isLastSource?: ((peerId: PeerId, trouble: HolderTrouble) => Promise<boolean>) | undefined
+  /** The maximum wait for a busy holder, unless it is the last source. */
   readonly patienceMs: number
+  /** The maximum wait for the last source. */
+  readonly ceilingMs: number
+  /** Rejects if the signal aborts. */
+  readonly sleep?: (delayMs: number, signal: AbortSignal) => Promise<void>
   /** Monotonic milliseconds. */
   readonly now: () => number
 }
 
-/** A holder counts as failed after this many busy responses. */
-const maxBusyAnswers = 30
 /**
  * A failed holder may have recovered, so it is retried after both this much progress and `returnMs`. Each retry of a
  * stalled holder costs a second.
@@ -49,6 +55,8 @@ const returnBytes = 8 * 2 ** 20
 const returnMs = 10_000
 const recheckMs = 250
 const retryMs = 20
+
+const realSleep = (delayMs: number, signal: AbortSignal) => delay(delayMs, undefined, { signal })
 
 /** The holders of a blob, in the order in which they should be asked. */
 export class Holders {
@@ -86,8 +94,7 @@ export class Holders {
    * @throws NoPeersLeftError
    */
   async next(offset: number, begun: boolean, signal: AbortSignal): Promise<Holder> {
-    const { now, patienceMs, refreshHolders } = this.#options
-    const sinceMs = now()
+    const { now, refreshHolders, sleep = realSleep } = this.#options
     let lookedMs = Number.NEGATIVE_INFINITY
     for (;;) {
       this.#wake(offset)
@@ -95,10 +102,12 @@ export class Holders {
       const preferred = ready.filter(isPreferred)
       const holder = preferred.find(({ running }) => running === 0) ?? preferred[0] ?? ready[0]
       if (holder !== undefined) return holder
-      const isBusy = this.#all.some(({ state }) => state === 'busy')
-      if (!isBusy && ((begun && this.#retryInterrupted()) || (await this.#replace()))) continue
-      if (!isBusy || now() - sinceMs >= patienceMs) throw new NoPeersLeftError()
-      if (now() - lookedMs < recheckMs) await delay(retryMs, undefined, { signal })
+      if (!this.#all.some(({ state }) => state === 'busy')) {
+        if ((await this.keepLast()) || (begun && this.#retryInterrupted()) || (await this.#replace()))
+          continue
+        throw new NoPeersLeftError()
+      }
+      if (now() - lookedMs < recheckMs) await sleep(retryMs, signal)
       else {
         lookedMs = now()
         this.#add((await refreshHolders?.().catch(() => [])) ?? [])
@@ -106,16 +115,32 @@ export class Holders {
     }
   }
 
+  /** Asks whether a holder is the last source, and schedules its next request if so. */
+  async keepLast(): Promise<boolean> {
+    const { now, isLastSource, ceilingMs } = this.#options
+    for (const holder of this.#all) {
+      const { peer, trouble, troubledSinceMs } = holder
+      if (trouble === undefined || holder.state === 'lied' || now() - troubledSinceMs >= ceilingMs) continue
+      if ((await isLastSource?.(peer.peerId, trouble)) !== true) continue
+      if (holder.state === 'failed') holder.state = 'busy'
+      return true
+    }
+    return false
+  }
+
   /** @param offset the body offset at which the failure occurred */
-  failed(holder: Holder, { kind, retryAfterMs }: HolderFailure, offset: number): void {
+  failed(holder: Holder, { kind, retryAfterMs, trouble }: HolderFailure, offset: number): void {
     if (kind === 'unread') return
+    const nowMs = this.#options.now()
+    if (holder.trouble === undefined || offset !== holder.failedAt) holder.troubledSinceMs = nowMs
+    holder.trouble = trouble
+    holder.retryAtMs = nowMs + (trouble === 'failed' ? recheckMs : retryAfterMs)
+    holder.failedAt = offset
+    holder.failedAtMs = nowMs
     if (kind === 'busy') {
-      holder.retryAtMs = this.#options.now() + retryAfterMs
-      holder.state = ++holder.busyAnswers > maxBusyAnswers ? 'failed' : 'busy'
+      holder.state = nowMs - holder.troubledSinceMs < this.#options.patienceMs ? 'busy' : 'failed'
       return
     }
-    holder.failedAt = offset
-    holder.failedAtMs = this.#options.now()
     if (kind === 'slow') holder.slow ??= 'stalled'
     else {
       holder.state = kind === 'disagrees' ? kind : 'failed'
@@ -184,7 +209,8 @@ function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: numbe
     roundTripMs,
     slow: isReserve && 'reserve',
     retryAtMs: 0,
-    busyAnswers: 0,
+    trouble: undefined,
+    troubledSinceMs: nowMs,
     failedAt: 0,
     failedAtMs: nowMs,
     wasInterrupted: false,

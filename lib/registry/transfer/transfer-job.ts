@@ -33,6 +33,7 @@ export interface ParentWatch {
   /** A parent may itself be waiting for data, so the control plane decides when to leave it, long before this timeout. */
   readonly timeoutMs: number
   has(peerId: PeerId): boolean
+  add(peerId: PeerId): void
   ended(peerId: PeerId, givenBytes: number): void
   /** The digest did not match, and this parent sent the last part. */
   wrong(peerId: PeerId): void
@@ -55,16 +56,27 @@ export interface TransferJob extends Pick<HoldersOptions, 'candidates' | 'refres
   readonly name?: { readonly registry: string; readonly repository: string }
   /** The client can continue at the registry if the peers are too slow. */
   readonly canFallBack?: boolean
+  /** Whether the client has received the headers. If absent, it gets them with the first data. */
+  readonly hasResponded?: () => boolean
   readonly parents?: ParentWatch
   readonly signal: AbortSignal
   /** Gets the list of attempts, which grows while the transfer runs. */
   readonly tell?: (attempts: readonly TransferAttempt[]) => void
 }
 
+/** A job as its requests see it. */
+export interface RunningJob extends TransferJob {
+  readonly hasResponded: () => boolean
+  /** Ends the transfer with this outcome. */
+  readonly release: (outcome: 'release' | 'requeue') => void
+}
+
 export interface TransferDeps {
   readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs' | 'isCrowded'>>
   readonly control: TransferControl
-  readonly limits: Readonly<Record<'stallTimeoutMs' | 'openBudgetMs' | 'headersAfterMs', number>>
+  readonly limits: Readonly<
+    Record<'stallTimeoutMs' | 'openBudgetMs' | 'headersAfterMs' | 'flightCeilingMs', number>
+  >
   /** Memory for ranges ahead, shared by all transfers. */
   readonly budget?: TransferBudget
   /** Download limits. Unlimited if absent. */
@@ -80,9 +92,17 @@ export interface TransferDeps {
 export interface TransferResult {
   /**
    * `ended-early`: the client has a part of the body, and no holder is left. `disputed`: the holders disagree about
-   * the content, and nothing was sent.
+   * the content, and nothing was sent. `release` and `requeue`: see `TransferVerdict`.
    */
-  readonly outcome: 'finished' | 'ended-early' | 'not-found' | 'unsatisfiable' | 'cancelled' | 'disputed'
+  readonly outcome:
+    | 'finished'
+    | 'ended-early'
+    | 'not-found'
+    | 'unsatisfiable'
+    | 'cancelled'
+    | 'disputed'
+    | 'release'
+    | 'requeue'
   readonly sizeBytes: number | undefined
   /** The body was verified. */
   readonly verified: boolean

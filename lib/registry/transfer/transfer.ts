@@ -14,6 +14,8 @@ type Outcome = TransferResult['outcome']
 
 /** After this share of `openBudgetMs` a small blob is streamed, so that a slow link or a rate limit does not end in a 404. */
 const bufferingShare = 0.7
+/** A transfer that may wait beyond its budget checks that again at this interval. */
+const recheckMs = 1000
 
 /**
  * Fetches one body from its holders, verifies it and writes it to `sink`. `BodyReader` selects holders and fails over,
@@ -33,6 +35,7 @@ class Transfer {
   #begun: boolean
   #sizeBytes: number | undefined
   #isVerified = false
+  #released: 'release' | 'requeue' | undefined
   /** The holders that supplied the current pass, each with its starting offset. */
   #senders: { readonly holder: Holder; readonly from: number }[] = []
   /** Buffers to return to the pool once they are written. */
@@ -47,7 +50,12 @@ class Transfer {
     this.#bufferUntilMs = deps.now() + deps.limits.openBudgetMs * bufferingShare
     this.#begun = job.begunSizeBytes !== undefined
     const signal = AbortSignal.any([job.signal, this.#stop.signal])
-    this.#reader = new BodyReader({ ...job, signal }, deps, () => this.#begun)
+    const { hasResponded = () => this.#begun } = job
+    const release = (outcome: 'release' | 'requeue') => {
+      this.#released = outcome
+      this.#stop.abort()
+    }
+    this.#reader = new BodyReader({ ...job, signal, hasResponded, release }, deps, () => this.#begun)
     job.tell?.(this.#reader.attempts)
   }
 
@@ -55,14 +63,20 @@ class Transfer {
     // Give up in time for the client to try the registry. That would not help if other transfers fill the link.
     const { openBudgetMs, stallTimeoutMs, headersAfterMs } = this.#deps.limits
     const budgetMs = this.#job.parents?.timeoutMs ?? Math.max(openBudgetMs, stallTimeoutMs)
-    const giveUp = () => this.#begun || this.#stop.abort()
-    let late = setTimeout(() => {
+    const startedMs = this.#deps.now()
+    let isOver = false
+    const giveUp = async () => {
       const isCongested = this.#reader.attempts.some(({ sawFlow }) => sawFlow)
-      if (isCongested && budgetMs < headersAfterMs) late = setTimeout(giveUp, headersAfterMs - budgetMs)
-      else giveUp()
-    }, budgetMs)
+      const mayWait = isCongested && this.#deps.now() - startedMs < headersAfterMs
+      const waits = this.#begun || mayWait || (await this.#reader.isAtLastSource())
+      if (isOver || this.#begun) return
+      if (waits) late = setTimeout(giveUp, recheckMs)
+      else this.#stop.abort()
+    }
+    let late = setTimeout(giveUp, budgetMs)
     let outcome: Outcome | 'again' = 'again'
     while (outcome === 'again') outcome = await this.#try()
+    isOver = true
     clearTimeout(late)
     this.#reader.close()
     const attempts = this.#reader.attempts
@@ -87,6 +101,7 @@ class Transfer {
       return 'finished'
     } catch (error) {
       if (signal.aborted) return 'cancelled'
+      if (this.#released !== undefined) return this.#released
       if (this.#begun) return 'ended-early'
       return error instanceof NoPeersLeftError && this.#reader.startOver() ? 'again' : 'not-found'
     } finally {

@@ -14,12 +14,17 @@ export interface RateEvidence {
   readonly sharers: number
   /** The remaining bytes of the running transfers. */
   readonly remainingBytes: number
-  /** The shortest period that is judged, and the longest for which the source is responsible. */
+  /** The shortest period that is judged. */
   readonly minWindowMs: number
-  readonly maxWindowMs?: number
 }
 
 const windowGrowth = 1.5
+
+/** A source that has recovered, or is still in TCP's slow start, is not blamed for its past. */
+export function latestRate({ meter, minWindowMs, minBytesPerSecond }: RateEvidence): number {
+  const recent = [minWindowMs, progressIntervalMs].map((windowMs) => meter.rate(windowMs) ?? 0)
+  return Math.max(1, minBytesPerSecond, ...recent)
+}
 
 /**
  * The one decision between sources. A pull leaves its source if
@@ -34,16 +39,14 @@ const windowGrowth = 1.5
  */
 export function breakEvenRate(evidence: RateEvidence, costMs: number): number {
   const { meter, unseenBytes, sharers, remainingBytes, minWindowMs } = evidence
-  // A source that has recovered, or is still in TCP's slow start, is not blamed for its past.
-  const recent = [minWindowMs, progressIntervalMs].map((windowMs) => meter.rate(windowMs) ?? 0)
-  const latest = Math.max(1, evidence.minBytesPerSecond, ...recent)
+  const latest = latestRate(evidence)
   let required = Number.POSITIVE_INFINITY
   for (let windowMs = minWindowMs; ; windowMs *= windowGrowth) {
     const average = meter.rate(windowMs, unseenBytes)
-    if (average === undefined || windowMs > (evidence.maxWindowMs ?? windowMs)) return required
+    if (average === undefined) return required
     const rate = Math.max(latest, average)
     const finishMs = Math.max(windowMs, (remainingBytes * 1000) / rate)
-    // Near the cost, the required rate grows without limit, and a probe for it would be wasted.
+    // Near the cost, the required rate grows without limit, and a trial for it would be wasted.
     if (finishMs <= costMs * (1 + 1 / sourcePolicy.margin)) continue
     required = Math.min(required, (rate * sharers * finishMs) / (finishMs - costMs))
   }

@@ -14,7 +14,7 @@ export function fasterHolder(
   near: number,
   far: number,
   known: Knowledge,
-): { readonly to: PeerId; readonly isMeasured: boolean } | undefined {
+): { readonly to: PeerId; readonly isMeasured: boolean; readonly isParent?: true } | undefined {
   if (near === infinite) return undefined
   const { progress, parent, holders } = situation
   const zones = [undefined, known.zoneOf(progress.peerId)]

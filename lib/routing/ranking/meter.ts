@@ -34,6 +34,23 @@ export class Meter {
     return mark && ((this.#bytes - mark.bytes + unseenBytes) * 1000) / (this.#waitedMs - mark.waitedMs)
   }
 
+  get waitedMs(): number {
+    return this.#waitedMs
+  }
+
+  /**
+   * An upper bound of the current rate, if this many bytes may have arrived unseen. A longer window gives a tighter
+   * bound, unless the rate has risen since.
+   */
+  maxRate(unseenBytes: number): number | undefined {
+    const { measuredMs } = sourcePolicy
+    let lowest = this.rate(this.#waitedMs, unseenBytes)
+    for (let windowMs = measuredMs; lowest !== undefined && windowMs < this.#waitedMs; windowMs *= 1.5)
+      lowest = Math.min(lowest, this.rate(windowMs, unseenBytes) ?? lowest)
+    const recent = this.rate(2 * measuredMs) ?? 0
+    return lowest === undefined || this.#waitedMs < measuredMs ? undefined : Math.max(lowest, recent)
+  }
+
   /** The latest rate, if there is enough evidence for one. */
   get measured(): number | undefined {
     const { measuredMs, measuredBytes } = sourcePolicy

@@ -31,8 +31,6 @@ export class PeerRecord {
   meter = new Meter()
   /** The rate that earlier pulls measured. */
   earlierRate: number | undefined
-  /** The best rate that this node has received from the peer since it last left it for the registry. */
-  peakRate = 0
   readonly penalty = new Penalty()
   /** This node's running requests. */
   running = 0
@@ -44,6 +42,8 @@ export class PeerRecord {
   /** The time that timeouts have wasted since the peer last worked, and the end of the last one. */
   lostMs = 0
   timedOutAtMs = never
+  /** Since when the peer's requests have failed without any data, and the end of the last one. */
+  failures: { readonly sinceMs: number; readonly lastMs: number } | undefined
   /** Present while the registry port fails. */
   silence: (SilentPeer & { readonly firstMs: number; readonly lastMs: number }) | undefined
 
@@ -109,6 +109,9 @@ export class PeerRecords {
     }
     if (outcome === 'complete' && bytes >= sourcePolicy.recoveryBytes) this.recovered(peerId)
     if (isBlameless(report)) return
+    const { sinceMs = never, lastMs = never } = record.failures ?? {}
+    const continues = nowMs - lastMs < sourcePolicy.maxPenaltyMs && record.receivedAtMs <= sinceMs
+    record.failures = { sinceMs: continues ? sinceMs : nowMs, lastMs: nowMs }
     if (outcome === 'stalled' || (bytes === 0 && (outcome === 'unreachable' || outcome === 'broken'))) {
       if (nowMs - record.timedOutAtMs > sourcePolicy.maxPenaltyMs) record.lostMs = 0
       record.lostMs += Math.min(durationMs, timeoutMs, nowMs - record.timedOutAtMs)

@@ -42,6 +42,6 @@ export class Penalty {
 }
 
 /** Any penalty ranks a peer last. With a severe one, the registry is preferred to it. */
-export function isSevere(cause: AvoidCause | undefined): boolean {
+export function isSevere(cause: AvoidCause | undefined): cause is 'unresponsive' | 'slower-than-registry' {
   return cause === 'unresponsive' || cause === 'slower-than-registry'
 }

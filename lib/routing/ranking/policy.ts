@@ -6,18 +6,16 @@ export const sourcePolicy = {
   /** An alternative must be this many times faster. Shares of one link differ by less, so nodes do not oscillate. */
   margin: 4,
   /**
-   * The margin for a probe against a peer in this zone. The probe competes with the running transfers on every link
+   * The margin for a trial against a peer in this zone. The trial competes with the running transfers on every link
    * that they share, so a bottleneck that they have in common gives it at most an equal share.
    */
-  probedMargin: 2,
+  trialMargin: 2,
   /** The cost of moving to a peer in the same zone, as time that the move must save. */
   nearCostMs: 500,
   /** The cost of moving to another zone or to the registry. A pull with less time left stays where it is. */
   farCostMs: 3000,
   /** A new connection needs about this many round trips to reach its rate. Until then it is not judged. */
   slowStartRoundTrips: 10,
-  /** A leader that is busy with other downloads may keep a starved follower waiting for this long. A fault may cost 10 s. */
-  queuedMs: 6000,
   /** A rate counts as measured after this much waiting or this many bytes. Less shows only latency or a burst. */
   measuredMs: 1000,
   measuredBytes: 4 * 2 ** 20,
@@ -40,21 +38,29 @@ export const sourcePolicy = {
   toleratedTimeouts: 1.25,
   /** The last source is requested again until its timeouts have wasted this long. The registry may work after all. */
   lastSourceMs: 10_000,
+  /** With `transfer.metered`, a peer that delivers nothing is kept for this long. Containerd waits 30 s for headers. */
+  meteredWaitMs: 20_000,
   /** If this many peers in a row are unreachable, the fault is probably this node's firewall, and affects every peer. */
   maxUnreachable: 3,
   /** A smaller response does not end a penalty, because it can come from memory while the disk hangs. */
   recoveryBytes: 256 * 2 ** 10,
 
-  /** The pause after a probe, as a multiple of its duration: if this node has seen a faster source, and otherwise. */
-  suspiciousPause: 20,
-  calmPause: 500,
-  /** A probe that is slower than the current source may download this share of the remaining bytes. */
-  probeShare: 1 / 128,
-  /** How long a probe's result for a repository is valid. */
+  /** A registry of unknown rate gets a trial if the pull would take this long, because it could then be that late. */
+  lateMs: 10_000,
+  /** The share of the remaining bytes that a trial aims to stay below. */
+  trialShare: 1 / 24,
+  /** A traffic shaper lets a smaller download pass at any rate. */
+  burstBytes: 256 * 2 ** 10,
+  /** Scheduling can delay the start or the observed end of a download by this much. */
+  noiseMs: 100,
+  /** A trial without a result ends after this time, so that another node can try. */
+  trialMs: 30_000,
+  /** A trial's result justifies a fallback for this long. Afterwards it only decides whether to try again. */
+  freshMs: 10_000,
+  /** A rate is forgotten after a week. */
+  rateAgeMs: 7 * 86_400_000,
+  /** A holder that uploads this many times faster than it has downloaded was not limited by its own link. */
+  uploadMargin: 1.5,
+  /** How long it is known that a registry serves a repository, or does not. */
   accessMs: 30_000,
-  /** A registry that cannot be probed is measured with one layer if the pull would otherwise take this long. */
-  trialAfterMs: 15_000,
-  /** The size of that layer, as a share of the remaining bytes. */
-  minTrialShare: 1 / 64,
-  maxTrialShare: 1 / 3,
 } as const

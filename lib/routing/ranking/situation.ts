@@ -1,8 +1,7 @@
 import type { ParentView, TransferProgress } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import type { Meter } from './meter.ts'
 import type { PeerRecords } from './peer-records.ts'
-import type { RegistryRecords } from './registry-records.ts'
+import type { Comparison } from './registry-verdict.ts'
 
 /** The circumstances of a running transfer. */
 export interface Situation {
@@ -14,20 +13,17 @@ export interface Situation {
   readonly distanceMs: number
   /** The healthy holders of the blob, best first. */
   readonly holders: () => readonly PeerId[]
+  /** Whether the zone's knowledge of the registry speaks against this source. */
+  readonly favoursRegistry: (comparison: Comparison) => boolean
 }
 
 /** The node's knowledge of its sources at the time of a decision. */
 export interface Knowledge {
-  readonly nowMs: number
   readonly peers: PeerRecords
-  readonly registries: RegistryRecords
   /** Returns undefined for this node's own zone. */
   readonly zoneOf: (peerId: PeerId) => string | undefined
-  /** Everything that the current pulls receive. */
-  readonly total: Meter
   /** The best rate of any pull, which shows that this node's own link is at least as fast. */
   readonly peakRate: number
-  readonly pullBeganMs: number
 }
 
 /** The rate of the fastest measured peer of a zone, or undefined if there is none. */

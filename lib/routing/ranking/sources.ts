@@ -1,31 +1,36 @@
 import { LRUCache } from 'lru-cache'
 import type { Digest } from '../../core/digest.ts'
 import {
-  type BlobName,
   ingestStepBytes,
   progressIntervalMs,
-  type RegistryMeasurement,
-  type RegistryProbe,
   type TransferProgress,
   type TransferReport,
 } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import { breakEvenRate, type RateEvidence } from './break-even.ts'
+import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
 import { fasterHolder } from './faster-holder.ts'
 import { Meter } from './meter.ts'
+import { OwnDownloads, type OwnSample } from './own-downloads.ts'
 import { type PeerRecord, PeerRecords } from './peer-records.ts'
 import { sourcePolicy } from './policy.ts'
 import { RegistryRecords } from './registry-records.ts'
-import { type RegistryVerdict, registryVerdict } from './registry-verdict.ts'
+import type { Comparison } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
+import type { RunningRequest } from './trial.ts'
 
-/** `ask-load`: the peer's load is needed first. `probe`: the registry's rate is. `leave` concerns only this blob. */
+/** `ask-load`: the peer's load is needed first. `compare`: the source is slow enough for the registry to matter. */
 export type Decision =
-  | { readonly action: 'stay' | 'ask-load' | 'leave' }
-  | { readonly action: 'switch'; readonly to: PeerId }
-  | { readonly action: 'probe'; readonly probe: RegistryProbe }
+  | { readonly action: 'stay' | 'ask-load' }
+  | { readonly action: 'switch'; readonly to: PeerId; readonly isParent: boolean }
+  | { readonly action: 'compare'; readonly comparison: Comparison }
 
-type Verdict = RegistryVerdict | NonNullable<ReturnType<typeof fasterHolder>>
+/** `isLink`: the peer has data, so the rate is that of its link. Otherwise the peer is waiting for its own source. */
+type Evidence = RateEvidence & { readonly isLink: boolean }
+
+interface RunningTransfer extends RunningRequest {
+  readonly receivedBytes: number
+  readonly atMs: number
+}
 
 const stay: Decision = { action: 'stay' }
 const infinite = Number.POSITIVE_INFINITY
@@ -34,15 +39,13 @@ const infinite = Number.POSITIVE_INFINITY
 export class Sources {
   readonly peers = new PeerRecords()
   readonly registries = new RegistryRecords()
+  readonly own = new OwnDownloads()
   readonly #zoneOf: (peerId: PeerId) => string | undefined
   /** Everything that the current pulls receive. */
   #total = new Meter()
   /** The best rate of any pull, which shows that this node's own link is at least as fast. */
   #peakRate = 0
-  #pullBeganMs = Number.NEGATIVE_INFINITY
-  readonly #running = new LRUCache<Digest, { readonly remainingBytes: number; readonly atMs: number }>({
-    max: 256,
-  })
+  readonly #running = new LRUCache<Digest, RunningTransfer>({ max: 256 })
 
   /** @param zoneOf returns undefined for this node's own zone */
   constructor(zoneOf: (peerId: PeerId) => string | undefined) {
@@ -57,15 +60,47 @@ export class Sources {
   }
 
   beginPull(nowMs: number): void {
-    this.#pullBeganMs = nowMs
+    this.own.beginPull(nowMs)
     this.peers.beginPull(nowMs)
   }
 
   finished(report: TransferReport, timeoutMs: number, nowMs: number): void {
     const { peerId, rest } = report
-    if (rest !== undefined) this.#count({ peerId, ...rest }, !rest.isParent, nowMs)
-    if (rest !== undefined && report.outcome === 'unreachable') this.registries.unserved(rest.digest, nowMs)
+    if (rest !== undefined) {
+      this.#count({ peerId, ...rest }, !rest.isParent, nowMs)
+      this.#running.delete(rest.digest)
+      this.registries.served(rest.digest, report.outcome !== 'unreachable')
+    }
     this.peers.finished(report, timeoutMs, nowMs)
+  }
+
+  /** Records the length of a blob that containerd downloads from a registry. Returns the rate that this shows. */
+  grew(digest: Digest, offset: number, sizeBytes: number | undefined, nowMs: number): OwnSample | undefined {
+    const { bytes = 0, registry = '', sample } = this.own.grew(digest, offset, sizeBytes, nowMs) ?? {}
+    if (bytes === 0) return undefined
+    this.registries.deliveredAtMs.set(registry, nowMs)
+    // A trial is compared with the other transfers, so it must not count among them.
+    if (sample?.against === undefined) this.received(bytes, progressIntervalMs, nowMs)
+    return sample
+  }
+
+  /** The transfers that hold one of containerd's download slots, those with the least data first. */
+  running(nowMs: number): RunningTransfer[] {
+    return [...this.#running.values()]
+      .filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
+      .sort((a, b) => a.receivedBytes - b.receivedBytes || (a.digest < b.digest ? -1 : 1))
+  }
+
+  /** Whether this node has waited this long without receiving anything. */
+  isStarved(durationMs: number): boolean {
+    return this.#total.rate(durationMs) === 0
+  }
+
+  /** The registry has proved faster than this peer. */
+  outrun(peerId: PeerId, nowMs: number): void {
+    this.peers.of(peerId).penalty.impose('slower-than-registry', nowMs)
+    // The next source is not blamed for this one.
+    this.#total = new Meter()
   }
 
   /** The rate at which a peer uploads to all its peers, judged by this node's share. Undefined if a limit explains it. */
@@ -77,14 +112,14 @@ export class Sources {
 
   /** Records a transfer's progress. It must precede `decide`. */
   progressed({ progress, parent, timeoutMs }: Situation, nowMs: number): void {
-    const { digest, offset, sizeBytes = parent?.sizeBytes } = progress
+    const { digest, offset, startOffset, sizeBytes = parent?.sizeBytes } = progress
     const record = this.#count(progress, parent === undefined || parent.bottleneck === 'link', nowMs)
-    if (sizeBytes !== undefined) {
-      this.#running.set(digest, { remainingBytes: sizeBytes - offset, atMs: nowMs })
-      if (progress.canFallBack) this.registries.repository(progress).saw(digest, sizeBytes, nowMs)
-    }
-    const registry = this.registries.registry(progress.registry)
-    registry.reportedRate = Math.max(registry.reportedRate, parent?.registryRate ?? 0)
+    const remainingBytes = sizeBytes === undefined ? 0 : sizeBytes - offset
+    const receivedBytes = offset - startOffset
+    const hasSentData = progress.hasResponded && receivedBytes > 0
+    this.#running.set(digest, { digest, remainingBytes, receivedBytes, hasSentData, atMs: nowMs })
+    if (parent === undefined && progress.bytes > 0)
+      this.registries.repository(progress).lastHolder = progress.peerId
     // A holder's request times out by itself, but a parent may be waiting for data.
     const starvedMs = Math.min(parent?.starvedMs ?? 0, nowMs - record.receivedAtMs)
     if (starvedMs >= timeoutMs && record.load.limitBytesPerSecond === infinite)
@@ -99,32 +134,21 @@ export class Sources {
     if (evidence === undefined) return stay
     // A parent that waits for its own source gets time to leave that source first.
     const factor = parent?.bottleneck === 'source' ? 3 : 1
-    const isLeader = evidence.unseenBytes > 0 && parent?.bottleneck === 'registry'
-    const judged = {
-      ...evidence,
-      minWindowMs: Math.max(
-        isLeader && parent.isQueued ? sourcePolicy.queuedMs : 0,
-        factor * evidence.minWindowMs,
-      ),
-      ...(isLeader && { maxWindowMs: parent.activeMs }),
-    }
+    const judged = { ...evidence, minWindowMs: factor * evidence.minWindowMs }
     const far = breakEvenRate(judged, factor * sourcePolicy.farCostMs)
-    // A leader that replaces a holder gets time to start before its followers try that holder.
-    const isStarting = isLeader && parent.isReplacement && parent.activeMs < timeoutMs
-    const own = isStarting ? infinite : breakEvenRate(evidence, sourcePolicy.nearCostMs)
+    const own = breakEvenRate(evidence, sourcePolicy.nearCostMs)
     // The parent's source limits this transfer, however fast the others are.
     const near =
       parent?.bottleneck === 'source' && own < infinite ? Math.min(own, parent.bytesPerSecond) : own
-    const known: Knowledge = {
-      ...{ peers: this.peers, registries: this.registries, zoneOf: this.#zoneOf, nowMs },
-      ...{ total: this.#total, peakRate: this.#peakRate, pullBeganMs: this.#pullBeganMs },
-    }
-    const verdict =
-      fasterHolder(situation, near, far, known) ?? registryVerdict(situation, judged, far, known)
+    const known: Knowledge = { peers: this.peers, zoneOf: this.#zoneOf, peakRate: this.#peakRate }
+    const faster = fasterHolder(situation, near, far, known)
+    const comparison =
+      far < infinite && progress.canFallBack ? this.#compare(situation, judged, far) : undefined
+    const isAtRisk =
+      faster !== undefined || (comparison !== undefined && situation.favoursRegistry(comparison))
     // Other nodes may have joined or left the rollout since the response began.
     const isExcused = record.sharers > 1 && far < infinite && nowMs - record.loadAtMs > 2 * timeoutMs
-    const isLoadOld = verdict === undefined ? isExcused : nowMs - record.loadAtMs > timeoutMs / 2
-    if (evidence.unseenBytes === 0 && isLoadOld) {
+    if (evidence.isLink && (isAtRisk ? nowMs - record.loadAtMs > timeoutMs / 2 : isExcused)) {
       const askedAgoMs = nowMs - record.loadAskedMs
       if (askedAgoMs < timeoutMs / 2) return stay
       if (askedAgoMs > 2 * timeoutMs) {
@@ -132,69 +156,38 @@ export class Sources {
         return { action: 'ask-load' }
       }
     }
-    return verdict === undefined ? stay : this.#apply(verdict, situation, record, nowMs)
-  }
-
-  /** Records the result of a probe that `decide` or `checkAccess` requested. @param jitter from 0 to 1 */
-  probed(probe: RegistryProbe, result: RegistryMeasurement, jitter: number, nowMs: number): void {
-    const record = this.registries.registry(probe.registry)
-    record.isRunning = false
-    this.registries.repository(probe).probed(result.access, nowMs)
-    if (result.access === 'serves' && probe.bytesPerSecond > 0)
-      record.probe = { ...result, required: probe.bytesPerSecond, jitter, atMs: nowMs }
-  }
-
-  /** Returns a probe that finds out only whether the registry serves this blob, unless that is known or in progress. */
-  checkAccess(blob: BlobName, nowMs: number): RegistryProbe | undefined {
-    const record = this.registries.registry(blob.registry)
-    if (record.isRunning || this.registries.repository(blob).access(nowMs) !== undefined) return undefined
-    record.isRunning = true
-    const { registry, repository, digest } = blob
-    return { registry, repository, digest, sizeBytes: 1, bytesPerSecond: 0, budgetBytes: 0 }
-  }
-
-  #apply(verdict: Verdict, { progress, parent }: Situation, record: PeerRecord, nowMs: number): Decision {
-    const registry = this.registries.registry(progress.registry)
-    if (verdict === 'trial') registry.trialAtMs = nowMs
-    if (verdict === 'trial' || verdict === 'blob') return { action: 'leave' }
-    if (verdict === 'registry') {
-      record.penalty.impose('slower-than-registry', nowMs)
-      // The next source is not blamed for this one. Old rates justify one takeover, and return if it helps.
-      this.#total = new Meter()
-      record.peakRate = 0
-      if (parent?.bottleneck !== 'source') registry.reportedRate = this.#peakRate = 0
-      return stay
-    }
-    if ('probe' in verdict) {
-      registry.isRunning = true
-      registry.probedFor = progress.peerId
-      return { action: 'probe', probe: verdict.probe }
-    }
-    if (verdict.isMeasured && (parent?.bottleneck ?? 'link') === 'link')
+    if (faster === undefined) return comparison === undefined ? stay : { action: 'compare', comparison }
+    if (faster.isMeasured && (parent?.bottleneck ?? 'link') === 'link')
       record.penalty.impose('slower-than-peer', nowMs)
-    return { action: 'switch', to: verdict.to }
+    return { action: 'switch', to: faster.to, isParent: faster.isParent === true }
+  }
+
+  #compare({ progress: { peerId }, parent }: Situation, evidence: Evidence, breakEven: number): Comparison {
+    const { margin, trialMargin } = sourcePolicy
+    // A longer path has links that other nodes share without the peer knowing, and that a trial does not cross.
+    const isDirect = this.#zoneOf(peerId) === undefined && parent?.bottleneck !== 'source'
+    const bytesPerSecond = latestRate(evidence)
+    const isReplacement = !evidence.isLink && parent?.isReplacement === true
+    return {
+      suspect: { peerId, bytesPerSecond, uploadRate: evidence.isLink ? bytesPerSecond : 0, isReplacement },
+      requiredRate: (isDirect ? trialMargin : margin) * breakEven,
+      waitedMs: this.#total.waitedMs,
+      remainingBytes: evidence.remainingBytes,
+    }
   }
 
   #count(
-    {
-      peerId,
-      digest,
-      bytes,
-      waitedMs,
-      load,
-    }: Pick<TransferProgress, 'peerId' | 'digest' | 'bytes' | 'waitedMs' | 'load'>,
+    { peerId, bytes, waitedMs, load }: Pick<TransferProgress, 'peerId' | 'bytes' | 'waitedMs' | 'load'>,
     hasData: boolean,
     nowMs: number,
   ): PeerRecord {
     const record = this.peers.of(peerId)
     this.received(bytes, waitedMs, nowMs)
     if (hasData) record.meter.add(bytes, waitedMs, nowMs)
-    record.peakRate = Math.max(record.peakRate, record.meter.measured ?? 0)
     if (load !== undefined) Object.assign(record, { load, loadAtMs: nowMs })
     if (bytes > 0) {
       record.receivedAtMs = nowMs
       this.peers.responded(record)
-      this.registries.supplied(digest, bytes)
     }
     return record
   }
@@ -204,10 +197,9 @@ export class Sources {
     { progress, parent, timeoutMs, distanceMs }: Situation,
     record: PeerRecord,
     nowMs: number,
-  ): RateEvidence | undefined {
+  ): Evidence | undefined {
     if (parent?.bottleneck === 'elsewhere') return undefined
-    const running = [...this.#running.values()].filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
-    const remainingBytes = running.reduce((sum, one) => sum + one.remainingBytes, 0)
+    const remainingBytes = this.running(nowMs).reduce((sum, one) => sum + one.remainingBytes, 0)
     const minWindowMs = timeoutMs + sourcePolicy.slowStartRoundTrips * distanceMs
     const common = { meter: this.#total, remainingBytes, minWindowMs }
     // A leader's steps alternate with pauses, in which its link is no faster.
@@ -217,13 +209,10 @@ export class Sources {
       const { meter, sharers } = record
       return rate === undefined
         ? undefined
-        : { ...common, meter, minBytesPerSecond: rate, unseenBytes: 0, sharers }
+        : { ...common, meter, minBytesPerSecond: rate, unseenBytes: 0, sharers, isLink: true }
     }
-    const largestBytes = this.registries.repository(progress).largest?.sizeBytes ?? ingestStepBytes
-    const unseenBytes = Math.min(ingestStepBytes, largestBytes)
-    const unseen = { ...common, unseenBytes, sharers: 1 }
-    if (parent.bottleneck === 'source') return { ...unseen, minBytesPerSecond: parent.bytesPerSecond }
-    if (parent.isQueued) return { ...unseen, minBytesPerSecond: 0 }
-    return { ...unseen, minBytesPerSecond: (unseenBytes * 1000) / Math.max(timeoutMs, parent.quietMs) }
+    const minBytesPerSecond = parent.bottleneck === 'source' ? parent.bytesPerSecond : parent.leaderRate
+    const unseenBytes = Math.min(ingestStepBytes, remainingBytes)
+    return { ...common, minBytesPerSecond, unseenBytes, sharers: 1, isLink: false }
   }
 }

@@ -10,6 +10,9 @@ export const settings = defaultFlightSettings
 export const [first, second, parent] = [peer(1), peer(2), peer(3)]
 export const seen = { state: 'open', offset: 0, sizeBytes: 100 } as const
 
+/** The fields of a progress report that describe containerd's request. */
+export const client = { canFallBack: true, startOffset: 0, hasResponded: false } as const
+
 export function want(request: number, more: Partial<Want> = {}): { type: 'want' } & Want {
   return {
     type: 'want',
@@ -26,7 +29,12 @@ export function want(request: number, more: Partial<Want> = {}): { type: 'want' 
 
 /** @param isHeld whether the node's store has the blob */
 export function claimant(isHeld = false, sources = testJudge()): Claimant {
-  return new Claimant(settings, { stewardsOf: () => [first, second], isHeld: () => isHeld, sources })
+  return new Claimant(settings, {
+    stewardsOf: () => [first, second],
+    isHeld: () => isHeld,
+    isExpected: () => false,
+    sources,
+  })
 }
 
 const reportedOffsets = new WeakMap<Claimant, number>()
@@ -40,9 +48,9 @@ export function watch(
 ): 'alive' | 'lost' {
   const bytes = offset - (reportedOffsets.get(own) ?? 0)
   reportedOffsets.set(own, offset)
-  const transfer = { ...key, repository: 'team/app', peerId: parent, isParent: true, canFallBack: true }
+  const transfer = { ...key, repository: 'team/app', peerId: parent, isParent: true, ...client }
   const view = own.watch({ ...transfer, offset, sizeBytes: undefined, bytes, waitedMs }, undefined, nowMs)
-  return view === 'lost' ? view : 'alive'
+  return view?.lost === undefined ? 'alive' : 'lost'
 }
 
 export function verdict(id: number, what: 'lead' | 'follow' | 'none', from = first, intervalMs = 500) {

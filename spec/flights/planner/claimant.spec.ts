@@ -103,11 +103,11 @@ test('after a steward times out, claims also go to the second one until the firs
   assert.deepEqual(sent(own.step(want(3, another('c')), waitMs), 'claim'), [first])
 })
 
-test('a leader reports to both stewards immediately, and a follower to the first one periodically', () => {
+test('a leader notifies the stand-in immediately and both stewards periodically, and a follower only the first', () => {
   for (const role of ['lead', 'follow'] as const) {
     const own = claimant()
     own.step(want(1), 0)
-    assert.deepEqual(sent(own.step(verdict(1, role), 1), 'progress'), role === 'lead' ? [first, second] : [])
+    assert.deepEqual(sent(own.step(verdict(1, role), 1), 'progress'), role === 'lead' ? [second] : [])
     const later = own.step({ type: 'wake' }, 1 + settings.reportIntervalMs)
     assert.deepEqual(sent(later, 'progress'), role === 'lead' ? [first, second] : [first])
   }

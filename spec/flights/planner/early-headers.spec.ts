@@ -1,25 +1,15 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { claimant, first, parent, seen, verdict, verdicts, want } from './claimant-support.ts'
+import { claimant, first, parent, verdict, verdicts, want } from './claimant-support.ts'
 import { key } from './support.ts'
 
 const download = { attempt: 1, isInherited: false }
 const firstRequest = { ...key, isResume: false }
 
-test('only a follower that knows the size and the history of its download sends early headers', () => {
-  for (const [role, more, expected] of [
-    ['follow', { download }, seen.sizeBytes],
-    ['follow', {}, undefined],
-    ['follow', { download: { ...download, isInherited: true } }, undefined],
-    ['follow', { download, seen: { ...seen, sizeBytes: undefined } }, undefined],
-    ['none', { download }, undefined],
-  ] as const) {
-    const own = claimant()
-    own.step(want(1, more), 0)
-    own.step(verdict(1, role), 1)
-    assert.equal(own.commitEarly(firstRequest), expected)
-  }
+test('only a download whose history is known gets early headers', () => {
+  for (const isInherited of [false, true])
+    assert.equal(claimant().commitEarly(firstRequest, { ...download, isInherited }), !isInherited)
 })
 
 /**
@@ -41,7 +31,7 @@ function emptyResponses(steps: readonly ('defer' | 'wait')[], isResume: boolean)
       [number, string],
     ]
     const request = { ...key, isResume }
-    if (result !== 'requeue' && own.commitEarly(request) === undefined) break
+    if (result !== 'requeue' && !own.commitEarly(request, download)) break
     count++
   }
   return count

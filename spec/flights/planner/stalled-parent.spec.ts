@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import { testJudge } from '../../support/source-judge.ts'
 import {
   claimant,
+  client,
   first,
   parent,
   second,
@@ -89,7 +90,7 @@ test('a parent is judged again if a transfer returns to it from a holder', () =>
   own.step(want(1), 0)
   own.step(verdict(1, 'follow'), 1)
   const progress = { ...key, repository: 'team/app', offset: 0, sizeBytes: 100, bytes: 0, waitedMs: 500 }
-  own.watch({ ...progress, peerId: peer(9), isParent: false, canFallBack: true }, undefined, 500)
+  own.watch({ ...progress, peerId: peer(9), isParent: false, ...client }, undefined, 500)
   assert.equal(watch(own, 0, 1000), 'alive')
   own.step({ ...holderStatus, message: { ...holderStatus.message, state: 'stuck' } }, 1100)
   assert.equal(watch(own, 0, 1500), 'lost')

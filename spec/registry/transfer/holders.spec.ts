@@ -11,7 +11,12 @@ test('retries a stalled holder only after enough time and progress', async () =>
   const candidates = ['still', 'quick'].map((name) => ({
     peer: { name, peerId: name as PeerId, endpoints: [], addresses: ['127.0.0.1'], registryPort: 6443 },
   }))
-  const holders = new Holders({ candidates: candidates as never, patienceMs: 1000, now: () => nowMs })
+  const holders = new Holders({
+    candidates: candidates as never,
+    patienceMs: 1000,
+    ceilingMs: 1000,
+    now: () => nowMs,
+  })
   const nameAt = async (offset: number) =>
     (await holders.next(offset, true, AbortSignal.timeout(1000))).peer.name
   const still = await holders.next(0, true, AbortSignal.timeout(1000))

@@ -11,7 +11,7 @@ import { runTransfer } from '../../../lib/registry/transfer/transfer.ts'
 const sizeBytes = 600_000
 const body = createHash('shake256', { outputLength: sizeBytes }).update('random holders').digest()
 const digest = `sha256:${createHash('sha256').update(body).digest('hex')}` as Digest
-const limits = { stallTimeoutMs: 80, openBudgetMs: 5000, headersAfterMs: 10_000 }
+const limits = { stallTimeoutMs: 80, openBudgetMs: 5000, flightCeilingMs: 180_000, headersAfterMs: 10_000 }
 
 /** A holder's behaviour for one request. The last one in a list repeats. */
 type Deed =

@@ -3,9 +3,11 @@ import { randomBytes } from 'node:crypto'
 import { describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
+import type { Digest } from '../../../lib/core/digest.ts'
 import type { HolderRequest, TransferProgress, TransferReport } from '../../../lib/core/lookup.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
 import { within } from '../../../lib/system/within.ts'
+import { eventually } from '../../support/eventually.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { testJudge } from '../../support/source-judge.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
@@ -33,12 +35,14 @@ class FastRegistryControl extends SpecControl {
       ]),
       settings: () => ({ stallTimeoutMs, isMetered }),
       isReachable: async () => isReachable,
-      measure: async () => ({ access: 'serves', bytesPerSecond: 2 ** 40, isSustained: true, durationMs: 1 }),
+      checkAccess: async () => ({ access: isReachable ? 'serves' : 'absent', durationMs: 1 }),
     })
   }
 
-  override progressed(progress: TransferProgress) {
-    return this.judge.progressed(progress, undefined)
+  override async progressed(progress: TransferProgress) {
+    const verdict = await this.judge.progressed(progress, undefined)
+    if (verdict.action === 'release') this.judge.grew(progress.digest, mib, mib)
+    return verdict
   }
 
   override isLastSource(request: HolderRequest) {
@@ -74,9 +78,11 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
   // Only the verdict can end the requests in time.
   await using puller = await startPlane(node('puller'), { control, limits: { openBudgetMs: 60_000 } })
   puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
-  const get = () => fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
+  const get = (digest: Digest) => fetchFrom(puller.endpoint, node('puller'), blobPath(digest))
+  const first = get(digestOf(blob))
+  await eventually(() => requests === 1)
   assert.deepEqual(
-    (await Promise.all([get(), get()])).map(({ status }) => status),
+    (await Promise.all([first, get(digestOf(Buffer.from('other')))])).map(({ status }) => status),
     [404, 404],
   )
   assert.equal(control.judge.penaltyOf(node('holder').peerId)?.cause, 'slower-than-registry')
@@ -108,7 +114,7 @@ describe('the only holder, if its first three requests stall', { concurrency: tr
           else response.end(blob)
         },
       )
-      const control = new FastRegistryControl({ isReachable, stallTimeoutMs, isMetered: true })
+      const control = new FastRegistryControl({ isReachable, stallTimeoutMs })
       await using puller = await startPlane(node('puller'), { control, limits: { stallTimeoutMs } })
       puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
       const answer = await fetchFrom(puller.endpoint, node('puller'), blobPath(digestOf(blob)))
@@ -124,7 +130,7 @@ it('a verdict ends a request immediately, also if only a few bytes are outstandi
   })
   class LeavingControl extends SpecControl {
     override async progressed() {
-      return { action: 'leave', reason: 'the test says so' } as const
+      return { action: 'leave', reason: 'slower-than-registry' } as const
     }
   }
   // A parent's timeout is this long.

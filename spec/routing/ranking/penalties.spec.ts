@@ -54,12 +54,14 @@ test('one timeout is tolerated, a second one sends the pull to the registry, and
 })
 
 for (const isMetered of [false, true]) {
-  test(`a running transfer leaves a holder that others have found unresponsive${isMetered ? ', even on a metered link' : ''}`, async () => {
+  test(`a running transfer leaves a holder that others have found unresponsive${isMetered ? ', on a metered link after its wait' : ''}`, async () => {
     const node = pullingNode({ isMetered })
     const meanwhile = (elapsedMs: number) => {
       if (elapsedMs === 1000) for (let time = 0; time < 2; time++) node.report('holder', 'stalled', 2000)
     }
-    assert.deepEqual(await node.pull('holder', { rate: 0, meanwhile }), { result: 'left', afterMs: 5000 })
+    const { result, afterMs } = await node.pull('holder', { rate: 0, meanwhile })
+    assert.equal(result, 'left')
+    assert.ok(isMetered ? afterMs >= 20_000 && afterMs < 30_000 : afterMs === 5000, `after ${afterMs} ms`)
   })
 }
 

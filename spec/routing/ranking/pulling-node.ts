@@ -1,20 +1,13 @@
 import { setImmediate as settle } from 'node:timers/promises'
 import type { StoreBlob } from '../../../lib/core/content-store.ts'
-import {
-  progressIntervalMs,
-  type RegistryMeasurement,
-  type RegistryProbe,
-  type TransferReport,
-  type UploadLoad,
-} from '../../../lib/core/lookup.ts'
+import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../../lib/core/lookup.ts'
 import type { Member } from '../../../lib/core/peer.ts'
 import { OfferFilter } from '../../../lib/core/reference.ts'
 import { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { FlightKey } from '../../../lib/flights/planner/flight-key.ts'
 import type { FlightMessage } from '../../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../../lib/flights/planner/settings.ts'
-import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
-import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
+import type { BlobAccess } from '../../../lib/upstream/registry-client.ts'
 import {
   fakeCatalog,
   fakeDigest,
@@ -40,14 +33,22 @@ export interface NodeOptions {
   readonly roundTripsMs?: Readonly<Record<string, number>>
   /** The registry's rate in bytes per second, and its response to an anonymous request for a blob. */
   readonly registryRate?: number
-  readonly access?: RegistryMeasurement['access']
+  readonly access?: BlobAccess['access']
   readonly isReachable?: boolean
   readonly isMetered?: boolean
 }
 
 export type Status = Pick<
   Extract<FlightMessage, { type: 'word' }>,
-  'state' | 'offset' | 'quietMs' | 'sourceRate' | 'isPatient' | 'activeMs' | 'ancestors' | 'registryRate'
+  | 'state'
+  | 'offset'
+  | 'quietMs'
+  | 'sourceRate'
+  | 'isPatient'
+  | 'activeMs'
+  | 'ancestors'
+  | 'registryRate'
+  | 'leaderRate'
 >
 
 export interface Pull {
@@ -56,6 +57,8 @@ export interface Pull {
   readonly blob?: string
   /** The size of all streams together. */
   readonly sizeBytes?: number
+  /** The sizes of the layers in containerd's queue. By default, three small ones are left. */
+  readonly queued?: readonly number[]
   /** The number of concurrent blobs, whose reports are spread over each interval like those of separate workers. */
   readonly streams?: number
   /** The share of the time that is spent waiting for the peer, and not for the client. */
@@ -78,7 +81,7 @@ export function pullingNode(options: NodeOptions = {}) {
     isReachable = true,
     isMetered = false,
   } = options
-  const state = { nowMs: 1_000_000, holders, reachChecks: 0, probes: 0, probedBytes: 0 }
+  const state = { nowMs: 1_000_000, holders, reachChecks: 0, trials: 0, trialBytes: 0 }
   const clock = { monotonicMs: () => state.nowMs, wallMs: () => state.nowMs }
   const memberOf = (name: string): Member => ({
     ...fakeMember(name, { zone: name.startsWith('far') ? 'far' : '' }),
@@ -92,27 +95,19 @@ export function pullingNode(options: NodeOptions = {}) {
       peers: state.holders.slice(0, limit).map(idOf),
     }),
   }
-  const runningProbes = new Map<() => void, number>()
-
-  async function measure(probe: RegistryProbe): Promise<RegistryMeasurement> {
-    state.probes++
-    let durationMs = 0
-    const timeRange = async (lengthBytes: number) => {
-      const tookMs = registryRoundTripMs + (lengthBytes * 1000) / registryRate
-      state.probedBytes += lengthBytes
-      durationMs += tookMs
-      return tookMs
-    }
-    const isSampled = access === 'serves' && probe.bytesPerSecond > 0
-    const rate = isSampled
-      ? await sampleRate(probe, sourcePolicy.probedMargin, timeRange)
-      : { bytesPerSecond: 0, isSustained: false }
-    await new Promise<void>((resolve) => runningProbes.set(resolve, state.nowMs + durationMs))
-    return { access, ...rate, durationMs }
-  }
+  /** Containerd's queue, and its downloads from the registry with the times at which they end. */
+  const queue = new Map<string, number>()
+  const downloads = new Map<string, { readonly sizeBytes: number; readonly endMs: number }>()
 
   const judge = testJudge({
-    ...{ catalog, membership, clock, measure },
+    ...{ catalog, membership, clock },
+    checkAccess: async () => ({ access, durationMs: 3 * registryRoundTripMs }),
+    downloads: () => ({
+      list: async () =>
+        [...queue].map(([blob, sizeBytes]) => ({ digest: fakeDigest(blob), sizeBytes, reachedBytes: 0 })),
+      lead: async () => {},
+      requeue: async () => true,
+    }),
     settings: () => ({ stallTimeoutMs: 2000, isMetered }),
     async isReachable() {
       state.reachChecks++
@@ -123,6 +118,7 @@ export function pullingNode(options: NodeOptions = {}) {
   const claimant = new Claimant(defaultFlightSettings, {
     stewardsOf: () => [steward],
     isHeld: () => false,
+    isExpected: () => false,
     sources: judge,
   })
   const control = testControl({
@@ -132,21 +128,49 @@ export function pullingNode(options: NodeOptions = {}) {
     flights: {
       ...noFlights,
       watch: (progress, uploadRate) => claimant.watch(progress, uploadRate, state.nowMs),
-      commitEarly: (key) => claimant.commitEarly(key),
     },
   })
 
   async function wait(delayMs: number): Promise<void> {
     await settle()
-    state.nowMs += delayMs
-    for (const [finish, atMs] of runningProbes)
-      if (atMs <= state.nowMs && runningProbes.delete(finish)) finish()
+    const endMs = state.nowMs + delayMs
+    for (const [blob, download] of downloads) {
+      if (download.endMs > endMs) continue
+      downloads.delete(blob)
+      state.nowMs = Math.max(state.nowMs, download.endMs)
+      store(blob, download.sizeBytes)
+    }
+    state.nowMs = endMs
     await settle()
+  }
+
+  /** Containerd has committed a blob. */
+  function store(blob: string, sizeBytes = 10 * megabyte): void {
+    judge.storeChanged({ type: 'blob-put', blob: { digest: fakeDigest(blob), sizeBytes } as StoreBlob })
   }
 
   function lookup(blob: string, sizeBytes = 10 * megabyte) {
     const target = { kind: 'digest', repository, digest: fakeDigest(blob) } as const
-    return control.lookup({ registry, target, fromPeer: false, claim: { lost: [], sizeBytes } })
+    return control.lookup({
+      registry,
+      target,
+      fromPeer: false,
+      claim: { lost: [], sizeBytes, canRequeue: true },
+    })
+  }
+
+  /** A freed slot passes through the queue. A layer that is sent to the registry arrives at the registry's rate. */
+  async function rotate(): Promise<void> {
+    for (const [blob, sizeBytes] of queue) {
+      if ((await lookup(blob, sizeBytes)).found) continue
+      queue.delete(blob)
+      state.trials++
+      state.trialBytes += sizeBytes
+      downloads.set(blob, {
+        sizeBytes,
+        endMs: state.nowMs + registryRoundTripMs + (sizeBytes * 1000) / registryRate,
+      })
+    }
   }
 
   function follow(key: FlightKey, name: string, sizeBytes: number): void {
@@ -187,6 +211,10 @@ export function pullingNode(options: NodeOptions = {}) {
     const { rate, blob = 'layer', streams = 1, waitingShare = 1, status } = given
     const { load = { peers: 1, limitBytesPerSecond: unlimited }, laterLoad = load } = given
     const sizeBytes = Math.round((given.sizeBytes ?? 100 * megabyte) / streams)
+    const { queued = [1 / 400, 1 / 100, 1 / 30].map((share) => Math.round(share * sizeBytes * streams)) } =
+      given
+    queue.clear()
+    for (const [index, bytes] of queued.entries()) queue.set(`${blob} queued ${index}`, bytes)
     const [peerId, startedMs] = [idOf(name), state.nowMs]
     const requests = Array.from({ length: streams }, (_, index) => ({
       blob: index === 0 ? blob : `${blob} ${index}`,
@@ -214,9 +242,14 @@ export function pullingNode(options: NodeOptions = {}) {
       const verdict = await control.progressed({
         ...{ registry, repository, digest: fakeDigest(request.blob), peerId, sizeBytes, bytes, waitedMs },
         ...{ offset: request.offset, load: request.load, isParent: status !== undefined, canFallBack: true },
+        ...{ startOffset: 0, hasResponded: false },
       })
       request.load = verdict.action === 'ask-load' ? laterLoad : undefined
-      if (verdict.action === 'leave') result = 'left'
+      if (verdict.action === 'requeue') {
+        await rotate()
+        if (status !== undefined) follow({ registry, digest: fakeDigest(request.blob) }, name, sizeBytes)
+      }
+      if (verdict.action === 'leave' || verdict.action === 'release') result = 'left'
       if (verdict.action === 'switch') result = verdict.to.peer.name
     }
     const afterMs = state.nowMs - startedMs
@@ -227,7 +260,7 @@ export function pullingNode(options: NodeOptions = {}) {
   }
 
   return {
-    ...{ state, judge, wait, lookup, pull },
+    ...{ state, judge, wait, lookup, pull, store },
     /** Containerd's first request of a pull. */
     beginPull: () =>
       control.lookup({
@@ -263,8 +296,5 @@ export function pullingNode(options: NodeOptions = {}) {
         })
     },
     causeOf: (name: string) => judge.penaltyOf(idOf(name))?.cause,
-    /** Containerd has committed a blob. */
-    store: (blob: string, sizeBytes = 10 * megabyte) =>
-      judge.storeChanged({ type: 'blob-put', blob: { digest: fakeDigest(blob), sizeBytes } as StoreBlob }),
   }
 }

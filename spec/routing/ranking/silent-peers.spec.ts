@@ -60,6 +60,7 @@ describe('a peer with an unreachable registry port', () => {
         repository: 'team/app',
         digest: fakeDigest('layer'),
         peerId: idOf('a'),
+        trouble: 'stalled',
       })
     assert.deepEqual([await isLast(), state.reachChecks], [false, 0], 'another holder is healthy')
     const verdicts = []

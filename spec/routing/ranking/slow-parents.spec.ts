@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { unknownParent } from '../../../lib/flights/planner/role-health.ts'
+import { client } from '../../flights/planner/claimant-support.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { idOf, megabyte, type NodeOptions, type Pull, pullingNode } from './pulling-node.ts'
 
@@ -43,12 +44,6 @@ const cases: readonly [string, NodeOptions, Pull, 'stayed' | 'left'][] = [
     'stayed',
   ],
   ['leaves a parent whose data never arrives', { access: 'absent' }, { rate: 0, status: complete }, 'left'],
-  [
-    'leaves an unresponsive parent on a metered link',
-    { isMetered: true },
-    { rate: 0, status: () => undefined },
-    'left',
-  ],
   ['leaves a leader that is much slower than the registry', {}, leaderAt(36_000), 'left'],
   // Fourteen layers share 4 Mbit/s, so each step takes 29 s.
   ['stays with a leader that shares a slow uplink', { registryRate: 36_000 }, leaderAt(36_000), 'stayed'],
@@ -79,6 +74,14 @@ for (const [rate, expected] of [
   })
 }
 
+test('a follower on a metered link waits 20 s for an unresponsive parent', async () => {
+  const pull = { rate: 0, status: () => undefined }
+  assert.deepEqual(await pullingNode({ holders: [], isMetered: true }).pull('parent', pull), {
+    result: 'left',
+    afterMs: 20_000,
+  })
+})
+
 test('a follower leaves a parent that has delayed another transfer', async () => {
   const { pull, judge } = pullingNode({ holders: [] })
   const meanwhile = (elapsedMs: number) => elapsedMs === 1000 && judge.unresponsive(idOf('parent'))
@@ -86,8 +89,8 @@ test('a follower leaves a parent that has delayed another transfer', async () =>
 })
 
 test('a follower leaves a parent whose data never arrives, although its other downloads are fast', async () => {
-  const { pull, judge, causeOf } = pullingNode({ holders: [] })
-  const meanwhile = () => judge.received(8 * megabyte, 500)
+  const { pull, judge, causeOf, state } = pullingNode({ holders: [] })
+  const meanwhile = () => judge.sources.received(8 * megabyte, 500, state.nowMs)
   const { result, afterMs } = await pull('parent', { rate: 0, status: complete, meanwhile })
   assert.deepEqual([result, causeOf('parent')], ['left', 'unresponsive'])
   assert.ok(afterMs <= soonMs / 2, `after ${afterMs} ms`)
@@ -104,7 +107,10 @@ test('a transfer whose role has ended, for example in a reload, does not penaliz
     bytes: 0,
     waitedMs: 500,
   }
-  const { action } = await judge.progressed({ ...progress, isParent: true, canFallBack: true }, unknownParent)
+  const { action } = await judge.progressed(
+    { ...progress, isParent: true, ...client },
+    { parent: unknownParent },
+  )
   assert.deepEqual([action, causeOf('parent')], ['stay', undefined])
 })
 

@@ -108,15 +108,15 @@ describe('a holder is kept', () => {
     })
   }
 
-  it('without any probe on a metered link, and with a few small ones on a slow uplink', async () => {
+  it('without a trial on a metered link, and with a small one on a slow uplink', async () => {
     const metered = await assertResult({ isMetered: true }, { rate: slow }, 'stayed')
-    assert.equal(metered.state.probes, 0)
+    assert.equal(metered.state.trials, 0)
     const { state } = await assertResult(
       { registryRate: slow },
       { rate: slow, sizeBytes: 15 * megabyte },
       'stayed',
     )
-    assert.ok(state.probes > 0 && state.probedBytes < 0.03 * 15 * megabyte, `${state.probedBytes} bytes`)
+    assert.ok(state.trials > 0 && state.trialBytes < 0.03 * 15 * megabyte, `${state.trialBytes} bytes`)
   })
 })
 

@@ -4,7 +4,7 @@ import type { Rng } from '../../../lib/core/ports.ts'
 import { seededRng } from '../random.ts'
 import { Flows, Link } from './links.ts'
 import { Download, type Fault, type Machine, type World } from './machine.ts'
-import { type Layer, mbit, type Network, sizeOf } from './network.ts'
+import { configOf, type Layer, mbit, type Network, sizeOf } from './network.ts'
 import { SimNode } from './node.ts'
 import { Pauses } from './pauses.ts'
 import { VirtualTime } from './virtual-time.ts'
@@ -16,17 +16,17 @@ const announceMs = 1500
 const slowFactor = 50
 const maxPullMs = 400_000
 
-/** The figures of one rollout. Copies are multiples of the image's size. Faulty nodes do not count. */
+/** The figures of one rollout. Copies are multiples of the image's size. */
 export interface Outcome {
-  /** Infinite if a pull has failed or has not finished. */
+  /** Until the last healthy node has the image. Infinite if its pull has failed or has not finished. */
   readonly seconds: number
-  /** Includes the probes. */
+  /** Includes a faulty node's downloads. */
   readonly registryCopies: number
-  readonly probeCopies: number
   /** For each zone, the copies that came from other zones or from the registry. */
   readonly zoneCopies: readonly number[]
   /** The copies that all zones together read from peers in other zones. */
   readonly crossZoneCopies: number
+  /** The failed pulls of all nodes that were not killed, and the unfinished ones of healthy nodes. */
   readonly errors: readonly string[]
 }
 
@@ -61,7 +61,7 @@ export class Cluster implements World {
     }))
     this.nodes = zones.map((_, index) => new SimNode(this, index))
     this.#byId = new Map(this.nodes.map((node) => [node.peerId, node]))
-    for (const { flights } of this.nodes) void flights.start()
+    for (const { flights, rates } of this.nodes) for (const service of [flights, rates]) void service.start()
   }
 
   node(id: PeerId | number): SimNode {
@@ -96,7 +96,7 @@ export class Cluster implements World {
   /** Gives nodes an image that the whole cluster knows of. */
   hold(holders: readonly number[], layers: readonly Layer[]): this {
     for (const node of holders.map((index) => this.node(index))) {
-      for (const layer of layers) {
+      for (const layer of [...layers, configOf(layers)]) {
         const download = Object.assign(new Download(layer, node), { state: 'done', offset: layer.sizeBytes })
         node.containerd.downloads.set(layer.digest, download)
         this.announce(node, layer.digest, Number.NEGATIVE_INFINITY)
@@ -114,9 +114,13 @@ export class Cluster implements World {
     const pullers = this.nodes.filter((node) => layersOf(node).length > 0)
     const sizeBytes = sizeOf([...new Set(pullers.flatMap(layersOf))])
     this.#rollout = { startedMs: this.time.nowMs, sizeBytes, pullers }
-    for (const node of this.nodes) node.received = { registry: 0, probes: 0, near: 0, far: 0 }
+    for (const node of this.nodes) node.received = { registry: 0, near: 0, far: 0 }
+    const configFor = (node: SimNode) =>
+      this.network.hasConfig ? configOf(typeof image === 'function' ? image(node) : image) : undefined
     for (const node of pullers)
-      this.time.after(this.rng.next() * this.network.spreadMs, () => node.containerd.pull(layersOf(node)))
+      this.time.after(this.rng.next() * this.network.spreadMs, () =>
+        node.pull(layersOf(node), configFor(node)),
+      )
     return this
   }
 
@@ -158,20 +162,20 @@ export class Cluster implements World {
     }
     check()
     await this.time.run(startedMs + maxPullMs, () => isOver)
-    const errors = healthy().flatMap(({ name, containerd: { error, isPulling } }) =>
-      error !== undefined || isPulling ? `${name}: ${error ?? 'the pull has not finished'}` : [],
-    )
-    const copies = (bytesOf: (received: SimNode['received']) => number, nodes = healthy()) =>
+    const errors = pullers.flatMap(({ name, fault, containerd: { error, isPulling } }) => {
+      if (error !== undefined && fault !== 'killed') return `${name}: ${error}`
+      return isPulling && fault === undefined ? `${name}: the pull has not finished` : []
+    })
+    const copies = (bytesOf: (received: SimNode['received']) => number, nodes = pullers) =>
       nodes.reduce((sum, { received }) => sum + bytesOf(received), 0) / sizeBytes
     const endedMs = Math.max(startedMs, ...healthy().map(({ containerd }) => containerd.endedMs))
     return {
       seconds: errors.length > 0 ? Number.POSITIVE_INFINITY : (endedMs - startedMs) / 1000,
-      registryCopies: copies(({ registry, probes }) => registry + probes),
-      probeCopies: copies(({ probes }) => probes),
+      registryCopies: copies(({ registry }) => registry),
       zoneCopies: this.#zoneLinks.map((_, zone) =>
         copies(
-          ({ registry, probes, far }) => registry + probes + far,
-          healthy().filter((node) => node.zone === zone),
+          ({ registry, far }) => registry + far,
+          pullers.filter((node) => node.zone === zone),
         ),
       ),
       crossZoneCopies: copies(({ far }) => far),

@@ -17,6 +17,8 @@ export class Containerd {
   /** When the last download ended. */
   endedMs = 0
   readonly #node: Machine
+  /** The layers that wait for the configuration blob. */
+  #next: readonly Layer[] = []
 
   constructor(node: Machine) {
     this.#node = node
@@ -26,8 +28,14 @@ export class Containerd {
     return this.queue.length + this.running.size > 0
   }
 
-  pull(layers: readonly Layer[]): void {
+  pull(layers: readonly Layer[], config?: Layer): void {
     this.error = undefined
+    const isFirst = config !== undefined && this.downloads.get(config.digest)?.state !== 'done'
+    this.#next = isFirst ? layers : []
+    this.#enqueue(isFirst ? [config] : layers)
+  }
+
+  #enqueue(layers: readonly Layer[]): void {
     for (const layer of layers) {
       if (this.downloads.get(layer.digest)?.state === 'done') continue
       const download = new Download(layer, this.#node)
@@ -40,6 +48,7 @@ export class Containerd {
   /** Ends the pull and discards its unfinished downloads. */
   abort(error: string): void {
     this.error = error
+    this.#next = []
     for (const download of [...this.queue.splice(0), ...this.running]) {
       download.state = 'gone'
       this.#release(download)
@@ -54,6 +63,7 @@ export class Containerd {
     download.state = 'done'
     this.#release(download)
     this.#node.stored(download)
+    if (this.#next.length > 0) this.pull(this.#next)
   }
 
   /** The mirror has responded with 404, or has ended the body early. */
@@ -103,7 +113,9 @@ export class Containerd {
       download.flow = {
         connection,
         demand: () =>
-          node.isContainerdRunning && !cluster.isRegistryStalled ? download.sizeBytes - download.offset : 0,
+          node.isContainerdRunning && !cluster.isRegistryStalled && node.fault !== 'hung'
+            ? download.sizeBytes - download.offset
+            : 0,
         deliver: (bytes) => {
           node.received.registry += bytes
           if (download.offset + bytes === download.sizeBytes) node.keep(undefined, connection)

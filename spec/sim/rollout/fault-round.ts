@@ -19,9 +19,12 @@ export interface FaultRound {
 export const slowMbit = 2
 
 /** Between 10 and 30 layers, of which each has 60% of the size of the next larger one. */
-function unevenImage({ seed, sizeBytes }: FaultRound): readonly Layer[] {
+export function unevenImage(
+  { seed, sizeBytes }: Pick<FaultRound, 'seed' | 'sizeBytes'>,
+  count?: number,
+): readonly Layer[] {
   const rng = seededRng(seed)
-  const ranks = [...Array(10 + Math.floor(rng.next() * 21)).keys()]
+  const ranks = [...Array(count ?? 10 + Math.floor(rng.next() * 21)).keys()]
   return shuffled(ranks, rng).map((rank) => ({
     digest: digestOf(`${seed} ${rank}`),
     sizeBytes: 2000 + Math.round(0.4 * sizeBytes * 0.6 ** rank),
@@ -29,10 +32,11 @@ function unevenImage({ seed, sizeBytes }: FaultRound): readonly Layer[] {
 }
 
 /** Four nodes pull an image. The fault begins with the first data of the largest layer, or for some holders earlier. */
-export async function runFaultRound(round: FaultRound): Promise<Outcome> {
+export async function runFaultRound(round: FaultRound, trace?: (line: string) => void): Promise<Outcome> {
   const { seed, registryMbit, fault, role } = round
   const timing = { nodeRoundTripMs: 1 + 5 * (seed % 3), spreadMs: 5 + 60 * (seed % 4) }
   const cluster = new Cluster(network(4, { seed, registryMbit, registryRoundTripMs: 5, ...timing }))
+  cluster.trace = trace
   const layers = unevenImage(round)
   const { digest } = layers.reduce((a, b) => (a.sizeBytes > b.sizeBytes ? a : b))
   cluster.hold(role === 'holder' ? [0] : [], layers).start(layers)

@@ -33,8 +33,7 @@ export interface Flow {
   readonly connection: Connection
   /** The bytes that the sender has and the receiver accepts now. */
   demand(): number
-  /** `busyMs` is the part of the last step that the bytes took. */
-  deliver(bytes: number, busyMs: number): void
+  deliver(bytes: number): void
 }
 
 interface Share {
@@ -66,23 +65,6 @@ export class Flows {
     this.#flows.delete(flow)
   }
 
-  /** Resolves with the time that a response of this length takes, which is finer than a step. */
-  async download(connection: Connection, lengthBytes: number): Promise<number> {
-    await this.#time.sleep(connection.roundTripMs)
-    let [restBytes, tookMs] = [lengthBytes, connection.roundTripMs]
-    return await new Promise((resolve) => {
-      const deliver = (bytes: number, busyMs: number) => {
-        restBytes -= bytes
-        tookMs += busyMs
-        if (restBytes > 0) return
-        this.delete(flow)
-        resolve(tookMs)
-      }
-      const flow = { connection, demand: () => restBytes, deliver }
-      this.add(flow)
-    })
-  }
-
   #step(): void {
     const shares: Share[] = []
     for (const flow of this.#flows) {
@@ -93,7 +75,7 @@ export class Flows {
     for (const { flow, demand, allowed } of shares) {
       const bytes = Math.min(demand, Math.ceil(allowed))
       flow.connection.windowBytes += bytes
-      if (this.#flows.has(flow)) flow.deliver(bytes, (this.#stepMs * bytes) / allowed)
+      if (this.#flows.has(flow)) flow.deliver(bytes)
     }
     this.#isRunning = this.#flows.size > 0
     if (this.#isRunning) this.#time.after(this.#stepMs, () => this.#step())

@@ -13,8 +13,9 @@ import type { Process, VirtualTime } from './virtual-time.ts'
 /**
  * `killed`: the machine's processes are gone. `frozen`: Starling is stopped. `paused`: containerd is. `isolated`: TCP to
  * peers is dropped, while UDP and the registry work. `slow`: the node's link has a fiftieth of its rate.
+ * `hung`: its connections to the registry deliver nothing.
  */
-export const faults = ['killed', 'frozen', 'paused', 'isolated', 'slow'] as const
+export const faults = ['killed', 'frozen', 'paused', 'isolated', 'slow', 'hung'] as const
 export type Fault = (typeof faults)[number]
 
 /** See `Cluster`. */
@@ -53,13 +54,13 @@ export interface Machine extends Process {
     declined(download: Download, response: 'not-found' | 'truncated'): void
   }
   readonly uploads: Map<object, Machine>
-  readonly received: Record<'registry' | 'probes' | 'near' | 'far', number>
+  readonly received: Record<'registry' | 'near' | 'far', number>
   readonly fault: Fault | undefined
   readonly isKnownDead: boolean
   readonly isAwake: boolean
   readonly isContainerdRunning: boolean
   readonly onDatagram: Parameters<DatagramTransport['onDatagram']>[0]
-  onRequest(from: PeerId, body: Uint8Array): Uint8Array[]
+  readonly handlers: ReadonlyMap<string, (from: PeerId, body: Uint8Array) => Uint8Array[]>
   trace(line: string): void
   hasConnection(from: Machine): boolean
   connect(from: Machine | undefined): Connection

@@ -22,7 +22,7 @@ export interface Network {
   readonly nodeRoundTripMs: number
   readonly zoneRoundTripMs: number
   readonly registryRoundTripMs: number
-  /** `private`: only containerd has credentials, so the registry cannot be probed. */
+  /** `private`: only containerd has credentials, so Starling cannot check its blobs. */
   readonly registry: 'public' | 'private' | 'unreachable'
   /** Containerd's `max_concurrent_downloads`. */
   readonly slots: number
@@ -35,6 +35,8 @@ export interface Network {
   readonly isMetered: boolean
   /** False models a mirror that never requeues a request. */
   readonly requeues: boolean
+  /** Each pull begins with a small configuration blob, as a real one does. Without it, nodes race for the layers. */
+  readonly hasConfig: boolean
 }
 
 export function network(nodes: number, more: Partial<Network> = {}): Network {
@@ -42,6 +44,7 @@ export function network(nodes: number, more: Partial<Network> = {}): Network {
     ...{ seed: 1, zones: Array(nodes).fill(0), nodeMbit: 200, registryMbit: 100, zoneMbit: 1000 },
     ...{ nodeRoundTripMs: 1, zoneRoundTripMs: 10, registryRoundTripMs: 10, registry: 'public' },
     ...{ slots: 3, spreadMs: 200, lossRate: 0, pauseMs: 0, isMetered: false, requeues: true },
+    hasConfig: true,
     ...more,
   }
 }
@@ -60,6 +63,11 @@ export function image(name: string, layers: number, sizeBytes: number, seed = 1)
     digest: digestOf(`${name} ${seed} ${index}`),
     sizeBytes: 100 + Math.round((sizeBytes * weight) / sum),
   }))
+}
+
+/** The configuration blob of an image. */
+export function configOf(layers: readonly Layer[]): Layer {
+  return { digest: digestOf(`config ${layers.map(({ digest }) => digest)}`), sizeBytes: 500 }
 }
 
 export function sizeOf(layers: readonly Layer[]): number {

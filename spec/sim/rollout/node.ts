@@ -1,12 +1,7 @@
 import type { CatalogService, MembershipService } from '../../../lib/core/cluster.ts'
 import type { BlobReader, BlobSource, StoreBlob } from '../../../lib/core/content-store.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
-import type {
-  RegistryControl,
-  RegistryMeasurement,
-  RegistryProbe,
-  UploadLoad,
-} from '../../../lib/core/lookup.ts'
+import type { RegistryControl, UploadLoad } from '../../../lib/core/lookup.ts'
 import type { DatagramTransport, PeerRpc } from '../../../lib/core/messaging.ts'
 import type { Member, MemberRecord } from '../../../lib/core/peer.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
@@ -14,22 +9,20 @@ import type { Logger, Metrics } from '../../../lib/core/ports.ts'
 import type { OfferFilter } from '../../../lib/core/reference.ts'
 import { createFlightsService, type FlightsService } from '../../../lib/flights/service.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
-import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { RateService } from '../../../lib/routing/rates/service.ts'
 import { SourceJudge } from '../../../lib/routing/source-judge.ts'
-import { sampleRate } from '../../../lib/upstream/measure-registry.ts'
+import type { BlobAccess } from '../../../lib/upstream/registry-client.ts'
 import { peer } from '../../flights/planner/support.ts'
 import { testControl } from '../../support/registry-control.ts'
 import { Containerd } from './containerd.ts'
 import { Connection, Link } from './links.ts'
 import type { Download, Fault, Machine, World } from './machine.ts'
-import { imageName, mbit } from './network.ts'
+import { imageName, type Layer, mbit } from './network.ts'
 
 /** A node knows the round trip of only this many members, because it probes one per second. */
 const probedMembers = 30
 /** The time until the store reports that containerd does not respond. */
 const stalledAfterMs = 5000
-/** The scheduling delay of each range of a probe, at most. */
-const jitterMs = 10
 const ignore = () => {}
 const metrics: Metrics = { count: ignore, observe: ignore, set: ignore }
 
@@ -47,17 +40,18 @@ export class SimNode implements Machine {
   readonly uploadLimit = new Link(Number.POSITIVE_INFINITY)
   readonly containerd: Containerd = new Containerd(this)
   readonly judge: SourceJudge
+  readonly rates: RateService
   readonly flights: FlightsService
   readonly control: RegistryControl
   /** The running responses to peers. */
   readonly uploads = new Map<object, Machine>()
-  /** Bytes from the registry for containerd and for probes, and from peers in this zone and in others. */
-  received = { registry: 0, probes: 0, near: 0, far: 0 }
+  /** Bytes from the registry and from peers in this zone and in others. */
+  received = { registry: 0, near: 0, far: 0 }
   fault: Fault | undefined
   faultAtMs = 0
   isKnownDead = false
   onDatagram: Parameters<DatagramTransport['onDatagram']>[0] = ignore
-  onRequest: (from: PeerId, body: Uint8Array) => Uint8Array[] = () => []
+  readonly handlers = new Map<string, (from: PeerId, body: Uint8Array) => Uint8Array[]>()
   readonly #members = new Map<PeerId, Member>()
   readonly #idle = new Map<Machine | undefined, Connection[]>()
 
@@ -84,22 +78,35 @@ export class SimNode implements Machine {
     const membership = {
       get: (peerId: PeerId) => this.member(peerId),
       self: () => this.member(this.peerId),
+      members: () => cluster.nodes.map(({ peerId }) => this.member(peerId)),
       hint: ignore,
     } as Partial<MembershipService> as MembershipService
     const common = { catalog, membership, clock, rng, log, metrics }
+    const transports = this.#transports()
+    this.rates = new RateService({
+      ...{ ...common, rpc: transports.rpc, file: { load: async () => [], save: async () => {} } },
+      isImported: () => false,
+    })
     this.judge = new SourceJudge({
-      ...common,
+      ...{ ...common, rates: this.rates, downloads: () => this.flights },
       settings: () => ({
         stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs,
         isMetered: network.isMetered,
       }),
       isReachable: async () => network.registry !== 'unreachable',
-      measure: (probe) => this.#measure(probe),
+      checkAccess: () => this.#checkAccess(),
     })
-    const reader = { openGrowing: async (digest: Digest) => this.#openGrowing(digest), close: async () => {} }
+    const reader = {
+      openGrowing: async (digest: Digest) => this.#openGrowing(digest),
+      listGrowing: async () =>
+        [...this.containerd.downloads.values()]
+          .filter(({ state }) => state === 'open')
+          .map(({ digest, sizeBytes, writtenBytes }) => ({ digest, sizeBytes, reachedBytes: writtenBytes })),
+      close: async () => {},
+    }
     this.flights = createFlightsService({
-      ...{ ...common, ...this.#transports(), self: this.peerId, sources: this.judge, hasLocal },
-      members: () => cluster.nodes.map(({ peerId }) => this.member(peerId)),
+      ...{ ...common, ...transports, self: this.peerId, sources: this.judge, hasLocal },
+      members: membership.members,
       memberOf: membership.get,
       registriesOf: () => [imageName.registry],
       isNamed: () => true,
@@ -136,6 +143,18 @@ export class SimNode implements Machine {
   /** Whether containerd is downloading from the registry. */
   get isLeading(): boolean {
     return this.containerd.running.values().some(({ host }) => host === 'registry')
+  }
+
+  /** Containerd resolves the image at the mirror, and then downloads its blobs. */
+  pull(layers: readonly Layer[], config: Layer | undefined): void {
+    const [first] = config === undefined ? layers : [config]
+    const target = {
+      kind: 'digest',
+      repository: imageName.repository,
+      digest: first?.digest as Digest,
+    } as const
+    void this.control.lookup({ registry: imageName.registry, target, fromPeer: false, head: true })
+    this.containerd.pull(layers, config)
   }
 
   trace(line: string): void {
@@ -188,6 +207,7 @@ export class SimNode implements Machine {
     const blob = { digest, sizeBytes } as StoreBlob
     const notify = () => {
       this.judge.storeChanged({ type: 'blob-put', blob })
+      this.flights.storeChanged({ type: 'blob-put', blob })
       this.cluster.announce(this, digest)
     }
     this.cluster.time.after(0, notify, this)
@@ -229,42 +249,36 @@ export class SimNode implements Machine {
           time.after(delayMs(to), () => to.onDatagram(this.peerId, body, endpoint), to)
       },
     }
-    const request = (peerId: PeerId, _: string, body: Uint8Array, { timeoutMs }: { timeoutMs: number }) =>
+    const request = (
+      peerId: PeerId,
+      protocol: string,
+      body: Uint8Array,
+      { timeoutMs }: { timeoutMs: number },
+    ) =>
       new Promise((resolve, reject) => {
         const to = cluster.node(peerId)
         cluster.messages++
-        time.after(timeoutMs, () => reject(new Error('timeout')), this)
+        time.after(timeoutMs + 6 * this.judge.roundTripMs(peerId), () => reject(new Error('timeout')), this)
         if (this.fault === 'isolated' || to.fault === 'isolated') return
         const respond = () =>
-          time.after(delayMs(to), resolve.bind(undefined, to.onRequest(this.peerId, body)), this)
+          time.after(
+            delayMs(to),
+            resolve.bind(undefined, to.handlers.get(protocol)?.(this.peerId, body)),
+            this,
+          )
         time.after(delayMs(to), respond, to)
       })
-    const handle = (_: string, onRequest: unknown) => Object.assign(this, { onRequest })
+    const handle = this.handlers.set.bind(this.handlers)
     return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
   }
 
-  /** Like `measureRegistry`: two connections with their handshakes, then the real sampling. */
-  async #measure(probe: RegistryProbe): Promise<RegistryMeasurement> {
-    const { time, flows, network } = this.cluster
-    const connection = new Connection(
-      this.cluster.path(undefined, this),
-      this.cluster.roundTripMs(this, undefined),
-    )
-    const unmeasured = { bytesPerSecond: 0, isSustained: false, durationMs: 0 }
-    await time.sleep(3 * connection.roundTripMs, this)
-    if (network.registry === 'private') return { access: 'denied', ...unmeasured }
-    if (network.registry === 'unreachable' || this.cluster.isRegistryStalled)
-      return { access: 'absent', ...unmeasured }
-    if (probe.bytesPerSecond === 0) return { access: 'serves', ...unmeasured }
-    await time.sleep(3 * connection.roundTripMs, this)
-    let durationMs = 0
-    const rate = await sampleRate(probe, sourcePolicy.probedMargin, async (lengthBytes) => {
-      const tookMs = (await flows.download(connection, lengthBytes)) + jitterMs * this.cluster.rng.next()
-      await time.sleep(0, this)
-      this.received.probes += lengthBytes
-      durationMs += tookMs
-      return tookMs
-    })
-    return { ...rate, access: 'serves', durationMs }
+  async #checkAccess(): Promise<BlobAccess> {
+    const { time, network } = this.cluster
+    const durationMs = 3 * this.cluster.roundTripMs(this, undefined)
+    await time.sleep(durationMs, this)
+    if (network.registry === 'private') return { access: 'denied', durationMs }
+    const isDown =
+      network.registry === 'unreachable' || this.cluster.isRegistryStalled || this.fault === 'hung'
+    return { access: isDown ? 'absent' : 'serves', durationMs }
   }
 }

@@ -1,5 +1,4 @@
 /** Seeded rollouts on random networks, and the limits that each must meet. */
-import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { seededRng } from '../random.ts'
 import { Cluster, type Outcome } from './cluster.ts'
 import { type Fault, faults } from './machine.ts'
@@ -118,7 +117,9 @@ export async function runCase(one: Case, trace?: (line: string) => void): Promis
 }
 
 /** The time that a fault may cost. */
-const faultSeconds = 15
+const faultSeconds = 10
+/** docs/transfers.md promises to prefer a registry that is this many times faster than another zone. */
+const margin = 4
 
 /** The limits of one round. After a fault, they are those of the cluster without that node. */
 export function limitsOf(one: Case, { victim }: Round) {
@@ -134,8 +135,7 @@ export function limitsOf(one: Case, { victim }: Round) {
     Math.min(links.registry / sharers, links.zone / sharers / Math.max(1, zoneCount - 1), links.node / 2) *
     mbit
   // A zone rightly prefers a registry that is much faster than the link to its peers.
-  const downloads =
-    zoneCount > 1 && one.network.registryMbit > sourcePolicy.margin * one.network.zoneMbit ? zoneCount : 1
+  const downloads = zoneCount > 1 && one.network.registryMbit > margin * one.network.zoneMbit ? zoneCount : 1
   // The replacement of a faulty node may repeat one copy.
   const repeated = victim === undefined ? 0 : 1
   // Each layer costs a claim and a request, and a connection takes some round trips to open and to reach its rate.

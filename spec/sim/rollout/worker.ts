@@ -16,6 +16,7 @@ import { HolderFailure } from '../../../lib/registry/transfer/holder-failure.ts'
 import { type Holder, Holders, NoPeersLeftError } from '../../../lib/registry/transfer/holders.ts'
 import { TransferAttempt } from '../../../lib/registry/transfer/transfer-attempt.ts'
 import { heldTailSizeBytes, maxBufferedSizeBytes } from '../../../lib/registry/transfer/transfer-check.ts'
+import type { ParentWatch } from '../../../lib/registry/transfer/transfer-job.ts'
 import type { Connection, Flow } from './links.ts'
 import type { Download, Machine } from './machine.ts'
 import { imageName, mib } from './network.ts'
@@ -34,7 +35,10 @@ export class MirrorRequest {
   answer: PeerAnswer | undefined
   /** When the transfer gives up unless it has sent data. */
   deadlineMs = 0
-  readonly #start: number
+  /** The verdict that has ended the transfer. */
+  released: 'release' | 'requeue' | undefined
+  parents: ParentWatch | undefined
+  readonly start: number
   #startedMs = 0
   #isFollowing = false
   #isClosed = false
@@ -42,7 +46,7 @@ export class MirrorRequest {
   constructor(download: Download) {
     this.download = download
     this.node = download.node
-    this.offset = this.#start = download.offset
+    this.offset = this.start = download.offset
   }
 
   get canRequeue(): boolean {
@@ -50,24 +54,29 @@ export class MirrorRequest {
   }
 
   get hasSentData(): boolean {
-    return this.download.offset > this.#start
+    return this.download.offset > this.start
   }
 
   /** The end of the data that a child at this offset can read from memory. */
   passedFrom(offset: number): number {
-    return this.#isFollowing && offset >= Math.max(this.#start, this.offset - ringBytes) ? this.offset : 0
+    return this.#isFollowing && offset >= Math.max(this.start, this.offset - ringBytes) ? this.offset : 0
   }
 
   async respond(): Promise<void> {
     const { digest, sizeBytes } = this.download
     const { control, cluster } = this.node
     // The size is known if the manifest came from a peer.
-    const isSizeKnown = cluster.holdersOf(digest).length > 0
+    const isSizeKnown = cluster.network.hasConfig || cluster.holdersOf(digest).length > 0
     const answer: LookupAnswer = await control.lookup({
       registry: imageName.registry,
       target: { kind: 'digest', repository: imageName.repository, digest },
       fromPeer: false,
-      claim: { lost: [], sizeBytes: isSizeKnown ? sizeBytes : undefined, canRequeue: this.canRequeue },
+      claim: {
+        lost: [],
+        offset: this.start,
+        sizeBytes: isSizeKnown ? sizeBytes : undefined,
+        canRequeue: this.canRequeue,
+      },
     })
     if (answer.found && answer.flight === 'requeue') this.requeue()
     else if (answer.found) await this.#fromPeers(answer)
@@ -89,7 +98,7 @@ export class MirrorRequest {
     const { sizeBytes } = this.download
     this.offset += bytes
     const isBuffering = this.node.cluster.time.nowMs - this.#startedMs < bufferingMs
-    const isChecked = this.#start === 0 && this.offset < sizeBytes
+    const isChecked = this.start === 0 && this.offset < sizeBytes
     if (isChecked && sizeBytes <= maxBufferedSizeBytes && isBuffering) return
     const end = isChecked ? Math.min(this.offset, sizeBytes - heldTailSizeBytes) : this.offset
     if (end <= this.download.offset || (isChecked && this.offset < heldTailSizeBytes)) return
@@ -101,20 +110,32 @@ export class MirrorRequest {
   async #fromPeers(found: Found, isRetry = false): Promise<void> {
     const { control, cluster } = this.node
     const { time } = cluster
-    const exchange = Object.assign(this, { out: { signal } }) as unknown as Exchange
+    const request = this
+    const exchange = {
+      ...{ out: { signal }, offset: this.start, requeue: () => this.requeue() },
+      get canRequeue() {
+        return request.canRequeue
+      },
+    } as unknown as Exchange
     this.#isFollowing = found.flight === 'follow'
     const flight = this.#isFollowing
       ? followFlight(exchange, { control, limits }, imageName.repository, found)
       : undefined
-    this.offset = this.#start
+    this.offset = this.start
     this.#startedMs = time.nowMs
     this.deadlineMs = time.nowMs + (flight?.parents.timeoutMs ?? limits.openBudgetMs)
-    if (this.#isFollowing) time.after(limits.headersAfterMs, () => void this.#commitEarly(), this.node)
+    this.parents = flight?.parents
+    time.after(limits.headersAfterMs, () => void this.#commitEarly(), this.node)
     const holders = new Holders({
       ...found,
       ...flight,
       now: () => time.nowMs,
       patienceMs: limits.openBudgetMs,
+      ceilingMs: limits.flightCeilingMs,
+      sleep: (delayMs) => time.sleep(delayMs, this.node),
+      isLastSource: async (peerId, trouble) =>
+        flight?.parents.has(peerId) !== true &&
+        control.isLastSource({ ...imageName, digest: this.download.digest, peerId, trouble }),
     })
     const tried = new Set<PeerId>()
     const partBytes = holders.several ? limits.transfer.stripeThresholdBytes : Number.POSITIVE_INFINITY
@@ -122,7 +143,7 @@ export class MirrorRequest {
       // Stripes are read one after another, but rotate among the holders like parallel ones.
       for (
         let busy: Holder | undefined;
-        !this.#isClosed && (this.hasSentData || time.nowMs < this.deadlineMs);
+        !this.#isClosed && this.released === undefined && (await this.mayContinue(holders));
       ) {
         if (busy !== undefined) busy.running++
         const holder = await holders.next(this.offset, this.hasSentData, signal)
@@ -139,14 +160,19 @@ export class MirrorRequest {
     } catch (error) {
       if (!(error instanceof NoPeersLeftError)) throw error
     }
-    if (this.#isClosed || this.hasHeaders || this.#isFollowing || isRetry) return
+    if (this.released === 'requeue' && this.canRequeue) this.requeue()
+    if (this.#isClosed || this.hasHeaders || this.#isFollowing || isRetry || this.released) return
     const next = await claimAgain(exchange, { control }, imageName.repository, found, [...tried])
     if (next?.candidates.some(({ peer }) => !tried.has(peer.peerId))) await this.#fromPeers(next, true)
   }
 
+  async mayContinue(holders: Holders): Promise<boolean> {
+    return this.hasSentData || this.node.cluster.time.nowMs < this.deadlineMs || holders.keepLast()
+  }
+
   async #commitEarly(): Promise<void> {
     if (this.#isClosed || !this.canRequeue) return
-    const blob = { registry: imageName.registry, digest: this.download.digest, isResume: this.#start > 0 }
+    const blob = { registry: imageName.registry, digest: this.download.digest, isResume: this.start > 0 }
     if ((await this.node.control.commitEarly(blob)) !== undefined) this.hasHeaders = true
   }
 }
@@ -285,6 +311,7 @@ class PeerAnswer implements Flow {
     const { control, cluster } = this.#node
     const { offset, download } = this.#request
     cluster.time.after(progressIntervalMs, () => void this.#tick(), this.#node)
+    if (!(await this.#request.mayContinue(this.#holders))) this.end('cancelled')
     this.#checkTimeouts()
     if (this.#attempt.outcome !== undefined) return
     const place = {
@@ -296,13 +323,16 @@ class PeerAnswer implements Flow {
       ...imageName,
       ...place,
       ...this.#takeMeasurements(),
-      canFallBack: true,
+      ...{ canFallBack: true, startOffset: this.#request.start, hasResponded: this.#request.hasHeaders },
     })
+    if (verdict.action === 'release' || verdict.action === 'requeue') this.#request.released = verdict.action
     if (this.#attempt.outcome !== undefined) return
-    if (verdict.action === 'leave') this.#fail('failed', 'slow', verdict.reason)
-    else if (verdict.action !== 'switch') this.#isFlowing = verdict.isFlowing
-    else if (this.#holders.prefer(verdict.to, this.#holder))
+    if ('isFlowing' in verdict) this.#isFlowing = verdict.isFlowing
+    else if (verdict.action !== 'switch') this.#fail('failed', 'slow', verdict.reason)
+    else if (this.#holders.prefer(verdict.to, this.#holder)) {
+      if (verdict.isParent) this.#request.parents?.add(verdict.to.peer.peerId)
       this.#fail('slow', 'slow', `switch to ${verdict.to.peer.name}`)
+    }
     if (verdict.action !== 'ask-load' || this.#isCut) return
     const askLoad = () => {
       this.#load = this.peer.loadFor(this.#node)
@@ -314,10 +344,10 @@ class PeerAnswer implements Flow {
     const { nowMs } = this.#node.cluster.time
     if (!this.#node.isContainerdRunning) this.#heardMs = nowMs
     const quietMs = nowMs - this.#heardMs
-    if (!this.#request.hasSentData && nowMs >= this.#request.deadlineMs) this.end('cancelled')
-    else if (quietMs >= this.#timeoutMs) {
-      if (this.#hasHeaders) this.#fail('broke-off', 'stalled')
-      else this.#fail('failed', this.source === undefined ? 'unreachable' : 'stalled')
+    if (quietMs >= this.#timeoutMs) {
+      const outcome = this.source === undefined ? 'unreachable' : 'stalled'
+      const more = { isTimeout: true, retryAfterMs: 50 }
+      this.end(outcome, new HolderFailure(this.#hasHeaders ? 'broke-off' : 'failed', outcome, '', more))
     } else if (
       quietMs >= this.#timeoutMs / 2 &&
       !this.#isFlowing &&

@@ -1,0 +1,19 @@
+/**
+ * Every reason for which a transfer leaves its source, with its description for the request's log line.
+ * docs/transfers.md lists the same codes.
+ */
+export const leaveReasons = {
+  failed: 'the request failed',
+  corrupt: 'the data was corrupt',
+  stalled: 'no data arrived in time',
+  busy: 'the peer is at its limit',
+  unresponsive: 'the peer does not respond',
+  'parent-failed': "the peer's own download failed",
+  'source-avoided': "the peer's own source is avoided",
+  'slower-than-peer': 'another peer is faster',
+  'slower-than-registry': 'the registry is faster',
+  trial: 'this layer measures the registry',
+  'slot-needed': 'another download needs the slot',
+} as const
+
+export type LeaveReason = keyof typeof leaveReasons

@@ -1,0 +1,59 @@
+/** The periodic work of a role: looks at its download, requests for its parent's status, and reports to its stewards. */
+import type { PeerId } from '../../core/peer-id.ts'
+import type { ClaimantEffect, ClaimantView, SourceModel } from './claimant-events.ts'
+import type { Progress } from './messages.ts'
+import { type Conditions, needsStatus, reportedProgress } from './role-health.ts'
+import { hasStarted, isDirect, nextMultiple, type OwnRole, progressOf } from './roles.ts'
+import type { FlightSettings } from './settings.ts'
+
+/** The steward that assigned the role, and the current one. The stand-in only needs to know the leader. */
+export function stewardsOf(role: OwnRole, view: ClaimantView): Set<PeerId> {
+  if (isDirect(role)) return new Set()
+  const stewards = new Set(view.stewardsOf(role.key).slice(0, role.role === 'lead' ? undefined : 1))
+  if (role.steward !== undefined) stewards.add(role.steward)
+  return stewards
+}
+
+/** @param except a steward that knows this already */
+export function report(
+  role: OwnRole,
+  progress: Progress,
+  view: ClaimantView,
+  except?: PeerId,
+): ClaimantEffect[] {
+  const message = progressOf(role, progress)
+  return [...stewardsOf(role, view)].flatMap((to) => (to === except ? [] : { type: 'send', to, message }))
+}
+
+/** The bound of its own rate that a leader states in its status. */
+export function ownRate(role: OwnRole | undefined, sources: SourceModel): { leaderRate?: number } {
+  const rate =
+    role?.role === 'lead' ? sources.maxDownloadRate({ ...role.key, repository: role.repository }) : undefined
+  return rate === undefined ? {} : { leaderRate: Math.round(rate) }
+}
+
+/** Returns the work that is due, and schedules the next. */
+export function dueWork(
+  role: OwnRole,
+  conditions: Conditions,
+  settings: FlightSettings,
+  view: ClaimantView,
+): ClaimantEffect[] {
+  const { nowMs } = conditions
+  const effects: ClaimantEffect[] = []
+  // Most roles of a pull are waiting for their first data, and need fewer looks and reports.
+  const isIdle = !hasStarted(role)
+  if (role.nextLookMs <= nowMs) {
+    const { checkIntervalMs } = settings
+    role.nextLookMs = nextMultiple(nowMs, checkIntervalMs)
+    if (!isDirect(role) && (!isIdle || role.nextLookMs % (2 * checkIntervalMs) !== 0))
+      effects.push({ type: 'look', key: role.key })
+    if (role.parent !== undefined && needsStatus(role, nowMs, settings)) {
+      if (role.unanswered++ === 0) role.askedMs = nowMs
+      effects.push({ type: 'send', to: role.parent, message: { type: 'ask', ...role.key } })
+    }
+  }
+  if (role.nextReportMs > nowMs) return effects
+  role.nextReportMs = nextMultiple(nowMs, (isIdle ? 1.5 : 1) * role.intervalMs)
+  return [...effects, ...report(role, reportedProgress(role, conditions), view)]
+}

@@ -1,0 +1,45 @@
+import type { StoreChange } from '../core/content-store.ts'
+import type { PeerRpc } from '../core/messaging.ts'
+import type { Service } from '../core/ports.ts'
+import { ratesFile } from '../routing/rates/file.ts'
+import { ImportedBlobs } from '../routing/rates/imported-blobs.ts'
+import { RateService } from '../routing/rates/service.ts'
+import { SourceJudge, type SourceJudgeOptions } from '../routing/source-judge.ts'
+import type { PeerNetworkOptions } from './peer-network-parts.ts'
+
+type Parts = Pick<
+  SourceJudgeOptions,
+  'catalog' | 'membership' | 'quarantine' | 'heard' | 'settings' | 'downloads'
+>
+
+export interface NodeSources {
+  readonly judge: SourceJudge
+  readonly rates: Service
+  storeChanged(change: StoreChange): void
+}
+
+/** Creates the judge of a node's sources, with the zone's knowledge of registries. */
+export function createSources(
+  { config, upstream, registryClient, clock, rng, log, metrics }: PeerNetworkOptions,
+  { rpc, ...parts }: Parts & { readonly rpc: PeerRpc },
+): NodeSources {
+  const imported = new ImportedBlobs()
+  const rates = new RateService({
+    ...{ membership: parts.membership, clock, rpc, file: ratesFile(config.dataDir, log) },
+    isImported: (digest) => imported.has(digest),
+  })
+  const judge = new SourceJudge({
+    ...{ ...parts, rates, clock, rng, metrics },
+    isReachable: (registry) => upstream.isReachable(registry),
+    checkAccess: (blob) => registryClient.blobAccess(blob),
+    log: log.child({ part: 'sources' }),
+  })
+  return {
+    judge,
+    rates,
+    storeChanged(change) {
+      imported.storeChanged(change)
+      judge.storeChanged(change)
+    },
+  }
+}

@@ -1,0 +1,191 @@
+import { toCandidate } from '../core/candidate.ts'
+import type { CatalogService, MembershipService } from '../core/cluster.ts'
+import type { Digest } from '../core/digest.ts'
+import type { BlobName, Candidate } from '../core/lookup.ts'
+import { isReachable, type Member } from '../core/peer.ts'
+import type { PeerId } from '../core/peer-id.ts'
+import type { Clock, Logger, Rng } from '../core/ports.ts'
+import type { LastSeen } from './last-seen.ts'
+import type { QuarantineService } from './quarantine/service.ts'
+import { maxCandidates, orderCandidates } from './ranking/order-candidates.ts'
+import { isSevere } from './ranking/penalty.ts'
+import { sourcePolicy } from './ranking/policy.ts'
+import { ResponseTime } from './ranking/response-time.ts'
+import { Sources } from './ranking/sources.ts'
+
+/** Samples of holders grow by this factor until one includes this node's zone. */
+const sampleGrowth = 8
+/** A longer round trip is a fault, not a distance. */
+const maxRoundTripMs = 2000
+
+export interface PeerRankingOptions {
+  readonly catalog: Pick<CatalogService, 'findHolders'>
+  readonly membership: Pick<MembershipService, 'get' | 'self' | 'members'>
+  readonly quarantine?: Pick<QuarantineService, 'has'>
+  readonly heard?: LastSeen
+  readonly settings: () => { readonly stallTimeoutMs: number; readonly isMetered: boolean }
+  readonly clock: Clock
+  readonly rng: Rng
+  readonly log: Logger
+}
+
+/** Joins the catalog, membership and the model of the sources (`ranking/`) into each peer's standing as a source. */
+export class PeerRanking {
+  readonly sources = new Sources((peerId) =>
+    this.isNear(peerId) ? undefined : this.member(peerId)?.record.zone,
+  )
+  readonly #options: PeerRankingOptions
+  readonly #responseTime = new ResponseTime()
+  /** The last measured round trip to each zone, for members that have not been probed yet. */
+  readonly #zoneRoundTripsMs = new Map<string, number>()
+
+  constructor(options: PeerRankingOptions) {
+    this.#options = options
+  }
+
+  /** Sorts members as holders: see `orderCandidates`. */
+  order(members: readonly Member[]): readonly Member[] {
+    const standings = members.map((member) => {
+      const { peerId } = member.record
+      const { running = 0, penalty } = this.sources.peers.find(peerId) ?? {}
+      return {
+        member,
+        isNear: this.isNear(peerId),
+        running,
+        // While one penalty covers all peers, those that have not failed themselves come first.
+        avoidedUntilMs: this.penaltyOf(peerId) && Math.max(0, penalty?.untilMs ?? 0),
+      }
+    })
+    return orderCandidates(standings, this.#options.rng).map(({ member }) => member)
+  }
+
+  /** The usable holders of a blob, best first. Only the first one, or the healthy ones of this zone, are not reserves. */
+  candidatesFor(registry: string, digest: Digest): { candidates: Candidate[]; holders: number } {
+    for (let limit = maxCandidates; ; limit *= sampleGrowth) {
+      const { peers, holders } = this.#options.catalog.findHolders(registry, digest, limit)
+      const members = peers.flatMap((peerId) => this.usable(peerId) ?? [])
+      if (limit < holders && !members.some(({ record }) => this.isHealthyAndNear(record.peerId))) continue
+      const ordered = this.order(members).slice(0, maxCandidates)
+      const candidates = ordered.map((member, index): Candidate => {
+        const { peerId, zone } = member.record
+        if (index === 0 || this.isHealthyAndNear(peerId)) return this.candidate(member)
+        const isWitness = zone === ordered[0]?.record.zone && !this.isSkipped(peerId)
+        return { ...this.candidate(member), isReserve: true, ...(isWitness && { isWitness }) }
+      })
+      return { candidates, holders }
+    }
+  }
+
+  parentOf(peerId: PeerId): Candidate | undefined {
+    const member = this.isSkipped(peerId) ? undefined : this.usable(peerId)
+    return member && this.candidate(member)
+  }
+
+  isHealthyAndNear(peerId: PeerId): boolean {
+    return this.isNear(peerId) && this.penaltyOf(peerId) === undefined
+  }
+
+  penaltyOf(peerId: PeerId) {
+    return this.sources.peers.penaltyOf(peerId, this.nowMs)
+  }
+
+  isAvoided(peerId: PeerId): boolean {
+    return this.penaltyOf(peerId) !== undefined
+  }
+
+  isSkipped(peerId: PeerId): boolean {
+    return isSevere(this.penaltyOf(peerId)?.cause)
+  }
+
+  isUnreliable(peerId: PeerId): boolean {
+    return (
+      this.isSkipped(peerId) ||
+      (this.isAvoided(peerId) && this.sources.peers.of(peerId).lostMs >= this.timeoutMs(peerId) / 2)
+    )
+  }
+
+  skipped(): readonly PeerId[] {
+    const nowMs = this.nowMs
+    return [...this.sources.peers.all()].flatMap(([peerId, { penalty }]) =>
+      isSevere(penalty.cause(nowMs)) ? peerId : [],
+    )
+  }
+
+  unresponsive(peerId: PeerId): void {
+    this.observe(peerId, () => this.sources.peers.of(peerId).penalty.impose('unresponsive', this.nowMs))
+  }
+
+  responded(peerId: PeerId, tookMs: number): void {
+    this.#responseTime.add(peerId, tookMs, this.nowMs)
+  }
+
+  patienceMs(configuredMs: number): number {
+    return Math.max(configuredMs, sourcePolicy.timeoutResponses * this.#responseTime.ms(this.nowMs))
+  }
+
+  roundTripMs(peerId: PeerId): number {
+    const { rttMs, record } = this.member(peerId) ?? {}
+    if (record === undefined) return 0
+    if (rttMs !== undefined) this.#zoneRoundTripsMs.set(record.zone, Math.min(rttMs, maxRoundTripMs))
+    const { stallTimeoutMs } = this.#options.settings()
+    const overloadMs = (this.patienceMs(stallTimeoutMs) - stallTimeoutMs) / sourcePolicy.timeoutResponses
+    return Math.max(overloadMs, this.#zoneRoundTripsMs.get(record.zone) ?? 0)
+  }
+
+  protected healthyHolders({ registry, digest }: BlobName): Candidate[] {
+    return this.candidatesFor(registry, digest).candidates.filter(({ peer }) => !this.isAvoided(peer.peerId))
+  }
+
+  /** Runs `change`, and logs the penalty that it imposes. */
+  protected observe<T>(peerId: PeerId, change: () => T): T {
+    const before = this.penaltyOf(peerId)
+    const result = change()
+    const after = this.penaltyOf(peerId)
+    if (after !== undefined && after.sinceMs !== before?.sinceMs) {
+      const fields = {
+        peer: this.member(peerId)?.record.name,
+        cause: after.cause,
+        forMs: after.untilMs - after.sinceMs,
+      }
+      this.#options.log.info(fields, 'a peer is avoided')
+    }
+    return result
+  }
+
+  protected get self(): PeerId {
+    return this.#options.membership.self().record.peerId
+  }
+
+  protected get nowMs(): number {
+    return this.#options.clock.monotonicMs()
+  }
+
+  protected timeoutMs(peerId: PeerId): number {
+    return this.#options.settings().stallTimeoutMs + this.roundTripMs(peerId)
+  }
+
+  protected member(peerId: PeerId): Member | undefined {
+    return this.#options.membership.get(peerId)
+  }
+
+  protected isNear(peerId: PeerId): boolean {
+    return this.member(peerId)?.record.zone === this.#options.membership.self().record.zone
+  }
+
+  protected usable(peerId: PeerId): Member | undefined {
+    const member = this.#options.quarantine?.has(peerId) === true ? undefined : this.member(peerId)
+    const isUsable = member !== undefined && isReachable(member.state) && member.record.registryPort !== 0
+    return isUsable && !member.self ? member : undefined
+  }
+
+  protected candidate(member: Member): Candidate {
+    const { peerId } = member.record
+    const lastSeenAgoMs = this.#options.heard?.agoMs(peerId)
+    const roundTripMs = this.roundTripMs(peerId)
+    return {
+      ...toCandidate(member),
+      ...(lastSeenAgoMs !== undefined && { lastSeenAgoMs }),
+      ...(roundTripMs > 0 && { roundTripMs }),
+    }
+  }
+}

@@ -1,0 +1,213 @@
+// Shares the rates of registries within a zone, and persists them. Each zone has a keeper for each registry, chosen
+// by rendezvous hashing. It collects the rates, and lets one node at a time run a trial.
+
+import { LRUCache } from 'lru-cache'
+import type { MembershipService } from '../../core/cluster.ts'
+import type { Digest } from '../../core/digest.ts'
+import type { BlobName } from '../../core/lookup.ts'
+import { type PeerRpc, rpcProtocols } from '../../core/messaging.ts'
+import { isReachable } from '../../core/peer.ts'
+import type { PeerId } from '../../core/peer-id.ts'
+import type { Clock, Service } from '../../core/ports.ts'
+import { chooseStewards, contender } from '../../flights/planner/rendezvous.ts'
+import type { StateFile } from '../../system/state-file.ts'
+import type { OwnSample } from '../ranking/own-downloads.ts'
+import { sourcePolicy } from '../ranking/policy.ts'
+import { maxRegistries, type RateSample, ZoneRates } from '../ranking/zone-rates.ts'
+import type { SavedRate } from './file.ts'
+import { decodeRates, encodeRates, maxMessageSizeBytes, type RatesMessage } from './messages.ts'
+
+/** Changes are collected for this long before they are saved and sent. */
+const settleMs = 2000
+/** A keeper that does not respond in this time is skipped. */
+const timeoutMs = 1000
+/** A keeper may be slow, unresponsive, or of version 0.3.0 or earlier, so there are stand-ins. */
+const keepers = 3
+
+export interface RateServiceOptions {
+  readonly membership: Pick<MembershipService, 'get' | 'self' | 'members'>
+  /** It must extend timeouts by the peer's round trips. */
+  readonly rpc: PeerRpc
+  readonly file: Pick<StateFile<readonly SavedRate[]>, 'load' | 'save'>
+  readonly isImported: (digest: Digest) => boolean
+  readonly clock: Clock
+}
+
+/** This node's part in the zone's knowledge of registries. No method rejects. */
+export class RateService implements Service {
+  readonly #options: RateServiceOptions
+  readonly #rates = new ZoneRates()
+  /** As a keeper: the node that runs each registry's trial. */
+  readonly #trials = new LRUCache<string, { node: PeerId; untilMs: number }>({ max: maxRegistries })
+  /** The registries whose own sample the keepers do not know yet. */
+  readonly #unsent = new Set<string>()
+  #timer: NodeJS.Timeout | undefined
+  #isRunning = false
+
+  constructor(options: RateServiceOptions) {
+    this.#options = options
+    options.rpc.handle(rpcProtocols.rates, (from, frame) => [
+      encodeRates(this.#respond(from, decodeRates(frame, this.#nowMs)), this.#nowMs),
+    ])
+  }
+
+  async start(): Promise<void> {
+    const offsetMs = this.#nowMs - this.#options.clock.wallMs()
+    for (const { registry, ...sample } of (await this.#options.file.load()) ?? []) {
+      const endMs = Math.min(sample.endMs + offsetMs, this.#nowMs)
+      this.#rates.add(registry, { ...sample, endMs, durationMs: Math.max(1, sample.durationMs) })
+    }
+    this.#isRunning = true
+  }
+
+  async stop(): Promise<void> {
+    this.#isRunning = false
+    if (this.#timer !== undefined) await this.#save()
+  }
+
+  /** Newest first. */
+  samples(registry: string): readonly RateSample[] {
+    return this.#rates.of(registry, this.#nowMs)
+  }
+
+  /** Records the rate of this node's own downloads. */
+  measured({ registry, ...sample }: OwnSample): void {
+    if (!this.#rates.add(registry, { ...sample, node: this.#self })) return
+    this.#unsent.add(registry)
+    this.#changed()
+  }
+
+  /**
+   * Exchanges rates with the first keeper that responds, skipping the slow peer.
+   * @param isTrying requests or keeps the zone's trial. False ends it.
+   * @returns whether this node may run the trial
+   */
+  async exchange(registry: string, suspect: PeerId, isTrying: boolean): Promise<boolean> {
+    const request = { registry, trialAgainst: isTrying ? suspect : undefined }
+    for (const keeper of this.#keepersOf(registry).filter((peerId) => peerId !== suspect)) {
+      const response = await this.#ask(keeper, request)
+      if (response !== undefined) return response.isGranted === true
+    }
+    return isTrying
+  }
+
+  /** Learns a holder's rates, and returns whether it has imported the blob. */
+  async askHolder(holder: PeerId, { registry, digest }: BlobName): Promise<boolean> {
+    return (await this.#ask(holder, { registry, digest }))?.isImported === true
+  }
+
+  async #ask(peerId: PeerId, question: Omit<RatesMessage, 'samples'>): Promise<RatesMessage | undefined> {
+    const request = { ...question, samples: this.samples(question.registry) }
+    if (peerId === this.#self) return this.#respond(peerId, request)
+    const { rpc } = this.#options
+    try {
+      const [frame] = await rpc.request(peerId, rpcProtocols.rates, encodeRates(request, this.#nowMs), {
+        timeoutMs,
+        maxAnswerSizeBytes: maxMessageSizeBytes,
+      })
+      const response = frame && decodeRates(frame, this.#nowMs)
+      if (response !== undefined) this.#merge(peerId, response)
+      return response
+    } catch {
+      return undefined
+    }
+  }
+
+  #respond(from: PeerId, request: RatesMessage): RatesMessage {
+    const { registry, digest, trialAgainst } = request
+    this.#merge(from, request)
+    const response = { registry, samples: this.samples(registry) }
+    if (digest !== undefined) return { ...response, isImported: this.#options.isImported(digest) }
+    const { node, untilMs = 0 } = this.#trials.get(registry) ?? {}
+    // A slow node must not keep others from judging it.
+    const isTaken =
+      node !== undefined &&
+      node !== from &&
+      node !== trialAgainst &&
+      this.#nowMs < untilMs &&
+      this.#isLive(node)
+    if (isTaken) return response
+    if (trialAgainst === undefined) {
+      if (node === from) this.#trials.delete(registry)
+      return response
+    }
+    this.#trials.set(registry, { node: from, untilMs: this.#nowMs + sourcePolicy.trialMs })
+    return { ...response, isGranted: true }
+  }
+
+  /** Another zone has its own link to the registry. */
+  #merge(from: PeerId, { registry, samples }: RatesMessage): void {
+    if (from === this.#self || !this.#isNear(from)) return
+    const known = this.samples(registry)
+    for (const sample of samples) {
+      const before = known.find(({ node }) => node === sample.node)
+      // A copy of a known sample seems newer by its time in transit.
+      const isKnown = before !== undefined && (sample.node === this.#self || isSame(before, sample))
+      if (!isKnown && this.#rates.add(registry, sample)) this.#changed()
+    }
+  }
+
+  #changed(): void {
+    if (!this.#isRunning) return
+    this.#timer ??= setTimeout(() => {
+      for (const registry of this.#unsent) {
+        // A running download is sent once it has ended.
+        const own = this.samples(registry).find(({ node }) => node === this.#self)
+        if (own !== undefined && this.#nowMs - own.endMs < settleMs / 2) continue
+        this.#unsent.delete(registry)
+        // A trial reports its own result.
+        if (own?.against !== undefined) continue
+        for (const keeper of this.#keepersOf(registry).slice(0, 2)) void this.#ask(keeper, { registry })
+      }
+      if (this.#unsent.size === 0) return void this.#save()
+      this.#timer = undefined
+      this.#changed()
+    }, settleMs).unref()
+  }
+
+  #save(): Promise<void> {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    const offsetMs = this.#options.clock.wallMs() - this.#nowMs
+    return this.#options.file.save(() =>
+      this.#rates.registries().flatMap((registry) =>
+        this.samples(registry).map((sample) => ({
+          ...{ registry, ...sample, bytesPerSecond: Math.round(sample.bytesPerSecond) },
+          ...{ endMs: Math.round(sample.endMs + offsetMs), durationMs: Math.round(sample.durationMs) },
+        })),
+      ),
+    )
+  }
+
+  #keepersOf(registry: string): PeerId[] {
+    const contenders = this.#options.membership
+      .members()
+      .filter(({ state, record }) => isReachable(state) && this.#isNear(record.peerId))
+      .map(({ record }) => contender(record.peerId))
+    return chooseStewards(contenders, registry, keepers)
+  }
+
+  #isLive(peerId: PeerId): boolean {
+    const member = this.#options.membership.get(peerId)
+    return member !== undefined && isReachable(member.state)
+  }
+
+  #isNear(peerId: PeerId): boolean {
+    const { membership } = this.#options
+    return membership.get(peerId)?.record.zone === membership.self().record.zone
+  }
+
+  get #self(): PeerId {
+    return this.#options.membership.self().record.peerId
+  }
+
+  get #nowMs(): number {
+    return this.#options.clock.monotonicMs()
+  }
+}
+
+function isSame(a: RateSample, b: RateSample): boolean {
+  const facts = ({ bytesPerSecond, durationMs }: RateSample) =>
+    [bytesPerSecond, durationMs].map(Math.round).join()
+  return facts(a) === facts(b)
+}

@@ -1,0 +1,259 @@
+import type { ListedDownload } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
+import { type BlobName, progressIntervalMs, type TransferProgress } from '../core/lookup.ts'
+import type { PeerId } from '../core/peer-id.ts'
+import type { Clock, Logger, Metrics } from '../core/ports.ts'
+import type { Fallback } from './fallback.ts'
+import { beginPeriod, type OwnSample } from './ranking/own-downloads.ts'
+import { sourcePolicy } from './ranking/policy.ts'
+import { type Comparison, isRegistryFaster, needsTrial } from './ranking/registry-verdict.ts'
+import type { Sources } from './ranking/sources.ts'
+import {
+  chooseTrialBlob,
+  type PendingBlob,
+  Trial,
+  type TrialStep,
+  type UnclearTrial,
+} from './ranking/trial.ts'
+import type { RateService } from './rates/service.ts'
+
+/** A node whose knowledge suggests no trial updates that knowledge at most this often. */
+const refreshMs = 30_000
+
+/** Containerd's downloads on this node. */
+export interface LocalDownloads {
+  list(): Promise<readonly ListedDownload[]>
+  /** Offers a download from the registry to peers, without a claim. */
+  lead(blob: BlobName): Promise<void>
+  /** Counts a requeue. False if another one could fail the pull. */
+  requeue(blob: BlobName): Promise<boolean>
+}
+
+export interface RegistryTrialsOptions {
+  readonly self: () => PeerId
+  readonly sources: Sources
+  readonly fallback: Fallback
+  readonly rates: Pick<RateService, 'samples' | 'exchange'>
+  readonly downloads: () => LocalDownloads
+  readonly nameOf: (peerId: PeerId) => string | undefined
+  readonly clock: Clock
+  readonly log: Logger
+  readonly metrics: Metrics
+}
+
+interface OpenTrial {
+  readonly trial: Trial
+  readonly registry: string
+  readonly comparison: Comparison
+  readonly untilMs: number
+}
+
+/** Compares slow sources with their registry, and runs this node's trials: see `ranking/trial.ts`. */
+export class RegistryTrials {
+  readonly #options: RegistryTrialsOptions
+  #open: OpenTrial | undefined
+  #isPreparing = false
+  #preparedMs = Number.NEGATIVE_INFINITY
+  #refreshedMs = Number.NEGATIVE_INFINITY
+  /** Whether containerd queues its requests. Before 2.1, a request keeps its slot for the next host. */
+  #hasQueue = false
+  #unclear: UnclearTrial | undefined
+  /** The list of containerd's downloads has named one that is not queued. */
+  #isListStale = false
+
+  constructor(options: RegistryTrialsOptions) {
+    this.#options = options
+  }
+
+  beginPull(): void {
+    this.#unclear = undefined
+    this.#isListStale = false
+  }
+
+  /** Whether the registry has proved faster than a slow source. Otherwise a trial begins if one is needed. */
+  isFaster(blob: BlobName, comparison: Comparison, isLeader: boolean): boolean {
+    const nowMs = this.#nowMs
+    if (isRegistryFaster(comparison, this.#options.rates.samples(blob.registry), nowMs)) {
+      this.#close()
+      return true
+    }
+    if (
+      this.#current() === undefined &&
+      !this.#isPreparing &&
+      nowMs - this.#preparedMs >= progressIntervalMs / 2
+    ) {
+      this.#isPreparing = true
+      void this.#prepare(blob, comparison, isLeader).finally(() => {
+        this.#isPreparing = false
+        this.#preparedMs = this.#nowMs
+      })
+    }
+    return false
+  }
+
+  /** Returns what a trial needs from a new request of containerd. */
+  async requested(
+    blob: BlobName,
+    claim: { offset?: number | undefined; canRequeue?: boolean },
+  ): Promise<TrialStep | undefined> {
+    if (claim.offset === undefined || claim.offset === 0) this.#hasQueue ||= claim.canRequeue === true
+    const open = this.#current(blob.registry)
+    const step = open?.trial.requested(blob.digest, this.#nowMs)
+    if (open?.trial.isLost === true) {
+      this.#isListStale = true
+      this.#close()
+    }
+    return open && step && this.#perform(open, step, blob, claim)
+  }
+
+  /** Returns what a trial needs from a running request. */
+  async progressed(progress: TransferProgress): Promise<TrialStep | 'truncate' | undefined> {
+    const open = this.#current(progress.registry)
+    if (open === undefined || !progress.canFallBack) return undefined
+    const { digest, hasResponded, offset, startOffset } = progress
+    const running = this.#options.sources.running(this.#nowMs)
+    const step = open.trial.progressed(digest, { hasResponded, running }, this.#nowMs)
+    if (step === 'truncate') return step
+    const request = { offset: startOffset, canRequeue: this.#hasQueue }
+    if (step !== undefined) return this.#leading(progress, await this.#perform(open, step, progress, request))
+    // Requests without data must not block the trial that would replace their source.
+    if (offset > startOffset || !open.trial.isBlockedBy(running)) return undefined
+    open.trial.freed()
+    return hasResponded ? 'truncate' : this.#leading(progress, this.#send(progress, request))
+  }
+
+  /** Containerd has received a part of a blob from the registry. */
+  measured(sample: OwnSample): void {
+    const open = this.#current(sample.registry)
+    if (open === undefined || sample.against === undefined) return
+    const { trial, comparison } = open
+    const isOver = sample.isMeasured || trial.period.open.size === 0
+    if (!isOver && sample.bytesPerSecond < comparison.requiredRate) return
+    const { bytesPerSecond, isMeasured, registry } = sample
+    const peer = this.#options.nameOf(comparison.suspect.peerId)
+    const rates = {
+      bytesPerSecond: Math.round(bytesPerSecond),
+      requiredRate: Math.round(comparison.requiredRate),
+    }
+    this.#options.log.info({ registry, peer, ...rates, isMeasured }, 'a registry was measured')
+    const result = bytesPerSecond >= comparison.requiredRate ? 'faster' : isMeasured ? 'slower' : 'unclear'
+    this.#options.metrics.count('starling_registry_trials_total', { result })
+    const isClose = sample.durationMs > (trial.period.trial?.overheadMs ?? 0)
+    this.#unclear = result === 'unclear' ? { sizeBytes: trial.blob.remainingBytes, isClose } : undefined
+    this.#close()
+  }
+
+  /** The blob has arrived, possibly from a peer before the trial could begin. */
+  stored(digest: Digest): void {
+    if (this.#open?.trial.blob.digest === digest) this.#close()
+  }
+
+  async #prepare(blob: BlobName, given: Comparison, isLeader: boolean): Promise<void> {
+    const { rates, fallback, sources, self, log } = this.#options
+    const { registry } = blob
+    const suspect = given.suspect.peerId
+    const listed = await this.#listPending()
+    const listedBytes = listed.reduce((sum, one) => sum + one.remainingBytes, 0)
+    // Without a list of the queued layers, the pull is expected to take as long again.
+    const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.suspect.bytesPerSecond) / 1000
+    const comparison = { ...given, remainingBytes: Math.max(given.remainingBytes, listedBytes, guessedBytes) }
+    const isNeeded = () => {
+      const samples = rates.samples(registry)
+      return needsTrial(comparison, samples, self()) && !isRegistryFaster(comparison, samples, this.#nowMs)
+    }
+    if (!isNeeded()) {
+      if (this.#nowMs - this.#refreshedMs < refreshMs) return
+      this.#refreshedMs = this.#nowMs
+      await rates.exchange(registry, suspect, false)
+      if (!isNeeded()) return
+    }
+    if (!(await fallback.mayTry(blob, suspect, isLeader)) || !isNeeded()) return
+    if (!(await rates.exchange(registry, suspect, true))) return
+    const { latencyMs } = sources.registries.repository(blob)
+    const overheadMs = latencyMs + sourcePolicy.noiseMs
+    const measuredMs = Math.max(sourcePolicy.measuredMs, sourcePolicy.margin * overheadMs)
+    const pending = await this.#listPending()
+    const running = sources.running(this.#nowMs)
+    const choices = this.#hasQueue && !this.#isListStale ? pending : running
+    const { bytesPerSecond: sourceRate, uploadRate } = comparison.suspect
+    // A leader shows that the registry is at least as fast as it is.
+    const knownRate = Math.max(
+      uploadRate > 0 ? 0 : sourceRate,
+      ...rates.samples(registry).map((one) => one.bytesPerSecond),
+    )
+    const chosen = chooseTrialBlob(choices, { sourceRate, knownRate, measuredMs, unclear: this.#unclear })
+    if (chosen === undefined || !isNeeded()) return void (await rates.exchange(registry, suspect, false))
+    const period = beginPeriod(this.#nowMs, {
+      against: suspect,
+      overheadMs,
+      requiredRate: comparison.requiredRate,
+    })
+    const isRunning = running.some(({ digest }) => digest === chosen.digest)
+    const trial = new Trial(chosen, this.#hasQueue ? pending : [], period, isRunning)
+    this.#open = { trial, registry, comparison, untilMs: this.#nowMs + sourcePolicy.trialMs }
+    const fields = { registry, peer: this.#options.nameOf(suspect), ...chosen }
+    log.info(fields, 'a peer is slow, so one layer will measure the registry')
+  }
+
+  /** The blobs that containerd waits for, except those that it is downloading from a registry already. */
+  async #listPending(): Promise<PendingBlob[]> {
+    const { downloads, sources } = this.#options
+    const listed = await downloads().list()
+    const running = sources.running(this.#nowMs)
+    const queued = listed
+      .filter(({ digest }) => !sources.own.has(digest) && !running.some((one) => one.digest === digest))
+      .map(({ digest, sizeBytes, reachedBytes }) => ({ digest, remainingBytes: sizeBytes - reachedBytes }))
+    return [...running, ...queued].map(({ digest, remainingBytes }) => ({ digest, remainingBytes }))
+  }
+
+  async #perform(
+    { trial }: OpenTrial,
+    step: TrialStep,
+    blob: BlobName,
+    request: { offset?: number | undefined; canRequeue?: boolean },
+  ): Promise<TrialStep | undefined> {
+    if (step === 'registry') return this.#send(blob, request, trial)
+    if (request.canRequeue === true && (await this.#options.downloads().requeue(blob))) return step
+    trial.blocked(blob.digest)
+    return undefined
+  }
+
+  #send(
+    { registry, repository, digest }: BlobName,
+    request: { offset?: number | undefined },
+    trial?: Trial,
+  ): TrialStep {
+    const { sources } = this.#options
+    sources.own.started({ registry, repository, digest }, request, this.#nowMs, trial?.period)
+    sources.registries.diverted(digest, this.#nowMs)
+    return 'registry'
+  }
+
+  /** The children of a running transfer keep reading from this node when it falls back. */
+  async #leading(blob: BlobName, step: TrialStep | undefined): Promise<TrialStep | undefined> {
+    if (step === 'registry') await this.#options.downloads().lead(blob)
+    return step
+  }
+
+  /** The open trial, if it concerns this registry. */
+  #current(registry?: string): OpenTrial | undefined {
+    if (this.#open !== undefined && this.#nowMs >= this.#open.untilMs) {
+      // The registry is too slow even to show that, so this pull tries no further layer.
+      if (!this.#open.trial.isSeeking) this.#unclear = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
+      this.#close()
+    }
+    return registry === undefined || this.#open?.registry === registry ? this.#open : undefined
+  }
+
+  /** Reports the result to the zone, where other nodes are waiting for it. */
+  #close(): void {
+    const open = this.#open
+    this.#open = undefined
+    if (open !== undefined)
+      void this.#options.rates.exchange(open.registry, open.comparison.suspect.peerId, false)
+  }
+
+  get #nowMs(): number {
+    return this.#options.clock.monotonicMs()
+  }
+}
