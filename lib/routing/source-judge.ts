@@ -61,8 +61,8 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     this.#trials.measured(sample)
   }
 
-  maxDownloadRate(name: Omit<BlobName, 'digest'>): number | undefined {
-    return this.sources.own.maxRate(name, this.nowMs)
+  maxDownloadRate(digest: Digest): number | undefined {
+    return this.sources.own.maxRate(digest, this.nowMs)
   }
 
   started(peerId: PeerId): void {

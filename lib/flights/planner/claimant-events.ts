@@ -71,8 +71,8 @@ export interface SourceModel {
   unresponsive(peerId: PeerId): void
   /** Records the length of a download that this node leads. */
   grew(digest: Digest, offset: number, sizeBytes: number | undefined): void
-  /** An upper bound of the rate at which this node downloads from a repository. Undefined if it has just started. */
-  maxDownloadRate(name: { readonly registry: string; readonly repository: string }): number | undefined
+  /** An upper bound of the rate of the pull that downloads this blob. Undefined if it has just begun. */
+  maxDownloadRate(digest: Digest): number | undefined
   /** Records the response time of a steward or parent. */
   responded(peerId: PeerId, tookMs: number): void
   /** The configured timeout, or more while peers respond slowly. */

@@ -160,7 +160,9 @@ function leaderRate({ parentStatus, waitsSinceMs }: OwnRole, { nowMs, patienceMs
   // Its download may be queued behind requests to peers.
   const isQueued = state === 'absent' && registryRate === 0
   if (activeMs < (isQueued ? queuedPatiences : 1) * patienceMs) return Number.POSITIVE_INFINITY
-  return leaderRate ?? registryRate + (downloadSlots * ingestStepBytes * 1000) / activeMs
+  // The rate of a leader's other downloads does not count for a queued one: they may belong to another image.
+  const seenRate = state === 'absent' ? 0 : registryRate
+  return leaderRate ?? seenRate + (downloadSlots * ingestStepBytes * 1000) / activeMs
 }
 
 /** A flight's facts about a running transfer. Undefined if it is not part of one. */

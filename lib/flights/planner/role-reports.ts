@@ -27,8 +27,7 @@ export function report(
 
 /** The bound of its own rate that a leader states in its status. */
 export function ownRate(role: OwnRole | undefined, sources: SourceModel): { leaderRate?: number } {
-  const rate =
-    role?.role === 'lead' ? sources.maxDownloadRate({ ...role.key, repository: role.repository }) : undefined
+  const rate = role?.role === 'lead' ? sources.maxDownloadRate(role.key.digest) : undefined
   return rate === undefined ? {} : { leaderRate: Math.round(rate) }
 }
 

@@ -28,6 +28,8 @@ interface TrialTerms {
 
 interface Download extends BlobName {
   readonly period: DownloadPeriod
+  /** The visible progress of all downloads of its pull. */
+  readonly meter: Meter
   offset: number
   sizeBytes: number | undefined
 }
@@ -45,12 +47,13 @@ export function beginPeriod(nowMs: number, trial?: TrialTerms): DownloadPeriod {
 export class OwnDownloads {
   readonly #downloads = new LRUCache<Digest, Download>({ max: maxEntries })
   readonly #periods = new LRUCache<string, DownloadPeriod>({ max: maxEntries })
-  /** The visible progress of each repository's current downloads. */
+  /** The meter of each repository's latest pull. */
   readonly #meters = new LRUCache<string, Meter>({ max: maxEntries })
   #pullBeganMs = Number.NEGATIVE_INFINITY
 
   beginPull(nowMs: number): void {
     this.#pullBeganMs = nowMs
+    this.#meters.clear()
   }
 
   /** Containerd was sent to the registry. @param trial the period of a trial, which is measured on its own */
@@ -67,9 +70,12 @@ export class OwnDownloads {
       last !== undefined && last.open.size > 0 && this.#pullBeganMs - last.activeMs < sourcePolicy.measuredMs
     const period = trial ?? (isRunning ? last : beginPeriod(nowMs))
     if (trial === undefined) this.#periods.set(blob.registry, period)
-    if (trial === undefined && this.#openOf(blob).length === 0)
-      this.#meters.set(nameOf(blob), startMeter(nowMs))
-    const download = { ...blob, period, offset, sizeBytes }
+    const name = `${blob.registry}/${blob.repository}`
+    const known = this.#meters.get(name)
+    const meter = period.open.values().find((one) => one.meter === known)?.meter ?? new Meter()
+    if (trial === undefined) this.#meters.set(name, meter)
+    advance(meter, 0, nowMs)
+    const download = { ...blob, period, meter, offset, sizeBytes }
     period.activeMs = nowMs
     period.count++
     period.open.add(download)
@@ -109,25 +115,17 @@ export class OwnDownloads {
     if (bytes === 0) return { bytes, registry, sample: undefined }
     period.bytes += bytes
     period.activeMs = nowMs
-    if (period.trial === undefined) this.#meterOf(download, bytes, nowMs)
+    advance(download.meter, bytes, nowMs)
     const isTelling = period.trial !== undefined || period.bytes >= sourcePolicy.burstBytes
     return { bytes, registry, sample: isTelling ? { registry, ...sampleOf(period) } : undefined }
   }
 
-  /** An upper bound of the rate at which a repository's blobs have arrived lately. Undefined if they have just started. */
-  maxRate(name: Omit<BlobName, 'digest'>, nowMs: number): number | undefined {
-    const open = this.#openOf(name)
-    return open.length === 0 ? undefined : this.#meterOf(name, 0, nowMs)?.maxRate(unseenBytes(open))
-  }
-
-  #meterOf(name: Omit<BlobName, 'digest'>, bytes: number, nowMs: number): Meter | undefined {
-    const meter = this.#meters.get(nameOf(name))
-    meter?.add(bytes, nowMs - meter.updatedMs, nowMs)
-    return meter
-  }
-
-  #openOf({ registry, repository }: Omit<BlobName, 'digest'>): Download[] {
-    return [...(this.#periods.peek(registry)?.open ?? [])].filter((one) => one.repository === repository)
+  /** An upper bound of the rate at which the blobs of this blob's pull have arrived lately. Undefined if it has just begun. */
+  maxRate(digest: Digest, nowMs: number): number | undefined {
+    const { period, meter } = this.#downloads.peek(digest) ?? {}
+    if (period === undefined || meter === undefined) return undefined
+    advance(meter, 0, nowMs)
+    return meter.maxRate(unseenBytes([...period.open].filter((one) => one.meter === meter)))
   }
 }
 
@@ -165,10 +163,7 @@ function unseenBytes(downloads: readonly Download[]): number {
     .reduce((sum, bytes) => sum + bytes, 0)
 }
 
-function startMeter(nowMs: number): Meter {
-  const meter = new Meter()
-  meter.add(0, 0, nowMs)
-  return meter
+/** A download is waiting for the registry all the time. */
+function advance(meter: Meter, bytes: number, nowMs: number): void {
+  meter.add(bytes, Number.isFinite(meter.updatedMs) ? nowMs - meter.updatedMs : 0, nowMs)
 }
-
-const nameOf = ({ registry, repository }: Omit<BlobName, 'digest'>) => `${registry}/${repository}`

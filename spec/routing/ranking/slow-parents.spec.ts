@@ -126,15 +126,23 @@ for (const takeoverMs of [0, 20_000]) {
   })
 }
 
-for (const [registryRate, cause] of [
-  [20 * megabyte, undefined],
-  [megabyte / 10, 'slower-than-registry'],
+for (const [leaderRate, expected] of [
+  [20 * megabyte, ['stayed', undefined]],
+  [megabyte / 10, ['left', 'slower-than-registry']],
+  [undefined, ['left', 'slower-than-registry']],
 ] as const) {
-  test(`a busy leader that downloads ${registryRate} B/s loses ${cause ? 'all of its layers' : 'only the queued layer'}`, async () => {
+  test(`a follower ${expected[0] === 'left' ? 'leaves' : 'keeps'} a busy leader that states ${leaderRate ?? 'no'} B/s for the image`, async () => {
     const { pull, causeOf } = pullingNode({ holders: [], registryRate: 20 * megabyte })
     const status = (activeMs: number) =>
-      ({ state: 'absent', offset: 0, quietMs: 1, activeMs, registryRate }) as const
-    assert.deepEqual([(await pull('parent', { rate: 0, status })).result, causeOf('parent')], ['left', cause])
+      ({
+        state: 'absent',
+        offset: 0,
+        quietMs: 1,
+        activeMs,
+        registryRate: 20 * megabyte,
+        ...(leaderRate && { leaderRate }),
+      }) as const
+    assert.deepEqual([(await pull('parent', { rate: 0, status })).result, causeOf('parent')], expected)
   })
 }
 
