@@ -61,6 +61,9 @@ export class Connections {
     const connected = new Set(connector.connections().map(({ peerId }) => peerId))
     this.#observe(connected, nowMs)
     const peers = new Set(live.map(({ record }) => record.peerId))
+    // The steady state of a small cluster leaves nothing to plan.
+    const isComplete = peers.size === connected.size && peers.isSubsetOf(connected)
+    if (isComplete && connected.size <= defaultNeighbourBounds.maximum) return
     const candidates = live
       .map(({ record }) => record.peerId)
       .filter((peerId) => connected.has(peerId) || this.#mayDial(peerId, nowMs))

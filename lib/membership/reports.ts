@@ -1,5 +1,5 @@
 import { formatEndpoint, type Member, type MemberRecord, type MemberState } from '../core/peer.ts'
-import type { Clock, Logger, Metrics } from '../core/ports.ts'
+import type { Clock, Logger, MetricName, Metrics } from '../core/ports.ts'
 import type { MembershipMachine } from './machine/machine.ts'
 import { memberStates } from './machine/states.ts'
 
@@ -13,6 +13,7 @@ export class MembershipReports {
   readonly #metrics: Metrics
   readonly #clock: Clock
   readonly #conflictsMs = new Map<string, number>()
+  readonly #gauges = new Map<MetricName | MemberState, number>()
 
   constructor(logger: Logger, metrics: Metrics, clock: Clock) {
     this.#logger = logger
@@ -42,17 +43,24 @@ export class MembershipReports {
   }
 
   /** Called once a second. */
-  tick(machine: MembershipMachine): void {
+  tick(machine: MembershipMachine, timers: number): void {
     const byState = Map.groupBy(machine.members(), ({ state }) => state)
-    for (const state of memberStates)
-      this.#metrics.set('starling_members', byState.get(state)?.length ?? 0, { state })
+    for (const state of memberStates) this.#set('starling_members', byState.get(state)?.length ?? 0, state)
     const alive = (byState.get('alive') ?? []).map(({ signed }) => signed.record)
     for (const [name, records] of Map.groupBy(alive, (record) => record.name))
       if (records.length > 1) this.#nameConflict(name, records)
     const gauges = machine.gauges()
-    this.#metrics.set('starling_membership_rumours', gauges.queued)
-    this.#metrics.set('starling_membership_suspicions', gauges.suspicions)
-    this.#metrics.set('starling_membership_wants', gauges.awaited)
-    this.#metrics.set('starling_membership_local_health', gauges.health)
+    this.#set('starling_membership_rumours', gauges.queued)
+    this.#set('starling_membership_suspicions', gauges.suspicions)
+    this.#set('starling_membership_wants', gauges.awaited)
+    this.#set('starling_membership_local_health', gauges.health)
+    this.#set('starling_membership_timers', timers)
+  }
+
+  /** Skips an unchanged value, because updating a gauge costs more than computing it. */
+  #set(name: MetricName, value: number, state?: MemberState): void {
+    if (this.#gauges.get(state ?? name) === value) return
+    this.#gauges.set(state ?? name, value)
+    this.#metrics.set(name, value, state === undefined ? {} : { state })
   }
 }

@@ -281,7 +281,7 @@ class Membership implements RunningMembership {
   }
 
   #maintain(): void {
-    const { clock, metrics } = this.#options
+    const { clock } = this.#options
     const offsetMs = clock.wallMs() - clock.monotonicMs()
     if (offsetMs - this.#clockOffsetMs > sleptThresholdMs) this.#step({ type: 'slept' })
     this.#clockOffsetMs = offsetMs
@@ -289,8 +289,7 @@ class Membership implements RunningMembership {
     const live = this.#view.reachable()
     for (const member of live) this.#wantRegistries(member)
     this.#neighbours.maintain(live, this.#record.registries)
-    this.#reports.tick(this.#machine)
-    metrics.set('starling_membership_timers', this.#driver.timers)
+    this.#reports.tick(this.#machine, this.#driver.timers)
     this.#memory.tick(clock.monotonicMs())
   }
 

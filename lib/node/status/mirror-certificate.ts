@@ -1,15 +1,9 @@
-import type { X509Certificate } from 'node:crypto'
 import { mirrorUrl } from '../../config/hosts/hosts-toml.ts'
 import { type Verdict, wrong } from '../../core/check-line.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import type { CredentialSet } from '../../core/credentials.ts'
-import {
-  clientAuthUsage,
-  findChainFault,
-  readCertificates,
-  serverAuthUsage,
-  subjectOf,
-} from '../../trust/certificate-chain.ts'
+import { clientAuthUsage, findChainFault, serverAuthUsage, subjectOf } from '../../trust/certificate-chain.ts'
+import { chainOf } from './own-chains.ts'
 
 const maxShownNamesLength = 200
 
@@ -34,12 +28,9 @@ export function mirrorCertificateFault(
   return problem === undefined ? undefined : wrong('CERTIFICATE_INVALID', problem, 'passed-by')
 }
 
-/** Loaded credentials always contain a certificate. */
-const chainOf = (pem: string) => readCertificates(pem) as [X509Certificate, ...X509Certificate[]]
-
 function chainProblem(certPem: string, caPem: string, usage: string, nowMs: number): string | undefined {
   const [leaf, ...rest] = chainOf(certPem)
-  const fault = findChainFault(leaf, rest, readCertificates(caPem), { nowMs, skewToleranceMs: 0, usage })
+  const fault = findChainFault(leaf, rest, chainOf(caPem), { nowMs, skewToleranceMs: 0, usage })
   if (fault === undefined) return undefined
   const name = JSON.stringify(subjectOf(fault.certificate))
   return `the certificate ${name} ${fault.message}; renew it, or correct the system clock`

@@ -1,4 +1,3 @@
-import { X509Certificate } from 'node:crypto'
 import { resolveTagsOf } from '../../config/tag-policy.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import type { CredentialSet } from '../../core/credentials.ts'
@@ -12,6 +11,7 @@ import { version } from '../../system/version.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import { containerdView, passedBy } from './containerd-view.ts'
 import { contactsOf, nodeProblems } from './node-problems.ts'
+import { chainOf } from './own-chains.ts'
 import { privateProblems } from './private-problems.ts'
 import type { StatusSources } from './status-sources.ts'
 
@@ -141,6 +141,6 @@ export function certificatesOf(set: CredentialSet): { name: string; notAfterMs: 
   }
   return Object.entries(all).map(([name, pem]) => ({
     name,
-    notAfterMs: new X509Certificate(pem).validToDate.getTime(),
+    notAfterMs: chainOf(pem)[0].validToDate.getTime(),
   }))
 }
