@@ -29,6 +29,7 @@ type Question =
 type Notice =
   | { readonly tell: 'transferStarted'; readonly value: PeerId }
   | { readonly tell: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
+  | { readonly tell: 'flight'; readonly value: FlightNote }
   | { readonly tell: 'missing'; readonly value: Parameters<RegistryControl['missing']>[0] }
   | { readonly tell: 'damaged'; readonly value: Digest }
   | { readonly tell: 'right'; readonly value: Digest }
@@ -114,7 +115,9 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
 
   function send(message: Question | Notice): void {
     outgoing.push(message)
-    outgoing.flush()
+    // All running transfers report in one tick, so their questions can share a message.
+    if ('ask' in message && message.ask === 'progressed') queueMicrotask(() => outgoing.flush())
+    else outgoing.flush()
   }
 
   const reports = new MessageBatch<RequestReport>((values) => {
@@ -139,7 +142,10 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     commitEarly: (query) => ask<number | undefined>((id) => ({ ask: 'commitEarly', id, query })),
     isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
     list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
-    flight: (query) => ask<void>((id) => ({ ask: 'flight', id, query })),
+    async flight(query) {
+      if (query.what === 'ended') outgoing.push({ tell: 'flight', value: query })
+      else await ask<void>((id) => ({ ask: 'flight', id, query }))
+    },
     transferStarted: (value) => outgoing.push({ tell: 'transferStarted', value }),
     transferred(value) {
       if (value.outcome === 'complete') outgoing.push({ tell: 'transferred', value })
@@ -220,7 +226,8 @@ export function serveControl(
     } else if (message.tell === 'transferred') {
       countRunning(message.value.peerId, -1)
       control.transferred(message.value)
-    } else if (message.tell === 'missing') control.missing(message.value)
+    } else if (message.tell === 'flight') control.flight(message.value).catch(() => {})
+    else if (message.tell === 'missing') control.missing(message.value)
     else if (message.tell === 'damaged') control.damaged(message.value)
     else if (message.tell === 'right') control.right(message.value)
     else if (message.tell === 'answering') {

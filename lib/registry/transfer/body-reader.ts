@@ -1,4 +1,5 @@
 import { type BodySpan, resolveWanted } from '../../core/byte-range.ts'
+import { ended } from './ended.ts'
 import { HolderAnswer } from './holder-answer.ts'
 import { HolderFailure } from './holder-failure.ts'
 import { type Holder, Holders } from './holders.ts'
@@ -108,8 +109,9 @@ export class BodyReader {
   /** All bytes of the body from `offset` on, in order. @throws NoPeersLeftError */
   async *from(offset: number, body: BodySpan): AsyncGenerator<ReceivedChunk> {
     const { now, budget } = this.#deps
-    const stop = new AbortController()
-    const job = { ...this.#job, signal: AbortSignal.any([this.#job.signal, stop.signal]) }
+    // Only parts that are read ahead can be running when the caller stops.
+    const stop = isStriped(body, this.#job) ? new AbortController() : undefined
+    const job = stop ? { ...this.#job, signal: AbortSignal.any([this.#job.signal, stop.signal]) } : this.#job
     const ahead: Part[] = []
     budget?.count(1)
     try {
@@ -125,7 +127,7 @@ export class BodyReader {
         next = part.end + 1
       }
     } finally {
-      stop.abort()
+      stop?.abort(ended)
       for (const { reservedBytes } of ahead) budget?.release(reservedBytes)
       budget?.count(-1)
     }
@@ -207,7 +209,7 @@ export class BodyReader {
   #readAhead(ahead: Part[], end: number, body: BodySpan, job: RunningJob): void {
     const { stripes } = job
     const { now, budget } = this.#deps
-    if (stripes === undefined || body.end - body.start < stripes.thresholdBytes) return
+    if (stripes === undefined || !isStriped(body, job)) return
     const watchedMs = now() - this.#watchedMs
     if (watchedMs >= watchMs) {
       const isWaiting = this.#clientMs < watchedMs / 2 && this.#load.sinceLast() <= maxLoad
@@ -223,6 +225,10 @@ export class BodyReader {
     if (budget?.reserve(reservedBytes) === false) return
     ahead.push({ end: last, bytes: readAhead(this.#read(start, last, body, job)), reservedBytes })
   }
+}
+
+function isStriped({ start, end }: BodySpan, { stripes }: RunningJob): boolean {
+  return stripes !== undefined && end - start >= stripes.thresholdBytes
 }
 
 function unexpectedRange(): HolderFailure {

@@ -6,6 +6,7 @@ import { every } from '../../system/ticker.ts'
 import { TimeoutError, within } from '../../system/within.ts'
 import { rangeHeader, readAnswerHead } from '../peers/answer-head.ts'
 import type { PeerBody } from '../peers/peer-client.ts'
+import { ended } from './ended.ts'
 import { HolderFailure } from './holder-failure.ts'
 import type { Holder, Holders } from './holders.ts'
 import type { FlowSlot } from './plan/transfer-limiter.ts'
@@ -19,7 +20,7 @@ const slotRetryMs = 250
 const congestedRetryMs = 50
 const maxRetryAfterMs = 5000
 /** A request on a new connection takes this many round trips, including slow start. */
-const roundTrips = 4
+export const roundTrips = 4
 
 /** One request to one holder, including its timeouts, rate limit and final report. */
 export class HolderAnswer {
@@ -33,6 +34,7 @@ export class HolderAnswer {
   readonly #deps: TransferDeps
   readonly #stallTimeoutMs: number
   readonly #abort = new AbortController()
+  readonly #cancel = (): void => this.#abort.abort(ended)
   readonly #stopTicks: () => void
   #slot: FlowSlot | undefined
   #body: PeerBody | undefined
@@ -88,8 +90,11 @@ export class HolderAnswer {
     const range = rangeHeader(wanted)
     const request = { peer, path, range, method: 'GET', timeoutMs: this.#stallTimeoutMs } as const
     const sentMs = now()
+    // A listener costs a fraction of `AbortSignal.any`.
+    if (signal.aborted) this.#cancel()
+    else signal.addEventListener('abort', this.#cancel)
     const answer = await this.#withStallTimeout(
-      peers.open({ ...request, signal: AbortSignal.any([signal, this.#abort.signal]) }),
+      peers.open({ ...request, signal: this.#abort.signal }),
       // The handshake and the response headers each have their own timeout.
       2 * this.#stallTimeoutMs,
     )
@@ -162,7 +167,8 @@ export class HolderAnswer {
     this.#stopTicks()
     this.#slot?.free()
     this.#body?.end()
-    this.#abort.abort()
+    this.#job.signal.removeEventListener('abort', this.#cancel)
+    this.#cancel()
   }
 
   /** Reports the progress, and follows the control plane's verdict. */

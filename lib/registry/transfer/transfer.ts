@@ -1,5 +1,7 @@
 import type { BodySpan } from '../../core/byte-range.ts'
 import { BodyReader, type ReceivedChunk } from './body-reader.ts'
+import { ended } from './ended.ts'
+import { roundTrips } from './holder-answer.ts'
 import { type Holder, NoPeersLeftError } from './holders.ts'
 import { TransferAttempt } from './transfer-attempt.ts'
 import {
@@ -49,11 +51,11 @@ class Transfer {
     this.#deps = deps
     this.#bufferUntilMs = deps.now() + deps.limits.openBudgetMs * bufferingShare
     this.#begun = job.begunSizeBytes !== undefined
-    const signal = AbortSignal.any([job.signal, this.#stop.signal])
+    const { signal } = this.#stop
     const { hasResponded = () => this.#begun } = job
     const release = (outcome: 'release' | 'requeue') => {
       this.#released = outcome
-      this.#stop.abort()
+      this.#stop.abort(ended)
     }
     this.#reader = new BodyReader({ ...job, signal, hasResponded, release }, deps, () => this.#begun)
     job.tell?.(this.#reader.attempts)
@@ -62,7 +64,13 @@ class Transfer {
   async run(): Promise<TransferResult> {
     // Give up in time for the client to try the registry. That would not help if other transfers fill the link.
     const { openBudgetMs, stallTimeoutMs, headersAfterMs } = this.#deps.limits
-    const budgetMs = this.#job.parents?.timeoutMs ?? Math.max(openBudgetMs, stallTimeoutMs)
+    const { parents, candidates, signal } = this.#job
+    const distanceMs = roundTrips * (candidates[0]?.roundTripMs ?? 0)
+    const openMs = Math.max(openBudgetMs, Math.min(openBudgetMs + distanceMs, headersAfterMs))
+    const budgetMs = parents?.timeoutMs ?? Math.max(openMs, stallTimeoutMs)
+    const cancel = (): void => this.#stop.abort(signal.reason)
+    if (signal.aborted) cancel()
+    else signal.addEventListener('abort', cancel)
     const startedMs = this.#deps.now()
     let isOver = false
     const giveUp = async () => {
@@ -71,12 +79,13 @@ class Transfer {
       const waits = this.#begun || mayWait || (await this.#reader.isAtLastSource())
       if (isOver || this.#begun) return
       if (waits) late = setTimeout(giveUp, recheckMs)
-      else this.#stop.abort()
+      else this.#stop.abort(ended)
     }
     let late = setTimeout(giveUp, budgetMs)
     let outcome: Outcome | 'again' = 'again'
     while (outcome === 'again') outcome = await this.#try()
     isOver = true
+    signal.removeEventListener('abort', cancel)
     clearTimeout(late)
     this.#reader.close()
     const attempts = this.#reader.attempts
@@ -105,7 +114,7 @@ class Transfer {
       if (this.#begun) return 'ended-early'
       return error instanceof NoPeersLeftError && this.#reader.startOver() ? 'again' : 'not-found'
     } finally {
-      over.abort()
+      over.abort(ended)
       await this.#writing.catch(() => {})
     }
   }

@@ -1,5 +1,6 @@
 import { constants, type FSWatcher, watch } from 'node:fs'
 import { open } from 'node:fs/promises'
+import { every } from '../../system/ticker.ts'
 
 /** The safety net for lost events, and for file systems that accept a watch but never report. */
 const watchedPollMs = 2000
@@ -13,13 +14,13 @@ const unwatchedPollMs = 100
  */
 export function watchIngest(directory: string, changed: () => void): () => void {
   let watcher: FSWatcher | undefined
-  let timer: NodeJS.Timeout | undefined
+  let stopPolling = (): void => {}
   let isEnded = false
 
   function poll(intervalMs: number): void {
-    clearInterval(timer)
+    stopPolling()
     if (isEnded) return
-    timer = setInterval(changed, intervalMs).unref()
+    stopPolling = every(intervalMs, changed)
     changed()
   }
 
@@ -27,10 +28,7 @@ export function watchIngest(directory: string, changed: () => void): () => void 
     // `watch` resolves its path synchronously. The link to an open descriptor resolves without the disk, which may hang.
     await using opened = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY)
     if (isEnded) return
-    watcher = watch(`/proc/self/fd/${opened.fd}`, { persistent: false }, () => {
-      timer?.refresh()
-      changed()
-    })
+    watcher = watch(`/proc/self/fd/${opened.fd}`, { persistent: false }, changed)
     watcher.on('error', () => poll(unwatchedPollMs))
     poll(watchedPollMs)
   }
@@ -38,7 +36,7 @@ export function watchIngest(directory: string, changed: () => void): () => void 
   attach().catch(() => poll(unwatchedPollMs))
   return () => {
     isEnded = true
-    clearInterval(timer)
+    stopPolling()
     watcher?.close()
   }
 }
