@@ -43,8 +43,9 @@ export class Downloads {
   /**
    * Returns a download's progress, or undefined if it is missing, unreadable or abandoned. The state `wrong` means that
    * it was complete but failed its digest check. Never rejects.
+   * @param needsContainerd false while the download waits for a peer, so that a stalled containerd would delay nothing
    */
-  async look(key: FlightKey): Promise<Progress | undefined> {
+  async look(key: FlightKey, needsContainerd = true): Promise<Progress | undefined> {
     const text = keyText(key)
     const judged = this.#judged.get(text)
     if (judged !== undefined) return await judged
@@ -59,8 +60,8 @@ export class Downloads {
       }
       const { state, reachedBytes, sizeBytes } = await blob.look()
       // A containerd that dies or stops leaves its downloads in place, where they look like those on a slow link.
-      const isRunning =
-        state === 'open' && this.#store.status().problem === undefined && this.#store.pollStalled?.() !== true
+      const isStalled = () => needsContainerd && this.#store.pollStalled?.() === true
+      const isRunning = state === 'open' && this.#store.status().problem === undefined && !isStalled()
       if (isRunning || state === 'done') return { state, offset: reachedBytes, sizeBytes }
       const isWhole =
         state === 'gone' && sizeBytes !== undefined && sizeBytes > 0 && reachedBytes === sizeBytes

@@ -194,7 +194,10 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   }
 
   async function look(key: FlightKey): Promise<void> {
-    const progress = await downloads.look(key)
+    const role = roles.get(keyText(key))
+    const waitsForParent =
+      role?.role === 'follow' && clock.monotonicMs() - role.waitedMs < settings.patienceMs
+    const progress = await downloads.look(key, !waitsForParent)
     if (!claimant.hasRole(key)) downloads.forget(key)
     else if (progress !== undefined || !downloads.isStarting) step({ type: 'seen', key, progress })
     if (progress?.state === 'done' && options.hasLocal(key.registry, key.digest)) step({ type: 'held', key })
@@ -285,6 +288,8 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       const prefersHolders = lost.length > 0 && hasNearHolder
       if (!running || !isEnabled(key.registry) || isKnownSmall || prefersHolders) return holders
       const nodes = stewards.count(key.registry)
+      // All other nodes have the blob, so none could follow this one.
+      if (hasNearHolder && holders.length >= nodes - 1) return holders
       const leader =
         holders.length + lost.length > 0
           ? undefined

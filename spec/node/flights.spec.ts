@@ -6,6 +6,7 @@ import type { PeerId } from '../../lib/core/peer-id.ts'
 import { withSharedDownload } from '../../lib/flights/lookup.ts'
 import { createFlightsService, type FlightsService } from '../../lib/flights/service.ts'
 import { Stewards } from '../../lib/flights/stewards.ts'
+import { eventually } from '../support/eventually.ts'
 import {
   fakeDigest,
   fakeMember,
@@ -110,11 +111,13 @@ describe('flights of a node', () => {
   let service: FlightsService
   let enabled = true
   let isWithheld = false
+  let isStalled = false
+  let looks = 0
   const metrics = recordingMetrics()
 
   beforeEach(async () => {
     enabled = true
-    isWithheld = false
+    isWithheld = isStalled = false
     service = createFlightsService({
       self: self.record.peerId,
       members: () => [self],
@@ -132,7 +135,10 @@ describe('flights of a node', () => {
         reader: () => ({
           open: async () => undefined,
           openGrowing: async () => ({
-            look: async () => ({ state: 'open', reachedBytes: 1, sizeBytes: 10 }),
+            look: async () => {
+              looks++
+              return { state: 'open', reachedBytes: 1, sizeBytes: 10 }
+            },
             read: async () => 0,
             close: async () => {},
           }),
@@ -140,6 +146,7 @@ describe('flights of a node', () => {
         }),
         source: () => ({ kind: 'oci-layout', path: '/nowhere' }),
         status: () => ({ state: 'connected', problem: undefined }),
+        pollStalled: () => isStalled,
       },
       clock: { monotonicMs: () => performance.now(), wallMs: () => Date.now() },
       log: recordingLog(),
@@ -168,6 +175,20 @@ describe('flights of a node', () => {
     assert.equal(service.serves(key), false)
     await service.holdersFor({ registry, digest: fakeDigest('other') }, unknown)
     assert.deepEqual(new Set(service.views().map((view) => view.digest)), new Set([digest]))
+  })
+
+  it('claim nothing if all other nodes hold the blob', async () => {
+    const holders = [parent.record.peerId]
+    const known = { ...unknown, holders, hasNearHolder: true, sizeBytes: 2 ** 30 }
+    const looksBefore = looks
+    assert.deepEqual(await service.holdersFor(key, known), holders)
+    assert.deepEqual([service.views(), looks], [[], looksBefore])
+  })
+
+  it('check containerd for a leader', async () => {
+    await service.holdersFor(key, unknown)
+    isStalled = true
+    await eventually(() => !service.serves(key))
   })
 
   it('when disabled for a registry, use holders or upstream and serve no partial downloads', async () => {
