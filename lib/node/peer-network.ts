@@ -13,7 +13,6 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Reference } from '../core/reference.ts'
 import { splitDatagrams } from '../core/split-datagrams.ts'
 import { createNodeFlights } from '../flights/create.ts'
-import { hasEnoughHolders } from '../flights/lookup.ts'
 import { flightsVersion } from '../flights/planner/messages.ts'
 import { hostPlatform } from '../import/platform.ts'
 import type { RunningMembership } from '../membership/options.ts'
@@ -144,8 +143,10 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     filter,
     flights: {
       hasRoles: (): boolean => flights.hasRoles(),
+      // Two holders can be the roots of a flight, and the blob stays known if one fails.
       hasEnoughHolders: (name, digest): boolean =>
-        hasEnoughHolders(judge.candidatesFor(name, digest).candidates, judge),
+        judge.candidatesFor(name, digest).candidates.filter(({ peer }) => judge.isHealthyAndNear(peer.peerId))
+          .length >= 2,
     },
     isWithheld: (digest) => integrity.isWithheld(digest),
     dataDir: config.dataDir,
