@@ -1,9 +1,16 @@
 // Reads the CPU bandwidth control of this process's cgroups. See cgroup-v2.rst and sched-bwc.rst in Linux's documentation.
 
-import { readFile } from 'node:fs/promises'
+import { readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 
-const read = (file: string) => readFile(file, 'utf8').catch(() => '')
+/** These files live in the kernel, so a read cannot hang. Through the thread pool, it would wake the main thread five times. */
+async function read(file: string): Promise<string> {
+  try {
+    return readFileSync(file, 'utf8')
+  } catch {
+    return ''
+  }
+}
 
 /**
  * Returns the directories of this process's CPU cgroup and of its visible ancestors, whose limits apply too. Empty if
