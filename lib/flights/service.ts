@@ -18,6 +18,7 @@ import { type FlightKey, keyText } from './planner/flight-key.ts'
 import { isReadDirectly } from './planner/image-leaders.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
 import type { FollowerVerdict } from './planner/role-health.ts'
+import { noteTransferEnd } from './planner/role-reports.ts'
 import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
 import { type Flight, Steward } from './planner/steward.ts'
@@ -362,6 +363,8 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     async note({ registry, digest, parent, what, bytes }) {
       const key = { registry, digest }
       metrics.count('starling_flight_bytes_total', {}, bytes)
+      const role = roles.get(keyText(key))
+      if (what === 'ended' && role?.parent === parent) noteTransferEnd(role)
       if (what === 'wrong') {
         const node = memberOf(parent)?.record.name
         log.warn({ ...key, parent: node }, 'data from a shared download does not match its digest')

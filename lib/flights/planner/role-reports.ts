@@ -31,6 +31,14 @@ export function ownRate(role: OwnRole | undefined, sources: SourceModel): { lead
   return rate === undefined ? {} : { leaderRate: Math.round(rate) }
 }
 
+/** Records that a transfer has ended. A new request for the blob, or a report of its progress, reverses that. */
+export function noteTransferEnd(role: OwnRole): void {
+  if (isDirect(role)) role.watchedMs = Number.NEGATIVE_INFINITY
+}
+
+/** A direct follower has no children, so only its own transfer needs the parent's status. */
+const hasNoReader = (role: OwnRole): boolean => role.watchedMs === Number.NEGATIVE_INFINITY
+
 /** Returns the work that is due, and schedules the next. */
 export function dueWork(
   role: OwnRole,
@@ -47,7 +55,7 @@ export function dueWork(
     role.nextLookMs = nextMultiple(nowMs, checkIntervalMs)
     if (!isDirect(role) && (!isIdle || role.nextLookMs % (2 * checkIntervalMs) !== 0))
       effects.push({ type: 'look', key: role.key })
-    if (role.parent !== undefined && needsStatus(role, nowMs, settings)) {
+    if (role.parent !== undefined && !hasNoReader(role) && needsStatus(role, nowMs, settings)) {
       if (role.unanswered++ === 0) role.askedMs = nowMs
       effects.push({ type: 'send', to: role.parent, message: { type: 'ask', ...role.key } })
     }

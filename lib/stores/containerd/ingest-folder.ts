@@ -25,6 +25,7 @@ export class IngestFolder {
   readonly #contentPath: string
   /** Entries never become stale, because an ingest's name is the hash of its `ref`. */
   readonly #digests = createLru<string, Digest | 'none'>(maxRefs)
+  readonly #reading = new Map<string, Promise<Digest | 'none'>>()
 
   constructor(contentPath: string) {
     this.#contentPath = contentPath
@@ -83,9 +84,16 @@ export class IngestFolder {
     }
   }
 
-  async #digestOf(id: string): Promise<Digest | 'none'> {
-    const known = this.#digests.get(id)
+  /** Concurrent callers share a read, because containerd creates the ingests of all layers and then requests several. */
+  #digestOf(id: string): Digest | 'none' | Promise<Digest | 'none'> {
+    const known = this.#digests.get(id) ?? this.#reading.get(id)
     if (known !== undefined) return known
+    const reading = this.#readDigest(id).finally(() => this.#reading.delete(id))
+    this.#reading.set(id, reading)
+    return reading
+  }
+
+  async #readDigest(id: string): Promise<Digest | 'none'> {
     const ref = await this.#text(id, 'ref')
     if (ref === undefined) return 'none'
     const named = /(?:^|[-/@])(sha256:[0-9a-f]{64})$/.exec(ref)?.[1] ?? ''
