@@ -302,7 +302,16 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
         // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
         const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
         const isSmall = isReadDirectly(seen?.sizeBytes, nodes)
-        const source = await want({ ...key, repository, seen, lost, holders: roots, download, isSmall })
+        const source = await want({
+          ...key,
+          repository,
+          seen,
+          lost,
+          holders: roots,
+          download,
+          isSmall,
+          isHeld: holders.length > 0,
+        })
         log.debug(
           {
             ...key,

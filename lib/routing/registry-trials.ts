@@ -5,6 +5,7 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import type { Fallback } from './fallback.ts'
 import { beginPeriod, type OwnSample } from './ranking/own-downloads.ts'
+import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import { type Comparison, isRegistryFaster, needsTrial } from './ranking/registry-verdict.ts'
 import type { Sources } from './ranking/sources.ts'
@@ -67,6 +68,7 @@ export class RegistryTrials {
 
   beginPull(): void {
     this.#unclear = undefined
+    this.#options.sources.listed = undefined
     this.#isListStale = false
   }
 
@@ -77,11 +79,9 @@ export class RegistryTrials {
       this.#close()
       return true
     }
-    if (
-      this.#current() === undefined &&
-      !this.#isPreparing &&
-      nowMs - this.#preparedMs >= progressIntervalMs / 2
-    ) {
+    const terms = this.#current()?.trial.period.trial
+    if (terms?.against === comparison.suspect.peerId) terms.requiredRate = comparison.requiredRate
+    if (terms === undefined && !this.#isPreparing && nowMs - this.#preparedMs >= progressIntervalMs / 2) {
       this.#isPreparing = true
       void this.#prepare(blob, comparison, isLeader).finally(() => {
         this.#isPreparing = false
@@ -117,7 +117,8 @@ export class RegistryTrials {
     const request = { offset: startOffset, canRequeue: this.#hasQueue }
     if (step !== undefined) return this.#leading(progress, await this.#perform(open, step, progress, request))
     // Requests without data must not block the trial that would replace their source.
-    if (offset > startOffset || !open.trial.isBlockedBy(running)) return undefined
+    const isSuspect = progress.peerId === open.comparison.suspect.peerId
+    if (!isSuspect || offset > startOffset || !open.trial.isBlockedBy(running)) return undefined
     open.trial.freed()
     return hasResponded ? 'truncate' : this.#leading(progress, this.#send(progress, request))
   }
@@ -128,15 +129,15 @@ export class RegistryTrials {
     if (open === undefined || sample.against === undefined) return
     const { trial, comparison } = open
     const isOver = sample.isMeasured || trial.period.open.size === 0
-    if (!isOver && sample.bytesPerSecond < comparison.requiredRate) return
+    if (!isOver && sample.isFaster !== true) return
     const { bytesPerSecond, isMeasured, registry } = sample
     const peer = this.#options.nameOf(comparison.suspect.peerId)
     const rates = {
       bytesPerSecond: Math.round(bytesPerSecond),
-      requiredRate: Math.round(comparison.requiredRate),
+      requiredRate: Math.round(trial.period.trial?.requiredRate ?? 0),
     }
     this.#options.log.info({ registry, peer, ...rates, isMeasured }, 'a registry was measured')
-    const result = bytesPerSecond >= comparison.requiredRate ? 'faster' : isMeasured ? 'slower' : 'unclear'
+    const result = sample.isFaster ? 'faster' : isMeasured ? 'slower' : 'unclear'
     this.#options.metrics.count('starling_registry_trials_total', { result })
     const isClose = sample.durationMs > (trial.period.trial?.overheadMs ?? 0)
     this.#unclear = result === 'unclear' ? { sizeBytes: trial.blob.remainingBytes, isClose } : undefined
@@ -152,7 +153,7 @@ export class RegistryTrials {
     const { rates, fallback, sources, self, log } = this.#options
     const { registry } = blob
     const suspect = given.suspect.peerId
-    const listed = await this.#listPending()
+    const listed = await this.#listPending(sourcePolicy.queueAgeMs)
     const listedBytes = listed.reduce((sum, one) => sum + one.remainingBytes, 0)
     // Without a list of the queued layers, the pull is expected to take as long again.
     const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.suspect.bytesPerSecond) / 1000
@@ -170,9 +171,10 @@ export class RegistryTrials {
     if (!(await fallback.mayTry(blob, suspect, isLeader)) || !isNeeded()) return
     if (!(await rates.exchange(registry, suspect, true))) return
     const { latencyMs } = sources.registries.repository(blob)
-    const overheadMs = latencyMs + sourcePolicy.noiseMs
+    const { setupRequests, noiseMs } = sourcePolicy
+    const overheadMs = setupRequests * latencyMs + noiseMs + 2 * sources.registries.commitMs
     const measuredMs = Math.max(sourcePolicy.measuredMs, sourcePolicy.margin * overheadMs)
-    const pending = await this.#listPending()
+    const pending = await this.#listPending(progressIntervalMs)
     const running = sources.running(this.#nowMs)
     const choices = this.#hasQueue && !this.#isListStale ? pending : running
     const { bytesPerSecond: sourceRate, uploadRate } = comparison.suspect
@@ -182,7 +184,8 @@ export class RegistryTrials {
       ...rates.samples(registry).map((one) => one.bytesPerSecond),
     )
     const chosen = chooseTrialBlob(choices, { sourceRate, knownRate, measuredMs, unclear: this.#unclear })
-    if (chosen === undefined || !isNeeded()) return void (await rates.exchange(registry, suspect, false))
+    if (chosen === undefined || !isNeeded() || this.#isLeft(suspect))
+      return void (await rates.exchange(registry, suspect, false))
     const period = beginPeriod(this.#nowMs, {
       against: suspect,
       overheadMs,
@@ -195,15 +198,17 @@ export class RegistryTrials {
     log.info(fields, 'a peer is slow, so one layer will measure the registry')
   }
 
-  /** The blobs that containerd waits for, except those that it is downloading from a registry already. */
-  async #listPending(): Promise<PendingBlob[]> {
+  async #listPending(maxAgeMs: number): Promise<PendingBlob[]> {
     const { downloads, sources } = this.#options
-    const listed = await downloads().list()
-    const running = sources.running(this.#nowMs)
-    const queued = listed
-      .filter(({ digest }) => !sources.own.has(digest) && !running.some((one) => one.digest === digest))
-      .map(({ digest, sizeBytes, reachedBytes }) => ({ digest, remainingBytes: sizeBytes - reachedBytes }))
-    return [...running, ...queued].map(({ digest, remainingBytes }) => ({ digest, remainingBytes }))
+    if (sources.listed === undefined || this.#nowMs - sources.listed.atMs > maxAgeMs) {
+      const listed = await downloads().list()
+      const blobs = listed.map(({ digest, sizeBytes, reachedBytes }) => ({
+        digest,
+        remainingBytes: sizeBytes - reachedBytes,
+      }))
+      sources.listed = { blobs, atMs: this.#nowMs }
+    }
+    return sources.pending(this.#nowMs)
   }
 
   async #perform(
@@ -242,7 +247,13 @@ export class RegistryTrials {
       if (!this.#open.trial.isSeeking) this.#unclear = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
       this.#close()
     }
+    if (this.#open?.trial.isSeeking === true && this.#isLeft(this.#open.comparison.suspect.peerId))
+      this.#close()
     return registry === undefined || this.#open?.registry === registry ? this.#open : undefined
+  }
+
+  #isLeft(peerId: PeerId): boolean {
+    return isSevere(this.#options.sources.peers.penaltyOf(peerId, this.#nowMs)?.cause)
   }
 
   /** Reports the result to the zone, where other nodes are waiting for it. */

@@ -61,6 +61,10 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     this.#trials.measured(sample)
   }
 
+  feedRate(): number | undefined {
+    return this.sources.feedRate
+  }
+
   maxDownloadRate(digest: Digest): number | undefined {
     return this.sources.own.maxRate(digest, this.nowMs)
   }
@@ -79,7 +83,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const blobs = 'blobs' in change ? change.blobs : 'blob' in change ? [change.blob] : []
     for (const { digest, sizeBytes } of blobs) {
       this.grew(digest, sizeBytes, sizeBytes)
-      this.sources.registries.stored(digest, this.nowMs)
+      this.sources.stored(digest, sizeBytes, this.nowMs)
       this.#trials.stored(digest)
     }
   }
@@ -123,11 +127,9 @@ export class SourceJudge extends PeerRanking implements SourceModel {
         this.sources.outrun(peerId, this.nowMs)
       return decided
     })
-    if (decision?.action === 'switch') {
-      const to = this.parentOf(decision.to)
-      const role = decision.isParent && ({ isParent: true } as const)
-      if (to !== undefined) return { action: 'switch', reason: 'slower-than-peer', to, ...role }
-    }
+    if (decision?.action === 'bypass') return leave('slower-than-peer')
+    const faster = decision?.action === 'switch' ? this.parentOf(decision.to) : undefined
+    if (faster !== undefined) return { action: 'switch', reason: 'slower-than-peer', to: faster }
     const cause = this.penaltyOf(peerId)?.cause
     if (isSevere(cause)) {
       const near = healthy().find(({ peer }) => this.isNear(peer.peerId))

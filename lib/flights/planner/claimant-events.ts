@@ -16,6 +16,8 @@ export interface Want extends FlightKey {
   readonly holders: readonly PeerId[]
   /** Present if the request holds one of containerd's download slots and can still be requeued. */
   readonly download?: QueuedDownload | undefined
+  /** A peer has the blob, so the image's leader will not download it, or only after trying that peer. */
+  readonly isHeld?: boolean
   /** This node leads without a claim. */
   readonly isTrial?: true
   /** The blob is small enough to be read from the image's leader without a claim. */
@@ -73,6 +75,8 @@ export interface SourceModel {
   grew(digest: Digest, offset: number, sizeBytes: number | undefined): void
   /** An upper bound of the rate of the pull that downloads this blob. Undefined if it has just begun. */
   maxDownloadRate(digest: Digest): number | undefined
+  /** The rate at which this node receives data while it waits for some. Undefined without enough evidence. */
+  feedRate(): number | undefined
   /** Records the response time of a steward or parent. */
   responded(peerId: PeerId, tookMs: number): void
   /** The configured timeout, or more while peers respond slowly. */

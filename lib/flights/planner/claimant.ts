@@ -178,7 +178,7 @@ export class Claimant {
         return
       }
       if (download !== undefined && this.#waits.shouldYield(role, nowMs)) {
-        this.#waits.yielded(role)
+        this.#waits.yielded()
         verdict(this.#leave(key, download, nowMs, effects))
         return
       }
@@ -195,7 +195,7 @@ export class Claimant {
     }
     const lost = role?.parent === undefined ? want.lost : [role.parent, ...want.lost]
     if (lost.length > 0) this.#leaders.follows(want, undefined, nowMs)
-    const leader = want.holders.length > 0 ? undefined : this.#leaders.leaderOf(want, nowMs)
+    const leader = want.isHeld === true ? undefined : this.#leaders.leaderOf(want, nowMs)
     const direct = want.isSmall === true && leader !== undefined ? this.directLeader(want, nowMs) : undefined
     const canServe = direct === undefined && want.seen !== undefined && this.#wrongBytes.mayLead(nowMs)
     const claim = this.#claims.create(want, nowMs, {

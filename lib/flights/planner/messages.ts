@@ -77,6 +77,10 @@ export type FlightMessage =
       readonly activeMs?: number
       /** An upper bound of the rate at which the leader downloads this image. Nodes of 0.3.0 and earlier ignore it. */
       readonly leaderRate?: number
+      /** The rate at which a follower receives data while it waits for some. Nodes of 0.3.0 and earlier ignore it. */
+      readonly feedRate?: number
+      /** The follower's containerd reads more slowly than its source sends. Nodes of 0.3.0 and earlier ignore it. */
+      readonly isSlowReader?: true
       /** The leader's containerd is downloading, so it is in no cycle of waits. Nodes of 0.2.0 and earlier ignore it. */
       readonly isUnblocked?: true
       /** The leader has taken over from another node. Nodes of 0.2.0 and earlier ignore it. */
@@ -118,6 +122,17 @@ const field = {
   unblocked: 21,
   leaderRate: 22,
   leader: 23,
+  feedRate: 24,
+  slowReader: 25,
+} as const
+
+/** The fields of a status that may be absent. */
+const optionalNumbers = {
+  sourceRate: field.sourceRate,
+  registryRate: field.registryRate,
+  activeMs: field.active,
+  leaderRate: field.leaderRate,
+  feedRate: field.feedRate,
 } as const
 
 const code = <T>(list: readonly T[], value: T): number => list.indexOf(value) + 1
@@ -148,13 +163,14 @@ export function encodeFlightMessage(message: FlightMessage): Uint8Array {
   if (message.type === 'word') {
     writer.uint(field.quiet, Math.max(0, Math.round(message.quietMs)))
     writePeers(field.ancestor, message.ancestors, maxAncestors)
-    writer.uint(field.sourceRate, message.sourceRate).uint(field.registryRate, message.registryRate)
-    writer.uint(field.active, message.activeMs).uint(field.leaderRate, message.leaderRate)
+    for (const [name, number] of Object.entries(optionalNumbers))
+      writer.uint(number, message[name as keyof typeof optionalNumbers])
   }
   if ('leader' in message && message.leader !== undefined)
     writer.bytes(field.leader, publicKeyFromPeerId(message.leader))
   if ('cannotWait' in message) writer.uint(field.cannotWait, 1)
   if ('isUnblocked' in message) writer.uint(field.unblocked, 1)
+  if ('isSlowReader' in message) writer.uint(field.slowReader, 1)
   if ('isPatient' in message) writer.uint(field.patient, 1)
   const body = writer.finishVersioned(flightsVersion)
   if (body.length > maxDatagramBodySizeBytes)
@@ -187,7 +203,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
       else if (entry.number === field.leader) named = { leader: peerOf(entry) }
-      else if (entry.number <= field.leaderRate) numbers.set(entry.number, entry.uint())
+      else if (entry.number <= field.slowReader) numbers.set(entry.number, entry.uint())
     },
     flightsVersion,
   )
@@ -215,15 +231,14 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const state = states[number('state') - 1]
   if (state === undefined) return undefined
   if (type === 'word') {
-    const [sourceRate, registryRate] = [numbers.get(field.sourceRate), numbers.get(field.registryRate)]
-    const [activeMs, leaderRate] = [numbers.get(field.active), numbers.get(field.leaderRate)]
+    const optional = Object.entries(optionalNumbers).flatMap(([name, one]) =>
+      numbers.has(one) ? [[name, numbers.get(one)]] : [],
+    )
     return {
       ...{ type, ...key, state, offset, sizeBytes, quietMs: number('quiet') },
       ...(ancestors.length > 0 && { ancestors }),
-      ...(sourceRate !== undefined && { sourceRate }),
-      ...(registryRate !== undefined && { registryRate }),
-      ...(activeMs !== undefined && { activeMs }),
-      ...(leaderRate !== undefined && { leaderRate }),
+      ...(Object.fromEntries(optional) as Partial<Record<keyof typeof optionalNumbers, number>>),
+      ...(number('slowReader') === 1 && { isSlowReader: true }),
       ...(number('unblocked') === 1 && { isUnblocked: true }),
       ...(number('patient') === 1 && { isPatient: true }),
     }

@@ -71,6 +71,7 @@ export function statusFor(
       ...reportedProgress(role, conditions),
       quietMs: 0,
       ...(ancestors.length > 0 && { ancestors }),
+      ...(role.waitedMs < role.passedMs && ({ isSlowReader: true } as const)),
       ...(sourceRate !== undefined && { sourceRate: Math.round(sourceRate) }),
     }
   }
@@ -131,7 +132,7 @@ export function parentLoss(
 
 /** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
-  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0 },
+  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, upstreamRate: 0 },
   ...{ leaderRate: Number.POSITIVE_INFINITY, isReplacement: false, timeoutMs: Number.POSITIVE_INFINITY },
 }
 
@@ -139,15 +140,17 @@ export const unknownParent: ParentView = {
 export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Conditions): ParentView {
   const { nowMs, patienceMs } = conditions
   const { state = 'open', quietMs = 0, sourceRate, isPatient = false } = role.parentStatus ?? {}
+  const { registryRate = 0, feedRate = 0 } = role.parentStatus ?? {}
   const waitsFor =
     sourceRate !== undefined ? 'source' : quietMs > 0 && state !== 'done' ? 'registry' : 'elsewhere'
   return {
-    bottleneck: hasBacklog ? 'link' : waitsFor,
+    bottleneck: hasBacklog || role.parentStatus?.isSlowReader === true ? 'link' : waitsFor,
     root: role.parentStatus?.ancestors?.at(-1),
     sizeBytes: role.progress.sizeBytes,
     starvedMs: role.waitedMs === nowMs ? nowMs - (role.lagsSinceMs ?? nowMs) : 0,
     bytesPerSecond: sourceRate ?? 0,
-    registryRate: role.parentStatus?.registryRate,
+    // A parent that waits for this blob's source may be fed quickly with other blobs.
+    upstreamRate: Math.max(registryRate, waitsFor === 'source' ? 0 : feedRate),
     leaderRate: leaderRate(role, conditions),
     isReplacement: isPatient,
     timeoutMs: patienceMs,

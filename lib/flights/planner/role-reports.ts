@@ -25,10 +25,13 @@ export function report(
   return [...stewardsOf(role, view)].flatMap((to) => (to === except ? [] : { type: 'send', to, message }))
 }
 
-/** The bound of its own rate that a leader states in its status. */
-export function ownRate(role: OwnRole | undefined, sources: SourceModel): { leaderRate?: number } {
-  const rate = role?.role === 'lead' ? sources.maxDownloadRate(role.key.digest) : undefined
-  return rate === undefined ? {} : { leaderRate: Math.round(rate) }
+/** The rate at which data reaches this node, as its status states it. */
+export function ownRate(
+  role: OwnRole | undefined,
+  sources: SourceModel,
+): { leaderRate?: number; feedRate?: number } {
+  const rate = role && (role.role === 'lead' ? sources.maxDownloadRate(role.key.digest) : sources.feedRate())
+  return rate === undefined ? {} : { [role?.role === 'lead' ? 'leaderRate' : 'feedRate']: Math.round(rate) }
 }
 
 /** Records that a transfer has ended. A new request for the blob, or a report of its progress, reverses that. */

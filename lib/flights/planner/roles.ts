@@ -33,8 +33,6 @@ export interface OwnRole {
   slots: number
   /** This role may replace a lost or skipped peer. */
   isSuccessor: boolean
-  /** A node has the complete blob, so the flight probably needs no leader. */
-  readonly hasHolder: boolean
   /** The request waits although it should have been requeued: see download-queue.ts. */
   readonly mayDeadlock: boolean
   readonly download: QueuedDownload | undefined
@@ -86,7 +84,7 @@ export interface AssignedRole {
 /** The role that a verdict assigns. @param known the previous role in that flight */
 export function beginRole(
   {
-    message: { registry, digest, offset, sizeBytes, slots, lost, holders },
+    message: { registry, digest, offset, sizeBytes, slots, lost },
     repository,
     download,
     mayDeadlock,
@@ -106,7 +104,6 @@ export function beginRole(
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
     isSuccessor: lost.length > 0,
-    hasHolder: holders.length > 0,
     mayDeadlock,
     download,
     awaitedSinceMs: Number.NEGATIVE_INFINITY,

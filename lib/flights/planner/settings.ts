@@ -19,11 +19,6 @@ export interface FlightSettings {
    * steps of 1 MiB, which take minutes if many downloads share a slow link. CRI cancels a pull after five minutes.
    */
   readonly ceilingMs: number
-  /**
-   * A follower without a first byte frees its download slot after this time, unless it has been requeued before. The
-   * remaining requeue is kept for a takeover, where a request without one costs a second copy.
-   */
-  readonly yieldAfterMs: number
   /** A role ends if its download does not appear in the store within this time. */
   readonly absentMs: number
   /** A committed blob that no inventory names yet is served for this long. */
@@ -49,7 +44,6 @@ export const defaultFlightSettings: FlightSettings = {
   reportIntervalMs: 1000,
   patienceMs: 2000,
   ceilingMs: 180_000,
-  yieldAfterMs: 5000,
   absentMs: 5000,
   doneForMs: 60_000,
   barMs: 600_000,

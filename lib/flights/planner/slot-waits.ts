@@ -27,15 +27,10 @@ export class SlotWaits {
     return this.#isDeadlocked || this.#queue.canRequeue(key, download) ? 'no' : 'risky'
   }
 
-  /** Whether a follower has waited too long for its first byte, so that other layers should get its slot. */
+  /** Whether a follower without data must free its slot, because it may be blocking a download that it waits for. */
   shouldYield(role: OwnRole, nowMs: number): boolean {
-    const { key, download, waitsSinceMs } = role
-    if (download === undefined || hasStarted(role)) return false
-    const { yieldAfterMs, patienceMs } = this.#settings
-    if (this.#isInCycle(role)) return nowMs - Math.max(role.grewMs, this.progressMs) >= patienceMs
-    const isFirstTry = this.#queue.canRequeue(key, download) && this.#queue.count(key, download) === 0
-    // Without a leader, no download is queued: the first MiB is merely taking long.
-    return isFirstTry && !role.hasHolder && nowMs - waitsSinceMs >= yieldAfterMs
+    if (role.download === undefined || hasStarted(role) || !this.#isInCycle(role)) return false
+    return nowMs - Math.max(role.grewMs, this.progressMs) >= this.#settings.patienceMs
   }
 
   /** Whether the leader of a role's flight is certainly downloading: it has started a download, or no request holds a slot. */
@@ -45,8 +40,8 @@ export class SlotWaits {
     return running.some(hasStarted) || running.every((own) => own.role === 'lead')
   }
 
-  yielded(role: OwnRole): void {
-    this.#isDeadlocked ||= this.#isInCycle(role)
+  yielded(): void {
+    this.#isDeadlocked = true
   }
 
   /** Whether the role and a download that this node leads could be waiting for each other. */

@@ -31,7 +31,6 @@ export function followFlight(
     parents: {
       timeoutMs: services.limits.flightCeilingMs,
       has: (peerId) => inFlight.has(peerId),
-      add: (peerId) => void inFlight.add(peerId),
       ended: (peerId, givenBytes) => note(services, found, peerId, 'ended', givenBytes),
       wrong: (peerId) => note(services, found, peerId, 'wrong', 0),
     },

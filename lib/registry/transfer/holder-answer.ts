@@ -174,7 +174,7 @@ export class HolderAnswer {
   /** Reports the progress, and follows the control plane's verdict. */
   async #tick(): Promise<void> {
     const { control, metrics } = this.#deps
-    const { name, wanted, canFallBack = false, parents } = this.#job
+    const { name, wanted, canFallBack = false } = this.#job
     this.#parkIfUnread()
     if (name === undefined) return
     const verdict = await control.progressed({
@@ -192,7 +192,6 @@ export class HolderAnswer {
     } else if (verdict.action !== 'switch') {
       this.#abandon(new HolderFailure('failed', 'slow', leaveReasons[verdict.reason]))
     } else if (this.#holders.prefer(verdict.to, this.holder)) {
-      if (verdict.isParent) parents?.add(verdict.to.peer.peerId)
       metrics?.count('starling_hedges_total', { outcome: 'sent' })
       this.#abandon(new HolderFailure('slow', 'slow', leaveReasons[verdict.reason]))
     }

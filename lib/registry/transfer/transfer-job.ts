@@ -33,7 +33,6 @@ export interface ParentWatch {
   /** A parent may itself be waiting for data, so the control plane decides when to leave it, long before this timeout. */
   readonly timeoutMs: number
   has(peerId: PeerId): boolean
-  add(peerId: PeerId): void
   ended(peerId: PeerId, givenBytes: number): void
   /** The digest did not match, and this parent sent the last part. */
   wrong(peerId: PeerId): void

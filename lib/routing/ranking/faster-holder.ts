@@ -14,7 +14,7 @@ export function fasterHolder(
   near: number,
   far: number,
   known: Knowledge,
-): { readonly to: PeerId; readonly isMeasured: boolean; readonly isParent?: true } | undefined {
+): { readonly to: PeerId; readonly isMeasured: boolean } | undefined {
   if (near === infinite) return undefined
   const { progress, parent, holders } = situation
   const zones = [undefined, known.zoneOf(progress.peerId)]
@@ -27,6 +27,22 @@ export function fasterHolder(
       return { to, isMeasured: (known.peers.find(to)?.rate ?? 0) >= required }
   }
   return undefined
+}
+
+/**
+ * Whether a parent passes data on much more slowly than the nodes above it can, so that another place in the tree is
+ * better. If another peer has been about as slow, this node's own link is the likelier cause.
+ */
+export function isSlowRelay(
+  { progress: { peerId }, parent }: Situation,
+  near: number,
+  known: Knowledge,
+): boolean {
+  const required = sourcePolicy.margin * near
+  // Another place in a tree whose root is in another zone may need another copy from there.
+  if (parent?.root === undefined || known.zoneOf(parent.root) !== undefined || parent.upstreamRate < required)
+    return false
+  return Math.max(known.peakRate, bestRate(known, undefined, peerId) ?? infinite) >= required
 }
 
 /** An unmeasured holder is assumed to be as fast as the best measured peer of its zone. */

@@ -21,7 +21,7 @@ export interface DownloadPeriod {
 interface TrialTerms {
   /** The slow source, and the rate from which the registry is the better one. */
   readonly against: PeerId
-  readonly requiredRate: number
+  requiredRate: number
   /** The part of a download's time in which no data may flow. */
   readonly overheadMs: number
 }
@@ -49,10 +49,10 @@ export class OwnDownloads {
   readonly #periods = new LRUCache<string, DownloadPeriod>({ max: maxEntries })
   /** The meter of each repository's latest pull. */
   readonly #meters = new LRUCache<string, Meter>({ max: maxEntries })
-  #pullBeganMs = Number.NEGATIVE_INFINITY
+  pullBeganMs = Number.NEGATIVE_INFINITY
 
   beginPull(nowMs: number): void {
-    this.#pullBeganMs = nowMs
+    this.pullBeganMs = nowMs
     this.#meters.clear()
   }
 
@@ -67,7 +67,7 @@ export class OwnDownloads {
     const last = this.#periods.get(blob.registry)
     // A cancelled download is not reported, so a new pull ends a period that has stopped advancing.
     const isRunning =
-      last !== undefined && last.open.size > 0 && this.#pullBeganMs - last.activeMs < sourcePolicy.measuredMs
+      last !== undefined && last.open.size > 0 && this.pullBeganMs - last.activeMs < sourcePolicy.measuredMs
     const period = trial ?? (isRunning ? last : beginPeriod(nowMs))
     if (trial === undefined) this.#periods.set(blob.registry, period)
     const name = `${blob.registry}/${blob.repository}`
@@ -145,13 +145,9 @@ function sampleOf({
   const isTooSlow =
     trial !== undefined && (bytes + unseen) * 1000 < trial.requiredRate * (durationMs - trial.overheadMs)
   const isMeasured = (isLong && bytes >= unseen) || isTooSlow
-  return {
-    bytesPerSecond: (bytes * 1000) / durationMs,
-    isMeasured,
-    endMs: activeMs,
-    durationMs,
-    against: trial?.against,
-  }
+  const bytesPerSecond = (bytes * 1000) / durationMs
+  const result = trial && { against: trial.against, isFaster: bytesPerSecond >= trial.requiredRate }
+  return { bytesPerSecond, isMeasured, endMs: activeMs, durationMs, ...result }
 }
 
 /** The most data that containerd may have received for these downloads without writing it. */

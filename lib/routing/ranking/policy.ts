@@ -53,6 +53,10 @@ export const sourcePolicy = {
   burstBytes: 256 * 2 ** 10,
   /** Scheduling can delay the start or the observed end of a download by this much. */
   noiseMs: 100,
+  /** A download's first byte takes this many requests: for its connection, its token and itself. */
+  setupRequests: 3,
+  /** The list of containerd's queued downloads is reused for this long. */
+  queueAgeMs: 4000,
   /** A trial without a result ends after this time, so that another node can try. */
   trialMs: 30_000,
   /** A trial's result justifies a fallback for this long. Afterwards it only decides whether to try again. */

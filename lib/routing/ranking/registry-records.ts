@@ -1,6 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import type { Digest } from '../../core/digest.ts'
-import type { BlobName } from '../../core/lookup.ts'
+import type { BlobName, TransferReport } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { BlobAccess } from '../../upstream/registry-client.ts'
 import { Penalty } from './penalty.ts'
@@ -47,7 +47,11 @@ export class RegistryRecords {
   /** When containerd was sent to the registry for a blob that peers have. */
   readonly #divertedMs = new LRUCache<Digest, number>({ max: maxEntries })
   /** The registry of each requested blob, and whether its peers have failed so that it must come from there. */
-  readonly #requests = new LRUCache<Digest, { registry: string; isUnserved: boolean }>({ max: maxEntries })
+  readonly #requests = new LRUCache<Digest, { registry: string; isUnserved: boolean; servedMs?: number }>({
+    max: maxEntries,
+  })
+  /** The typical time from a small blob's last byte until this node learns that it is stored. It grows with the load. */
+  commitMs = 0
 
   repository({ registry, repository }: Omit<BlobName, 'digest'>): RepositoryRecord {
     const record = this.#repositories.get(`${registry}/${repository}`) ?? new RepositoryRecord()
@@ -70,14 +74,20 @@ export class RegistryRecords {
   }
 
   /** A request to a peer has ended. */
-  served(digest: Digest, isServed: boolean): void {
+  served(digest: Digest, outcome: TransferReport['outcome'], nowMs: number): void {
     const request = this.#requests.peek(digest)
-    if (request !== undefined) request.isUnserved = !isServed
+    if (request !== undefined)
+      Object.assign(request, {
+        isUnserved: outcome === 'unreachable',
+        servedMs: outcome === 'complete' ? nowMs : undefined,
+      })
   }
 
-  stored(digest: Digest, nowMs: number): void {
+  stored(digest: Digest, sizeBytes: number, nowMs: number): void {
     const request = this.#requests.peek(digest)
     if (request?.isUnserved === true) this.deliveredAtMs.set(request.registry, nowMs)
+    if (request?.servedMs !== undefined && sizeBytes < sourcePolicy.measuredBytes)
+      this.commitMs += (Math.min(nowMs - request.servedMs, sourcePolicy.measuredMs) - this.commitMs) / 2
     this.#requests.delete(digest)
     this.#divertedMs.delete(digest)
   }

@@ -22,8 +22,10 @@ export function isRegistryFaster(
   nowMs: number,
 ): boolean {
   return samples.some(
-    ({ against, endMs, bytesPerSecond }) =>
-      against === suspect.peerId && nowMs - endMs <= sourcePolicy.freshMs && bytesPerSecond >= requiredRate,
+    ({ against, endMs, bytesPerSecond, isFaster = false }) =>
+      against === suspect.peerId &&
+      nowMs - endMs <= sourcePolicy.freshMs &&
+      (isFaster || bytesPerSecond >= requiredRate),
   )
 }
 

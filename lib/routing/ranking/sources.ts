@@ -8,7 +8,7 @@ import {
 } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
-import { fasterHolder } from './faster-holder.ts'
+import { fasterHolder, isSlowRelay } from './faster-holder.ts'
 import { Meter } from './meter.ts'
 import { OwnDownloads, type OwnSample } from './own-downloads.ts'
 import { type PeerRecord, PeerRecords } from './peer-records.ts'
@@ -16,12 +16,15 @@ import { sourcePolicy } from './policy.ts'
 import { RegistryRecords } from './registry-records.ts'
 import type { Comparison } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
-import type { RunningRequest } from './trial.ts'
+import type { PendingBlob, RunningRequest } from './trial.ts'
 
-/** `ask-load`: the peer's load is needed first. `compare`: the source is slow enough for the registry to matter. */
+/**
+ * `ask-load`: the peer's load is needed first. `bypass`: the steward should assign another parent. `compare`: the source
+ * is slow enough for the registry to matter.
+ */
 export type Decision =
-  | { readonly action: 'stay' | 'ask-load' }
-  | { readonly action: 'switch'; readonly to: PeerId; readonly isParent: boolean }
+  | { readonly action: 'stay' | 'ask-load' | 'bypass' }
+  | { readonly action: 'switch'; readonly to: PeerId }
   | { readonly action: 'compare'; readonly comparison: Comparison }
 
 /** `isLink`: the peer has data, so the rate is that of its link. Otherwise the peer is waiting for its own source. */
@@ -40,6 +43,8 @@ export class Sources {
   readonly peers = new PeerRecords()
   readonly registries = new RegistryRecords()
   readonly own = new OwnDownloads()
+  /** The blobs that containerd was waiting for when they were last listed. */
+  listed: { readonly blobs: readonly PendingBlob[]; readonly atMs: number } | undefined
   readonly #zoneOf: (peerId: PeerId) => string | undefined
   /** Everything that the current pulls receive. */
   #total = new Meter()
@@ -69,7 +74,7 @@ export class Sources {
     if (rest !== undefined) {
       this.#count({ peerId, ...rest }, !rest.isParent, nowMs)
       this.#running.delete(rest.digest)
-      this.registries.served(rest.digest, report.outcome !== 'unreachable')
+      this.registries.served(rest.digest, report.outcome, nowMs)
     }
     this.peers.finished(report, timeoutMs, nowMs)
   }
@@ -89,6 +94,25 @@ export class Sources {
     return [...this.#running.values()]
       .filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
       .sort((a, b) => a.receivedBytes - b.receivedBytes || (a.digest < b.digest ? -1 : 1))
+  }
+
+  /** See `SourceModel.feedRate`. */
+  get feedRate(): number | undefined {
+    return this.#total.rate(2 * sourcePolicy.measuredMs) ?? this.#total.measured
+  }
+
+  /** The running transfers and the recently listed blobs, except those that come from a registry or have arrived. */
+  pending(nowMs: number): PendingBlob[] {
+    const running = this.running(nowMs).map(({ digest, remainingBytes }) => ({ digest, remainingBytes }))
+    const { blobs = [], atMs = nowMs } = this.listed ?? {}
+    const isQueued = ({ digest }: PendingBlob) =>
+      !this.own.has(digest) && !running.some((one) => one.digest === digest)
+    return nowMs - atMs > 2 * sourcePolicy.queueAgeMs ? running : [...running, ...blobs.filter(isQueued)]
+  }
+
+  stored(digest: Digest, sizeBytes: number, nowMs: number): void {
+    this.registries.stored(digest, sizeBytes, nowMs)
+    this.listed &&= { ...this.listed, blobs: this.listed.blobs.filter((one) => one.digest !== digest) }
   }
 
   /** Whether this node has waited this long without receiving anything. */
@@ -142,10 +166,13 @@ export class Sources {
       parent?.bottleneck === 'source' && own < infinite ? Math.min(own, parent.bytesPerSecond) : own
     const known: Knowledge = { peers: this.peers, zoneOf: this.#zoneOf, peakRate: this.#peakRate }
     const faster = fasterHolder(situation, near, far, known)
+    const isBypassed = faster === undefined && isSlowRelay(situation, near, known)
     const comparison =
       far < infinite && progress.canFallBack ? this.#compare(situation, judged, far) : undefined
     const isAtRisk =
-      faster !== undefined || (comparison !== undefined && situation.favoursRegistry(comparison))
+      faster !== undefined ||
+      isBypassed ||
+      (comparison !== undefined && situation.favoursRegistry(comparison))
     // Other nodes may have joined or left the rollout since the response began.
     const isExcused = record.sharers > 1 && far < infinite && nowMs - record.loadAtMs > 2 * timeoutMs
     if (evidence.isLink && (isAtRisk ? nowMs - record.loadAtMs > timeoutMs / 2 : isExcused)) {
@@ -156,10 +183,14 @@ export class Sources {
         return { action: 'ask-load' }
       }
     }
+    if (isBypassed) {
+      if (evidence.isLink) record.penalty.impose('slower-than-peer', nowMs)
+      return { action: 'bypass' }
+    }
     if (faster === undefined) return comparison === undefined ? stay : { action: 'compare', comparison }
     if (faster.isMeasured && (parent?.bottleneck ?? 'link') === 'link')
       record.penalty.impose('slower-than-peer', nowMs)
-    return { action: 'switch', to: faster.to, isParent: faster.isParent === true }
+    return { action: 'switch', to: faster.to }
   }
 
   #compare({ progress: { peerId }, parent }: Situation, evidence: Evidence, breakEven: number): Comparison {
@@ -168,9 +199,14 @@ export class Sources {
     const isDirect = this.#zoneOf(peerId) === undefined && parent?.bottleneck !== 'source'
     const bytesPerSecond = latestRate(evidence)
     const isReplacement = !evidence.isLink && parent?.isReplacement === true
+    // A node that has never received much more than now is limited by its own link in every pull.
+    const ownTrialsSinceMs = this.#peakRate < margin * bytesPerSecond ? -infinite : this.own.pullBeganMs
+    const uploadRate = evidence.isLink ? bytesPerSecond : 0
+    // Transfers from other peers may be filling this node's link.
+    const totalRate = this.#total.rate(evidence.minWindowMs) ?? 0
     return {
-      suspect: { peerId, bytesPerSecond, uploadRate: evidence.isLink ? bytesPerSecond : 0, isReplacement },
-      requiredRate: (isDirect ? trialMargin : margin) * breakEven,
+      suspect: { peerId, bytesPerSecond, uploadRate, isReplacement, ownTrialsSinceMs },
+      requiredRate: (isDirect ? trialMargin : margin) * Math.max(breakEven, totalRate),
       waitedMs: this.#total.waitedMs,
       remainingBytes: evidence.remainingBytes,
     }
@@ -199,7 +235,7 @@ export class Sources {
     nowMs: number,
   ): Evidence | undefined {
     if (parent?.bottleneck === 'elsewhere') return undefined
-    const remainingBytes = this.running(nowMs).reduce((sum, one) => sum + one.remainingBytes, 0)
+    const remainingBytes = this.pending(nowMs).reduce((sum, one) => sum + one.remainingBytes, 0)
     const minWindowMs = timeoutMs + sourcePolicy.slowStartRoundTrips * distanceMs
     const common = { meter: this.#total, remainingBytes, minWindowMs }
     // A leader's steps alternate with pauses, in which its link is no faster.

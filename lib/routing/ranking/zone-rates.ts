@@ -17,6 +17,8 @@ export interface RateSample {
   readonly durationMs: number
   /** For a trial: the slow source with which it was compared. */
   readonly against?: PeerId | undefined
+  /** The trial has found the registry clearly faster than that source. */
+  readonly isFaster?: boolean | undefined
 }
 
 /** The rates that the nodes of this zone have seen, one for each node and registry. */
@@ -59,6 +61,8 @@ export interface Suspect {
   readonly uploadRate: number
   /** It leads in place of a node that was slow too. */
   readonly isReplacement: boolean
+  /** This node's own trials since this time are valid for it, whatever other nodes have seen. */
+  readonly ownTrialsSinceMs: number
 }
 
 /**
@@ -79,8 +83,8 @@ export function expectedRate(
     if (bytesPerSecond > best.bytesPerSecond) best = { bytesPerSecond, endMs: sample.endMs }
   }
   // Other nodes may be faster, but this one has seen for itself.
-  const own = measured.find(({ node, against }) => node === self && against === suspect.peerId)
-  if (own !== undefined && own.endMs + sourcePolicy.freshMs >= best.endMs)
+  const own = measured.find(({ node, against }) => node === self && against !== undefined)
+  if (own !== undefined && own.endMs >= Math.max(suspect.ownTrialsSinceMs, best.endMs - sourcePolicy.trialMs))
     return { bytesPerSecond: own.bytesPerSecond, isConfirmed: true }
   // A suspect that uploads faster than it has downloaded was not limited by its own link.
   const confirms = ({ node, bytesPerSecond }: RateSample) =>

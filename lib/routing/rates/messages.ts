@@ -39,6 +39,7 @@ export function encodeRates(message: RatesMessage, nowMs: number): Uint8Array {
         .uint(4, Math.max(0, Math.round(nowMs - sample.endMs)))
         .uint(5, Math.round(sample.durationMs))
         .bytes(6, sample.against && publicKeyFromPeerId(sample.against))
+        .bool(7, sample.isFaster)
     })
     .bytes(3, trialAgainst && publicKeyFromPeerId(trialAgainst))
     .bool(4, isGranted)
@@ -66,7 +67,7 @@ export function decodeRates(bytes: Uint8Array, nowMs: number): RatesMessage {
 function decodeSample(outer: Field, nowMs: number): RateSample {
   let node: PeerId | undefined
   let against: PeerId | undefined
-  const sample = { bytesPerSecond: 0, isMeasured: false, endMs: nowMs, durationMs: 1 }
+  const sample = { bytesPerSecond: 0, isMeasured: false, isFaster: false, endMs: nowMs, durationMs: 1 }
   outer.fields(maxMessageSizeBytes, (field) => {
     if (field.number === 1) node = peerOf(field)
     else if (field.number === 2) sample.bytesPerSecond = field.uint()
@@ -74,6 +75,7 @@ function decodeSample(outer: Field, nowMs: number): RateSample {
     else if (field.number === 4) sample.endMs = nowMs - field.uint()
     else if (field.number === 5) sample.durationMs = Math.max(1, field.uint())
     else if (field.number === 6) against = peerOf(field)
+    else if (field.number === 7) sample.isFaster = field.bool()
   })
   if (node === undefined) throw new StarlingError('WIRE_MALFORMED', 'a rate names no node')
   return { ...sample, node, against }

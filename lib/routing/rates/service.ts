@@ -22,7 +22,7 @@ const settleMs = 2000
 /** A keeper that does not respond in this time is skipped. */
 const timeoutMs = 1000
 /** A keeper may be slow, unresponsive, or of version 0.3.0 or earlier, so there are stand-ins. */
-const keepers = 3
+const maxKeepers = 3
 
 export interface RateServiceOptions {
   readonly membership: Pick<MembershipService, 'get' | 'self' | 'members'>
@@ -84,7 +84,12 @@ export class RateService implements Service {
    */
   async exchange(registry: string, suspect: PeerId, isTrying: boolean): Promise<boolean> {
     const request = { registry, trialAgainst: isTrying ? suspect : undefined }
-    for (const keeper of this.#keepersOf(registry).filter((peerId) => peerId !== suspect)) {
+    const keepers = this.#keepersOf(registry)
+    const ranked = keepers.filter((peerId) => peerId !== suspect)
+    // Nodes with another suspect ask the other one of the first two.
+    const other = keepers.slice(0, 2).find((peerId) => peerId !== ranked[0])
+    if (other !== undefined && this.#unsent.delete(registry)) void this.#ask(other, { registry })
+    for (const keeper of ranked) {
       const response = await this.#ask(keeper, request)
       if (response !== undefined) return response.isGranted === true
     }
@@ -155,7 +160,7 @@ export class RateService implements Service {
         const own = this.samples(registry).find(({ node }) => node === this.#self)
         if (own !== undefined && this.#nowMs - own.endMs < settleMs / 2) continue
         this.#unsent.delete(registry)
-        // A trial reports its own result.
+        // A trial reports its own result, and this request would end it.
         if (own?.against !== undefined) continue
         for (const keeper of this.#keepersOf(registry).slice(0, 2)) void this.#ask(keeper, { registry })
       }
@@ -184,7 +189,7 @@ export class RateService implements Service {
       .members()
       .filter(({ state, record }) => isReachable(state) && this.#isNear(record.peerId))
       .map(({ record }) => contender(record.peerId))
-    return chooseStewards(contenders, registry, keepers)
+    return chooseStewards(contenders, registry, maxKeepers)
   }
 
   #isLive(peerId: PeerId): boolean {

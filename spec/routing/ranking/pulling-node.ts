@@ -101,7 +101,7 @@ export function pullingNode(options: NodeOptions = {}) {
 
   const judge = testJudge({
     ...{ catalog, membership, clock },
-    checkAccess: async () => ({ access, durationMs: 3 * registryRoundTripMs }),
+    checkAccess: async () => ({ access, durationMs: registryRoundTripMs }),
     downloads: () => ({
       list: async () =>
         [...queue].map(([blob, sizeBytes]) => ({ digest: fakeDigest(blob), sizeBytes, reachedBytes: 0 })),

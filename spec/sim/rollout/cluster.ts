@@ -131,6 +131,7 @@ export class Cluster implements World {
     node.faultAtMs = this.time.nowMs
     if (fault === 'killed') node.containerd.abort('killed')
     if (fault === 'slow') for (const link of [node.up, node.down]) link.bytesPerSecond /= slowFactor
+    if (fault === 'slow-disk') node.down.bytesPerSecond /= slowFactor
     if (fault !== 'killed' && fault !== 'frozen') return
     this.time.after(detectionMs, () => {
       node.isKnownDead = true

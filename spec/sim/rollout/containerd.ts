@@ -6,6 +6,7 @@ import { MirrorRequest } from './worker.ts'
 const headerTimeoutMs = 30_000
 /** The pull fails at this many consecutive breaks without data. The body before a resume counts as one. */
 const fatalBreaks = 4
+const raceRanks = 4
 
 /** A model of containerd 2.3, which queues every request for one of its download slots. */
 export class Containerd {
@@ -36,7 +37,10 @@ export class Containerd {
   }
 
   #enqueue(layers: readonly Layer[]): void {
-    for (const layer of layers) {
+    // Each layer has its own goroutine, so the requests arrive only roughly in order.
+    const { rng } = this.#node.cluster
+    const raced = layers.map((layer, index) => ({ layer, rank: index + raceRanks * rng.next() }))
+    for (const { layer } of raced.sort((a, b) => a.rank - b.rank)) {
       if (this.downloads.get(layer.digest)?.state === 'done') continue
       const download = new Download(layer, this.#node)
       this.downloads.set(layer.digest, download)

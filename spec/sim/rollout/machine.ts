@@ -13,9 +13,10 @@ import type { Process, VirtualTime } from './virtual-time.ts'
 /**
  * `killed`: the machine's processes are gone. `frozen`: Starling is stopped. `paused`: containerd is. `isolated`: TCP to
  * peers is dropped, while UDP and the registry work. `slow`: the node's link has a fiftieth of its rate.
- * `hung`: its connections to the registry deliver nothing.
+ * `hung`: its connections to the registry deliver nothing. `slow-disk`: containerd writes at a fiftieth of the
+ * link's rate.
  */
-export const faults = ['killed', 'frozen', 'paused', 'isolated', 'slow', 'hung'] as const
+export const faults = ['killed', 'frozen', 'paused', 'isolated', 'slow', 'hung', 'slow-disk'] as const
 export type Fault = (typeof faults)[number]
 
 /** See `Cluster`. */

@@ -274,8 +274,8 @@ export class SimNode implements Machine {
 
   async #checkAccess(): Promise<BlobAccess> {
     const { time, network } = this.cluster
-    const durationMs = 3 * this.cluster.roundTripMs(this, undefined)
-    await time.sleep(durationMs, this)
+    const durationMs = this.cluster.roundTripMs(this, undefined)
+    await time.sleep(3 * durationMs, this)
     if (network.registry === 'private') return { access: 'denied', durationMs }
     const isDown =
       network.registry === 'unreachable' || this.cluster.isRegistryStalled || this.fault === 'hung'

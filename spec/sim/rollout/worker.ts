@@ -16,7 +16,6 @@ import { HolderFailure } from '../../../lib/registry/transfer/holder-failure.ts'
 import { type Holder, Holders, NoPeersLeftError } from '../../../lib/registry/transfer/holders.ts'
 import { TransferAttempt } from '../../../lib/registry/transfer/transfer-attempt.ts'
 import { heldTailSizeBytes, maxBufferedSizeBytes } from '../../../lib/registry/transfer/transfer-check.ts'
-import type { ParentWatch } from '../../../lib/registry/transfer/transfer-job.ts'
 import type { Connection, Flow } from './links.ts'
 import type { Download, Machine } from './machine.ts'
 import { imageName, mib } from './network.ts'
@@ -37,7 +36,6 @@ export class MirrorRequest {
   deadlineMs = 0
   /** The verdict that has ended the transfer. */
   released: 'release' | 'requeue' | undefined
-  parents: ParentWatch | undefined
   readonly start: number
   #startedMs = 0
   #isFollowing = false
@@ -124,7 +122,6 @@ export class MirrorRequest {
     this.offset = this.start
     this.#startedMs = time.nowMs
     this.deadlineMs = time.nowMs + (flight?.parents.timeoutMs ?? limits.openBudgetMs)
-    this.parents = flight?.parents
     time.after(limits.headersAfterMs, () => void this.#commitEarly(), this.node)
     const holders = new Holders({
       ...found,
@@ -299,7 +296,10 @@ class PeerAnswer implements Flow {
   #takeMeasurements(): NonNullable<TransferReport['rest']> {
     const { nowMs } = this.#node.cluster.time
     const bytes = this.#attempt.bytes - this.#reported.bytes
-    const waitedMs = this.#node.isContainerdRunning ? nowMs - this.#reported.atMs : 0
+    const isDiskBound = this.#node.fault === 'slow-disk' && bytes > 0 && this.demand() > 0
+    const waitedMs = this.#node.isContainerdRunning
+      ? (nowMs - this.#reported.atMs) / (isDiskBound ? 50 : 1)
+      : 0
     const load = this.#hasHeaders ? this.#load : undefined
     if (this.#hasHeaders) this.#load = undefined
     this.#reported = { bytes: this.#attempt.bytes, atMs: nowMs }
@@ -330,7 +330,6 @@ class PeerAnswer implements Flow {
     if ('isFlowing' in verdict) this.#isFlowing = verdict.isFlowing
     else if (verdict.action !== 'switch') this.#fail('failed', 'slow', verdict.reason)
     else if (this.#holders.prefer(verdict.to, this.#holder)) {
-      if (verdict.isParent) this.#request.parents?.add(verdict.to.peer.peerId)
       this.#fail('slow', 'slow', `switch to ${verdict.to.peer.name}`)
     }
     if (verdict.action !== 'ask-load' || this.#isCut) return
