@@ -47,6 +47,8 @@ export interface BlobHandle {
   readonly stamp?: string
   /** The file was written to after the store verified it. Undefined if the store cannot tell. */
   readonly isModified?: boolean
+  /** The time from the start of the blob's download until its commit. Undefined if the store cannot tell. */
+  readonly writtenInMs?: number | undefined
   /** Reads up to `target.length` bytes at `offset`; returns how many, 0 only at the end. */
   read(target: Uint8Array, offset: number): Promise<number>
   close(): Promise<void>

@@ -177,7 +177,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     log: log.child({ part: 'quarantine' }),
   })
   const sources: NodeSources = createSources(options, {
-    ...{ catalog, membership, quarantine, heard, rpc, downloads: () => flights },
+    ...{ catalog, membership, quarantine, heard, rpc, store, downloads: () => flights },
     settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
   })
   const { judge } = sources

@@ -1,4 +1,5 @@
-import type { StoreChange } from '../core/content-store.ts'
+import type { ContentStore, StoreChange } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
 import type { PeerRpc } from '../core/messaging.ts'
 import type { Service } from '../core/ports.ts'
 import { ratesFile } from '../routing/rates/file.ts'
@@ -21,12 +22,15 @@ export interface NodeSources {
 /** Creates the judge of a node's sources, with the zone's knowledge of registries. */
 export function createSources(
   { config, upstream, registryClient, clock, rng, log, metrics }: PeerNetworkOptions,
-  { rpc, ...parts }: Parts & { readonly rpc: PeerRpc },
+  { rpc, store, ...parts }: Parts & { readonly rpc: PeerRpc; readonly store: ContentStore },
 ): NodeSources {
   const imported = new ImportedBlobs()
   const rates = new RateService({
     ...{ membership: parts.membership, clock, rpc, file: ratesFile(config.dataDir, log) },
-    isImported: (digest) => imported.has(digest),
+    originOf: async (digest) => ({
+      isImported: imported.has(digest),
+      downloadRate: await writeRate(store, digest),
+    }),
   })
   const judge = new SourceJudge({
     ...{ ...parts, rates, clock, rng, metrics },
@@ -41,5 +45,19 @@ export function createSources(
       imported.storeChanged(change)
       judge.storeChanged(change)
     },
+  }
+}
+
+/** Undefined if the store cannot tell. */
+async function writeRate(store: ContentStore, digest: Digest): Promise<number | undefined> {
+  const reader = store.reader()
+  try {
+    const blob = await reader.open(digest)
+    await blob?.close()
+    return blob?.writtenInMs === undefined ? undefined : (blob.sizeBytes * 1000) / blob.writtenInMs
+  } catch {
+    return undefined
+  } finally {
+    await reader.close().catch(() => {})
   }
 }

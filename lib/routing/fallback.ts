@@ -5,6 +5,7 @@ import type { Clock, Metrics } from '../core/ports.ts'
 import type { BlobAccess } from '../upstream/registry-client.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import type { Sources } from './ranking/sources.ts'
+import type { BlobOrigin } from './rates/messages.ts'
 import type { RateService } from './rates/service.ts'
 
 const maxEntries = 256
@@ -24,21 +25,23 @@ export interface FallbackOptions {
 export class Fallback {
   readonly #options: FallbackOptions
   readonly #checks = new Map<string, Promise<void>>()
-  /** The holders' recent responses to the question whether they have imported a blob. */
-  readonly #imports = new LRUCache<string, { isImported: Promise<boolean>; atMs: number }>({
-    max: maxEntries,
-  })
+  /** The holders' recent responses to the question where a blob came from. */
+  readonly #origins = new LRUCache<string, { origin: Promise<BlobOrigin>; atMs: number }>({ max: maxEntries })
 
   constructor(options: FallbackOptions) {
     this.#options = options
   }
 
-  /** Whether containerd may be sent to the registry for a blob that a slow peer delivers. */
-  async mayTry(blob: BlobName, peerId: PeerId, isLeader: boolean): Promise<boolean> {
+  /**
+   * Whether containerd may be sent to the registry for a blob that a slow peer delivers.
+   * @param holder undefined if a leader is downloading the blob
+   */
+  async mayTry(blob: BlobName, holder: PeerId | undefined): Promise<boolean> {
     const repository = this.#options.sources.registries.repository(blob)
-    const [isImported] = await Promise.all([!isLeader && this.#isImported(blob, peerId), this.#check(blob)])
+    const isLeader = holder === undefined
+    const [isImported] = await Promise.all([this.#isImport(blob, holder), this.#check(blob)])
     const access = repository.access(this.#nowMs)
-    if (access === 'denied') return !isImported || repository.isResolvedUpstream
+    if (access === 'denied') return !isImported
     // Containerd may reach the registry through a proxy that Starling does not know.
     const isProven =
       isLeader && repository.isResolvedUpstream && repository.penalty.cause(this.#nowMs) === undefined
@@ -53,7 +56,7 @@ export class Fallback {
     const repository = registries.repository(blob)
     const access = repository.access(this.#nowMs)
     void this.#check(blob)
-    return access === 'serves' || (access === 'denied' && !(await this.#isKnownImport(blob, peers)))
+    return access === 'serves' || (access === 'denied' && !(await this.#isImport(blob, peers[0])))
   }
 
   /** Whether the registry can replace peers that do not respond. */
@@ -69,6 +72,16 @@ export class Fallback {
     // Otherwise each layer would wait for the probe's timeout.
     repository.checked({ access: 'absent', durationMs: 0 }, this.#nowMs)
     return false
+  }
+
+  /** Asks a holder where it got a blob, unless it has recently responded about `subject`. */
+  originOf(blob: BlobName, holder: PeerId, subject: string = blob.digest): Promise<BlobOrigin> {
+    const key = `${holder} ${subject}`
+    const known = this.#origins.get(key)
+    if (known !== undefined && this.#nowMs - known.atMs < sourcePolicy.accessMs) return known.origin
+    const origin = this.#options.rates.askHolder(holder, blob)
+    this.#origins.set(key, { origin, atMs: this.#nowMs })
+    return origin
   }
 
   /** Updates the access to a blob's repository, unless it is known. */
@@ -89,26 +102,15 @@ export class Fallback {
     await check
   }
 
-  #isImported(blob: BlobName, holder: PeerId): Promise<boolean> {
-    const key = importKey(blob, holder)
-    const known = this.#imports.get(key)
-    if (known !== undefined && this.#nowMs - known.atMs < sourcePolicy.accessMs) return known.isImported
-    const isImported = this.#options.rates.askHolder(holder, blob)
-    this.#imports.set(key, { isImported, atMs: this.#nowMs })
-    return isImported
-  }
-
-  async #isKnownImport(blob: BlobName, holders: readonly PeerId[]): Promise<boolean> {
-    if (this.#options.sources.registries.repository(blob).isResolvedUpstream) return false
-    return (await Promise.all(holders.slice(0, 1).map((holder) => this.#isImported(blob, holder)))).includes(
-      true,
-    )
+  /** Whether the registry may lack a blob, because a holder has imported it. */
+  async #isImport(blob: BlobName, holder: PeerId | undefined): Promise<boolean> {
+    if (holder === undefined || this.#options.sources.registries.repository(blob).isResolvedUpstream)
+      return false
+    // One response stands for the image, so that its other layers need not wait for a slow holder.
+    return (await this.originOf(blob, holder, `${blob.registry}/${blob.repository}`)).isImported === true
   }
 
   get #nowMs(): number {
     return this.#options.clock.monotonicMs()
   }
 }
-
-const importKey = ({ registry, repository }: BlobName, holder: PeerId) =>
-  `${holder} ${registry}/${repository}`

@@ -7,15 +7,10 @@ import type { Fallback } from './fallback.ts'
 import { beginPeriod, type OwnSample } from './ranking/own-downloads.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
-import { type Comparison, isRegistryFaster, needsTrial } from './ranking/registry-verdict.ts'
+import { type Comparison, isRegistryFaster } from './ranking/registry-verdict.ts'
 import type { Sources } from './ranking/sources.ts'
-import {
-  chooseTrialBlob,
-  type PendingBlob,
-  Trial,
-  type TrialStep,
-  type UnclearTrial,
-} from './ranking/trial.ts'
+import { Trial, type TrialStep } from './ranking/trial.ts'
+import { chooseTrialBlob, type PendingBlob, type UnclearTrial } from './ranking/trial-blob.ts'
 import type { RateService } from './rates/service.ts'
 
 /** A node whose knowledge suggests no trial updates that knowledge at most this often. */
@@ -45,7 +40,7 @@ export interface RegistryTrialsOptions {
 interface OpenTrial {
   readonly trial: Trial
   readonly registry: string
-  readonly comparison: Comparison
+  readonly suspect: PeerId
   readonly untilMs: number
 }
 
@@ -72,8 +67,11 @@ export class RegistryTrials {
     this.#isListStale = false
   }
 
-  /** Whether the registry has proved faster than a slow source. Otherwise a trial begins if one is needed. */
-  isFaster(blob: BlobName, comparison: Comparison, isLeader: boolean): boolean {
+  /**
+   * Whether the registry has proved faster than a slow source. Otherwise a trial begins if one is needed.
+   * @param holderOf returns a holder of the blob, or undefined if it comes from a leader
+   */
+  isFaster(blob: BlobName, comparison: Comparison, holderOf: () => PeerId | undefined): boolean {
     const nowMs = this.#nowMs
     if (isRegistryFaster(comparison, this.#options.rates.samples(blob.registry), nowMs)) {
       this.#close()
@@ -83,7 +81,7 @@ export class RegistryTrials {
     if (terms?.against === comparison.suspect.peerId) terms.requiredRate = comparison.requiredRate
     if (terms === undefined && !this.#isPreparing && nowMs - this.#preparedMs >= progressIntervalMs / 2) {
       this.#isPreparing = true
-      void this.#prepare(blob, comparison, isLeader).finally(() => {
+      void this.#prepare(blob, comparison, holderOf).finally(() => {
         this.#isPreparing = false
         this.#preparedMs = this.#nowMs
       })
@@ -117,7 +115,7 @@ export class RegistryTrials {
     const request = { offset: startOffset, canRequeue: this.#hasQueue }
     if (step !== undefined) return this.#leading(progress, await this.#perform(open, step, progress, request))
     // Requests without data must not block the trial that would replace their source.
-    const isSuspect = progress.peerId === open.comparison.suspect.peerId
+    const isSuspect = progress.peerId === open.suspect
     if (!isSuspect || offset > startOffset || !open.trial.isBlockedBy(running)) return undefined
     open.trial.freed()
     return hasResponded ? 'truncate' : this.#leading(progress, this.#send(progress, request))
@@ -127,11 +125,11 @@ export class RegistryTrials {
   measured(sample: OwnSample): void {
     const open = this.#current(sample.registry)
     if (open === undefined || sample.against === undefined) return
-    const { trial, comparison } = open
+    const { trial, suspect } = open
     const isOver = sample.isMeasured || trial.period.open.size === 0
     if (!isOver && sample.isFaster !== true) return
     const { bytesPerSecond, isMeasured, registry } = sample
-    const peer = this.#options.nameOf(comparison.suspect.peerId)
+    const peer = this.#options.nameOf(suspect)
     const rates = {
       bytesPerSecond: Math.round(bytesPerSecond),
       requiredRate: Math.round(trial.period.trial?.requiredRate ?? 0),
@@ -149,58 +147,72 @@ export class RegistryTrials {
     if (this.#open?.trial.blob.digest === digest) this.#close()
   }
 
-  async #prepare(blob: BlobName, given: Comparison, isLeader: boolean): Promise<void> {
-    const { rates, fallback, sources, self, log } = this.#options
+  async #prepare(blob: BlobName, given: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
+    const { rates, fallback, sources, log } = this.#options
     const { registry } = blob
-    const suspect = given.suspect.peerId
-    const listed = await this.#listPending(sourcePolicy.queueAgeMs)
-    const listedBytes = listed.reduce((sum, one) => sum + one.remainingBytes, 0)
-    // Without a list of the queued layers, the pull is expected to take as long again.
-    const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.suspect.bytesPerSecond) / 1000
-    const comparison = { ...given, remainingBytes: Math.max(given.remainingBytes, listedBytes, guessedBytes) }
-    const isNeeded = () => {
-      const samples = rates.samples(registry)
-      return needsTrial(comparison, samples, self()) && !isRegistryFaster(comparison, samples, this.#nowMs)
-    }
-    if (!isNeeded()) {
+    const { peerId: suspect, bytesPerSecond } = given.suspect
+    const plan = async () => this.#plan(blob, given, await this.#listPending())
+    if ((await plan()) === undefined) {
       if (this.#nowMs - this.#refreshedMs < refreshMs) return
       this.#refreshedMs = this.#nowMs
       await rates.exchange(registry, suspect, false)
-      if (!isNeeded()) return
+      if ((await plan()) === undefined) return
     }
-    if (!(await fallback.mayTry(blob, suspect, isLeader)) || !isNeeded()) return
+    const holder = holderOf()
+    if (!(await fallback.mayTry(blob, holder))) return
+    const first = await plan()
+    if (first === undefined) return
+    if (first.isGamble && holder !== undefined) {
+      const { downloadRate = Number.POSITIVE_INFINITY } = await fallback.originOf(
+        { ...blob, digest: first.digest },
+        holder,
+      )
+      if (sourcePolicy.blobMargin * downloadRate <= bytesPerSecond) return
+    }
     if (!(await rates.exchange(registry, suspect, true))) return
-    const { latencyMs } = sources.registries.repository(blob)
-    const { setupRequests, noiseMs } = sourcePolicy
-    const overheadMs = setupRequests * latencyMs + noiseMs + 2 * sources.registries.commitMs
-    const measuredMs = Math.max(sourcePolicy.measuredMs, sourcePolicy.margin * overheadMs)
-    const pending = await this.#listPending(progressIntervalMs)
-    const running = sources.running(this.#nowMs)
-    const choices = this.#hasQueue && !this.#isListStale ? pending : running
-    const { bytesPerSecond: sourceRate, uploadRate } = comparison.suspect
-    // A leader shows that the registry is at least as fast as it is.
-    const knownRate = Math.max(
-      uploadRate > 0 ? 0 : sourceRate,
-      ...rates.samples(registry).map((one) => one.bytesPerSecond),
-    )
-    const chosen = chooseTrialBlob(choices, { sourceRate, knownRate, measuredMs, unclear: this.#unclear })
-    if (chosen === undefined || !isNeeded() || this.#isLeft(suspect))
-      return void (await rates.exchange(registry, suspect, false))
+    // The keeper's rates may have changed the plan.
+    const chosen = await plan()
+    if (chosen === undefined) return void (await rates.exchange(registry, suspect, false))
+    const { digest, remainingBytes, overheadMs } = chosen
     const period = beginPeriod(this.#nowMs, {
       against: suspect,
       overheadMs,
-      requiredRate: comparison.requiredRate,
+      requiredRate: given.requiredRate,
     })
-    const isRunning = running.some(({ digest }) => digest === chosen.digest)
-    const trial = new Trial(chosen, this.#hasQueue ? pending : [], period, isRunning)
-    this.#open = { trial, registry, comparison, untilMs: this.#nowMs + sourcePolicy.trialMs }
-    const fields = { registry, peer: this.#options.nameOf(suspect), ...chosen }
+    const isRunning = sources.running(this.#nowMs).some((one) => one.digest === digest)
+    const trial = new Trial(chosen, this.#hasQueue ? sources.pending(this.#nowMs) : [], period, isRunning)
+    this.#open = { trial, registry, suspect, untilMs: this.#nowMs + sourcePolicy.trialMs }
+    const fields = { registry, peer: this.#options.nameOf(suspect), digest, remainingBytes }
     log.info(fields, 'a peer is slow, so one layer will measure the registry')
   }
 
-  async #listPending(maxAgeMs: number): Promise<PendingBlob[]> {
+  /** The blob for a trial, if one is needed. */
+  #plan(blob: BlobName, given: Comparison, pending: readonly PendingBlob[]) {
+    const { rates, sources, self } = this.#options
+    const { registries } = sources
+    const samples = rates.samples(blob.registry)
+    if (this.#isLeft(given.suspect.peerId) || isRegistryFaster(given, samples, this.#nowMs)) return undefined
+    const listedBytes = pending.reduce((sum, one) => sum + one.remainingBytes, 0)
+    // Without a list of the queued layers, the pull is expected to take as long again.
+    const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.pullRate) / 1000
+    const comparison = { ...given, remainingBytes: Math.max(listedBytes, guessedBytes) }
+    const { setupRequests, noiseMs } = sourcePolicy
+    const overheadMs =
+      setupRequests * registries.repository(blob).latencyMs + noiseMs + 2 * registries.commitMs
+    const choices = this.#hasQueue && !this.#isListStale ? pending : sources.running(this.#nowMs)
+    const chosen = chooseTrialBlob(choices, {
+      comparison,
+      samples,
+      self: self(),
+      overheadMs,
+      unclear: this.#unclear,
+    })
+    return chosen && { ...chosen, overheadMs }
+  }
+
+  async #listPending(): Promise<PendingBlob[]> {
     const { downloads, sources } = this.#options
-    if (sources.listed === undefined || this.#nowMs - sources.listed.atMs > maxAgeMs) {
+    if (sources.listed === undefined || this.#nowMs - sources.listed.atMs > sourcePolicy.queueAgeMs) {
       const listed = await downloads().list()
       const blobs = listed.map(({ digest, sizeBytes, reachedBytes }) => ({
         digest,
@@ -247,8 +259,7 @@ export class RegistryTrials {
       if (!this.#open.trial.isSeeking) this.#unclear = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
       this.#close()
     }
-    if (this.#open?.trial.isSeeking === true && this.#isLeft(this.#open.comparison.suspect.peerId))
-      this.#close()
+    if (this.#open?.trial.isSeeking === true && this.#isLeft(this.#open.suspect)) this.#close()
     return registry === undefined || this.#open?.registry === registry ? this.#open : undefined
   }
 
@@ -260,8 +271,7 @@ export class RegistryTrials {
   #close(): void {
     const open = this.#open
     this.#open = undefined
-    if (open !== undefined)
-      void this.#options.rates.exchange(open.registry, open.comparison.suspect.peerId, false)
+    if (open !== undefined) void this.#options.rates.exchange(open.registry, open.suspect, false)
   }
 
   get #nowMs(): number {

@@ -20,7 +20,7 @@ import { Fallback, type FallbackOptions } from './fallback.ts'
 import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
-import { isRegistryFaster, needsTrial } from './ranking/registry-verdict.ts'
+import { isRegistryFaster, trialReason } from './ranking/registry-verdict.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials } from './registry-trials.ts'
@@ -100,13 +100,21 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const { peerId, registry } = progress
     const { parent, lost, backTo } = follower ?? {}
     const healthy = () => this.healthyHolders(progress)
+    const holderOf = () => {
+      if (parent === undefined) return peerId
+      const holders = this.candidatesFor(registry, progress.digest).candidates.map(({ peer }) => peer.peerId)
+      return holders.find((holder) => holder === (parent.root ?? peerId)) ?? holders[0]
+    }
     const situation: Situation = {
       ...{ progress, parent, holders: () => healthy().map(({ peer }) => peer.peerId) },
       timeoutMs: parent?.timeoutMs ?? this.timeoutMs(peerId),
       distanceMs: this.isNear(peerId) ? 0 : this.roundTripMs(peerId),
       favoursRegistry: (comparison) => {
         const samples = this.#options.rates.samples(registry)
-        return isRegistryFaster(comparison, samples, this.nowMs) || needsTrial(comparison, samples, this.self)
+        return (
+          isRegistryFaster(comparison, samples, this.nowMs) ||
+          trialReason(comparison, samples, this.self) !== undefined
+        )
       },
     }
     this.observe(peerId, () => this.sources.progressed(situation, this.nowMs))
@@ -120,10 +128,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const decision = this.observe(peerId, () => {
       const decided =
         isPatient || this.isSkipped(peerId) ? undefined : this.sources.decide(situation, this.nowMs)
-      if (
-        decided?.action === 'compare' &&
-        this.#trials.isFaster(progress, decided.comparison, parent !== undefined)
-      )
+      if (decided?.action === 'compare' && this.#trials.isFaster(progress, decided.comparison, holderOf))
         this.sources.outrun(peerId, this.nowMs)
       return decided
     })

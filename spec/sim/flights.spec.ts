@@ -13,9 +13,11 @@ async function smallBlob(more: Partial<Network>, runs: number) {
   const outcomes = []
   for (let run = 0; run < runs; run++) {
     const links = { registryMbit: 3, nodeMbit: 6, spreadMs: 1000, seed: seed + run }
-    const outcome = await new Cluster(network(20, { ...links, ...more }))
-      .start(image('a', 1, 3.1 * mib, run))
-      .finish()
+    const cluster = new Cluster(network(20, { ...links, ...more }))
+    // The zone's first slow rollout of a single layer measures the registry with a second copy.
+    await cluster.start(image('first', 1, 3.1 * mib, run)).finish()
+    await cluster.run(5000)
+    const outcome = await cluster.start(image('a', 1, 3.1 * mib, run)).finish()
     assert.deepEqual(outcome.errors, [])
     outcomes.push(outcome)
   }

@@ -79,10 +79,11 @@ describe('one copy', () => {
   }
 
   test('is fetched in the same time if all rates and the image are fifty times smaller', async () => {
-    const rollout = (scale: number) =>
-      new Cluster(network(8, { nodeMbit: 20 * scale, registryMbit: 4 * scale }))
-        .start(image('a', 14, 15 * mib * scale))
-        .finish()
+    async function rollout(scale: number) {
+      const cluster = new Cluster(network(8, { nodeMbit: 20 * scale, registryMbit: 4 * scale }))
+      await cluster.start(image('first', 14, 15 * mib * scale)).finish()
+      return cluster.start(image('a', 14, 15 * mib * scale)).finish()
+    }
     const [slow, fast] = [await rollout(1), await rollout(50)]
     assertWithin(slow, { registryCopies: fast.registryCopies + 0.05, seconds: 1.1 * fast.seconds })
     assertWithin(fast, { registryCopies: 1.01, seconds: 1.1 * slow.seconds })
@@ -161,11 +162,11 @@ describe('a much slower holder', () => {
     assertWithin(await cluster.finish(), { registryCopies: 0, seconds: secondsFor(40, 4) })
   })
 
-  test('is left on a metered link once it stops delivering', async () => {
+  test('is left on a metered link once it has delivered nothing for 20 s', async () => {
     const { cluster } = withSlowHolder({ isMetered: true }, 4 * mbit)
     await cluster.run(3000)
     cluster.inject(cluster.node(0), 'frozen')
-    assertWithin(await cluster.finish(), { seconds: 3 + secondsFor(40, 100) + 5 })
+    assertWithin(await cluster.finish(), { seconds: 3 + 20 + secondsFor(40, 100) + 5 })
   })
 
   test('is left again when a cancelled pull is repeated', async () => {

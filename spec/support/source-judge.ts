@@ -9,7 +9,7 @@ import { fakeCatalog, fakeMembership, recordingLog, recordingMetrics } from './f
 /** The rates of a node whose peers do not respond to requests for theirs. */
 export function loneRates(membership: RateServiceOptions['membership'], clock: Clock): RateService {
   return new RateService({
-    ...{ membership, clock, isImported: () => false },
+    ...{ membership, clock, originOf: async () => ({}) },
     rpc: { handle: () => {}, request: async () => [] },
     file: { load: async () => [], save: async () => {} },
   })

@@ -65,6 +65,8 @@ export const sourcePolicy = {
   rateAgeMs: 7 * 86_400_000,
   /** A holder that uploads this many times faster than it has downloaded was not limited by its own link. */
   uploadMargin: 1.5,
+  /** The same for the rate of a single blob, which has waited in a queue and shared the link with others. */
+  blobMargin: 8,
   /** How long it is known that a registry serves a repository, or does not. */
   accessMs: 30_000,
 } as const

@@ -7,9 +7,10 @@ export interface Comparison {
   readonly suspect: Suspect
   /** The rate from which the registry is the better source. */
   readonly requiredRate: number
-  /** How long the pull has waited for data, and the bytes that its running transfers still need. */
+  /** How long the pull has waited for data, the bytes that it still needs, and their rate from all sources. */
   readonly waitedMs: number
   readonly remainingBytes: number
+  readonly pullRate: number
 }
 
 /**
@@ -21,26 +22,29 @@ export function isRegistryFaster(
   samples: readonly RateSample[],
   nowMs: number,
 ): boolean {
-  return samples.some(
-    ({ against, endMs, bytesPerSecond, isFaster = false }) =>
+  return samples.some(({ against, endMs, bytesPerSecond, isFaster }) => {
+    // Another node's verdict holds for as long as the source stays that slow.
+    const required = isFaster ? sourcePolicy.trialMargin * suspect.bytesPerSecond : requiredRate
+    return (
       against === suspect.peerId &&
       nowMs - endMs <= sourcePolicy.freshMs &&
-      (isFaster || bytesPerSecond >= requiredRate),
-  )
+      bytesPerSecond >= Math.min(required, requiredRate)
+    )
+  })
 }
 
 /**
- * Whether the registry deserves a trial: the zone has seen it faster than required, or has no confirmed rate while the
- * pull could end too late.
+ * Whether the registry deserves a trial. `expected`: the zone has seen it faster than required. `unknown`: the zone has no
+ * confirmed rate, and the pull could end too late.
  */
-export function needsTrial(
-  { suspect, requiredRate, waitedMs, remainingBytes }: Comparison,
+export function trialReason(
+  { suspect, requiredRate, waitedMs, remainingBytes, pullRate }: Comparison,
   samples: readonly RateSample[],
   self: PeerId,
-): boolean {
+): 'expected' | 'unknown' | undefined {
   const { margin, lateMs } = sourcePolicy
   const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, suspect)
   // If a leader's replacement is slow too, the registry is the likelier cause.
-  if (bytesPerSecond >= requiredRate * (suspect.isReplacement ? margin : 1)) return true
-  return !isConfirmed && waitedMs + (remainingBytes * 1000) / suspect.bytesPerSecond >= lateMs
+  if (bytesPerSecond >= requiredRate * (suspect.isReplacement ? margin : 1)) return 'expected'
+  return !isConfirmed && waitedMs + (remainingBytes * 1000) / pullRate >= lateMs ? 'unknown' : undefined
 }

@@ -16,7 +16,8 @@ import { sourcePolicy } from './policy.ts'
 import { RegistryRecords } from './registry-records.ts'
 import type { Comparison } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
-import type { PendingBlob, RunningRequest } from './trial.ts'
+import type { RunningRequest } from './trial.ts'
+import type { PendingBlob } from './trial-blob.ts'
 
 /**
  * `ask-load`: the peer's load is needed first. `bypass`: the steward should assign another parent. `compare`: the source
@@ -209,6 +210,7 @@ export class Sources {
       requiredRate: (isDirect ? trialMargin : margin) * Math.max(breakEven, totalRate),
       waitedMs: this.#total.waitedMs,
       remainingBytes: evidence.remainingBytes,
+      pullRate: Math.max(bytesPerSecond, totalRate),
     }
   }
 

@@ -7,55 +7,11 @@
  */
 import type { Digest } from '../../core/digest.ts'
 import type { DownloadPeriod } from './own-downloads.ts'
-import { sourcePolicy } from './policy.ts'
-
-/** A blob that containerd is waiting for, and its missing bytes. */
-export interface PendingBlob {
-  readonly digest: Digest
-  readonly remainingBytes: number
-}
+import type { PendingBlob } from './trial-blob.ts'
 
 /** A request that holds one of containerd's download slots. */
 export interface RunningRequest extends PendingBlob {
   readonly hasSentData: boolean
-}
-
-export interface UnclearTrial {
-  readonly sizeBytes: number
-  /** It lasted long enough to show that the registry is not far faster than required. */
-  readonly isClose: boolean
-}
-
-export interface TrialSizing {
-  /** The rate of the slow source, and the rate that the registry is known to reach. */
-  readonly sourceRate: number
-  readonly knownRate: number
-  readonly measuredMs: number
-  /** The pull's previous trial, if its result was unclear. */
-  readonly unclear: UnclearTrial | undefined
-}
-
-/**
- * Chooses the cheapest blob that gives a result: one that takes about `measuredMs` if the registry is no faster than the
- * current source and shares a link with it. The registry may be far slower, so an unknown one gets a small blob first.
- */
-export function chooseTrialBlob(
-  pending: readonly PendingBlob[],
-  { sourceRate, knownRate, measuredMs, unclear }: TrialSizing,
-): PendingBlob | undefined {
-  const { burstBytes, trialShare, farCostMs, margin } = sourcePolicy
-  const sizes = pending.map(({ remainingBytes }) => remainingBytes)
-  const cheapBytes = sizes.reduce((sum, bytes) => sum + bytes, 0) * trialShare
-  const safeBytes = (knownRate * farCostMs) / 1000
-  const wanted = Math.max(burstBytes, Math.min((sourceRate * measuredMs) / 2000, cheapBytes, safeBytes))
-  const minBytes = 2 * (unclear?.sizeBytes ?? 0)
-  const maxBytes = unclear?.isClose === true ? margin * cheapBytes : Number.POSITIVE_INFINITY
-  // A blob that is too small costs only another trial.
-  const distance = ({ remainingBytes }: PendingBlob) =>
-    Math.abs(Math.log(remainingBytes / wanted)) * (remainingBytes > wanted ? 1.5 : 1)
-  return pending
-    .filter(({ remainingBytes }) => remainingBytes > minBytes && remainingBytes <= maxBytes)
-    .sort((a, b) => distance(a) - distance(b))[0]
 }
 
 /** `registry`: the request falls back now. `requeue`: it goes to the back of containerd's queue. */

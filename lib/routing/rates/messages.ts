@@ -12,23 +12,29 @@ import { maxSamples, type RateSample } from '../ranking/zone-rates.ts'
 export const maxMessageSizeBytes = 2048
 const maxRegistryLength = 255
 
+/** A holder's knowledge of where it got a blob. */
+export interface BlobOrigin {
+  /** The blob was imported, so the registry may lack it. */
+  readonly isImported?: boolean | undefined
+  /** The rate at which the blob was written, which the store also shows for downloads that Starling did not see. */
+  readonly downloadRate?: number | undefined
+}
+
 /** A request and its response have the same form: each side sends the rates that it knows. */
-export interface RatesMessage {
+export interface RatesMessage extends BlobOrigin {
   readonly registry: string
   readonly samples: readonly RateSample[]
   /** In a request: the sender wants to run the zone's trial against this peer, or is running it. */
   readonly trialAgainst?: PeerId | undefined
   /** In a response: no other node is running a trial. */
   readonly isGranted?: boolean | undefined
-  /** In a request to a holder: the blob in question. */
+  /** In a request to a holder: the blob whose origin the response states. */
   readonly digest?: Digest | undefined
-  /** In the holder's response: that blob was imported, so the registry may lack it. */
-  readonly isImported?: boolean | undefined
 }
 
 /** Samples carry their age, because the clocks of nodes differ. */
 export function encodeRates(message: RatesMessage, nowMs: number): Uint8Array {
-  const { registry, samples, trialAgainst, isGranted, digest, isImported } = message
+  const { registry, samples, trialAgainst, isGranted, digest, isImported, downloadRate } = message
   return new FieldWriter()
     .string(1, registry)
     .messages(2, samples.slice(0, maxSamples), (writer, sample) => {
@@ -45,6 +51,7 @@ export function encodeRates(message: RatesMessage, nowMs: number): Uint8Array {
     .bool(4, isGranted)
     .bytes(5, digest && digestToBytes(digest))
     .bool(6, isImported)
+    .uint(7, downloadRate && Math.ceil(downloadRate))
     .finishVersioned()
 }
 
@@ -59,6 +66,7 @@ export function decodeRates(bytes: Uint8Array, nowMs: number): RatesMessage {
     else if (field.number === 4) message.isGranted = field.bool()
     else if (field.number === 5) message.digest = digestFromBytes(field.fixedBytes(digestSizeBytes))
     else if (field.number === 6) message.isImported = field.bool()
+    else if (field.number === 7) message.downloadRate = field.uint()
   })
   if (message.registry === '') throw new StarlingError('WIRE_MALFORMED', 'the rates name no registry')
   return message

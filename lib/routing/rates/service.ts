@@ -15,7 +15,13 @@ import type { OwnSample } from '../ranking/own-downloads.ts'
 import { sourcePolicy } from '../ranking/policy.ts'
 import { maxRegistries, type RateSample, ZoneRates } from '../ranking/zone-rates.ts'
 import type { SavedRate } from './file.ts'
-import { decodeRates, encodeRates, maxMessageSizeBytes, type RatesMessage } from './messages.ts'
+import {
+  type BlobOrigin,
+  decodeRates,
+  encodeRates,
+  maxMessageSizeBytes,
+  type RatesMessage,
+} from './messages.ts'
 
 /** Changes are collected for this long before they are saved and sent. */
 const settleMs = 2000
@@ -29,7 +35,8 @@ export interface RateServiceOptions {
   /** It must extend timeouts by the peer's round trips. */
   readonly rpc: PeerRpc
   readonly file: Pick<StateFile<readonly SavedRate[]>, 'load' | 'save'>
-  readonly isImported: (digest: Digest) => boolean
+  /** Never rejects. */
+  readonly originOf: (digest: Digest) => Promise<BlobOrigin>
   readonly clock: Clock
 }
 
@@ -46,9 +53,7 @@ export class RateService implements Service {
 
   constructor(options: RateServiceOptions) {
     this.#options = options
-    options.rpc.handle(rpcProtocols.rates, (from, frame) => [
-      encodeRates(this.#respond(from, decodeRates(frame, this.#nowMs)), this.#nowMs),
-    ])
+    options.rpc.handle(rpcProtocols.rates, (from, frame) => this.#handle(from, frame))
   }
 
   async start(): Promise<void> {
@@ -96,9 +101,9 @@ export class RateService implements Service {
     return isTrying
   }
 
-  /** Learns a holder's rates, and returns whether it has imported the blob. */
-  async askHolder(holder: PeerId, { registry, digest }: BlobName): Promise<boolean> {
-    return (await this.#ask(holder, { registry, digest }))?.isImported === true
+  /** Learns a holder's rates, and where it got the blob. */
+  async askHolder(holder: PeerId, { registry, digest }: BlobName): Promise<BlobOrigin> {
+    return (await this.#ask(holder, { registry, digest })) ?? {}
   }
 
   async #ask(peerId: PeerId, question: Omit<RatesMessage, 'samples'>): Promise<RatesMessage | undefined> {
@@ -118,11 +123,17 @@ export class RateService implements Service {
     }
   }
 
+  async *#handle(from: PeerId, frame: Uint8Array): AsyncIterable<Uint8Array> {
+    const request = decodeRates(frame, this.#nowMs)
+    const origin = request.digest && (await this.#options.originOf(request.digest))
+    yield encodeRates({ ...this.#respond(from, request), ...origin }, this.#nowMs)
+  }
+
   #respond(from: PeerId, request: RatesMessage): RatesMessage {
     const { registry, digest, trialAgainst } = request
     this.#merge(from, request)
     const response = { registry, samples: this.samples(registry) }
-    if (digest !== undefined) return { ...response, isImported: this.#options.isImported(digest) }
+    if (digest !== undefined) return response
     const { node, untilMs = 0 } = this.#trials.get(registry) ?? {}
     // A slow node must not keep others from judging it.
     const isTaken =

@@ -93,7 +93,7 @@ export class Cluster implements World {
     this.#holders.set(digest, [...this.holdersOf(digest), { node, atMs }])
   }
 
-  /** Gives nodes an image that the whole cluster knows of. */
+  /** Gives nodes an image that the whole cluster knows of, as if they had pulled it before Starling was installed. */
   hold(holders: readonly number[], layers: readonly Layer[]): this {
     for (const node of holders.map((index) => this.node(index))) {
       for (const layer of [...layers, configOf(layers)]) {

@@ -36,6 +36,8 @@ export class SimNode implements Machine {
   readonly record: MemberRecord
   readonly up: Link
   readonly down: Link
+  /** The rate of its path to the registry without a fault. */
+  readonly registryRate: number
   /** `transfer.upload.bytesPerSecond`. */
   readonly uploadLimit = new Link(Number.POSITIVE_INFINITY)
   readonly containerd: Containerd = new Containerd(this)
@@ -64,6 +66,8 @@ export class SimNode implements Machine {
     this.zone = network.zones[index] ?? 0
     this.up = new Link(network.nodeMbit * mbit)
     this.down = new Link(network.nodeMbit * mbit)
+    const { registryMbit, nodeMbit, zoneMbit } = network
+    this.registryRate = Math.min(registryMbit, nodeMbit, this.zone > 0 ? zoneMbit : nodeMbit) * mbit
     const record = { peerId: this.peerId, name: this.name, zone: `zone-${this.zone}`, registryPort: 5000 }
     this.record = { ...record, certificateKeyHash: new Uint8Array(0) } as MemberRecord
     const clock = { monotonicMs: () => time.nowMs, wallMs: () => time.nowMs }
@@ -85,7 +89,8 @@ export class SimNode implements Machine {
     const transports = this.#transports()
     this.rates = new RateService({
       ...{ ...common, rpc: transports.rpc, file: { load: async () => [], save: async () => {} } },
-      isImported: () => false,
+      // A blob shares the link with the pull's other downloads.
+      originOf: async () => ({ downloadRate: this.registryRate / network.slots }),
     })
     this.judge = new SourceJudge({
       ...{ ...common, rates: this.rates, downloads: () => this.flights },
@@ -260,22 +265,10 @@ export class SimNode implements Machine {
         cluster.messages++
         time.after(timeoutMs + 6 * this.judge.roundTripMs(peerId), () => reject(new Error('timeout')), this)
         if (this.fault === 'isolated' || to.fault === 'isolated') return
-        const respond = () =>
-          time.after(
-            delayMs(to),
-            resolve.bind(undefined, to.handlers.get(protocol)?.(this.peerId, body)),
-            this,
-          )
-        time.after(delayMs(to), respond, to)
-      })
-    const handle = this.handlers.set.bind(this.handlers)
-    return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
-  }
-
-  async #checkAccess(): Promise<BlobAccess> {
-    const { time, network } = this.cluster
-    const durationMs = this.cluster.roundTripMs(this, undefined)
-    await time.sleep(3 * durationMs, this)
+        const respond = async () => {
+          const frames = await Array.fromAsync(to.handlers.get(protocol)?.(this.peerId, body) ?? [])
+          time.after(delayMs(to), () => resolve(frames), this)
+        }
     if (network.registry === 'private') return { access: 'denied', durationMs }
     const isDown =
       network.registry === 'unreachable' || this.cluster.isRegistryStalled || this.fault === 'hung'

@@ -1,0 +1,77 @@
+import type { Digest } from '../../core/digest.ts'
+import type { PeerId } from '../../core/peer-id.ts'
+import { sourcePolicy } from './policy.ts'
+import { type Comparison, trialReason } from './registry-verdict.ts'
+import { expectedRate, type RateSample } from './zone-rates.ts'
+
+/** A blob that containerd is waiting for, and its missing bytes. */
+export interface PendingBlob {
+  readonly digest: Digest
+  readonly remainingBytes: number
+}
+
+/** The pull's previous trial, whose result was unclear. */
+export interface UnclearTrial {
+  readonly sizeBytes: number
+  /** It lasted long enough to show that the registry is not far faster than required. */
+  readonly isClose: boolean
+}
+
+export interface TrialFacts {
+  readonly comparison: Comparison
+  readonly samples: readonly RateSample[]
+  readonly self: PeerId
+  /** The part of a download's time in which no data may flow. */
+  readonly overheadMs: number
+  readonly unclear: UnclearTrial | undefined
+}
+
+/**
+ * Chooses the cheapest blob that gives a result: one that takes long enough to be measured if the registry is no faster
+ * than the source and shares a link with it. The registry may be far slower, so an unknown one gets a small blob first.
+ * @returns undefined if no trial is needed, or if none is worth its blob
+ */
+export function chooseTrialBlob(
+  choices: readonly PendingBlob[],
+  facts: TrialFacts,
+): (PendingBlob & { readonly isGamble: boolean }) | undefined {
+  const { comparison, samples, self, overheadMs, unclear } = facts
+  const { burstBytes, trialShare, farCostMs, margin } = sourcePolicy
+  const { suspect, remainingBytes } = comparison
+  const reason = trialReason(comparison, samples, self)
+  if (reason === undefined) return undefined
+  // A leader shows that the registry is at least as fast as it is.
+  const leaderRate = suspect.uploadRate > 0 ? 0 : suspect.bytesPerSecond
+  const knownRate = Math.max(leaderRate, ...samples.map(({ bytesPerSecond }) => bytesPerSecond))
+  const measuredMs = Math.max(sourcePolicy.measuredMs, margin * overheadMs)
+  const tellingBytes = (suspect.bytesPerSecond * measuredMs) / 2000
+  const wanted = Math.max(
+    burstBytes,
+    Math.min(tellingBytes, remainingBytes * trialShare, (knownRate * farCostMs) / 1000),
+  )
+  const cheapBytes = Math.max(burstBytes, margin * trialShare * remainingBytes)
+  const minBytes = 2 * (unclear?.sizeBytes ?? 0)
+  const maxBytes = isWorthAnyBlob(reason, facts) ? Number.POSITIVE_INFINITY : cheapBytes
+  // A blob that is too small costs only another trial.
+  const distance = ({ remainingBytes: bytes }: PendingBlob) =>
+    Math.abs(Math.log(bytes / wanted)) * (bytes > wanted ? 1.5 : 1)
+  const [best] = choices
+    .filter(({ remainingBytes: bytes }) => bytes > minBytes && bytes <= maxBytes)
+    .sort((a, b) => distance(a) - distance(b))
+  // Nothing speaks for the registry, and it may need far longer for this blob than the source.
+  return best && { ...best, isGamble: reason === 'unknown' && best.remainingBytes > margin * wanted }
+}
+
+/** An expensive blob is spent only to keep a pull from being too late, and only once to learn a zone's rate. */
+function isWorthAnyBlob(
+  reason: 'expected' | 'unknown',
+  { comparison, samples, self, unclear }: TrialFacts,
+): boolean {
+  const { suspect, waitedMs, remainingBytes, pullRate } = comparison
+  if (unclear?.isClose === true) return false
+  if (reason === 'unknown')
+    return !samples.some(({ against, isMeasured }) => against !== undefined && isMeasured)
+  const totalMs = waitedMs + (remainingBytes * 1000) / pullRate
+  const delayMs = totalMs * (1 - pullRate / expectedRate(samples, self, suspect).bytesPerSecond)
+  return delayMs >= sourcePolicy.lateMs - sourcePolicy.farCostMs
+}
