@@ -269,6 +269,16 @@ export class SimNode implements Machine {
           const frames = await Array.fromAsync(to.handlers.get(protocol)?.(this.peerId, body) ?? [])
           time.after(delayMs(to), () => resolve(frames), this)
         }
+        time.after(delayMs(to), respond, to)
+      })
+    const handle = this.handlers.set.bind(this.handlers)
+    return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
+  }
+
+  async #checkAccess(): Promise<BlobAccess> {
+    const { time, network } = this.cluster
+    const durationMs = this.cluster.roundTripMs(this, undefined)
+    await time.sleep(3 * durationMs, this)
     if (network.registry === 'private') return { access: 'denied', durationMs }
     const isDown =
       network.registry === 'unreachable' || this.cluster.isRegistryStalled || this.fault === 'hung'
