@@ -4,7 +4,7 @@
  * `STARLING_BASELINE` names the `bin/starling.js` of another build, that build is measured in the same run. With
  * `STARLING_KEEP_LOGS=1`, the nodes log at debug level, and each round's merged logs are saved under `.tmp/robustness`.
  */
-import { Scene, type Situation, type SituationResult } from '../robustness/situations/scene.ts'
+import { failuresOf, Scene, type Situation, type SituationResult } from '../robustness/situations/scene.ts'
 import { situations } from '../robustness/situations/situations.ts'
 import { startTestbed } from '../robustness/testbed.ts'
 import { saveTimeline } from '../robustness/timeline.ts'
@@ -17,11 +17,6 @@ type Log = (line: string) => void
 function slowestSeconds(pulls: readonly { readonly durationMs: number }[]): number {
   return round(Math.max(...pulls.map(({ durationMs }) => durationMs)) / 1000, 1)
 }
-
-const failuresOf = ({ comparisons, unrelated, faulty }: SituationResult) =>
-  [...[...comparisons, ...unrelated].map(({ pull }) => pull), ...faulty].filter(
-    ({ error }) => error !== undefined,
-  )
 
 /** The figures of a round, by column. */
 function figuresOf(result: SituationResult): Record<string, number> {

@@ -8,17 +8,22 @@ import type { Descriptor } from '../support/oci-image.ts'
 import { fillDisk } from './disk.ts'
 import { blobPath } from './layer-progress.ts'
 import { type Pull, removeImage } from './pull.ts'
+import { slowDownDisk } from './slow-disk.ts'
 import { linkRate, type Machine, type MirrorNode, workerCount } from './testbed.ts'
+import type { Uplink } from './uplink.ts'
 
 /**
  * The victim of a fault. A `holder` already has the image. A `leader` downloads the largest layer of a new image from
- * the registry for the other nodes. A `puller` receives that layer from a holder or a leader.
+ * the registry for the other nodes. A `puller` receives that layer from a holder or a leader. A `first`
+ * node already has the fault when it starts to pull a new image, shortly before the other nodes.
  */
-export const roles = ['holder', 'leader', 'puller'] as const
+export const defaultRoles = ['holder', 'leader', 'puller'] as const
+export const roles = [...defaultRoles, 'first'] as const
 export type Role = (typeof roles)[number]
 
 export interface FaultContext {
   readonly network: CuttableNetwork
+  readonly uplink: Uplink
   readonly role: Role
   readonly victim: MirrorNode
   /** The victim, and the faulty control if it takes part in this round. */
@@ -49,7 +54,7 @@ export type OwnPullEffect = 'impaired' | 'suspended' | 'aborted'
 export type Loss = 'serving' | 'peers'
 
 export interface Fault {
-  /** Default: all roles. */
+  /** Default: `defaultRoles`. */
   readonly roles?: readonly Role[]
   readonly ownPull?: Partial<Record<Role, OwnPullEffect>>
   /** A role without an entry loses nothing. */
@@ -58,12 +63,16 @@ export interface Fault {
   readonly corrupts?: true
   /** The fault takes effect when `inject` is called. By default, it takes effect when `inject` resolves. */
   readonly isImmediate?: true
+  /** TCP doubles its retransmission timeout, so a download can resume up to twice the fault's duration after it began. */
+  readonly dropsPackets?: true
+  /** A smaller image would arrive in time even at the rate of the fault. */
+  readonly imageMib?: number
   /** Injects the fault and registers its repair. */
   inject(context: FaultContext, repair: AsyncDisposableStack): Promise<void> | void
 }
 
-const whilePulling = (effect: OwnPullEffect) => ({ leader: effect, puller: effect })
-const inEveryRole = (loss: Loss) => ({ holder: loss, leader: loss, puller: loss })
+const whilePulling = (effect: OwnPullEffect) => ({ leader: effect, puller: effect, first: effect })
+const inEveryRole = (loss: Loss) => ({ holder: loss, leader: loss, puller: loss, first: loss })
 
 /** One change for each way in which a node applies a reload: new limits, a new peer network, a new listener. */
 const configChanges = [
@@ -110,6 +119,7 @@ const table = {
     },
   },
   'link-down': {
+    dropsPackets: true,
     loss: inEveryRole('peers'),
     ownPull: whilePulling('impaired'),
     async inject({ network, machines }, repair) {
@@ -125,6 +135,7 @@ const table = {
     },
   },
   'slow-link': {
+    roles,
     // The registry is behind the same slow link, so it is no better for the victim than a peer.
     loss: inEveryRole('serving'),
     ownPull: whilePulling('impaired'),
@@ -132,6 +143,26 @@ const table = {
       await Promise.all(machines.map(({ index }) => network.setRate(index, '2mbit')))
       for (const { index } of machines) repair.defer(() => network.setRate(index, linkRate))
     },
+  },
+  'slow-disk': {
+    loss: inEveryRole('serving'),
+    roles: ['leader', 'puller', 'first'],
+    ownPull: whilePulling('impaired'),
+    imageMib: 48,
+    inject({ machines }, repair) {
+      for (const machine of machines) slowDownDisk(machine, repair)
+    },
+  },
+  'hung-download': {
+    loss: inEveryRole('serving'),
+    roles: ['leader', 'first'],
+    ownPull: whilePulling('impaired'),
+    dropsPackets: true,
+    inject: ({ uplink, machines }, repair) =>
+      uplink.hang(
+        machines.map(({ index }) => index),
+        repair,
+      ),
   },
   'pause-containerd': {
     loss: inEveryRole('serving'),

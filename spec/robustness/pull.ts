@@ -4,6 +4,9 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import type { Machine, MirrorNode } from './testbed.ts'
 
+/** A first node starts its pull this long before the others. */
+export const headStartMs = 2000
+
 export interface PullResult {
   readonly machine: string
   readonly durationMs: number

@@ -3,8 +3,8 @@ import { nodeCount } from './testbed.ts'
 
 /** Covers packet headers, TLS, manifests, and data that was in transit when a download moved to another node. */
 const overheadFactor = 1.1
-/** In one round, each node may measure the registry with range requests of this total size. */
-const measurementBytes = 2 ** 20
+/** Each node's TLS handshakes and tag requests, which occur even if peers serve every blob. */
+const handshakeBytes = 32 * 1024
 
 /**
  * The copies of the image that the mirror nodes may need from the registry. Without this limit, falling back to the
@@ -29,5 +29,5 @@ export function unavoidableCopies(round: {
 
 /** The most bytes that all mirror nodes together may receive from the registry in a round. */
 export function registryLimitBytes(copies: number, imageBytes: number): number {
-  return Math.round(overheadFactor * (copies * imageBytes + nodeCount * measurementBytes))
+  return Math.round(overheadFactor * copies * imageBytes + nodeCount * handshakeBytes)
 }

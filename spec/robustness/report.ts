@@ -29,10 +29,10 @@ const maxAttempts = 4
 export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0): Promise<RoundReport> {
   const result = await runRound(testbed, plan, attempt).catch((error: unknown) => {
     const message = `${testbed.cluster.logTails()}\nRound ${plan.round} could not finish: ${String(error)}`
-    throw new Error(`${message}\nReplay: ${replayCommand(plan)}`, { cause: error })
+    throw new Error(`${message}\nReplay: ${replayCommand(plan, testbed.registryKind)}`, { cause: error })
   })
   const timeline = await takeTimeline(testbed, result.times.started, marksOf(result))
-  if (process.env.STARLING_KEEP_LOGS === '1') await diagnose(plan, timeline)
+  if (process.env.STARLING_KEEP_LOGS === '1') await diagnose(testbed, plan, timeline)
   const violations = violationsOfRound(result)
   if (result.missed && violations.length === 0) {
     if (attempt + 1 < maxAttempts) return checkRound(testbed, plan, attempt + 1)
@@ -44,7 +44,9 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0)
   return {
     summary: summarize(result, peerBytes, attempt),
     failure:
-      violations.length === 0 ? undefined : [...violations, ...(await diagnose(plan, timeline))].join('\n'),
+      violations.length === 0
+        ? undefined
+        : [...violations, ...(await diagnose(testbed, plan, timeline))].join('\n'),
     pullCount: result.comparisons.length,
     violationCount: violations.length,
     peerBytes,
@@ -87,7 +89,11 @@ const marksOf = ({ times, victim }: RoundResult): LogLine[] => [
   { time: times.repaired, level: 'warn', machine: victim, msg: 'FAULT REPAIRED' },
 ]
 
-async function diagnose(plan: RoundPlan, timeline: readonly LogLine[]): Promise<string[]> {
+async function diagnose(
+  { registryKind }: Testbed,
+  plan: RoundPlan,
+  timeline: readonly LogLine[],
+): Promise<string[]> {
   const file = await saveTimeline(`${plan.seed}-${plan.round}-${plan.fault}-${plan.role}`, timeline)
-  return [`Replay: ${replayCommand(plan)}`, `Complete logs: ${file}`, ...excerptOf(timeline)]
+  return [`Replay: ${replayCommand(plan, registryKind)}`, `Complete logs: ${file}`, ...excerptOf(timeline)]
 }

@@ -3,49 +3,65 @@ import { after, before, describe, it } from 'node:test'
 import { skipLab } from '../integration/containerd-lab.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { registryKinds } from '../support/upstream-registry.ts'
 import { planRound, selectScenarios } from './plan.ts'
 import { checkRound } from './report.ts'
 import { startTestbed, type Testbed } from './testbed.ts'
 
 const seed = simulationSeed(1)
 
-/** Every fault in at least one role, and every uplink state. `npm run soak` covers all combinations. */
-const selectors = [
-  'reload:puller:healthy',
-  'remove-image:holder:healthy',
-  'corrupt-blob:holder:healthy',
-  'truncate-blob:holder:healthy',
-  'cancel-pull:leader:healthy',
-  'full-disk:puller:healthy',
-  'kill-containerd:leader:healthy',
-  'pause-containerd:puller:healthy',
-  'slow-link:holder:healthy',
-  'tcp-reset:puller:healthy',
-  'stop:holder:healthy',
-  'restart:puller:healthy',
-  'freeze:holder:healthy',
-  'kill:holder:outage',
-  'link-down:leader:healthy',
-  'kill:leader:slow-uplink',
-]
+/**
+ * Every fault in at least one role, and every uplink state, each with one kind of registry. A faulty first node occurs with
+ * and without earlier pulls. `npm run soak` covers all combinations.
+ */
+const rounds = [
+  ['reload:puller:healthy:warm', 'open'],
+  ['remove-image:holder:healthy:warm', 'token'],
+  ['corrupt-blob:holder:healthy:warm', 'open'],
+  ['truncate-blob:holder:healthy:warm', 'token'],
+  ['cancel-pull:leader:healthy:warm', 'open'],
+  ['full-disk:puller:healthy:warm', 'open'],
+  ['kill-containerd:leader:healthy:warm', 'token'],
+  ['pause-containerd:puller:healthy:warm', 'open'],
+  ['slow-link:holder:healthy:warm', 'token'],
+  ['tcp-reset:puller:healthy:warm', 'open'],
+  ['stop:holder:healthy:warm', 'open'],
+  ['restart:puller:healthy:warm', 'open'],
+  ['freeze:holder:healthy:warm', 'token'],
+  ['kill:holder:outage:warm', 'open'],
+  ['link-down:leader:healthy:warm', 'open'],
+  ['kill:leader:slow-uplink:warm', 'token'],
+  ['slow-link:first:healthy:fresh', 'token'],
+  ['slow-disk:first:healthy:fresh', 'token'],
+  ['hung-download:first:healthy:fresh', 'token'],
+  ['slow-link:first:healthy:warm', 'open'],
+  ['slow-disk:first:healthy:warm', 'open'],
+  ['hung-download:first:healthy:warm', 'token'],
+] as const
 
-describe(`pulls during faults, seed ${seed}`, { skip: skipLab || skipWithoutNamespaces() }, () => {
-  let testbed: Testbed
-  let peerBytes = 0
-  before(async () => {
-    testbed = await startTestbed({ registryKind: 'open' })
-  })
-  after(() => testbed?.[Symbol.asyncDispose]())
+const skip = skipLab || skipWithoutNamespaces()
 
-  for (const [index, selector] of selectors.entries())
-    it(`no pull fails, is late or uses the registry needlessly with ${selector}`, async (context) => {
-      const report = await checkRound(testbed, planRound(seed, index + 1, selectScenarios([selector])))
-      context.diagnostic(report.summary)
-      peerBytes += report.peerBytes
-      if (report.failure !== undefined) assert.fail(`${report.summary}\n${report.failure}`)
+for (const registryKind of registryKinds)
+  describe(`pulls during faults, ${registryKind} registry, seed ${seed}`, { skip }, () => {
+    let testbed: Testbed
+    const total = { rounds: 0, peerBytes: 0 }
+    before(async () => {
+      testbed = await startTestbed({ registryKind })
     })
+    after(() => testbed?.[Symbol.asyncDispose]())
 
-  it('the pulls did not bypass the mirror', () => {
-    assert.ok(peerBytes > selectors.length * 8 * 2 ** 20, `only ${peerBytes} bytes came from peers`)
+    for (const [index, [selector, kind]] of rounds.entries()) {
+      if (kind !== registryKind) continue
+      it(`no pull fails, is late or uses the registry needlessly with ${selector}`, async (context) => {
+        const report = await checkRound(testbed, planRound(seed, index + 1, selectScenarios([selector])))
+        context.diagnostic(report.summary)
+        total.rounds += 1
+        total.peerBytes += report.peerBytes
+        if (report.failure !== undefined) assert.fail(`${report.summary}\n${report.failure}`)
+      })
+    }
+
+    it('the pulls did not bypass the mirror', () => {
+      assert.ok(total.peerBytes > total.rounds * 8 * 2 ** 20, `only ${total.peerBytes} bytes came from peers`)
+    })
   })
-})

@@ -7,10 +7,11 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { type RealisticImage, realisticImage } from '../support/realistic-image.ts'
 import { faults } from './faults.ts'
+import { prepareHistory } from './history.ts'
 import { watchLayer } from './layer-progress.ts'
 import { isUnavoidableFailure, noticeMs } from './link-outage.ts'
 import type { RoundPlan } from './plan.ts'
-import { type Pull, removeImage, startPull, waitAnnounced } from './pull.ts'
+import { headStartMs, type Pull, removeImage, startPull, waitAnnounced } from './pull.ts'
 import { unavoidableCopies } from './registry-limit.ts'
 import { linkRate, type Machine, type MirrorNode, type Testbed } from './testbed.ts'
 import { slowUplinkMbit } from './uplink.ts'
@@ -61,6 +62,7 @@ const resultOf = ({ pulls }: Round, machine: Machine) =>
  */
 export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: number): Promise<RoundResult> {
   const name = attempt === 0 ? `${plan.round}` : `${plan.round}-${attempt}`
+  await prepareHistory(testbed, plan.history, `${plan.seed}-${name}`)
   const image = await realisticImage({
     seed: `${plan.seed}/${name}`,
     sizeBytes: plan.sizeBytes * 2 ** attempt,
@@ -130,7 +132,11 @@ async function pullDuringFault(round: Round) {
   const layer = round.image.largestLayer
   const effect = fault.ownPull?.[role]
   const faultyControls = effect === 'impaired' ? [testbed.faultyControl] : []
-  const startAll = () => startPulls(round, [...pullers, testbed.control, ...faultyControls])
+  const startAll = () =>
+    startPulls(
+      round,
+      [...pullers, testbed.control, ...faultyControls].filter((one) => !round.pulls.has(one)),
+    )
   const planned = (role === 'holder' ? round.holders[0] : pullers[0]) ?? assert.fail('no node has the role')
 
   if (timing !== 'before') startAll()
@@ -143,11 +149,22 @@ async function pullDuringFault(round: Round) {
   await using repair = new AsyncDisposableStack()
   const target = { role, victim, machines: [victim, ...faultyControls], pull: round.pulls.get(victim) }
   await fault.inject(
-    { ...target, reference, layer, network: testbed.network, rng: seededRng(plan.faultSeed) },
+    {
+      ...target,
+      reference,
+      layer,
+      network: testbed.network,
+      uplink: testbed.uplink,
+      rng: seededRng(plan.faultSeed),
+    },
     repair,
   )
   const active = now()
   const missed = timing === 'during' && !(fault.isImmediate ? wasTransferring : isTransferring())
+  if (role === 'first') {
+    startPulls(round, target.machines)
+    await delay(headStartMs)
+  }
   if (timing === 'before') startAll()
 
   // The fault outlasts the tolerance if necessary, so that its repair cannot rescue a stalled pull.
@@ -197,8 +214,7 @@ async function compareVictim(
     startPulls(round, [victim])
     return { pull: await resultOf(round, victim), control, isRetry: true }
   }
-  // TCP doubles its retransmission timeout, so a direct download can resume up to twice the outage after it began.
-  const pauseMs = plan.fault === 'link-down' ? 2 * faultMs : faultMs
+  const pauseMs = faults[plan.fault].dropsPackets ? 2 * faultMs : faultMs
   const delayed = { machine: `${control.machine} plus the fault`, durationMs: control.durationMs + pauseMs }
   if (effect === 'suspended') return { pull, control: delayed }
   // The faulty control may have finished its download just before the fault began. If it failed, it has no time.

@@ -49,6 +49,7 @@ test('the registry may send only the copies that a fault makes unavoidable', () 
     ['kill', 'puller', 1, 1],
     ['slow-link', 'puller', 1, 0],
     ['cancel-pull', 'puller', 0, 2],
+    ['slow-disk', 'first', 0, 2],
     ['reload', 'holder', 1, 0],
     ['reload', 'leader', 0, 1],
   ] as const)
@@ -58,7 +59,7 @@ test('the registry may send only the copies that a fault makes unavoidable', () 
   for (const copies of [0, 1, 2]) {
     const limitBytes = registryLimitBytes(copies, smallestImage)
     assert.equal(registryViolations(copies * smallestImage, limitBytes).length, 0)
-    assert.equal(registryViolations((copies + 1) * smallestImage, limitBytes).length, 1)
+    assert.equal(registryViolations((1.1 * copies + 0.02) * smallestImage, limitBytes).length, 1)
   }
 })
 

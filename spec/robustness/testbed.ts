@@ -54,6 +54,7 @@ export interface TestbedOptions {
 
 /** Mirror nodes, two machines without Starling, and a TLS registry. */
 export interface Testbed extends AsyncDisposable {
+  readonly registryKind: RegistryKind
   readonly cluster: Cluster
   readonly network: NamespaceNetwork
   readonly upstream: UpstreamRegistry
@@ -140,6 +141,7 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
   const faultyControl = await startMachine(count + 1, 'faulty-control')
   const cleanup = undo.move()
   return {
+    registryKind,
     cluster,
     network,
     upstream,

@@ -64,7 +64,7 @@ export async function watchUplink(
     },
     async hang(machines, repair) {
       repair.defer(async () => void (await nft('delete table ip hang', machines)))
-      const rule = `ip saddr ${address} tcp sport ${port} ct reply bytes > ${hangAfterBytes} drop`
+      const rule = `ip saddr ${address} tcp sport ${port} ct bytes > ${hangAfterBytes} drop`
       await nft(
         `table ip hang { chain arriving { type filter hook input priority -1; ${rule}; }; }`,
         machines,

@@ -3,14 +3,15 @@ import { spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
 import { globSync } from 'node:fs'
-import { Command, InvalidArgumentError } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { skipLab } from '../integration/containerd-lab.ts'
 import { faults, roles } from '../robustness/faults.ts'
-import { type Scenario, selectScenarios } from '../robustness/plan.ts'
+import { histories, type Scenario, selectScenarios } from '../robustness/plan.ts'
 import { soak } from '../robustness/soak.ts'
 import { uplinkStates } from '../robustness/uplink.ts'
 import { skipWithoutNamespaces } from './cluster/namespaces.ts'
 import { projectDir } from './project.ts'
+import { type RegistryKind, registryKinds } from './upstream-registry.ts'
 
 const print = (line: string) => void process.stdout.write(`${line}\n`)
 
@@ -41,12 +42,18 @@ const command = new Command('npm run soak --')
   )
   .option(
     '--faults <list>',
-    'comma-separated FAULT, ROLE, UPLINK or FAULT:ROLE:UPLINK (default: all)',
+    'comma-separated FAULT, ROLE, UPLINK, HISTORY or several joined by colons (default: all)',
     parseScenarios,
+  )
+  .addOption(
+    new Option('--registry <kind>', 'kind of registry (default: each for half of the time)').choices(
+      registryKinds,
+    ),
   )
   .addHelpText(
     'after',
-    `\nFaults: ${Object.keys(faults).join(', ')}\nRoles: ${roles.join(', ')}\nUplinks: ${uplinkStates.join(', ')}`,
+    `\nFaults: ${Object.keys(faults).join(', ')}\nRoles: ${roles.join(', ')}\nUplinks: ${uplinkStates.join(', ')}\n` +
+      `Histories: ${histories.join(', ')}`,
   )
   .parse()
 
@@ -68,10 +75,20 @@ async function runFiles(words: readonly string[]): Promise<boolean> {
 function runRobustness(): Promise<boolean> {
   const missing = skipLab || skipWithoutNamespaces()
   if (missing !== false) command.error(`the robustness suite cannot run: ${missing}`)
-  const options = command.opts<{ minutes?: number; seed?: number; round?: number; faults?: Scenario[] }>()
+  const options = command.opts<{
+    minutes?: number
+    seed?: number
+    round?: number
+    faults?: Scenario[]
+    registry?: RegistryKind
+  }>()
   const { round, minutes = round === undefined ? 20 : 0, seed = randomInt(1e9) } = options
   const scenarios = options.faults ?? selectScenarios([])
-  return soak({ seed, firstRound: round ?? 1, durationMs: minutes * 60_000, scenarios }, print)
+  const kinds = options.registry === undefined ? registryKinds : [options.registry]
+  return soak(
+    { seed, firstRound: round ?? 1, durationMs: minutes * 60_000, scenarios, registryKinds: kinds },
+    print,
+  )
 }
 
 const passed = await (command.args.length > 0 ? runFiles(command.args) : runRobustness())

@@ -9,7 +9,7 @@ import {
   realisticImage,
 } from '../../support/realistic-image.ts'
 import { watchLayer } from '../layer-progress.ts'
-import { type Pull, type PullResult, removeImage, startPull, waitAnnounced } from '../pull.ts'
+import { headStartMs, type Pull, type PullResult, removeImage, startPull, waitAnnounced } from '../pull.ts'
 import type { Machine, MirrorNode, Testbed, TestbedOptions } from '../testbed.ts'
 import { takeTimeline } from '../timeline.ts'
 import type { Comparison } from '../verdict.ts'
@@ -42,8 +42,10 @@ export interface SituationResult {
   readonly timeline: readonly LogLine[]
 }
 
-/** A first node starts this long before the others. */
-const headStartMs = 2000
+export const failuresOf = ({ comparisons, unrelated, faulty }: SituationResult) =>
+  [...[...comparisons, ...unrelated].map(({ pull }) => pull), ...faulty].filter(
+    ({ error }) => error !== undefined,
+  )
 
 /** The steps that a situation's round consists of. */
 export class Scene {
