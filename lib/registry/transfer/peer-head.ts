@@ -19,11 +19,12 @@ export async function askPeersForSize(
   const { digest, path, signal } = question
   const attempts: TransferAttempt[] = []
   const deadline = deps.now() + deps.limits.openBudgetMs
-  for (const { peer } of question.candidates) {
+  for (const { peer, roundTripMs = 0 } of question.candidates) {
     if (signal.aborted || deps.now() >= deadline) break
     const attempt = new TransferAttempt(peer, deps)
     attempts.push(attempt)
-    const answer = await deps.peers.open({ peer, method: 'HEAD', path, range: undefined, signal })
+    const timeoutMs = Math.round(deps.limits.stallTimeoutMs + roundTripMs)
+    const answer = await deps.peers.open({ peer, method: 'HEAD', path, range: undefined, timeoutMs, signal })
     if (!answer.ok) {
       attempt.end(answer.outcome, answer.reason)
       continue
