@@ -51,6 +51,7 @@ const longestSpecs: readonly string[] = [
   'spec/packaging/from-git.spec.ts',
   'spec/integration/upgrading.spec.ts',
   'spec/integration/ways-back.spec.ts',
+  'spec/robustness/situations.spec.ts',
 ]
 
 /** These files run alone. Most measure memory or throughput, which another file would distort. */
