@@ -97,6 +97,7 @@ async function fileBlob(file: FileHandle, digest: Digest): Promise<BlobHandle | 
       sizeBytes: Number(stats.size),
       stamp: String(stats.mtimeNs),
       isModified: isWrittenAfterCommit(stats),
+      writtenInMs: writeDurationMs(stats),
       read: async (target, offset) => {
         if (target.length === 0) return 0
         try {
@@ -112,6 +113,11 @@ async function fileBlob(file: FileHandle, digest: Digest): Promise<BlobHandle | 
     await file.close()
     throw unreadable(digest, error)
   }
+}
+
+/** The time from the ingest's creation to the commit. Undefined if the file system does not record creation times. */
+function writeDurationMs({ birthtimeMs, mtimeMs }: BigIntStats): number | undefined {
+  return birthtimeMs > 0n && mtimeMs > birthtimeMs ? Number(mtimeMs - birthtimeMs) : undefined
 }
 
 /**
