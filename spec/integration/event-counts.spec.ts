@@ -1,0 +1,98 @@
+import assert from 'node:assert/strict'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { after, before, describe, it, type TestContext } from 'node:test'
+import { realisticImage } from '../support/realistic-image.ts'
+import { tempFolder } from '../support/temp-folder.ts'
+import { type Lab, type LabNode, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
+import { kubeletPull } from './cri-rollout.ts'
+
+const kinds = ['requeues', 'datagrams', 'threadMessages', 'grpcCalls'] as const
+type Counts = Record<(typeof kinds)[number], number>
+
+const layerCount = 30
+const maxRounds = 6
+/** A node's events per second that do not depend on layers, so that a busy machine's longer pulls count the same. */
+const background: Counts = { requeues: 0, datagrams: 2, threadMessages: 3, grpcCalls: 0.25 }
+
+/** A node's CPU time follows the number of these events, and their counts vary far less than times do. */
+describe('the events for each layer that a node pulls', { skip: skipLab }, () => {
+  const cleanup = new AsyncDisposableStack()
+  let lab: Lab
+  let eventsDir: string
+
+  before(async () => {
+    eventsDir = cleanup.use(await tempFolder('events')).path
+    process.env.EVENTS_DIR = eventsDir
+    process.env.NODE_OPTIONS = `--import ${import.meta.resolve('../support/count-events.ts')}`
+    lab = cleanup.use(await startLab({ nodes: 4, cri: true, snapshotter: 'overlayfs' }))
+    await lab.cluster.waitWhole()
+  })
+  after(() => cleanup.disposeAsync())
+
+  async function count(): Promise<Counts> {
+    const counts: Counts = { requeues: 0, datagrams: 0, threadMessages: 0, grpcCalls: 0 }
+    for (const { starling } of lab.nodes) {
+      const letters = await readFile(join(eventsDir, String(starling.pid)), 'latin1')
+      counts.threadMessages += letters.split('m').length - 1
+      counts.grpcCalls += letters.split('g').length - 1
+      counts.datagrams += (await starling.metric('starling_datagrams_sent_total')) ?? 0
+      counts.requeues += starling.logs().filter(({ reasonCode }) => reasonCode === 'requeued').length
+    }
+    return counts
+  }
+
+  /** Counts the events of all nodes until the image is announced, and divides them by the pulled layers. */
+  async function pull(
+    seed: string,
+    holders: readonly LabNode[],
+    pullers: readonly LabNode[],
+  ): Promise<Counts> {
+    const name = `${registry}/counted/app:${seed}`
+    const image = await realisticImage({
+      seed,
+      layerCount,
+      sizeBytes: layerCount * 200 * 1024,
+      sizes: 'even',
+    })
+    await lab.push(`counted/app:${seed}`, image)
+    const announced = async (nodes: readonly LabNode[]) => {
+      const names = nodes.map(({ starling }) => starling.name)
+      for (const { starling } of pullers) await waitHolders(starling, name, names)
+    }
+    for (const holder of holders) await kubeletPull(holder, name)
+    await announced(holders)
+    const counts = await count()
+    const startedMs = performance.now()
+    await Promise.all(pullers.map((node) => kubeletPull(node, name)))
+    await announced([...holders, ...pullers])
+    const end = await count()
+    const nodeSeconds = (lab.nodes.length * (performance.now() - startedMs)) / 1000
+    for (const kind of kinds)
+      counts[kind] = (end[kind] - counts[kind] - background[kind] * nodeSeconds) / layerCount / pullers.length
+    assert.ok(end.threadMessages > 0 && end.grpcCalls > 0 && end.datagrams > 0, 'the counters work')
+    return counts
+  }
+
+  /**
+   * One round within the limits is enough. A leader that a busy machine starves for a second loses its followers, which
+   * then rightly fall back to a claim per layer. A regression raises the counts of every round.
+   */
+  async function assertAtMost(context: TestContext, limits: Counts, run: (round: number) => Promise<Counts>) {
+    const results: Counts[] = []
+    const isWithin = (counts: Counts) => kinds.every((kind) => counts[kind] <= limits[kind])
+    while (results.length < maxRounds && !results.some(isWithin)) results.push(await run(results.length))
+    context.diagnostic(JSON.stringify(results))
+    assert.ok(results.some(isWithin), JSON.stringify({ limits, results }))
+  }
+
+  it('are few in a rollout of small layers', (context) =>
+    assertAtMost(context, { requeues: 0, datagrams: 2, threadMessages: 7.5, grpcCalls: 0.6 }, (round) =>
+      pull(`rollout-${round}`, [], lab.nodes),
+    ))
+
+  it('are few on the path from a holder', (context) =>
+    assertAtMost(context, { requeues: 0, datagrams: 0.5, threadMessages: 7, grpcCalls: 0.4 }, (round) =>
+      pull(`holder-${round}`, [lab.node(0)], [lab.node(1)]),
+    ))
+})
