@@ -188,7 +188,7 @@ spec:
               memory: 512Mi
             requests:
               cpu: 50m
-              memory: 256Mi
+              memory: 128Mi
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}

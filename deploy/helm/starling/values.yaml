@@ -89,13 +89,13 @@ updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 10%}}
 terminationGracePeriodSeconds: 30
 # Reported memory use includes the page cache of served layers, which the kernel reclaims at the limit.
 resources:
-  requests: {cpu: 50m, memory: 256Mi}
+  requests: {cpu: 50m, memory: 128Mi}
   limits: {memory: 512Mi}
 # A VerticalPodAutoscaler, created only if its CRD is installed.
 verticalPodAutoscaler:
   enabled: false
   updateMode: Initial
-  minAllowed: {memory: 256Mi}
+  minAllowed: {memory: 128Mi}
   maxAllowed: {}
 podAnnotations: {}
 podLabels: {}
