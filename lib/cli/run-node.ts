@@ -55,7 +55,7 @@ export async function runNode(
  * is set late because most startup allocations survive, so early collections waste about 8% of CPU time.
  */
 function growHeapSlowly(): void {
-  setFlagsFromString('--heap-growing-percent=25')
+  setFlagsFromString('--heap-growing-percent=35')
 }
 
 export const signalsHelp = `

@@ -112,24 +112,18 @@ async function measureLimit(log: Log, { quick }: BenchmarkOptions): Promise<Tabl
   const rows: Row[] = []
   for (const [title, nodes, rates, pullers, layerCount, sizeBytes] of scenarios) {
     for (const [name, bin] of await builds()) {
-      const options = { nodes, rates, limitBytes: 128 * mib, binOf: () => bin }
-      rows.push([
-        title,
-        name,
-        ...(await withLimitedLab(options, (scene) => underLimit(scene, pullers, layerCount, sizeBytes))),
-      ])
-      log(`${rows.at(-1)?.join(', ')}`)
+      for (const limitMib of [128, 512]) {
+        const options = { nodes, rates, limitBytes: limitMib * mib, binOf: () => bin }
+        const result = await withLimitedLab(options, (scene) =>
+          underLimit(scene, pullers, layerCount, sizeBytes),
+        )
+        rows.push([title, name, limitMib, ...result])
+        log(`${rows.at(-1)?.join(', ')}`)
+      }
     }
   }
-  const columns = [
-    'Scenario',
-    'Mirror',
-    'Time (s)',
-    'Registry copies',
-    'Most anonymous (MiB)',
-    'Out-of-memory kills',
-  ]
-  return { part: 'Under a limit of 128 MiB', columns, rows }
+  const results = ['Time (s)', 'Registry copies', 'Most anonymous (MiB)', 'Out-of-memory kills']
+  return { part: 'Under a memory limit', columns: ['Scenario', 'Mirror', 'Limit (MiB)', ...results], rows }
 }
 
 export const memory: Benchmark = {

@@ -1,17 +1,18 @@
 /** The interval between samples. The schedule counts in these ticks. */
 export const tickMs = 5_000
-/** V8 discards the compiled code of a function that has not run between two collections this far apart. */
-export const codeMaxAgeMs = 20_000
+/** A release discards the compiled code of a function that has not run between two collections this far apart. */
+export const codeMaxAgeMs = 15_000
 /** A release starts when anonymous memory exceeds its level after the last release by this much. */
 export const growthBytes = 6 * 2 ** 20
 
 /**
  * The quiet ticks at which garbage is collected. The first collection frees the burst's garbage and starts aging the
- * code. The second discards unused code. The third frees what that code, idle connections and flight buffers held.
+ * code. The second discards unused code. The third frees what that code, idle connections and flight buffers held. Shorter
+ * pauses, as while containerd unpacks layers, release nothing.
  */
-const collectionTicks: readonly number[] = [2, 7, 9]
+const collectionTicks: readonly number[] = [4, 8, 9]
 /** V8 starts aging code only at a thread's second collection. */
-const startupTicks: readonly number[] = [1, ...collectionTicks]
+const startupTicks: readonly number[] = [3, ...collectionTicks]
 const lastTick = Math.max(...collectionTicks) + 1
 
 /** `trim` returns to the kernel what the preceding `collect` has freed. */

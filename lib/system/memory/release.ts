@@ -11,6 +11,8 @@ import { leadWorkers } from './workers.ts'
 const quietCpuShare = 0.1
 /** A starved process also uses little CPU time, but its event loop is rarely idle. */
 const quietLoopShare = 0.25
+/** Outside a release, code survives the pauses between pulls. */
+const busyCodeMaxAgeMs = 600_000
 
 /**
  * Makes V8 keep less compiled code. Call it after the workers have started, because any changed flag invalidates the cached code
@@ -21,7 +23,13 @@ export function limitCompiledCode(): void {
   setFlagsFromString('--no-sparkplug')
   setFlagsFromString('--flush-baseline-code')
   setFlagsFromString('--flush-code-based-on-time')
-  setFlagsFromString(`--bytecode-old-time=${codeMaxAgeMs / 1000}`)
+  setShrinking(false)
+}
+
+/** Makes collections compact the heap and discard code early. That would slow transfers, so it is on only during a release. */
+function setShrinking(isOn: boolean): void {
+  setFlagsFromString(isOn ? '--optimize-for-size' : '--no-optimize-for-size')
+  setFlagsFromString(`--bytecode-old-time=${(isOn ? codeMaxAgeMs : busyCodeMaxAgeMs) / 1000}`)
 }
 
 /**
@@ -35,19 +43,13 @@ export function releaseMemoryWhenQuiet(log: Logger, intervalMs = tickMs): void {
   let trim: (() => void) | undefined
   let isCollecting = false
 
-  function setCollecting(value: boolean): void {
-    if (value === isCollecting) return
-    isCollecting = value
-    // This makes a collection compact and shrink the heap. It would slow transfers, so it is on for one tick only.
-    setFlagsFromString(value ? '--optimize-for-size' : '--no-optimize-for-size')
-  }
-
   every(intervalMs, () => {
     const wasServing = workers.takeBusy()
     // On a slow machine, the collection itself counts as load.
     const isQuiet = (isIdle() || isCollecting) && !wasServing
     const step = schedule.tick(isQuiet, anonymousBytes())
-    setCollecting(step === 'collect')
+    if (isCollecting !== (step === 'collect')) setShrinking(!isCollecting)
+    isCollecting = step === 'collect'
     if (step === 'collect') {
       workers.collect()
       requestCollection()

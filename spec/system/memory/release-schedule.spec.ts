@@ -37,9 +37,9 @@ test('a release ends within a minute of a burst, and leaves code time to age', (
   const steps = stayQuiet(schedule, 3_600_000, grownBytes)
   assert.deepEqual(
     steps.map(({ step }) => step),
-    ['collect', 'trim', 'collect', 'trim', 'collect', 'trim'],
+    ['collect', 'trim', 'collect', 'collect', 'trim'],
   )
-  const [first = 0, , second = 0, , , last = 0] = steps.map(({ atMs }) => atMs)
+  const [first = 0, , second = 0, , last = 0] = steps.map(({ atMs }) => atMs)
   assert.ok(second - first > codeMaxAgeMs)
   assert.ok(last + tickMs < 60_000)
 })
@@ -47,7 +47,7 @@ test('a release ends within a minute of a burst, and leaves code time to age', (
 test('a release is completed although its first step already lowered the memory', () => {
   const schedule = atRest()
   schedule.tick(false, grownBytes)
-  assert.equal(stayQuiet(schedule, 60_000, restBytes).length, 6)
+  assert.equal(stayQuiet(schedule, 60_000, restBytes).length, 5)
 })
 
 test('no step runs in a busy tick, and an interrupted release is repeated', () => {
@@ -60,7 +60,7 @@ test('no step runs in a busy tick, and an interrupted release is repeated', () =
         bytes += growthBytes
         assert.equal(schedule.tick(false, bytes), undefined)
       }
-      assert.equal(stayQuiet(schedule, 60_000, bytes).length, 6)
+      assert.equal(stayQuiet(schedule, 60_000, bytes).length, 5)
     }),
     { seed: 1 },
   )
