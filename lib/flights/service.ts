@@ -9,6 +9,7 @@ import type { FlightView } from '../core/ops-view.ts'
 import type { Member, MemberChange } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
+import { within } from '../system/within.ts'
 import { type DownloadStore, Downloads } from './downloads.ts'
 import { ExpectedBlobs } from './expected-blobs.ts'
 import { Claimant } from './planner/claimant.ts'
@@ -97,6 +98,8 @@ export interface FlightsService extends Service {
   list(): Promise<readonly ListedDownload[]>
   /** Leads a blob's flight without a claim, whether or not it has a leader. */
   lead(blob: BlobName): Promise<void>
+  /** Keeps leading a blob, but for no other node. */
+  withdraw(key: FlightKey): void
   /** Counts a requeue, and leaves the blob's flight. False if another requeue could fail the pull. */
   requeue(key: FlightKey): Promise<boolean>
   /** Whether this node is downloading the blob, so that peers may read it here. */
@@ -206,15 +209,10 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
 
   async function glance(key: FlightKey): Promise<Progress | undefined> {
     const looking = downloads.glance(key)
-    const { promise: tooLate, resolve } = Promise.withResolvers<'too late'>()
-    const timer = setTimeout(() => resolve('too late'), maxGlanceMs)
-    const looked = await Promise.race([looking, tooLate])
-    clearTimeout(timer)
-    if (looked !== 'too late') return looked?.state === 'wrong' ? undefined : looked
-    void looking.then(() => {
-      if (!claimant.hasRole(key)) downloads.forget(key)
+    const seen = await within(maxGlanceMs, looking).catch(() => {
+      void looking.then(() => claimant.hasRole(key) || downloads.forget(key))
     })
-    return undefined
+    return seen?.state === 'wrong' ? undefined : (seen ?? undefined)
   }
 
   /** Containerd's current attempt at a download that `glance` has found. */
@@ -302,16 +300,8 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
         // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
         const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
         const isSmall = isReadDirectly(seen?.sizeBytes, nodes)
-        const source = await want({
-          ...key,
-          repository,
-          seen,
-          lost,
-          holders: roots,
-          download,
-          isSmall,
-          isHeld: holders.length > 0,
-        })
+        const facts = { seen, lost, download, isSmall, isHeld: holders.length > 0 }
+        const source = await want({ ...key, repository, holders: roots, ...facts })
         log.debug(
           {
             ...key,
@@ -348,6 +338,11 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       const key = { registry, digest }
       const facts = { ...key, repository, lost: [], holders: [], isTrial: true } as const
       if (isEnabled(registry)) await withDownload(key, (seen) => want({ ...facts, seen }))
+    },
+    withdraw(key) {
+      const role = roles.get(keyText(key))
+      if (role !== undefined && role.slots > 0) Object.assign(role, { slots: 0, nextReportMs: 0 })
+      arm()
     },
     async requeue({ registry, digest }) {
       const key = { registry, digest }

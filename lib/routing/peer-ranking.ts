@@ -120,7 +120,13 @@ export class PeerRanking {
   }
 
   patienceMs(configuredMs: number): number {
-    return Math.max(configuredMs, sourcePolicy.timeoutResponses * this.#responseTime.ms(this.nowMs))
+    const extraMs = sourcePolicy.timeoutResponses * this.#responseTime.ms(this.nowMs)
+    return Math.max(configuredMs, Math.min(configuredMs + extraMs, sourcePolicy.lateMs))
+  }
+
+  /** Whether several peers respond late. */
+  protected get isOverloaded(): boolean {
+    return this.#responseTime.ms(this.nowMs) >= sourcePolicy.noiseMs
   }
 
   roundTripMs(peerId: PeerId): number {

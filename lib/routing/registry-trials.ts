@@ -4,7 +4,7 @@ import { type BlobName, progressIntervalMs, type TransferProgress } from '../cor
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import type { Fallback } from './fallback.ts'
-import { beginPeriod, type OwnSample } from './ranking/own-downloads.ts'
+import { beginPeriod, isTooSlow, type OwnSample } from './ranking/own-downloads.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import { type Comparison, isRegistryFaster } from './ranking/registry-verdict.ts'
@@ -21,6 +21,8 @@ export interface LocalDownloads {
   list(): Promise<readonly ListedDownload[]>
   /** Offers a download from the registry to peers, without a claim. */
   lead(blob: BlobName): Promise<void>
+  /** Stops offering it, so that its readers return to their earlier source. */
+  withdraw(blob: Omit<BlobName, 'repository'>): void
   /** Counts a requeue. False if another one could fail the pull. */
   requeue(blob: BlobName): Promise<boolean>
 }
@@ -41,6 +43,8 @@ interface OpenTrial {
   readonly trial: Trial
   readonly registry: string
   readonly suspect: PeerId
+  /** The keeper that was skipped for this trial. */
+  readonly except: PeerId | undefined
   readonly untilMs: number
 }
 
@@ -121,6 +125,14 @@ export class RegistryTrials {
     return hasResponded ? 'truncate' : this.#leading(progress, this.#send(progress, request))
   }
 
+  /** Other nodes must not depend on a trial that cannot be faster than their source any more. */
+  looked(digest: Digest): void {
+    const { trial, registry = '' } = this.#open ?? {}
+    const { sources, downloads } = this.#options
+    if (trial?.blob.digest !== digest || !sources.own.has(digest)) return
+    if (isTooSlow(trial.period, this.#nowMs)) downloads().withdraw({ registry, digest })
+  }
+
   /** Containerd has received a part of a blob from the registry. */
   measured(sample: OwnSample): void {
     const open = this.#current(sample.registry)
@@ -136,8 +148,9 @@ export class RegistryTrials {
     }
     this.#options.log.info({ registry, peer, ...rates, isMeasured }, 'a registry was measured')
     const result = sample.isFaster ? 'faster' : isMeasured ? 'slower' : 'unclear'
+    if (!sample.isFaster) this.#options.downloads().withdraw({ registry, digest: trial.blob.digest })
     this.#options.metrics.count('starling_registry_trials_total', { result })
-    const isClose = sample.durationMs > (trial.period.trial?.overheadMs ?? 0)
+    const isClose = 2 * sample.durationMs > (trial.period.trial?.overheadMs ?? 0)
     this.#unclear = result === 'unclear' ? { sizeBytes: trial.blob.remainingBytes, isClose } : undefined
     this.#close()
   }
@@ -150,12 +163,12 @@ export class RegistryTrials {
   async #prepare(blob: BlobName, given: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
     const { rates, fallback, sources, log } = this.#options
     const { registry } = blob
-    const { peerId: suspect, bytesPerSecond } = given.suspect
+    const { peerId: suspect, bytesPerSecond, uploadRate } = given.suspect
     const plan = async () => this.#plan(blob, given, await this.#listPending())
     if ((await plan()) === undefined) {
       if (this.#nowMs - this.#refreshedMs < refreshMs) return
       this.#refreshedMs = this.#nowMs
-      await rates.exchange(registry, suspect, false)
+      await rates.exchange(registry, false, suspect)
       if ((await plan()) === undefined) return
     }
     const holder = holderOf()
@@ -167,12 +180,13 @@ export class RegistryTrials {
         { ...blob, digest: first.digest },
         holder,
       )
-      if (sourcePolicy.blobMargin * downloadRate <= bytesPerSecond) return
+      if (sourcePolicy.blobMargin * downloadRate <= Math.max(bytesPerSecond, uploadRate)) return
     }
-    if (!(await rates.exchange(registry, suspect, true))) return
+    const except = first.isCheap ? suspect : undefined
+    if (!(await rates.exchange(registry, true, except))) return
     // The keeper's rates may have changed the plan.
     const chosen = await plan()
-    if (chosen === undefined) return void (await rates.exchange(registry, suspect, false))
+    if (chosen === undefined) return void (await rates.exchange(registry, false, except))
     const { digest, remainingBytes, overheadMs } = chosen
     const period = beginPeriod(this.#nowMs, {
       against: suspect,
@@ -181,7 +195,7 @@ export class RegistryTrials {
     })
     const isRunning = sources.running(this.#nowMs).some((one) => one.digest === digest)
     const trial = new Trial(chosen, this.#hasQueue ? sources.pending(this.#nowMs) : [], period, isRunning)
-    this.#open = { trial, registry, suspect, untilMs: this.#nowMs + sourcePolicy.trialMs }
+    this.#open = { trial, registry, suspect, except, untilMs: this.#nowMs + sourcePolicy.trialMs }
     const fields = { registry, peer: this.#options.nameOf(suspect), digest, remainingBytes }
     log.info(fields, 'a peer is slow, so one layer will measure the registry')
   }
@@ -196,9 +210,11 @@ export class RegistryTrials {
     // Without a list of the queued layers, the pull is expected to take as long again.
     const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.pullRate) / 1000
     const comparison = { ...given, remainingBytes: Math.max(listedBytes, guessedBytes) }
-    const { setupRequests, noiseMs } = sourcePolicy
+    const { setupRequests, noiseMs, commitsPerDownload } = sourcePolicy
     const overheadMs =
-      setupRequests * registries.repository(blob).latencyMs + noiseMs + 2 * registries.commitMs
+      setupRequests * registries.repository(blob).latencyMs +
+      noiseMs +
+      commitsPerDownload * registries.commitMs
     const choices = this.#hasQueue && !this.#isListStale ? pending : sources.running(this.#nowMs)
     const chosen = chooseTrialBlob(choices, {
       comparison,
@@ -271,7 +287,7 @@ export class RegistryTrials {
   #close(): void {
     const open = this.#open
     this.#open = undefined
-    if (open !== undefined) void this.#options.rates.exchange(open.registry, open.suspect, false)
+    if (open !== undefined) void this.#options.rates.exchange(open.registry, false, open.except)
   }
 
   get #nowMs(): number {

@@ -6,6 +6,7 @@ import {
   type HolderRequest,
   type LookupAnswer,
   type LookupQuery,
+  type ParentView,
   progressIntervalMs,
   type TransferProgress,
   type TransferReport,
@@ -56,6 +57,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
 
   grew(digest: Digest, offset: number, sizeBytes: number | undefined): void {
     const sample = this.sources.grew(digest, offset, sizeBytes, this.nowMs)
+    this.#trials.looked(digest)
     if (sample === undefined) return
     this.#options.rates.measured(sample)
     this.#trials.measured(sample)
@@ -100,6 +102,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const { peerId, registry } = progress
     const { parent, lost, backTo } = follower ?? {}
     const healthy = () => this.healthyHolders(progress)
+    const { isMetered } = this.#options.settings()
     const holderOf = () => {
       if (parent === undefined) return peerId
       const holders = this.candidatesFor(registry, progress.digest).candidates.map(({ peer }) => peer.peerId)
@@ -108,19 +111,19 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const situation: Situation = {
       ...{ progress, parent, holders: () => healthy().map(({ peer }) => peer.peerId) },
       timeoutMs: parent?.timeoutMs ?? this.timeoutMs(peerId),
-      distanceMs: this.isNear(peerId) ? 0 : this.roundTripMs(peerId),
-      favoursRegistry: (comparison) => {
+      distanceMs: Math.max(
+        ...[peerId, parent?.root ?? peerId].map((one) => (this.isNear(one) ? 0 : this.roundTripMs(one))),
+      ),
+      isOverloaded: this.isOverloaded,
+      registryVerdict: (comparison) => {
         const samples = this.#options.rates.samples(registry)
-        return (
-          isRegistryFaster(comparison, samples, this.nowMs) ||
-          trialReason(comparison, samples, this.self) !== undefined
-        )
+        if (isRegistryFaster(comparison, samples, this.nowMs)) return 'faster'
+        return trialReason(comparison, samples, this.self) && 'needs-trial'
       },
     }
     this.observe(peerId, () => this.sources.progressed(situation, this.nowMs))
     // On a metered link, only a long time without any data counts against a peer.
-    const isPatient =
-      this.#options.settings().isMetered && !this.sources.isStarved(sourcePolicy.meteredWaitMs)
+    const isPatient = isMetered && !this.sources.isStarved(sourcePolicy.meteredWaitMs)
     if (lost !== undefined && !(isPatient && lost === 'unresponsive'))
       return { action: 'leave', reason: lost }
     const step = await this.#trials.progressed(progress)
@@ -138,7 +141,8 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const cause = this.penaltyOf(peerId)?.cause
     if (isSevere(cause)) {
       const near = healthy().find(({ peer }) => this.isNear(peer.peerId))
-      if (near !== undefined) return { action: 'switch', reason: cause, to: near }
+      if (near !== undefined && (parent === undefined || isPatient))
+        return { action: 'switch', reason: cause, to: near }
       // A follower's steward knows other sources, even if the registry is unusable.
       const isReplaceable = async () =>
         parent !== undefined ||
@@ -146,9 +150,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
         (progress.canFallBack && (await this.#fallback.replaces(progress, [peerId])))
       if ((!isPatient || cause !== 'unresponsive') && (await isReplaceable())) return leave(cause)
     }
-    const { root } = parent ?? {}
-    if (!isPatient && root !== undefined && this.isNear(root) && this.isSkipped(root))
-      return leave('source-avoided')
+    if (!isPatient && parent !== undefined && this.#readsAvoided(parent)) return leave('source-avoided')
     const to = backTo && this.parentOf(backTo)
     if (to !== undefined) return { action: 'switch', reason: 'slower-than-peer', to }
     const quietMs = this.nowMs - this.sources.peers.of(peerId).receivedAtMs
@@ -156,6 +158,12 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       action: decision?.action === 'ask-load' ? 'ask-load' : 'stay',
       isFlowing: quietMs <= 1.2 * progressIntervalMs,
     }
+  }
+
+  /** Whether a parent's own source is skipped. A parent that learns of the same trial gets time to leave it first. */
+  #readsAvoided({ root, timeoutMs }: ParentView): boolean {
+    const { cause, sinceMs = 0 } = (root !== undefined && this.isNear(root) && this.penaltyOf(root)) || {}
+    return cause === 'unresponsive' || (cause === 'slower-than-registry' && this.nowMs - sinceMs >= timeoutMs)
   }
 
   /** See `RegistryControl.isLastSource`. */

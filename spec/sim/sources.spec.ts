@@ -193,9 +193,10 @@ describe('after a fault of the only source', () => {
     test(`every node leaves a ${role} that is five times slower than a shared uplink (seed ${seed})`, async () => {
       const registryMbit = 5 * slowMbit
       // The slow leader keeps its share of the uplink, and its data must be fetched again.
-      const seconds = (role === 'leader' ? 2 : 1) * secondsAt(registryMbit) + 10
+      const copies = role === 'leader' ? 2 : 1
+      const seconds = copies * secondsAt(registryMbit) + 10
       for (const outcome of await rounds({ role, fault: 'slow', registryMbit }))
-        assertWithin(outcome, { seconds, registryCopies: 1.45 })
+        assertWithin(outcome, { seconds, registryCopies: Math.max(1.45, copies) })
     })
   }
 

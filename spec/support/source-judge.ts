@@ -21,7 +21,12 @@ export function testJudge(options: Partial<SourceJudgeOptions> = {}): SourceJudg
   return new SourceJudge({
     catalog: fakeCatalog({ registries: [] }),
     ...{ membership, clock, rates: loneRates(membership, clock) },
-    downloads: () => ({ list: async () => [], lead: async () => {}, requeue: async () => false }),
+    downloads: () => ({
+      list: async () => [],
+      lead: async () => {},
+      withdraw: () => {},
+      requeue: async () => false,
+    }),
     settings: () => ({ stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs, isMetered: false }),
     isReachable: async () => false,
     checkAccess: async () => ({ access: 'absent', durationMs: 0 }),

@@ -86,9 +86,9 @@ export class Claimant {
     return isUsable && !this.#waits.hasQueuedLead() ? leader : undefined
   }
 
-  /** See `ImageLeaders.expectsUntilMs`. */
+  /** A blob that containerd has not requested by this time is not part of its pull. */
   expectsUntilMs(image: ImageName): number {
-    return this.#leaders.expectsUntilMs(image)
+    return this.#leaders.expectsSinceMs(image) + this.#view.sources.patienceMs(this.#settings.patienceMs)
   }
 
   hasRole(key: FlightKey): boolean {

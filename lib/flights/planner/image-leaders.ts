@@ -4,8 +4,6 @@ import type { PeerId } from '../../core/peer-id.ts'
 
 /** A node keeps following an image's leader for this long after it last read from it. */
 const followForMs = 3000
-/** Containerd requests a pull's next blob within this time, unless it does not need that blob. */
-export const nextRequestMs = 1000
 const maxEntries = 256
 
 /** The repository of a pull. */
@@ -46,9 +44,9 @@ export class ImageLeaders {
     this.#ledMs.set(nameOf(image), nowMs)
   }
 
-  /** Until when this node's containerd may still request another blob of the image. */
-  expectsUntilMs(image: ImageName): number {
-    return (this.#ledMs.get(nameOf(image)) ?? Number.NEGATIVE_INFINITY) + nextRequestMs
+  /** Since when this node's containerd may be about to request another blob of the image. */
+  expectsSinceMs(image: ImageName): number {
+    return this.#ledMs.get(nameOf(image)) ?? Number.NEGATIVE_INFINITY
   }
 }
 

@@ -38,7 +38,7 @@ export function reportedProgress(role: OwnRole, { nowMs, patienceMs }: Condition
 /**
  * The status for a child. A node that holds the blob is `done`, because the child may still be reading. A node with a
  * pending or expected claim is `open`, because its role is about to begin. A leader whose download may be queued behind others that
- * are running is `absent`. A follower that cannot read its own download is `gone`. Only a leader reports its time without progress.
+ * are running is `absent`. A node that accepts no children is `gone`. Only a leader reports its time without progress.
  *
  * Invariant "follow cycles are short-lived": one steward never builds a cycle, but two that disagree can, for example
  * just after a third has died. Each status therefore lists the follower's ancestors, and a child that is among them is
@@ -56,6 +56,7 @@ export function statusFor(
 ): Omit<Extract<FlightMessage, { type: 'word' }>, 'type' | keyof FlightKey> {
   const { role, isHeld, isExpected, claim } = own
   const { nowMs, patienceMs, busyMs, ledMs } = conditions
+  if (role?.slots === 0) return { ...role.progress, state: 'gone', quietMs: 0 }
   if (role?.role === 'lead') {
     const mayBeQueued = role.progress.state === 'open' && !hasStarted(role)
     const quietMs = Math.max(1, nowMs - role.grewMs)
@@ -65,7 +66,7 @@ export function statusFor(
   }
   if (role !== undefined) {
     const ancestors = ancestorsOf(role)
-    if (role.slots === 0 || ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs: 0 }
+    if (ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs: 0 }
     const { sourceRate } = role
     return {
       ...reportedProgress(role, conditions),

@@ -24,6 +24,8 @@ export interface Holder {
   /** A valid response was interrupted, so one retry is worthwhile. */
   wasInterrupted: boolean
   wasRetried: boolean
+  /** Its last request was ended by a verdict, not by a failure. */
+  wasSlow: boolean
 }
 
 /** No remaining holder can supply the rest of the body. */
@@ -82,6 +84,8 @@ export class Holders {
   prefer(candidate: Candidate, over: Holder): boolean {
     this.#add([candidate])
     const holder = this.#all.find(({ peer }) => peer.peerId === candidate.peer.peerId)
+    // A parent that was left for its slow source may have become a holder since.
+    if (holder?.state === 'failed' && holder.wasSlow) holder.state = 'ready'
     if (holder?.state !== 'ready') return false
     holder.slow = undefined
     over.slow = 'reserve'
@@ -129,11 +133,12 @@ export class Holders {
   }
 
   /** @param offset the body offset at which the failure occurred */
-  failed(holder: Holder, { kind, retryAfterMs, trouble }: HolderFailure, offset: number): void {
+  failed(holder: Holder, { kind, outcome, retryAfterMs, trouble }: HolderFailure, offset: number): void {
     if (kind === 'unread') return
     const nowMs = this.#options.now()
     if (holder.trouble === undefined || offset !== holder.failedAt) holder.troubledSinceMs = nowMs
     holder.trouble = trouble
+    holder.wasSlow = outcome === 'slow'
     holder.retryAtMs = nowMs + (trouble === 'failed' ? recheckMs : retryAfterMs)
     holder.failedAt = offset
     holder.failedAtMs = nowMs
@@ -215,5 +220,6 @@ function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: numbe
     failedAtMs: nowMs,
     wasInterrupted: false,
     wasRetried: false,
+    wasSlow: false,
   }
 }

@@ -1,4 +1,4 @@
-import { progressIntervalMs } from '../../core/lookup.ts'
+import { downloadSlots, progressIntervalMs } from '../../core/lookup.ts'
 import type { Meter } from './meter.ts'
 import { sourcePolicy } from './policy.ts'
 
@@ -21,8 +21,10 @@ export interface RateEvidence {
 const windowGrowth = 1.5
 
 /** A source that has recovered, or is still in TCP's slow start, is not blamed for its past. */
-export function latestRate({ meter, minWindowMs, minBytesPerSecond }: RateEvidence): number {
-  const recent = [minWindowMs, progressIntervalMs].map((windowMs) => meter.rate(windowMs) ?? 0)
+export function latestRate({ meter, minWindowMs, minBytesPerSecond, unseenBytes }: RateEvidence): number {
+  // Steps that the source passes on together may have taken far longer to arrive there.
+  const burstBytes = downloadSlots * unseenBytes
+  const recent = [minWindowMs, progressIntervalMs].map((windowMs) => meter.rate(windowMs, -burstBytes) ?? 0)
   return Math.max(1, minBytesPerSecond, ...recent)
 }
 

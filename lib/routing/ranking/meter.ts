@@ -47,7 +47,8 @@ export class Meter {
     let lowest = this.rate(this.#waitedMs, unseenBytes)
     for (let windowMs = measuredMs; lowest !== undefined && windowMs < this.#waitedMs; windowMs *= 1.5)
       lowest = Math.min(lowest, this.rate(windowMs, unseenBytes) ?? lowest)
-    const recent = this.rate(2 * measuredMs) ?? 0
+    // Data that has just become visible may have arrived earlier.
+    const recent = this.rate(2 * measuredMs, -unseenBytes) ?? 0
     return lowest === undefined || this.#waitedMs < measuredMs ? undefined : Math.max(lowest, recent)
   }
 

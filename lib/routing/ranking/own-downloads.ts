@@ -129,22 +129,20 @@ export class OwnDownloads {
   }
 }
 
-function sampleOf({
-  startedMs,
-  activeMs,
-  bytes,
-  count,
-  open,
-  trial,
-}: DownloadPeriod): Omit<RateSample, 'node'> {
+/** Whether a trial would be too slow even without its overhead, and with all the data that may be unseen. */
+export function isTooSlow({ startedMs, bytes, open, trial }: DownloadPeriod, nowMs: number): boolean {
+  const mostBytes = bytes + unseenBytes([...open])
+  const leastMs = nowMs - startedMs - (trial?.overheadMs ?? 0)
+  return trial !== undefined && mostBytes * 1000 < trial.requiredRate * leastMs
+}
+
+function sampleOf(period: DownloadPeriod): Omit<RateSample, 'node'> {
+  const { startedMs, activeMs, bytes, count, open, trial } = period
   const durationMs = Math.max(1, activeMs - startedMs)
-  const unseen = unseenBytes([...open])
   const eachMs = (durationMs * Math.min(count, downloadSlots)) / count
-  const isLong = eachMs >= Math.max(sourcePolicy.measuredMs, sourcePolicy.margin * (trial?.overheadMs ?? 0))
-  // A trial also has its result if the registry would be too slow without any overhead.
-  const isTooSlow =
-    trial !== undefined && (bytes + unseen) * 1000 < trial.requiredRate * (durationMs - trial.overheadMs)
-  const isMeasured = (isLong && bytes >= unseen) || isTooSlow
+  const { measuredMs } = sourcePolicy
+  const isLong = eachMs >= measuredMs + 2 * (trial?.overheadMs ?? 0)
+  const isMeasured = (isLong && bytes >= unseenBytes([...open])) || isTooSlow(period, activeMs)
   const bytesPerSecond = (bytes * 1000) / durationMs
   const result = trial && { against: trial.against, isFaster: bytesPerSecond >= trial.requiredRate }
   return { bytesPerSecond, isMeasured, endMs: activeMs, durationMs, ...result }

@@ -22,7 +22,7 @@ export const sourcePolicy = {
   /** A rate within this factor of a declared limit is attributed to the limit, of which peers get uneven shares. */
   limitTolerance: 4,
 
-  /** A timeout is at least this many typical response times. A longer response is a fault, not overload or distance. */
+  /** A timeout grows by this many typical response times. A longer response is a fault, not overload or distance. */
   timeoutResponses: 4,
   maxResponseMs: 2500,
   /** The typical response time expires after this time without a measurement. */
@@ -52,7 +52,9 @@ export const sourcePolicy = {
   /** A traffic shaper lets a smaller download pass at any rate. */
   burstBytes: 256 * 2 ** 10,
   /** Scheduling can delay the start or the observed end of a download by this much. */
-  noiseMs: 100,
+  noiseMs: 200,
+  /** On a busy node, a download's overhead is this many times the delay with which it learns of a commit. */
+  commitsPerDownload: 4,
   /** A download's first byte takes this many requests: for its connection, its token and itself. */
   setupRequests: 3,
   /** The list of containerd's queued downloads is reused for this long. */

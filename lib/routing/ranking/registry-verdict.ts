@@ -11,6 +11,8 @@ export interface Comparison {
   readonly waitedMs: number
   readonly remainingBytes: number
   readonly pullRate: number
+  /** Another peer may do better, or several are overloaded, so the source's rate says little about the registry. */
+  readonly isDoubtful: boolean
 }
 
 /**

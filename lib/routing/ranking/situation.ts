@@ -9,12 +9,14 @@ export interface Situation {
   /** Undefined if the peer is a holder. */
   readonly parent: ParentView | undefined
   readonly timeoutMs: number
-  /** The round trip to the peer if it is in another zone, and otherwise 0. */
+  /** The round trip to the peer or its source if that is in another zone, and otherwise 0. */
   readonly distanceMs: number
+  /** Several peers respond slowly, so a low rate need not be one peer's fault. */
+  readonly isOverloaded: boolean
   /** The healthy holders of the blob, best first. */
   readonly holders: () => readonly PeerId[]
-  /** Whether the zone's knowledge of the registry speaks against this source. */
-  readonly favoursRegistry: (comparison: Comparison) => boolean
+  /** Whether a trial has shown that the registry is faster than this source, or one is needed. */
+  readonly registryVerdict: (comparison: Comparison) => 'faster' | 'needs-trial' | undefined
 }
 
 /** The node's knowledge of its sources at the time of a decision. */

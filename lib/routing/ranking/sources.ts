@@ -32,7 +32,7 @@ export type Decision =
 type Evidence = RateEvidence & { readonly isLink: boolean }
 
 interface RunningTransfer extends RunningRequest {
-  readonly receivedBytes: number
+  readonly heldBytes: number
   readonly atMs: number
 }
 
@@ -90,11 +90,16 @@ export class Sources {
     return sample
   }
 
-  /** The transfers that hold one of containerd's download slots, those with the least data first. */
+  /** The transfers that hold one of containerd's download slots, those that lose the least by ending first. */
   running(nowMs: number): RunningTransfer[] {
     return [...this.#running.values()]
       .filter(({ atMs }) => nowMs - atMs <= 1.5 * progressIntervalMs)
-      .sort((a, b) => a.receivedBytes - b.receivedBytes || (a.digest < b.digest ? -1 : 1))
+      .sort(
+        (a, b) =>
+          a.heldBytes - b.heldBytes ||
+          Number(a.hasSentData) - Number(b.hasSentData) ||
+          (a.digest < b.digest ? -1 : 1),
+      )
   }
 
   /** See `SourceModel.feedRate`. */
@@ -104,7 +109,7 @@ export class Sources {
 
   /** The running transfers and the recently listed blobs, except those that come from a registry or have arrived. */
   pending(nowMs: number): PendingBlob[] {
-    const running = this.running(nowMs).map(({ digest, remainingBytes }) => ({ digest, remainingBytes }))
+    const running = this.running(nowMs)
     const { blobs = [], atMs = nowMs } = this.listed ?? {}
     const isQueued = ({ digest }: PendingBlob) =>
       !this.own.has(digest) && !running.some((one) => one.digest === digest)
@@ -139,10 +144,11 @@ export class Sources {
   progressed({ progress, parent, timeoutMs }: Situation, nowMs: number): void {
     const { digest, offset, startOffset, sizeBytes = parent?.sizeBytes } = progress
     const record = this.#count(progress, parent === undefined || parent.bottleneck === 'link', nowMs)
+    const hasSentData = progress.hasResponded && offset > startOffset
+    // A small blob is held back until it is verified, so its data is lost if the response ends.
+    const heldBytes = hasSentData ? 0 : offset - startOffset
     const remainingBytes = sizeBytes === undefined ? 0 : sizeBytes - offset
-    const receivedBytes = offset - startOffset
-    const hasSentData = progress.hasResponded && receivedBytes > 0
-    this.#running.set(digest, { digest, remainingBytes, receivedBytes, hasSentData, atMs: nowMs })
+    this.#running.set(digest, { digest, remainingBytes, heldBytes, hasSentData, atMs: nowMs })
     if (parent === undefined && progress.bytes > 0)
       this.registries.repository(progress).lastHolder = progress.peerId
     // A holder's request times out by itself, but a parent may be waiting for data.
@@ -170,10 +176,8 @@ export class Sources {
     const isBypassed = faster === undefined && isSlowRelay(situation, near, known)
     const comparison =
       far < infinite && progress.canFallBack ? this.#compare(situation, judged, far) : undefined
-    const isAtRisk =
-      faster !== undefined ||
-      isBypassed ||
-      (comparison !== undefined && situation.favoursRegistry(comparison))
+    const verdict = comparison && situation.registryVerdict(comparison)
+    const isAtRisk = faster !== undefined || isBypassed || verdict !== undefined
     // Other nodes may have joined or left the rollout since the response began.
     const isExcused = record.sharers > 1 && far < infinite && nowMs - record.loadAtMs > 2 * timeoutMs
     if (evidence.isLink && (isAtRisk ? nowMs - record.loadAtMs > timeoutMs / 2 : isExcused)) {
@@ -184,6 +188,7 @@ export class Sources {
         return { action: 'ask-load' }
       }
     }
+    if (comparison !== undefined && verdict === 'faster') return { action: 'compare', comparison }
     if (isBypassed) {
       if (evidence.isLink) record.penalty.impose('slower-than-peer', nowMs)
       return { action: 'bypass' }
@@ -194,22 +199,27 @@ export class Sources {
     return { action: 'switch', to: faster.to }
   }
 
-  #compare({ progress: { peerId }, parent }: Situation, evidence: Evidence, breakEven: number): Comparison {
+  #compare(
+    { progress: { peerId }, parent, isOverloaded }: Situation,
+    evidence: Evidence,
+    breakEven: number,
+  ): Comparison {
     const { margin, trialMargin } = sourcePolicy
     // A longer path has links that other nodes share without the peer knowing, and that a trial does not cross.
-    const isDirect = this.#zoneOf(peerId) === undefined && parent?.bottleneck !== 'source'
+    const isDirect = this.#zoneOf(peerId) === undefined && parent?.bottleneck !== 'source' && !isOverloaded
     const bytesPerSecond = latestRate(evidence)
-    const isReplacement = !evidence.isLink && parent?.isReplacement === true
+    const isReplacement = parent?.isReplacement === true
     // A node that has never received much more than now is limited by its own link in every pull.
     const ownTrialsSinceMs = this.#peakRate < margin * bytesPerSecond ? -infinite : this.own.pullBeganMs
-    const uploadRate = evidence.isLink ? bytesPerSecond : 0
+    const uploadRate = evidence.isLink ? bytesPerSecond * evidence.sharers : 0
     // Transfers from other peers may be filling this node's link.
-    const totalRate = this.#total.rate(evidence.minWindowMs) ?? 0
+    const totalRate = latestRate({ ...evidence, meter: this.#total, minBytesPerSecond: 0 })
     return {
       suspect: { peerId, bytesPerSecond, uploadRate, isReplacement, ownTrialsSinceMs },
       requiredRate: (isDirect ? trialMargin : margin) * Math.max(breakEven, totalRate),
       waitedMs: this.#total.waitedMs,
       remainingBytes: evidence.remainingBytes,
+      isDoubtful: isOverloaded || (parent?.root !== undefined && this.#zoneOf(parent.root) === undefined),
       pullRate: Math.max(bytesPerSecond, totalRate),
     }
   }

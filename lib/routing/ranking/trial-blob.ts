@@ -8,6 +8,8 @@ import { expectedRate, type RateSample } from './zone-rates.ts'
 export interface PendingBlob {
   readonly digest: Digest
   readonly remainingBytes: number
+  /** Data that has arrived but not reached containerd, so that the registry would send it again. */
+  readonly heldBytes?: number
 }
 
 /** The pull's previous trial, whose result was unclear. */
@@ -34,7 +36,7 @@ export interface TrialFacts {
 export function chooseTrialBlob(
   choices: readonly PendingBlob[],
   facts: TrialFacts,
-): (PendingBlob & { readonly isGamble: boolean }) | undefined {
+): (PendingBlob & { readonly isCheap: boolean; readonly isGamble: boolean }) | undefined {
   const { comparison, samples, self, overheadMs, unclear } = facts
   const { burstBytes, trialShare, farCostMs, margin } = sourcePolicy
   const { suspect, remainingBytes } = comparison
@@ -43,23 +45,33 @@ export function chooseTrialBlob(
   // A leader shows that the registry is at least as fast as it is.
   const leaderRate = suspect.uploadRate > 0 ? 0 : suspect.bytesPerSecond
   const knownRate = Math.max(leaderRate, ...samples.map(({ bytesPerSecond }) => bytesPerSecond))
-  const measuredMs = Math.max(sourcePolicy.measuredMs, margin * overheadMs)
+  const measuredMs = sourcePolicy.measuredMs + overheadMs
   const tellingBytes = (suspect.bytesPerSecond * measuredMs) / 2000
   const wanted = Math.max(
     burstBytes,
     Math.min(tellingBytes, remainingBytes * trialShare, (knownRate * farCostMs) / 1000),
   )
   const cheapBytes = Math.max(burstBytes, margin * trialShare * remainingBytes)
-  const minBytes = 2 * (unclear?.sizeBytes ?? 0)
+  const minBytes = 1.25 * (unclear?.sizeBytes ?? 0)
   const maxBytes = isWorthAnyBlob(reason, facts) ? Number.POSITIVE_INFINITY : cheapBytes
   // A blob that is too small costs only another trial.
   const distance = ({ remainingBytes: bytes }: PendingBlob) =>
     Math.abs(Math.log(bytes / wanted)) * (bytes > wanted ? 1.5 : 1)
   const [best] = choices
+    .map(({ digest, remainingBytes, heldBytes = 0 }) => ({
+      digest,
+      remainingBytes: remainingBytes + heldBytes,
+    }))
     .filter(({ remainingBytes: bytes }) => bytes > minBytes && bytes <= maxBytes)
     .sort((a, b) => distance(a) - distance(b))
   // Nothing speaks for the registry, and it may need far longer for this blob than the source.
-  return best && { ...best, isGamble: reason === 'unknown' && best.remainingBytes > margin * wanted }
+  return (
+    best && {
+      ...best,
+      isCheap: best.remainingBytes <= cheapBytes,
+      isGamble: reason === 'unknown' && best.remainingBytes > margin * wanted,
+    }
+  )
 }
 
 /** An expensive blob is spent only to keep a pull from being too late, and only once to learn a zone's rate. */
@@ -68,10 +80,14 @@ function isWorthAnyBlob(
   { comparison, samples, self, unclear }: TrialFacts,
 ): boolean {
   const { suspect, waitedMs, remainingBytes, pullRate } = comparison
-  if (unclear?.isClose === true) return false
   if (reason === 'unknown')
-    return !samples.some(({ against, isMeasured }) => against !== undefined && isMeasured)
+    return (
+      unclear?.isClose !== true &&
+      !samples.some(({ against, isMeasured }) => against !== undefined && isMeasured)
+    )
+  const { lateMs, farCostMs, margin } = sourcePolicy
+  const expected = expectedRate(samples, self, suspect).bytesPerSecond
+  if (comparison.isDoubtful && expected < margin * comparison.requiredRate) return false
   const totalMs = waitedMs + (remainingBytes * 1000) / pullRate
-  const delayMs = totalMs * (1 - pullRate / expectedRate(samples, self, suspect).bytesPerSecond)
-  return delayMs >= sourcePolicy.lateMs - sourcePolicy.farCostMs
+  return totalMs * (1 - pullRate / expected) >= lateMs - farCostMs
 }

@@ -64,7 +64,7 @@ export class Trial {
 
   /**
    * Decides whether a running request gives up its slot. `truncate`: its response has begun, so containerd repeats it.
-   * @param running the requests that hold a slot, those with the least data first
+   * @param running the requests that hold a slot, those that lose the least by ending first
    */
   progressed(
     digest: Digest,

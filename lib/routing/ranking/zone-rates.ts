@@ -57,7 +57,7 @@ export interface Suspect {
   readonly peerId: PeerId
   /** The rate at which it delivers. */
   readonly bytesPerSecond: number
-  /** The same if its link is what limits it, and otherwise 0. */
+  /** The rate for all its peers if its link is what limits it, and otherwise 0. */
   readonly uploadRate: number
   /** It leads in place of a node that was slow too. */
   readonly isReplacement: boolean

@@ -24,8 +24,8 @@ export interface BlobOrigin {
 export interface RatesMessage extends BlobOrigin {
   readonly registry: string
   readonly samples: readonly RateSample[]
-  /** In a request: the sender wants to run the zone's trial against this peer, or is running it. */
-  readonly trialAgainst?: PeerId | undefined
+  /** In a request: the sender wants to run the zone's trial, or is running it. */
+  readonly isTrying?: boolean | undefined
   /** In a response: no other node is running a trial. */
   readonly isGranted?: boolean | undefined
   /** In a request to a holder: the blob whose origin the response states. */
@@ -34,7 +34,7 @@ export interface RatesMessage extends BlobOrigin {
 
 /** Samples carry their age, because the clocks of nodes differ. */
 export function encodeRates(message: RatesMessage, nowMs: number): Uint8Array {
-  const { registry, samples, trialAgainst, isGranted, digest, isImported, downloadRate } = message
+  const { registry, samples, isTrying, isGranted, digest, isImported, downloadRate } = message
   return new FieldWriter()
     .string(1, registry)
     .messages(2, samples.slice(0, maxSamples), (writer, sample) => {
@@ -47,7 +47,7 @@ export function encodeRates(message: RatesMessage, nowMs: number): Uint8Array {
         .bytes(6, sample.against && publicKeyFromPeerId(sample.against))
         .bool(7, sample.isFaster)
     })
-    .bytes(3, trialAgainst && publicKeyFromPeerId(trialAgainst))
+    .bool(3, isTrying)
     .bool(4, isGranted)
     .bytes(5, digest && digestToBytes(digest))
     .bool(6, isImported)
@@ -62,7 +62,7 @@ export function decodeRates(bytes: Uint8Array, nowMs: number): RatesMessage {
   readVersioned(bytes, (field) => {
     if (field.number === 1) message.registry = field.string(maxRegistryLength)
     else if (field.number === 2 && samples.length < maxSamples) samples.push(decodeSample(field, nowMs))
-    else if (field.number === 3) message.trialAgainst = peerOf(field)
+    else if (field.number === 3) message.isTrying = field.bool()
     else if (field.number === 4) message.isGranted = field.bool()
     else if (field.number === 5) message.digest = digestFromBytes(field.fixedBytes(digestSizeBytes))
     else if (field.number === 6) message.isImported = field.bool()

@@ -83,19 +83,19 @@ export class RateService implements Service {
   }
 
   /**
-   * Exchanges rates with the first keeper that responds, skipping the slow peer.
+   * Exchanges rates with the first keeper that responds.
    * @param isTrying requests or keeps the zone's trial. False ends it.
+   * @param except a slow peer that is not worth waiting for, at the risk of a second trial
    * @returns whether this node may run the trial
    */
-  async exchange(registry: string, suspect: PeerId, isTrying: boolean): Promise<boolean> {
-    const request = { registry, trialAgainst: isTrying ? suspect : undefined }
+  async exchange(registry: string, isTrying: boolean, except?: PeerId): Promise<boolean> {
     const keepers = this.#keepersOf(registry)
-    const ranked = keepers.filter((peerId) => peerId !== suspect)
-    // Nodes with another suspect ask the other one of the first two.
+    const ranked = keepers.filter((peerId) => peerId !== except)
+    // Nodes that skip another peer ask the other one of the first two.
     const other = keepers.slice(0, 2).find((peerId) => peerId !== ranked[0])
     if (other !== undefined && this.#unsent.delete(registry)) void this.#ask(other, { registry })
     for (const keeper of ranked) {
-      const response = await this.#ask(keeper, request)
+      const response = await this.#ask(keeper, { registry, isTrying })
       if (response !== undefined) return response.isGranted === true
     }
     return isTrying
@@ -130,20 +130,14 @@ export class RateService implements Service {
   }
 
   #respond(from: PeerId, request: RatesMessage): RatesMessage {
-    const { registry, digest, trialAgainst } = request
+    const { registry, digest, isTrying } = request
     this.#merge(from, request)
     const response = { registry, samples: this.samples(registry) }
     if (digest !== undefined) return response
     const { node, untilMs = 0 } = this.#trials.get(registry) ?? {}
-    // A slow node must not keep others from judging it.
-    const isTaken =
-      node !== undefined &&
-      node !== from &&
-      node !== trialAgainst &&
-      this.#nowMs < untilMs &&
-      this.#isLive(node)
+    const isTaken = node !== undefined && node !== from && this.#nowMs < untilMs && this.#isLive(node)
     if (isTaken) return response
-    if (trialAgainst === undefined) {
+    if (isTrying !== true) {
       if (node === from) this.#trials.delete(registry)
       return response
     }

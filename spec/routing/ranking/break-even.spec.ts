@@ -36,9 +36,9 @@ test('scaling all rates and sizes scales the required rate', () => {
   )
 })
 
-test('an alternative must beat the recent rate of all sharers', () => {
+test('an alternative must beat the recent rate of all sharers, apart from steps that may have arrived earlier', () => {
   const property = fc.property(pulls, (pull) => {
-    const recentRate = pull.history.slice(-4).reduce((sum, bytes) => sum + bytes) / 2
+    const recentRate = (pull.history.slice(-4).reduce((sum, bytes) => sum + bytes) - 3 * pull.unseenBytes) / 2
     return required(pull) >= pull.sharers * recentRate
   })
   fc.assert(property, { seed: 1 })

@@ -106,6 +106,7 @@ export function pullingNode(options: NodeOptions = {}) {
       list: async () =>
         [...queue].map(([blob, sizeBytes]) => ({ digest: fakeDigest(blob), sizeBytes, reachedBytes: 0 })),
       lead: async () => {},
+      withdraw: () => {},
       requeue: async () => true,
     }),
     settings: () => ({ stallTimeoutMs: 2000, isMetered }),

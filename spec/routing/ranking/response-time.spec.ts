@@ -20,9 +20,14 @@ test('timeouts grow when several peers respond slowly, and shrink when they reco
   const { respond, timeouts } = setUp()
   respond('a', 1500)
   respond('b', 1500)
-  assert.deepEqual(await timeouts(), [6000, 1000])
+  assert.deepEqual(await timeouts(), [8000, 1500])
   for (let index = 0; index < 20; index++) respond(index % 2 === 0 ? 'a' : 'b', 5)
-  assert.deepEqual(await timeouts(), [2000, 0])
+  assert.ok(((await timeouts())[0] ?? 0) < 4000)
+  for (let index = 0; index < 100; index++) respond(index % 2 === 0 ? 'a' : 'b', 5)
+  assert.deepEqual(
+    (await timeouts()).map((ms = 0) => Math.floor(ms / 10)),
+    [202, 0],
+  )
 })
 
 test('timeouts are limited, and an earlier overload does not extend those of a later pull', async () => {
@@ -41,6 +46,6 @@ test('one slow peer does not extend a timeout', async () => {
   for (let index = 0; index < 20; index++) {
     respond(index % 2 === 0 ? 'b' : 'c', 5)
     respond('a', 2500)
-    assert.deepEqual(await timeouts(), [2000, 0])
+    assert.deepEqual(await timeouts(), [2020, 5])
   }
 })
