@@ -27,7 +27,7 @@ export const stepCodes = {
     'tag-disputed',
   ],
   content: ['complete', 'incomplete', 'pre-pull-running', 'pre-pull-failed'],
-  order: ['local', 'peer', 'no-holder', 'holders-unusable', 'holders-avoided'],
+  order: ['local', 'peer', 'no-holder', 'holders-unusable', 'holders-avoided', 'waiting-for-leader'],
   fallback: [
     'available',
     'no-fallback',

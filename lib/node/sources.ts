@@ -1,3 +1,4 @@
+import type { CatalogService } from '../core/cluster.ts'
 import type { ContentStore, StoreChange } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
 import type { PeerRpc } from '../core/messaging.ts'
@@ -22,15 +23,20 @@ export interface NodeSources {
 /** Creates the judge of a node's sources, with the zone's knowledge of registries. */
 export function createSources(
   { config, upstream, registryClient, clock, rng, log, metrics }: PeerNetworkOptions,
-  { rpc, store, ...parts }: Parts & { readonly rpc: PeerRpc; readonly store: ContentStore },
+  {
+    rpc,
+    store,
+    ...parts
+  }: Parts & { readonly rpc: PeerRpc; readonly store: ContentStore; readonly catalog: CatalogService },
 ): NodeSources {
   const imported = new ImportedBlobs()
   const rates = new RateService({
     ...{ membership: parts.membership, clock, rpc, file: ratesFile(config.dataDir, log) },
-    originOf: async (digest) => ({
-      isImported: imported.has(digest),
-      downloadRate: await writeRate(store, digest),
-    }),
+    // A blob that this node does not offer must not become known through this question.
+    originOf: async (registry, digest) =>
+      parts.catalog.hasLocal(registry, digest)
+        ? { isImported: imported.has(digest), downloadRate: await writeRate(store, digest) }
+        : {},
   })
   const judge = new SourceJudge({
     ...{ ...parts, rates, clock, rng, metrics },

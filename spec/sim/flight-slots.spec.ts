@@ -11,7 +11,7 @@ import { image, mib, network } from './rollout/network.ts'
 import { finishObserved } from './rollout/waits.ts'
 
 const seed = simulationSeed(20_301_103)
-const numRuns = Number(process.env.STARLING_SIM_RUNS ?? 6)
+const numRuns = Number(process.env.STARLING_SIM_RUNS ?? 30)
 
 async function finish(cluster: Cluster) {
   const outcome = await finishObserved(cluster)
@@ -23,10 +23,11 @@ async function finish(cluster: Cluster) {
 const rollouts = fc.record({
   seed: fc.nat(),
   nodes: fc.integer({ min: 2, max: 8 }),
-  layers: fc.integer({ min: 1, max: 40 }),
+  layers: fc.integer({ min: 1, max: 120 }),
   slots: fc.constantFrom(1, 3, 10),
   spreadMs: fc.constantFrom(0, 5, 200),
   lossRate: fc.constantFrom(0, 0.05),
+  hasConfig: fc.boolean(),
   shape: fc.constantFrom('one image', 'opposite orders', 'shared base'),
 })
 

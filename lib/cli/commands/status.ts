@@ -144,12 +144,15 @@ function flightsText(flights: readonly FlightView[]): string | readonly string[]
     const led = leader === null ? '' : `, led by ${leader}`
     const what = {
       lead: 'downloaded from the registry',
-      follow: parent === null ? 'waiting for a source' : `from ${parent}`,
+      follow: parent === null ? 'waiting for a source' : `from ${parent}${leader === parent ? '' : led}`,
       steward: `coordinating ${participants} ${participants === 1 ? 'node' : 'nodes'}${led}`,
     }[role]
     const size = sizeBytes === null ? 'an unknown size' : formatSize(sizeBytes)
+    const { waitingMs } = flight
+    const waiting =
+      waitingMs === undefined ? '' : `; no data from ${leader} for ${Math.round(waitingMs / 1000)} s`
     const saved = savedBytes > 0 ? `, ${formatSize(savedBytes)} saved` : ''
-    return `${digest.slice(0, 19)}… ${what}: ${formatSize(reachedBytes)} of ${size}${saved}`
+    return `${digest.slice(0, 19)}… ${what}: ${formatSize(reachedBytes)} of ${size}${saved}${waiting}`
   })
   const more = flights.length - lines.length
   return more > 0 ? [...lines, `and ${more} more`] : lines

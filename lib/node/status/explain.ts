@@ -13,6 +13,7 @@ import { enforcesRules } from '../../routing/other-registries.ts'
 import { imageParts } from '../image-parts.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
+import { leaderStep } from './explain-flights.ts'
 import { type ExplainedHosts, explainHosts } from './explain-hosts.ts'
 import { conclude } from './explain-outcome.ts'
 import { explainPrivate } from './explain-private.ts'
@@ -65,6 +66,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     content.length > 0 ? contentStep(content) : undefined,
     ...orderedSteps(reference, digest, sources.fetching()),
     isLocated ? orderStep(holdingRegistry(registry, wanted, network, sources), wanted, network) : undefined,
+    leaderStep(network?.flights.views() ?? []),
     fallback,
   ].filter((step) => step !== undefined)
   const asksMirror = hosts?.asksMirror !== false

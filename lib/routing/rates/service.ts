@@ -36,7 +36,7 @@ export interface RateServiceOptions {
   readonly rpc: PeerRpc
   readonly file: Pick<StateFile<readonly SavedRate[]>, 'load' | 'save'>
   /** Never rejects. */
-  readonly originOf: (digest: Digest) => Promise<BlobOrigin>
+  readonly originOf: (registry: string, digest: Digest) => Promise<BlobOrigin>
   readonly clock: Clock
 }
 
@@ -125,7 +125,7 @@ export class RateService implements Service {
 
   async *#handle(from: PeerId, frame: Uint8Array): AsyncIterable<Uint8Array> {
     const request = decodeRates(frame, this.#nowMs)
-    const origin = request.digest && (await this.#options.originOf(request.digest))
+    const origin = request.digest && (await this.#options.originOf(request.registry, request.digest))
     yield encodeRates({ ...this.#respond(from, request), ...origin }, this.#nowMs)
   }
 

@@ -41,6 +41,7 @@ export class Cluster implements World {
   /** The registry accepts requests, but sends no data. */
   isRegistryStalled = false
   messages = 0
+  requeues = 0
   /** Receives the log lines of all nodes. */
   trace: ((line: string) => void) | undefined
   readonly #registry: Link

@@ -30,6 +30,7 @@ export interface World {
   readonly isRegistryStalled: boolean
   readonly trace: ((line: string) => void) | undefined
   messages: number
+  requeues: number
   node(peerId: PeerId): Machine
   path(from: Machine | undefined, to: Machine): Link[]
   roundTripMs(node: Machine, other: Machine | undefined): number

@@ -83,6 +83,7 @@ export class MirrorRequest {
   }
 
   requeue(): void {
+    this.node.cluster.requeues++
     this.hasHeaders = true
   }
 

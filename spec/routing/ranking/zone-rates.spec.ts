@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { expectedRate, type RateSample, type Suspect } from '../../../lib/routing/ranking/zone-rates.ts'
+import { peer } from '../../flights/planner/support.ts'
+
+const [self, slow, other, third] = [peer(0), peer(1), peer(2), peer(3)]
+const hourMs = 3_600_000
+const suspect: Suspect = {
+  peerId: slow,
+  bytesPerSecond: 10,
+  uploadRate: 0,
+  isReplacement: false,
+  ownTrialsSinceMs: 0,
+}
+
+function sample(
+  node: RateSample['node'],
+  bytesPerSecond: number,
+  hour: number,
+  more: Partial<RateSample> = {},
+) {
+  return { node, bytesPerSecond, isMeasured: true, endMs: hour * hourMs, durationMs: 1000, ...more }
+}
+
+const cases: readonly [string, RateSample[], Partial<Suspect>, [rate: number, isConfirmed: boolean]][] = [
+  ['nothing is known without a download', [], {}, [0, false]],
+  ["the slow node's own rate confirms nothing", [sample(slow, 10, 1)], {}, [10, false]],
+  ['it does if that node uploads faster', [sample(slow, 10, 1)], { uploadRate: 20 }, [10, true]],
+  [
+    'a short download is only a lower bound',
+    [sample(other, 500, 1, { isMeasured: false })],
+    {},
+    [500, false],
+  ],
+  [
+    'one slow node does not replace a high rate',
+    [sample(third, 10, 2), sample(other, 500, 1)],
+    {},
+    [500, true],
+  ],
+  ['two slow nodes do', [sample(slow, 10, 3), sample(third, 10, 2), sample(other, 500, 1)], {}, [10, true]],
+  ['concurrent downloads add up', [sample(third, 10, 1), sample(other, 30, 1)], {}, [40, true]],
+  [
+    "a node's own trial counts for it",
+    [sample(self, 5, 2, { against: slow }), sample(other, 500, 1)],
+    {},
+    [5, true],
+  ],
+  [
+    'but not in a later pull if it has been faster',
+    [sample(self, 5, 2, { against: slow }), sample(other, 500, 1)],
+    { ownTrialsSinceMs: 3 * hourMs },
+    [500, true],
+  ],
+]
+
+for (const [name, samples, more, expected] of cases) {
+  test(name, () => {
+    const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, { ...suspect, ...more })
+    assert.deepEqual([bytesPerSecond, isConfirmed], expected)
+  })
+}
