@@ -25,7 +25,7 @@ const readSizeBytes = 2 ** 20
 export class Downloads {
   readonly #store: DownloadStore
   readonly #open = new Map<string, GrowingBlob>()
-  readonly #watched = new WeakSet<GrowingBlob>()
+  readonly #listeners = new WeakMap<GrowingBlob, (() => void) | undefined>()
   readonly #judged = new Map<string, Promise<Progress | undefined>>()
   #reader: { readonly of: string; readonly reader: BlobReader } | undefined
   #isClosed = false
@@ -54,10 +54,7 @@ export class Downloads {
       const blob = known ?? (await this.#openDownload(key))
       if (blob === undefined) return undefined
       // A watch makes further looks free, but costs more than the single look at a short download.
-      if (known !== undefined && !this.#watched.has(blob)) {
-        this.#watched.add(blob)
-        blob.watch?.(() => {})
-      }
+      if (known !== undefined) this.watch(key)
       const { state, reachedBytes, sizeBytes } = await blob.look()
       // A containerd that dies or stops leaves its downloads in place, where they look like those on a slow link.
       const isStalled = () => needsContainerd && this.#store.pollStalled?.() === true
@@ -71,6 +68,14 @@ export class Downloads {
     }
     this.forget(key)
     return undefined
+  }
+
+  /** Watches a download that `look` has found. @param changed replaces any earlier listener */
+  watch(key: FlightKey, changed?: () => void): void {
+    const blob = this.#open.get(keyText(key))
+    if (blob === undefined) return
+    if (!this.#listeners.has(blob)) blob.watch?.(() => this.#listeners.get(blob)?.())
+    this.#listeners.set(blob, changed ?? this.#listeners.get(blob))
   }
 
   /** Keeps nothing open after `close`: Node.js ends the process if it collects an open file handle. */

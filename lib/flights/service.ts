@@ -338,6 +338,8 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       const key = { registry, digest }
       const facts = { ...key, repository, lost: [], holders: [], isTrial: true } as const
       if (isEnabled(registry)) await withDownload(key, (seen) => want({ ...facts, seen }))
+      // A trial may take less than the interval between two looks.
+      downloads.watch(key, () => void look(key))
     },
     withdraw(key) {
       const role = roles.get(keyText(key))

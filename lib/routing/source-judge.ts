@@ -117,8 +117,11 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       isOverloaded: this.isOverloaded,
       registryVerdict: (comparison) => {
         const samples = this.#options.rates.samples(registry)
-        if (isRegistryFaster(comparison, samples, this.nowMs)) return 'faster'
-        return trialReason(comparison, samples, this.self) && 'needs-trial'
+        const isFaster = isRegistryFaster(comparison, samples, this.nowMs)
+        if (!isFaster && trialReason(comparison, samples, this.self) === undefined) return undefined
+        // Its responses are cached, and may take as long over a slow link as the request for the peer's load.
+        void this.#fallback.mayTry(progress, holderOf())
+        return isFaster ? 'faster' : 'needs-trial'
       },
     }
     this.observe(peerId, () => this.sources.progressed(situation, this.nowMs))
@@ -161,9 +164,12 @@ export class SourceJudge extends PeerRanking implements SourceModel {
   }
 
   /** Whether a parent's own source is skipped. A parent that learns of the same trial gets time to leave it first. */
-  #readsAvoided({ root, timeoutMs }: ParentView): boolean {
+  #readsAvoided({ root, askedAgoMs }: ParentView): boolean {
     const { cause, sinceMs = 0 } = (root !== undefined && this.isNear(root) && this.penaltyOf(root)) || {}
-    return cause === 'unresponsive' || (cause === 'slower-than-registry' && this.nowMs - sinceMs >= timeoutMs)
+    return (
+      cause === 'unresponsive' ||
+      (cause === 'slower-than-registry' && this.nowMs - askedAgoMs - sinceMs >= progressIntervalMs)
+    )
   }
 
   /** See `RegistryControl.isLastSource`. */

@@ -134,7 +134,12 @@ export function parentLoss(
 /** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
   ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, upstreamRate: 0 },
-  ...{ leaderRate: Number.POSITIVE_INFINITY, isReplacement: false, timeoutMs: Number.POSITIVE_INFINITY },
+  ...{
+    leaderRate: Number.POSITIVE_INFINITY,
+    isReplacement: false,
+    askedAgoMs: 0,
+    timeoutMs: Number.POSITIVE_INFINITY,
+  },
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */
@@ -147,6 +152,7 @@ export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Condi
   return {
     bottleneck: hasBacklog || role.parentStatus?.isSlowReader === true ? 'link' : waitsFor,
     root: role.parentStatus?.ancestors?.at(-1),
+    askedAgoMs: role.unanswered > 0 ? Number.POSITIVE_INFINITY : nowMs - role.askedMs,
     sizeBytes: role.progress.sizeBytes,
     starvedMs: role.waitedMs === nowMs ? nowMs - (role.lagsSinceMs ?? nowMs) : 0,
     bytesPerSecond: sourceRate ?? 0,

@@ -140,8 +140,12 @@ function sampleOf(period: DownloadPeriod): Omit<RateSample, 'node'> {
   const { startedMs, activeMs, bytes, count, open, trial } = period
   const durationMs = Math.max(1, activeMs - startedMs)
   const eachMs = (durationMs * Math.min(count, downloadSlots)) / count
-  const { measuredMs } = sourcePolicy
-  const isLong = eachMs >= measuredMs + 2 * (trial?.overheadMs ?? 0)
+  const { measuredMs, farCostMs } = sourcePolicy
+  // Only a trial's end is observed immediately.
+  const isLong =
+    trial === undefined
+      ? eachMs >= measuredMs && durationMs >= farCostMs
+      : eachMs >= measuredMs + 2 * trial.overheadMs
   const isMeasured = (isLong && bytes >= unseenBytes([...open])) || isTooSlow(period, activeMs)
   const bytesPerSecond = (bytes * 1000) / durationMs
   const result = trial && { against: trial.against, isFaster: bytesPerSecond >= trial.requiredRate }
