@@ -210,11 +210,11 @@ export class RegistryTrials {
     // Without a list of the queued layers, the pull is expected to take as long again.
     const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.pullRate) / 1000
     const comparison = { ...given, remainingBytes: Math.max(listedBytes, guessedBytes) }
-    const { setupRequests, noiseMs, commitsPerDownload } = sourcePolicy
+    const { setupRequests, noiseMs, turnaroundsPerDownload } = sourcePolicy
     const overheadMs =
       setupRequests * registries.repository(blob).latencyMs +
       noiseMs +
-      commitsPerDownload * registries.commitMs
+      turnaroundsPerDownload * sources.turnaround.ms
     const choices = this.#hasQueue && !this.#isListStale ? pending : sources.running(this.#nowMs)
     const chosen = chooseTrialBlob(choices, {
       comparison,

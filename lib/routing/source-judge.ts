@@ -85,7 +85,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const blobs = 'blobs' in change ? change.blobs : 'blob' in change ? [change.blob] : []
     for (const { digest, sizeBytes } of blobs) {
       this.grew(digest, sizeBytes, sizeBytes)
-      this.sources.stored(digest, sizeBytes, this.nowMs)
+      this.sources.registries.stored(digest, this.nowMs)
       this.#trials.stored(digest)
     }
   }
@@ -207,6 +207,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const blob = { registry, repository, digest }
     if (claim === undefined) return share(await this.#withoutAvoided(blob, given, true))
     registries.requested(blob, this.nowMs)
+    this.sources.turnaround.requested(this.nowMs)
     const isShareable = given.found ? !given.local : given.miss === 'no-holder'
     const step =
       isShareable && claim.lost.length === 0 ? await this.#trials.requested(blob, claim) : undefined

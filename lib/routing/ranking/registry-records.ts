@@ -47,11 +47,9 @@ export class RegistryRecords {
   /** When containerd was sent to the registry for a blob that peers have. */
   readonly #divertedMs = new LRUCache<Digest, number>({ max: maxEntries })
   /** The registry of each requested blob, and whether its peers have failed so that it must come from there. */
-  readonly #requests = new LRUCache<Digest, { registry: string; isUnserved: boolean; servedMs?: number }>({
+  readonly #requests = new LRUCache<Digest, { registry: string; isUnserved: boolean }>({
     max: maxEntries,
   })
-  /** The typical time from a small blob's last byte until this node learns that it is stored. It grows with the load. */
-  commitMs = 0
 
   repository({ registry, repository }: Omit<BlobName, 'digest'>): RepositoryRecord {
     const record = this.#repositories.get(`${registry}/${repository}`) ?? new RepositoryRecord()
@@ -74,20 +72,14 @@ export class RegistryRecords {
   }
 
   /** A request to a peer has ended. */
-  served(digest: Digest, outcome: TransferReport['outcome'], nowMs: number): void {
+  served(digest: Digest, outcome: TransferReport['outcome']): void {
     const request = this.#requests.peek(digest)
-    if (request !== undefined)
-      Object.assign(request, {
-        isUnserved: outcome === 'unreachable',
-        servedMs: outcome === 'complete' ? nowMs : undefined,
-      })
+    if (request !== undefined) request.isUnserved = outcome === 'unreachable'
   }
 
-  stored(digest: Digest, sizeBytes: number, nowMs: number): void {
+  stored(digest: Digest, nowMs: number): void {
     const request = this.#requests.peek(digest)
     if (request?.isUnserved === true) this.deliveredAtMs.set(request.registry, nowMs)
-    if (request?.servedMs !== undefined && sizeBytes < sourcePolicy.measuredBytes)
-      this.commitMs += (Math.min(nowMs - request.servedMs, sourcePolicy.measuredMs) - this.commitMs) / 2
     this.#requests.delete(digest)
     this.#divertedMs.delete(digest)
   }

@@ -18,6 +18,7 @@ import type { Comparison } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
 import type { RunningRequest } from './trial.ts'
 import type { PendingBlob } from './trial-blob.ts'
+import { Turnaround } from './turnaround.ts'
 
 /**
  * `ask-load`: the peer's load is needed first. `bypass`: the steward should assign another parent. `compare`: the source
@@ -43,6 +44,7 @@ const infinite = Number.POSITIVE_INFINITY
 export class Sources {
   readonly peers = new PeerRecords()
   readonly registries = new RegistryRecords()
+  readonly turnaround = new Turnaround()
   readonly own = new OwnDownloads()
   /** The blobs that containerd was waiting for when they were last listed. */
   listed: { readonly blobs: readonly PendingBlob[]; readonly atMs: number } | undefined
@@ -67,6 +69,7 @@ export class Sources {
 
   beginPull(nowMs: number): void {
     this.own.beginPull(nowMs)
+    this.turnaround.beginPull()
     this.peers.beginPull(nowMs)
   }
 
@@ -75,7 +78,11 @@ export class Sources {
     if (rest !== undefined) {
       this.#count({ peerId, ...rest }, !rest.isParent, nowMs)
       this.#running.delete(rest.digest)
-      this.registries.served(rest.digest, report.outcome, nowMs)
+      this.registries.served(rest.digest, report.outcome)
+      if (report.outcome === 'complete') {
+        this.turnaround.served(nowMs)
+        this.#unlist(rest.digest)
+      }
     }
     this.peers.finished(report, timeoutMs, nowMs)
   }
@@ -83,6 +90,7 @@ export class Sources {
   /** Records the length of a blob that containerd downloads from a registry. Returns the rate that this shows. */
   grew(digest: Digest, offset: number, sizeBytes: number | undefined, nowMs: number): OwnSample | undefined {
     const { bytes = 0, registry = '', sample } = this.own.grew(digest, offset, sizeBytes, nowMs) ?? {}
+    if (offset === sizeBytes) this.#unlist(digest)
     if (bytes === 0) return undefined
     this.registries.deliveredAtMs.set(registry, nowMs)
     // A trial is compared with the other transfers, so it must not count among them.
