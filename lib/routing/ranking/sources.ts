@@ -124,8 +124,8 @@ export class Sources {
     return nowMs - atMs > 2 * sourcePolicy.queueAgeMs ? running : [...running, ...blobs.filter(isQueued)]
   }
 
-  stored(digest: Digest, sizeBytes: number, nowMs: number): void {
-    this.registries.stored(digest, sizeBytes, nowMs)
+  /** The store reports a blob later than its transfer or download ends. */
+  #unlist(digest: Digest): void {
     this.listed &&= { ...this.listed, blobs: this.listed.blobs.filter((one) => one.digest !== digest) }
   }
 
