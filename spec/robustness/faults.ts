@@ -65,6 +65,8 @@ export interface Fault {
   readonly isImmediate?: true
   /** TCP doubles its retransmission timeout, so a download can resume up to twice the fault's duration after it began. */
   readonly dropsPackets?: true
+  /** The victim slows a transfer without failing, so a node may measure the registry with a trial. */
+  readonly slowsTransfers?: true
   /** A smaller image would arrive in time even at the rate of the fault. */
   readonly imageMib?: number
   /** Injects the fault and registers its repair. */
@@ -135,6 +137,7 @@ const table = {
     },
   },
   'slow-link': {
+    slowsTransfers: true,
     roles,
     // The registry is behind the same slow link, so it is no better for the victim than a peer.
     loss: inEveryRole('serving'),
@@ -145,6 +148,7 @@ const table = {
     },
   },
   'slow-disk': {
+    slowsTransfers: true,
     loss: inEveryRole('serving'),
     roles: ['leader', 'puller', 'first'],
     ownPull: whilePulling('impaired'),

@@ -5,6 +5,7 @@ import { nodeCount } from './testbed.ts'
 const overheadFactor = 1.1
 /** Each node's TLS handshakes and tag requests, which occur even if peers serve every blob. */
 const handshakeBytes = 32 * 1024
+const trialCopies = 0.25
 
 /**
  * The copies of the image that the mirror nodes may need from the registry. Without this limit, falling back to the
@@ -25,6 +26,11 @@ export function unavoidableCopies(round: {
   if (role === 'holder') return loss !== undefined && holderCount === 1 ? 1 : 0
   if (holderCount === 0) return loss === undefined ? 1 : 2
   return loss === 'peers' ? 1 : 0
+}
+
+/** The unavoidable copies, or a few small layers for trials if a slow node makes no copy necessary. */
+export function allowedCopies(round: Parameters<typeof unavoidableCopies>[0]): number {
+  return Math.max(unavoidableCopies(round), faults[round.fault].slowsTransfers ? trialCopies : 0)
 }
 
 /** The most bytes that all mirror nodes together may receive from the registry in a round. */

@@ -1,7 +1,7 @@
 import type { LogLine } from '../support/cluster/node-process.ts'
 import { faults } from './faults.ts'
 import { type RoundPlan, replayCommand, selectorOf } from './plan.ts'
-import { registryLimitBytes, unavoidableCopies } from './registry-limit.ts'
+import { allowedCopies, registryLimitBytes } from './registry-limit.ts'
 import { type RoundResult, runRound } from './round.ts'
 import type { Testbed } from './testbed.ts'
 import { excerptOf, saveTimeline, takeTimeline } from './timeline.ts'
@@ -53,8 +53,7 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0)
   }
 }
 
-const limitOf = ({ plan, image }: RoundResult) =>
-  registryLimitBytes(unavoidableCopies(plan), image.pulledBytes)
+const limitOf = ({ plan, image }: RoundResult) => registryLimitBytes(allowedCopies(plan), image.pulledBytes)
 
 function violationsOfRound(result: RoundResult): string[] {
   const { plan, image, victim, comparisons, registryBytes, quarantines } = result
