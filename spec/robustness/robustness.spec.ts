@@ -31,6 +31,12 @@ const rounds = [
   ['kill:holder:outage:warm', 'open'],
   ['link-down:leader:healthy:warm', 'open'],
   ['kill:leader:slow-uplink:warm', 'token'],
+  ['slow-link:first:healthy:fresh', 'token'],
+  ['slow-disk:first:healthy:fresh', 'token'],
+  ['hung-download:first:healthy:fresh', 'token'],
+  ['slow-link:first:healthy:warm', 'open'],
+  ['slow-disk:first:healthy:warm', 'open'],
+  ['hung-download:first:healthy:warm', 'token'],
 ] as const
 
 const skip = skipLab || skipWithoutNamespaces()
