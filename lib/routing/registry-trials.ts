@@ -7,7 +7,7 @@ import type { Fallback } from './fallback.ts'
 import { beginPeriod, isTooSlow, type OwnSample } from './ranking/own-downloads.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
-import { type Comparison, isRegistryFaster } from './ranking/registry-verdict.ts'
+import { type Comparison, provingTrial } from './ranking/registry-verdict.ts'
 import type { Sources } from './ranking/sources.ts'
 import { Trial, type TrialStep } from './ranking/trial.ts'
 import { chooseTrialBlob, type PendingBlob, type UnclearTrial } from './ranking/trial-blob.ts'
@@ -31,7 +31,7 @@ export interface RegistryTrialsOptions {
   readonly self: () => PeerId
   readonly sources: Sources
   readonly fallback: Fallback
-  readonly rates: Pick<RateService, 'samples' | 'exchange'>
+  readonly rates: Pick<RateService, 'samples' | 'measured' | 'exchange'>
   readonly downloads: () => LocalDownloads
   readonly nameOf: (peerId: PeerId) => string | undefined
   readonly clock: Clock
@@ -77,7 +77,14 @@ export class RegistryTrials {
    */
   isFaster(blob: BlobName, comparison: Comparison, holderOf: () => PeerId | undefined): boolean {
     const nowMs = this.#nowMs
-    if (isRegistryFaster(comparison, this.#options.rates.samples(blob.registry), nowMs)) {
+    const { rates, self } = this.#options
+    const proof = provingTrial(comparison, rates.samples(blob.registry), nowMs)
+    if (proof !== undefined) {
+      // The source has become slower since this node's trial, which the zone does not know yet.
+      if (proof.node === self() && proof.isFaster !== true) {
+        rates.measured({ ...proof, registry: blob.registry, isFaster: true })
+        void rates.exchange(blob.registry, false, comparison.suspect.peerId)
+      }
       this.#close()
       return true
     }
@@ -205,7 +212,7 @@ export class RegistryTrials {
     const { rates, sources, self } = this.#options
     const { registries } = sources
     const samples = rates.samples(blob.registry)
-    if (this.#isLeft(given.suspect.peerId) || isRegistryFaster(given, samples, this.#nowMs)) return undefined
+    if (this.#isLeft(given.suspect.peerId) || provingTrial(given, samples, this.#nowMs)) return undefined
     const listedBytes = pending.reduce((sum, one) => sum + one.remainingBytes, 0)
     // Without a list of the queued layers, the pull is expected to take as long again.
     const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.pullRate) / 1000
@@ -214,7 +221,7 @@ export class RegistryTrials {
     const overheadMs =
       setupRequests * registries.repository(blob).latencyMs +
       noiseMs +
-      turnaroundsPerDownload * sources.turnaround.ms
+      turnaroundsPerDownload * sources.load.turnaroundMs
     const choices = this.#hasQueue && !this.#isListStale ? pending : sources.running(this.#nowMs)
     const chosen = chooseTrialBlob(choices, {
       comparison,

@@ -21,7 +21,7 @@ import { Fallback, type FallbackOptions } from './fallback.ts'
 import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
-import { isRegistryFaster, trialReason } from './ranking/registry-verdict.ts'
+import { provingTrial, trialReason } from './ranking/registry-verdict.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials } from './registry-trials.ts'
@@ -117,7 +117,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       isOverloaded: this.isOverloaded,
       registryVerdict: (comparison) => {
         const samples = this.#options.rates.samples(registry)
-        const isFaster = isRegistryFaster(comparison, samples, this.nowMs)
+        const isFaster = provingTrial(comparison, samples, this.nowMs) !== undefined
         if (!isFaster && trialReason(comparison, samples, this.self) === undefined) return undefined
         // Its responses are cached, and may take as long over a slow link as the request for the peer's load.
         void this.#fallback.mayTry(progress, holderOf())
@@ -207,7 +207,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const blob = { registry, repository, digest }
     if (claim === undefined) return share(await this.#withoutAvoided(blob, given, true))
     registries.requested(blob, this.nowMs)
-    this.sources.turnaround.requested(this.nowMs)
+    this.sources.load.requested(this.nowMs)
     const isShareable = given.found ? !given.local : given.miss === 'no-holder'
     const step =
       isShareable && claim.lost.length === 0 ? await this.#trials.requested(blob, claim) : undefined

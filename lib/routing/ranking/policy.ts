@@ -53,7 +53,7 @@ export const sourcePolicy = {
   burstBytes: 256 * 2 ** 10,
   /** Scheduling can delay the start or the observed end of a download by this much. */
   noiseMs: 200,
-  /** On a busy node, a download's overhead is this many times containerd's `Turnaround`. */
+  /** On a busy node, a download's overhead is this many times `OwnLoad.turnaroundMs`. */
   turnaroundsPerDownload: 3,
   /** A download's first byte takes this many requests: for its connection, its token and itself. */
   setupRequests: 3,

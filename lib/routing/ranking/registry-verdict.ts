@@ -11,26 +11,27 @@ export interface Comparison {
   readonly waitedMs: number
   readonly remainingBytes: number
   readonly pullRate: number
-  /** Another peer may do better, or several are overloaded, so the source's rate says little about the registry. */
+  readonly pullBeganMs: number
+  /** Another peer may do better, or nodes are overloaded, so the source's rate says little about the registry. */
   readonly isDoubtful: boolean
 }
 
 /**
- * Whether a trial has just shown the registry to be the better source. A fallback cannot be undone, so an older rate
+ * The trial that has just shown the registry to be the better source. A fallback cannot be undone, so an older rate
  * does not suffice: other downloads may be using the link now.
  */
-export function isRegistryFaster(
-  { suspect, requiredRate }: Comparison,
+export function provingTrial(
+  { suspect, requiredRate, pullBeganMs }: Comparison,
   samples: readonly RateSample[],
   nowMs: number,
-): boolean {
-  return samples.some(({ against, endMs, bytesPerSecond, isFaster }) => {
-    // Another node's verdict holds for as long as the source stays that slow.
-    const required = isFaster ? sourcePolicy.trialMargin * suspect.bytesPerSecond : requiredRate
+): RateSample | undefined {
+  const { freshMs, trialMs } = sourcePolicy
+  return samples.find(({ against, endMs, bytesPerSecond, isFaster }) => {
+    // A verdict holds for all nodes of the rollout, because each would otherwise pay for its own trial.
+    const isAdopted = isFaster === true && endMs >= pullBeganMs && nowMs - endMs <= trialMs
     return (
       against === suspect.peerId &&
-      nowMs - endMs <= sourcePolicy.freshMs &&
-      bytesPerSecond >= Math.min(required, requiredRate)
+      (isAdopted || (nowMs - endMs <= freshMs && bytesPerSecond >= requiredRate))
     )
   })
 }

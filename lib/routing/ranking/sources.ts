@@ -11,6 +11,7 @@ import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
 import { fasterHolder, isSlowRelay } from './faster-holder.ts'
 import { Meter } from './meter.ts'
 import { OwnDownloads, type OwnSample } from './own-downloads.ts'
+import { OwnLoad } from './own-load.ts'
 import { type PeerRecord, PeerRecords } from './peer-records.ts'
 import { sourcePolicy } from './policy.ts'
 import { RegistryRecords } from './registry-records.ts'
@@ -18,7 +19,6 @@ import type { Comparison } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
 import type { RunningRequest } from './trial.ts'
 import type { PendingBlob } from './trial-blob.ts'
-import { Turnaround } from './turnaround.ts'
 
 /**
  * `ask-load`: the peer's load is needed first. `bypass`: the steward should assign another parent. `compare`: the source
@@ -44,7 +44,7 @@ const infinite = Number.POSITIVE_INFINITY
 export class Sources {
   readonly peers = new PeerRecords()
   readonly registries = new RegistryRecords()
-  readonly turnaround = new Turnaround()
+  readonly load = new OwnLoad()
   readonly own = new OwnDownloads()
   /** The blobs that containerd was waiting for when they were last listed. */
   listed: { readonly blobs: readonly PendingBlob[]; readonly atMs: number } | undefined
@@ -69,7 +69,7 @@ export class Sources {
 
   beginPull(nowMs: number): void {
     this.own.beginPull(nowMs)
-    this.turnaround.beginPull()
+    this.load.beginPull()
     this.peers.beginPull(nowMs)
   }
 
@@ -80,7 +80,7 @@ export class Sources {
       this.#running.delete(rest.digest)
       this.registries.served(rest.digest, report.outcome)
       if (report.outcome === 'complete') {
-        this.turnaround.served(nowMs)
+        this.load.served(nowMs)
         this.#unlist(rest.digest)
       }
     }
@@ -152,6 +152,7 @@ export class Sources {
   progressed({ progress, parent, timeoutMs }: Situation, nowMs: number): void {
     const { digest, offset, startOffset, sizeBytes = parent?.sizeBytes } = progress
     const record = this.#count(progress, parent === undefined || parent.bottleneck === 'link', nowMs)
+    this.load.reported(progress.waitedMs)
     const hasSentData = progress.hasResponded && offset > startOffset
     // A small blob is held back until it is verified, so its data is lost if the response ends.
     const heldBytes = hasSentData ? 0 : offset - startOffset
@@ -227,7 +228,11 @@ export class Sources {
       requiredRate: (isDirect ? trialMargin : margin) * Math.max(breakEven, totalRate),
       waitedMs: this.#total.waitedMs,
       remainingBytes: evidence.remainingBytes,
-      isDoubtful: isOverloaded || (parent?.root !== undefined && this.#zoneOf(parent.root) === undefined),
+      isDoubtful:
+        isOverloaded ||
+        this.load.isStarved ||
+        (parent?.root !== undefined && this.#zoneOf(parent.root) === undefined),
+      pullBeganMs: this.own.pullBeganMs,
       pullRate: Math.max(bytesPerSecond, totalRate),
     }
   }

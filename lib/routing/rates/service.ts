@@ -153,7 +153,10 @@ export class RateService implements Service {
       const before = known.find(({ node }) => node === sample.node)
       // A copy of a known sample seems newer by its time in transit.
       const isKnown = before !== undefined && (sample.node === this.#self || isSame(before, sample))
-      if (!isKnown && this.#rates.add(registry, sample)) this.#changed()
+      // A revised sample can seem slightly older than its first copy.
+      const isRevised = before?.against !== undefined && before.durationMs === sample.durationMs
+      const endMs = isRevised ? Math.max(before.endMs, sample.endMs) : sample.endMs
+      if (!isKnown && this.#rates.add(registry, { ...sample, endMs })) this.#changed()
     }
   }
 
@@ -216,8 +219,9 @@ export class RateService implements Service {
   }
 }
 
+/** Whether `b` adds nothing to `a`. */
 function isSame(a: RateSample, b: RateSample): boolean {
   const facts = ({ bytesPerSecond, durationMs }: RateSample) =>
     [bytesPerSecond, durationMs].map(Math.round).join()
-  return facts(a) === facts(b)
+  return facts(a) === facts(b) && (a.isFaster === true || b.isFaster !== true)
 }
