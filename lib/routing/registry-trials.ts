@@ -41,7 +41,9 @@ export interface RegistryTrialsOptions {
 
 interface OpenTrial {
   readonly trial: Trial
+  /** The registry is known to be a source only for this repository. */
   readonly registry: string
+  readonly repository: string
   readonly suspect: PeerId
   /** The keeper that was skipped for this trial. */
   readonly except: PeerId | undefined
@@ -60,6 +62,8 @@ export class RegistryTrials {
   #unclear: UnclearTrial | undefined
   /** The list of containerd's downloads has named one that is not queued. */
   #isListStale = false
+  /** Pending blobs of other images. */
+  readonly #foreign = new Set<Digest>()
 
   constructor(options: RegistryTrialsOptions) {
     this.#options = options
@@ -69,6 +73,7 @@ export class RegistryTrials {
     this.#unclear = undefined
     this.#options.sources.listed = undefined
     this.#isListStale = false
+    this.#foreign.clear()
   }
 
   /**
@@ -106,7 +111,7 @@ export class RegistryTrials {
     claim: { offset?: number | undefined; canRequeue?: boolean },
   ): Promise<TrialStep | undefined> {
     if (claim.offset === undefined || claim.offset === 0) this.#hasQueue ||= claim.canRequeue === true
-    const open = this.#current(blob.registry)
+    const open = this.#trialFor(blob)
     const step = open?.trial.requested(blob.digest, this.#nowMs)
     if (open?.trial.isLost === true) {
       this.#isListStale = true
@@ -117,7 +122,7 @@ export class RegistryTrials {
 
   /** Returns what a trial needs from a running request. */
   async progressed(progress: TransferProgress): Promise<TrialStep | 'truncate' | undefined> {
-    const open = this.#current(progress.registry)
+    const open = this.#trialFor(progress)
     if (open === undefined || !progress.canFallBack) return undefined
     const { digest, hasResponded, offset, startOffset } = progress
     const running = this.#options.sources.running(this.#nowMs)
@@ -126,7 +131,7 @@ export class RegistryTrials {
     const request = { offset: startOffset, canRequeue: this.#hasQueue }
     if (step !== undefined) return this.#leading(progress, await this.#perform(open, step, progress, request))
     // Requests without data must not block the trial that would replace their source.
-    const isSuspect = progress.peerId === open.suspect
+    const isSuspect = progress.peerId === open.suspect && progress.repository === open.repository
     if (!isSuspect || offset > startOffset || !open.trial.isBlockedBy(running)) return undefined
     open.trial.freed()
     return hasResponded ? 'truncate' : this.#leading(progress, this.#send(progress, request))
@@ -169,7 +174,7 @@ export class RegistryTrials {
 
   async #prepare(blob: BlobName, given: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
     const { rates, fallback, sources, log } = this.#options
-    const { registry } = blob
+    const { registry, repository } = blob
     const { peerId: suspect, bytesPerSecond, uploadRate } = given.suspect
     const plan = async () => this.#plan(blob, given, await this.#listPending())
     if ((await plan()) === undefined) {
@@ -202,7 +207,7 @@ export class RegistryTrials {
     })
     const isRunning = sources.running(this.#nowMs).some((one) => one.digest === digest)
     const trial = new Trial(chosen, this.#hasQueue ? sources.pending(this.#nowMs) : [], period, isRunning)
-    this.#open = { trial, registry, suspect, except, untilMs: this.#nowMs + sourcePolicy.trialMs }
+    this.#open = { trial, registry, repository, suspect, except, untilMs: this.#nowMs + sourcePolicy.trialMs }
     const fields = { registry, peer: this.#options.nameOf(suspect), digest, remainingBytes }
     log.info(fields, 'a peer is slow, so one layer will measure the registry')
   }
@@ -223,13 +228,16 @@ export class RegistryTrials {
       noiseMs +
       turnaroundsPerDownload * sources.load.turnaroundMs
     const choices = this.#hasQueue && !this.#isListStale ? pending : sources.running(this.#nowMs)
-    const chosen = chooseTrialBlob(choices, {
-      comparison,
-      samples,
-      self: self(),
-      overheadMs,
-      unclear: this.#unclear,
-    })
+    const chosen = chooseTrialBlob(
+      choices.filter(({ digest }) => !this.#foreign.has(digest)),
+      {
+        comparison,
+        samples,
+        self: self(),
+        overheadMs,
+        unclear: this.#unclear,
+      },
+    )
     return chosen && { ...chosen, overheadMs }
   }
 
@@ -273,6 +281,16 @@ export class RegistryTrials {
   async #leading(blob: BlobName, step: TrialStep | undefined): Promise<TrialStep | undefined> {
     if (step === 'registry') await this.#options.downloads().lead(blob)
     return step
+  }
+
+  /** The open trial, unless its blob turns out to belong to another image, which the registry may lack. */
+  #trialFor({ registry, repository, digest }: BlobName): OpenTrial | undefined {
+    const open = this.#current()
+    const isForeign = open?.registry !== registry || open.repository !== repository
+    if (!isForeign || open?.trial.blob.digest !== digest) return open
+    this.#foreign.add(digest)
+    this.#close()
+    return undefined
   }
 
   /** The open trial, if it concerns this registry. */

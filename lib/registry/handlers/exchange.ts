@@ -107,8 +107,7 @@ export class Exchange {
   /** Makes containerd free its download slot and repeat the request; lib/flights/planner/download-queue.ts has the reason. */
   requeue(): void {
     this.isRequeued = true
-    const text =
-      'requeued: the peer that downloads this blob has not started yet, so other downloads go first'
+    const text = 'requeued: another download needs its slot first'
     this.reason = { code: 'requeued', text }
     const range = parseRange(this.headers.range)
     // The announced byte never arrives, so the body counts as truncated with or without a length.

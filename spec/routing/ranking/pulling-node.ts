@@ -17,7 +17,7 @@ import {
   recordingMetrics,
 } from '../../support/fake-cluster.ts'
 import { noFlights, testControl } from '../../support/registry-control.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { loneRates, testJudge } from '../../support/source-judge.ts'
 
 export const megabyte = 1_000_000
 export const unlimited = Number.POSITIVE_INFINITY
@@ -36,6 +36,10 @@ export interface NodeOptions {
   readonly access?: BlobAccess['access']
   readonly isReachable?: boolean
   readonly isMetered?: boolean
+  /** The repository of the layers in containerd's queue, if they belong to another pull. */
+  readonly queuedRepository?: string
+  /** The holders have imported the image. */
+  readonly isImported?: boolean
 }
 
 export type Status = Pick<
@@ -101,6 +105,9 @@ export function pullingNode(options: NodeOptions = {}) {
 
   const judge = testJudge({
     ...{ catalog, membership, clock },
+    rates: Object.assign(loneRates(membership, clock), {
+      askHolder: async () => ({ isImported: options.isImported }),
+    }),
     checkAccess: async () => ({ access, durationMs: registryRoundTripMs }),
     downloads: () => ({
       list: async () =>
@@ -150,8 +157,8 @@ export function pullingNode(options: NodeOptions = {}) {
     judge.storeChanged({ type: 'blob-put', blob: { digest: fakeDigest(blob), sizeBytes } as StoreBlob })
   }
 
-  function lookup(blob: string, sizeBytes = 10 * megabyte) {
-    const target = { kind: 'digest', repository, digest: fakeDigest(blob) } as const
+  function lookup(blob: string, sizeBytes = 10 * megabyte, name = repository) {
+    const target = { kind: 'digest', repository: name, digest: fakeDigest(blob) } as const
     return control.lookup({
       registry,
       target,
@@ -163,7 +170,7 @@ export function pullingNode(options: NodeOptions = {}) {
   /** A freed slot passes through the queue. A layer that is sent to the registry arrives at the registry's rate. */
   async function rotate(): Promise<void> {
     for (const [blob, sizeBytes] of queue) {
-      if ((await lookup(blob, sizeBytes)).found) continue
+      if ((await lookup(blob, sizeBytes, options.queuedRepository)).found) continue
       queue.delete(blob)
       state.trials++
       state.trialBytes += sizeBytes

@@ -33,6 +33,11 @@ describe('a holder is left for the registry', () => {
     )
   })
 
+  it("without sending another image's layer there, which the registry may lack", async () => {
+    const { pull, state } = pullingNode({ queuedRepository: 'team/imported' })
+    assert.deepEqual([(await pull('holder', { rate: slow })).result, state.trials], ['left', 0])
+  })
+
   it('by the resume and later layers too, until its penalty ends', async () => {
     const { state, sourceOf, causeOf, wait } = await assertResult(
       { holders: ['holder'] },
@@ -73,6 +78,11 @@ describe('a holder is kept', () => {
       { rate: 1.5 * megabyte, sizeBytes: 13 * megabyte },
     ],
     ['if the registry is reachable but its object store is not', { access: 'absent' }, { rate: slow }],
+    [
+      'if it has imported the image, and the registry needs credentials',
+      { access: 'denied', isImported: true },
+      { rate: slow },
+    ],
     ['in an air gap', { access: 'absent', isReachable: false }, { rate: 1000 }],
     ['on a metered link', { isMetered: true }, { rate: 1000 }],
     ['if the pull is almost finished', {}, { rate: slow, sizeBytes: 3 * slow }],
