@@ -19,7 +19,7 @@ import { type FlightKey, keyText } from './planner/flight-key.ts'
 import { isReadDirectly } from './planner/image-leaders.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
 import type { FollowerVerdict } from './planner/role-health.ts'
-import { noteTransferEnd } from './planner/role-reports.ts'
+import { recordTransferCheckEnd } from './planner/role-reports.ts'
 import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
 import { type Flight, Steward } from './planner/steward.ts'
@@ -50,7 +50,7 @@ export interface FlightsOptions {
   readonly memberOf: (peerId: PeerId) => Member | undefined
   readonly registriesOf: (peerId: PeerId) => readonly string[] | undefined
   readonly isNamed: (registry: string) => boolean
-  /** Are flights on for this registry? */
+  /** Whether flights are enabled for this registry. */
   readonly isEnabled: (registry: string) => boolean
   readonly hasLocal: (registry: string, digest: Digest) => boolean
   /** Whether the local copy is known to be corrupt. */
@@ -61,7 +61,7 @@ export interface FlightsOptions {
   /** The limit on concurrent uploads. */
   readonly maxConcurrentUploads: () => number
   readonly store: DownloadStore
-  /** A stopped service must be the only other one that uses it. */
+  /** The state of the previous service, which must have stopped. */
   readonly memory?: FlightMemory
   readonly settings?: Partial<FlightSettings>
   readonly clock: Clock
@@ -92,8 +92,8 @@ export interface FlightsService extends Service {
   holdersFor(blob: FlightKey, known: KnownHolders): Promise<readonly PeerId[] | 'requeue'>
   /** See `Claimant.watch`. */
   watch(progress: TransferProgress, uploadRate: number | undefined): FollowerVerdict
-  /** See `RegistryControl.commitEarly`. */
-  commitEarly(request: WaitingRequest): Promise<number | undefined>
+  /** See `RegistryControl.sendHeadersEarly`. */
+  sendHeadersEarly(request: WaitingRequest): Promise<number | undefined>
   /** Lists containerd's open downloads. Never rejects. */
   list(): Promise<readonly ListedDownload[]>
   /** Leads a blob's flight without a claim, whether or not it has a leader. */
@@ -326,11 +326,13 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       if (role !== undefined) role.unanswered = 0
       return claimant.watch(progress, uploadRate, clock.monotonicMs())
     },
-    commitEarly: ({ isResume, ...key }) =>
+    sendHeadersEarly: ({ isResume, ...key }) =>
       withDownload(key, (seen) => {
         const download = queued(key)
         const isAffordable =
-          seen?.sizeBytes !== undefined && download && claimant.commitEarly({ ...key, isResume }, download)
+          seen?.sizeBytes !== undefined &&
+          download &&
+          claimant.sendHeadersEarly({ ...key, isResume }, download)
         return isAffordable ? seen.sizeBytes : undefined
       }),
     list: () => downloads.list(),
@@ -370,7 +372,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       const key = { registry, digest }
       metrics.count('starling_flight_bytes_total', {}, bytes)
       const role = roles.get(keyText(key))
-      if (what === 'ended' && role?.parent === parent) noteTransferEnd(role)
+      if (what === 'ended' && role?.parent === parent) recordTransferCheckEnd(role)
       if (what === 'wrong') {
         const node = memberOf(parent)?.record.name
         log.warn({ ...key, parent: node }, 'data from a shared download does not match its digest')

@@ -11,7 +11,7 @@ export interface RegistryControlOptions extends LookupOptions {
   readonly quarantine: Pick<QuarantineService, 'condemn'>
   readonly flights: Pick<
     FlightsService,
-    'holdersFor' | 'nodeCount' | 'note' | 'serves' | 'watch' | 'commitEarly'
+    'holdersFor' | 'nodeCount' | 'note' | 'serves' | 'watch' | 'sendHeadersEarly'
   >
   readonly isOffline: (registry: string) => boolean
   /** Called for each finished request. */
@@ -56,7 +56,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
   return {
     ...createLookups(options),
     flight: async (note) => flights.note(note),
-    commitEarly: (blob) => flights.commitEarly(blob),
+    sendHeadersEarly: (blob) => flights.sendHeadersEarly(blob),
     isOffline: async (registry) => options.isOffline(registry),
     progressed: (progress) =>
       judge.progressed(progress, flights.watch(progress, judge.sources.uploadRate(progress.peerId))),

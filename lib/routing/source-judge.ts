@@ -135,7 +135,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       const decided =
         isPatient || this.isSkipped(peerId) ? undefined : this.sources.decide(situation, this.nowMs)
       if (decided?.action === 'compare' && this.#trials.isFaster(progress, decided.comparison, holderOf))
-        this.sources.outrun(peerId, this.nowMs)
+        this.sources.avoidForRegistry(peerId, this.nowMs)
       return decided
     })
     if (decision?.action === 'bypass') return leave('slower-than-peer')

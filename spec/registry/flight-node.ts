@@ -62,7 +62,7 @@ export class FlightControl extends SpecControl {
   parents: readonly Candidate[] = []
   readonly notes: FlightNote[] = []
   readonly progress: TransferProgress[] = []
-  /** The size that `commitEarly` returns. */
+  /** The size that `sendHeadersEarly` returns. */
   earlySizeBytes: number | undefined
   readonly lostParents = new Set<string>()
 
@@ -97,7 +97,7 @@ export class FlightControl extends SpecControl {
       : { action: 'stay', isFlowing: false }
   }
 
-  override async commitEarly(): Promise<number | undefined> {
+  override async sendHeadersEarly(): Promise<number | undefined> {
     return this.earlySizeBytes
   }
 }

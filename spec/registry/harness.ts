@@ -163,7 +163,7 @@ export class SpecControl implements RegistryControl {
     return false
   }
 
-  async commitEarly(): Promise<number | undefined> {
+  async sendHeadersEarly(): Promise<number | undefined> {
     return undefined
   }
 

@@ -16,7 +16,7 @@ export const noFlights: RegistryControlOptions['flights'] = {
   serves: () => false,
   note: async () => {},
   watch: () => undefined,
-  commitEarly: async () => undefined,
+  sendHeadersEarly: async () => undefined,
   nodeCount: () => 1,
 }
 

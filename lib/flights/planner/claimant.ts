@@ -26,10 +26,10 @@ import {
   noteLag,
   noteSource,
   noteStatus,
-  noteTransfer,
   type OwnRole,
   type PendingClaim,
   type RoleEnd,
+  recordTransferCheck,
   roleEnd,
 } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
@@ -111,7 +111,7 @@ export class Claimant {
       return isParent ? { parent: unknownParent } : undefined
     }
     this.#leaders.continues(progress, nowMs)
-    const hasBacklog = noteTransfer(role, { offset, isWaiting, uploadRate }, nowMs)
+    const hasBacklog = recordTransferCheck(role, { offset, isWaiting, uploadRate }, nowMs)
     if (bytes > 0 || (isWaiting && !(isParent && hasBacklog))) this.#busyMs = nowMs
     if (!isParent) return { backTo: wayBack(role) }
     const conditions = this.#conditions(nowMs)
@@ -122,8 +122,8 @@ export class Claimant {
   }
 
   /** Whether containerd can afford a response that begins now and may end without data. */
-  commitEarly({ isResume, ...key }: WaitingRequest, download: QueuedDownload): boolean {
-    return this.#queue.commitEarly(key, download, isResume)
+  sendHeadersEarly({ isResume, ...key }: WaitingRequest, download: QueuedDownload): boolean {
+    return this.#queue.sendHeadersEarly(key, download, isResume)
   }
 
   #conditions(nowMs: number): Conditions {

@@ -75,7 +75,7 @@ export class DownloadQueue {
    * Records response headers that are sent before any data, since that response can end empty like a requeue. Returns false if
    * that could fail the pull.
    */
-  commitEarly(key: FlightKey, download: QueuedDownload, isResume: boolean): boolean {
+  sendHeadersEarly(key: FlightKey, download: QueuedDownload, isResume: boolean): boolean {
     const known = this.#find(key, download) ?? {
       attempt: download.attempt,
       count: 0,

@@ -35,7 +35,7 @@ export function ownRate(
 }
 
 /** Records that a transfer has ended. A new request for the blob, or a report of its progress, reverses that. */
-export function noteTransferEnd(role: OwnRole): void {
+export function recordTransferCheckEnd(role: OwnRole): void {
   if (isDirect(role)) role.watchedMs = Number.NEGATIVE_INFINITY
 }
 

@@ -206,7 +206,7 @@ export function noteSource(role: OwnRole, peerId: PeerId, isParent: boolean, now
 }
 
 /** Records a check of the running transfer. Returns whether the parent has had data for it throughout the interval. */
-export function noteTransfer(
+export function recordTransferCheck(
   role: OwnRole,
   { offset, isWaiting, uploadRate }: { offset: number; isWaiting: boolean; uploadRate: number | undefined },
   nowMs: number,

@@ -80,15 +80,15 @@ async function transfer(
     },
   }
   const { headersAfterMs, transfer: settings } = services.limits
-  const commitEarly = async () => {
+  const sendHeadersEarly = async () => {
     const blob = { registry: found.registry, digest, isResume: wanted.kind !== 'span' || wanted.start > 0 }
-    const sizeBytes = exchange.canRequeue ? await services.control.commitEarly(blob) : undefined
+    const sizeBytes = exchange.canRequeue ? await services.control.sendHeadersEarly(blob) : undefined
     const body = sizeBytes === undefined ? undefined : resolveWanted(wanted, sizeBytes)
     if (body === undefined || out.headSent || out.signal.aborted) return
     begin(body)
     out.flush()
   }
-  const timer = setTimeout(() => commitEarly().catch(() => {}), headersAfterMs)
+  const timer = setTimeout(() => sendHeadersEarly().catch(() => {}), headersAfterMs)
   try {
     if (found.flight === 'follow') {
       const deps = { ...services, startCheck: checkAndPass(services.passing) }

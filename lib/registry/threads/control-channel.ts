@@ -21,7 +21,7 @@ type Question =
   | { readonly ask: 'lookup'; readonly id: number; readonly query: LookupQuery }
   | { readonly ask: 'progressed'; readonly id: number; readonly query: TransferProgress }
   | { readonly ask: 'isLastSource'; readonly id: number; readonly query: HolderRequest }
-  | { readonly ask: 'commitEarly'; readonly id: number; readonly query: WaitingRequest }
+  | { readonly ask: 'sendHeadersEarly'; readonly id: number; readonly query: WaitingRequest }
   | { readonly ask: 'isOffline'; readonly id: number; readonly query: string }
   | { readonly ask: 'list'; readonly id: number; readonly query: RegistryListQuery }
   | { readonly ask: 'flight'; readonly id: number; readonly query: FlightNote }
@@ -139,7 +139,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
       ),
     progressed: (query) => ask<TransferVerdict>((id) => ({ ask: 'progressed', id, query })),
     isLastSource: (query) => ask<boolean>((id) => ({ ask: 'isLastSource', id, query })),
-    commitEarly: (query) => ask<number | undefined>((id) => ({ ask: 'commitEarly', id, query })),
+    sendHeadersEarly: (query) => ask<number | undefined>((id) => ({ ask: 'sendHeadersEarly', id, query })),
     isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
     list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
     async flight(query) {
@@ -203,7 +203,7 @@ export function serveControl(
     if (question.ask === 'lookup') return control.lookup(question.query)
     if (question.ask === 'progressed') return control.progressed(question.query)
     if (question.ask === 'isLastSource') return control.isLastSource(question.query)
-    if (question.ask === 'commitEarly') return control.commitEarly(question.query)
+    if (question.ask === 'sendHeadersEarly') return control.sendHeadersEarly(question.query)
     if (question.ask === 'isOffline') return control.isOffline(question.query)
     if (question.ask === 'list') return control.list(question.query)
     return void (await control.flight(question.query))

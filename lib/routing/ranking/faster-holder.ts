@@ -53,13 +53,13 @@ function expectedRate(holder: PeerId, { progress, parent, timeoutMs }: Situation
   // Without any comparison, one other holder is tried.
   if (rate === undefined && parent === undefined)
     return (zone === sourceZone ? infinite : bestRate(known, sourceZone, progress.peerId)) ?? 0
-  // Small layers show too low a rate, and an earlier pull may have met a fault. A move within the zone is cheap, so only
-  // a long measurement in this pull prevents it. A follower returns from its root after a shorter one: see `wayBack`.
+  // A rate from small layers or from an earlier pull may be too low. A move within the zone is cheap, so only a long
+  // measurement in this pull rules a holder out. For the root of the parent's tree, a short one suffices: see `wayBack`.
   const trustedMs = holder === parent?.root ? sourcePolicy.measuredMs : timeoutMs
   if (record?.meter.rate(trustedMs) !== undefined) return rate ?? 0
   // A parent in this zone that cannot pass on what it has is slower than the link to other zones.
-  const isOutrun = parent?.bottleneck === 'link' && sourceZone === undefined
-  if (zone !== undefined) return rate ?? (isOutrun ? known.peakRate : 0)
+  const isParentSlowerThanZoneLink = parent?.bottleneck === 'link' && sourceZone === undefined
+  if (zone !== undefined) return rate ?? (isParentSlowerThanZoneLink ? known.peakRate : 0)
   // Only the children of the root try a holder blindly, because all followers would pick the same one. A complete copy
   // is better than a download in progress, unless that download replaces the copy.
   const isBlind = parent?.bottleneck === 'registry' ? !parent.isReplacement : rate === undefined

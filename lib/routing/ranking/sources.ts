@@ -135,7 +135,7 @@ export class Sources {
   }
 
   /** The registry has proved faster than this peer. */
-  outrun(peerId: PeerId, nowMs: number): void {
+  avoidForRegistry(peerId: PeerId, nowMs: number): void {
     this.peers.of(peerId).penalty.impose('slower-than-registry', nowMs)
     // The next source is not blamed for this one.
     this.#total = new Meter()

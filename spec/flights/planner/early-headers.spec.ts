@@ -9,7 +9,7 @@ const firstRequest = { ...key, isResume: false }
 
 test('only a download whose history is known gets early headers', () => {
   for (const isInherited of [false, true])
-    assert.equal(claimant().commitEarly(firstRequest, { ...download, isInherited }), !isInherited)
+    assert.equal(claimant().sendHeadersEarly(firstRequest, { ...download, isInherited }), !isInherited)
 })
 
 /**
@@ -31,7 +31,7 @@ function emptyResponses(steps: readonly ('defer' | 'wait')[], isResume: boolean)
       [number, string],
     ]
     const request = { ...key, isResume }
-    if (result !== 'requeue' && !own.commitEarly(request, download)) break
+    if (result !== 'requeue' && !own.sendHeadersEarly(request, download)) break
     count++
   }
   return count

@@ -123,7 +123,7 @@ export class MirrorRequest {
     this.offset = this.start
     this.#startedMs = time.nowMs
     this.deadlineMs = time.nowMs + (flight?.parents.timeoutMs ?? limits.openBudgetMs)
-    time.after(limits.headersAfterMs, () => void this.#commitEarly(), this.node)
+    time.after(limits.headersAfterMs, () => void this.#sendHeadersEarly(), this.node)
     const holders = new Holders({
       ...found,
       ...flight,
@@ -168,10 +168,10 @@ export class MirrorRequest {
     return this.hasSentData || this.node.cluster.time.nowMs < this.deadlineMs || holders.keepLast()
   }
 
-  async #commitEarly(): Promise<void> {
+  async #sendHeadersEarly(): Promise<void> {
     if (this.#isClosed || !this.canRequeue) return
     const blob = { registry: imageName.registry, digest: this.download.digest, isResume: this.start > 0 }
-    if ((await this.node.control.commitEarly(blob)) !== undefined) this.hasHeaders = true
+    if ((await this.node.control.sendHeadersEarly(blob)) !== undefined) this.hasHeaders = true
   }
 }
 

@@ -77,7 +77,7 @@ export class TransferLimiter {
     return undefined
   }
 
-  /** The running requests, and their peers, which include this one in any case. */
+  /** Counts the running requests and their peers. `peer` is counted even if it has no request yet. */
   loadWith(peer: string): { readonly peers: number; readonly requests: number } {
     return { peers: this.#state.peersWith(peer), requests: this.#state.count(peer, 0).total }
   }
