@@ -79,6 +79,8 @@ export interface KnownHolders {
   readonly lost: readonly PeerId[]
   /** The blob's size, if a manifest stated it. */
   readonly sizeBytes?: number | undefined
+  /** The offset at which the request resumes the blob. */
+  readonly offset?: number | undefined
   /** The request holds one of containerd's download slots, and no response has been sent yet. */
   readonly canRequeue?: boolean | undefined
 }
@@ -216,9 +218,9 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   }
 
   /** Containerd's current attempt at a download that `glance` has found. */
-  function queued(key: FlightKey): QueuedDownload | undefined {
+  function queued(key: FlightKey, isEmpty = false): QueuedDownload | undefined {
     const attempt = downloads.attemptMs(key)
-    return attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs }
+    return attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs, isEmpty }
   }
 
   /** Sends an event to the claimant, and waits for its verdict. */
@@ -279,7 +281,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       expected.close()
       await downloads.close()
     },
-    async holdersFor(key, { repository, lost, holders, hasNearHolder, sizeBytes, canRequeue }) {
+    async holdersFor(key, { repository, lost, holders, hasNearHolder, sizeBytes, offset, canRequeue }) {
       const needsNoTree = (size: number) => hasNearHolder && size < arrangedFromBytes
       // A size from the manifest avoids a file system lookup.
       const isKnownSmall = sizeBytes !== undefined && needsNoTree(sizeBytes)
@@ -296,7 +298,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       const claim = async (seen: Progress | undefined) => {
         if (needsNoTree(seen?.sizeBytes ?? 0)) return undefined
         const startedMs = clock.monotonicMs()
-        const download = canRequeue === true ? queued(key) : undefined
+        const download = canRequeue === true ? queued(key, offset === 0) : undefined
         // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
         const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
         const isSmall = isReadDirectly(seen?.sizeBytes, nodes)

@@ -156,8 +156,7 @@ export class Claimant {
 
   #want(want: Want, nowMs: number, effects: ClaimantEffect[]): void {
     const key: FlightKey = { registry: want.registry, digest: want.digest }
-    const text = keyText(key)
-    const role = this.#roles.get(text)
+    const role = this.#roles.get(keyText(key))
     const verdict = (what: ClaimVerdict, parent?: PeerId): void =>
       void effects.push({ type: 'verdict', request: want.request, key, verdict: what, parent })
     const { download } = want
@@ -194,8 +193,9 @@ export class Claimant {
       return
     }
     const lost = role?.parent === undefined ? want.lost : [role.parent, ...want.lost]
-    if (lost.length > 0) this.#leaders.follows(want, undefined, nowMs)
-    const leader = want.isHeld === true ? undefined : this.#leaders.leaderOf(want, nowMs)
+    if (lost.length > 0) this.#leaders.lost(want, nowMs)
+    const leader =
+      want.isHeld === true || this.#waits.hasQueuedLead() ? undefined : this.#leaders.leaderOf(want, nowMs)
     const direct = want.isSmall === true && leader !== undefined ? this.directLeader(want, nowMs) : undefined
     const canServe = direct === undefined && want.seen !== undefined && this.#wrongBytes.mayLead(nowMs)
     const claim = this.#claims.create(want, nowMs, {

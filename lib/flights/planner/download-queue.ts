@@ -30,6 +30,8 @@ export interface QueuedDownload {
   readonly attempt: number
   /** The attempt is older than this process, so an earlier process may have used its requeues. */
   readonly isInherited: boolean
+  /** No response has had data yet, so one more may end empty. Only a possible deadlock may use that last requeue. */
+  readonly isEmpty?: boolean
 }
 
 interface Requeue {
@@ -54,7 +56,9 @@ export class DownloadQueue {
   }
 
   canRequeue(key: FlightKey, download: QueuedDownload): boolean {
-    return !download.isInherited && this.count(key, download) < maxRequeues
+    return (
+      !download.isInherited && this.count(key, download) < maxRequeues + Number(download.isEmpty === true)
+    )
   }
 
   /** Whether the request may wait for a leader although downloads that this node leads have not started. */

@@ -6,6 +6,12 @@ import type { PeerId } from '../../core/peer-id.ts'
 const followForMs = 3000
 const maxEntries = 256
 
+interface Following {
+  /** Undefined once a leader has failed the pull, for example because it is pulling another tag. */
+  readonly leader: PeerId | undefined
+  atMs: number
+}
+
 /** The repository of a pull. */
 export interface ImageName {
   readonly registry: string
@@ -17,30 +23,39 @@ export interface ImageName {
  * nothing, so none of their requests needs a requeue. A blob that the leader does not download gets a leader of its own.
  */
 export class ImageLeaders {
-  readonly #followed = new LRUCache<string, { readonly leader: PeerId; readonly atMs: number }>({
-    max: maxEntries,
-  })
+  readonly #followed = new LRUCache<string, Following>({ max: maxEntries })
   readonly #ledMs = new LRUCache<string, number>({ max: maxEntries })
 
-  /** This node follows a leader, or with `undefined` has lost it. */
-  follows(image: ImageName, leader: PeerId | undefined, nowMs: number): void {
-    if (leader === undefined) this.#followed.delete(nameOf(image))
-    else this.#followed.set(nameOf(image), { leader, atMs: nowMs })
+  follows(image: ImageName, leader: PeerId, nowMs: number): void {
+    const known = this.#current(image, nowMs)
+    const isLost = known !== undefined && known.leader === undefined
+    this.#followed.set(nameOf(image), { leader: isLost ? undefined : leader, atMs: nowMs })
   }
 
-  /** A blob of the image is still arriving from peers. */
+  /** The rest of the pull claims each blob. */
+  lost(image: ImageName, nowMs: number): void {
+    if (this.#current(image, nowMs) !== undefined)
+      this.#followed.set(nameOf(image), { leader: undefined, atMs: nowMs })
+  }
+
+  /** The pull is still running. */
   continues(image: ImageName, nowMs: number): void {
-    this.follows(image, this.leaderOf(image, nowMs), nowMs)
+    const known = this.#current(image, nowMs)
+    if (known !== undefined) known.atMs = nowMs
   }
 
   leaderOf(image: ImageName, nowMs: number): PeerId | undefined {
+    return this.#current(image, nowMs)?.leader
+  }
+
+  #current(image: ImageName, nowMs: number): Following | undefined {
     const known = this.#followed.get(nameOf(image))
-    return known !== undefined && nowMs - known.atMs < followForMs ? known.leader : undefined
+    return known !== undefined && nowMs - known.atMs < followForMs ? known : undefined
   }
 
   /** This node has begun to lead a blob, or has finished the last one, so its containerd may request another. */
   leads(image: ImageName, nowMs: number): void {
-    this.#followed.delete(nameOf(image))
+    if (this.leaderOf(image, nowMs) !== undefined) this.#followed.delete(nameOf(image))
     this.#ledMs.set(nameOf(image), nowMs)
   }
 

@@ -30,7 +30,9 @@ export class SlotWaits {
   /** Whether a follower without data must free its slot, because it may be blocking a download that it waits for. */
   shouldYield(role: OwnRole, nowMs: number): boolean {
     if (role.download === undefined || hasStarted(role) || !this.#isInCycle(role)) return false
-    return nowMs - Math.max(role.grewMs, this.progressMs) >= this.#settings.patienceMs
+    // A request that cannot be requeued would fall back, so the other nodes of the cycle get time to end it first.
+    const timeoutMs = (this.#queue.canRequeue(role.key, role.download) ? 1 : 1.5) * this.#settings.patienceMs
+    return nowMs - Math.max(role.grewMs, this.progressMs) >= timeoutMs
   }
 
   /** Whether the leader of a role's flight is certainly downloading: it has started a download, or no request holds a slot. */

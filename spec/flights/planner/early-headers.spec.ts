@@ -21,7 +21,10 @@ function emptyResponses(steps: readonly ('defer' | 'wait')[], isResume: boolean)
   let count = 0
   for (const [index, step] of steps.entries()) {
     // The store shows no offset until containerd has received 1 MiB, even if the request is a resume.
-    const effects = own.step(want(index, { download, lost: [parent] }), index)
+    const effects = own.step(
+      want(index, { download: { ...download, isEmpty: !isResume }, lost: [parent] }),
+      index,
+    )
     const [id = 0] = effects.flatMap((one) =>
       one.type === 'send' && one.message.type === 'claim' ? one.message.id : [],
     )
