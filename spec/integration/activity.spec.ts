@@ -59,7 +59,11 @@ describe('activity reports for a pull between nodes', () => {
   })
 
   it('count the bytes once on each node', async () => {
-    const taken = await cluster.node(1).ops<HistoryView>('history')
+    // Workers report their transfers in batches.
+    const taken = await eventually(async () => {
+      const history = await cluster.node(1).ops<HistoryView>('history')
+      return sum(history, 'neighbours') + sum(history, 'here') >= imageSizeBytes(image) ? history : undefined
+    })
     const [neighbours, here] = [sum(taken, 'neighbours'), sum(taken, 'here')]
     assert.equal(neighbours + here, imageSizeBytes(image))
     // The tag lookup also fetched the manifest. The same thread then has it in memory, but another requests it again.

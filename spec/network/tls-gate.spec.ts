@@ -12,7 +12,7 @@ import { createLibp2p } from 'libp2p'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
 import { ChannelCertificates, makeChannelCertificate } from '../../lib/network/channel-certificate.ts'
 import { toLibp2pKey } from '../../lib/network/identity-key.ts'
-import { channelContext, passTlsGate } from '../../lib/network/tls-gate.ts'
+import { channelContext, handshakeTimeoutMs, passTlsGate } from '../../lib/network/tls-gate.ts'
 import { eventually } from '../support/eventually.ts'
 import { makeTestAuthority, makeTestCredentials } from '../support/test-trust.ts'
 import { startRawPeer } from './raw-peer.ts'
@@ -87,6 +87,23 @@ test('the TLS gate works on libp2p connections without a native socket', async (
   })
   dialer.stream.send(Buffer.alloc(50_000))
   await eventually(() => heard === 50_000)
+})
+
+test('a stalled handshake counts as silent even if the peer times out first', async (t) => {
+  const context = await channelContext(await makeTestCredentials('a', { authority }))
+  let nowMs = 0
+  t.mock.method(performance, 'now', () => nowMs)
+  for (const [stalledMs, isSilent] of [
+    [10, false],
+    [handshakeTimeoutMs - 10, true],
+  ] as const) {
+    const [outbound, inbound] = multiaddrConnectionPair()
+    const passed = passTlsGate(inbound, 'listener', context, AbortSignal.timeout(5_000))
+    nowMs += stalledMs
+    outbound.abort(new Error('timeout'))
+    const { reason } = await passed.then(assert.fail as () => never, (error) => error)
+    assert.equal(reason === 'silent', isSilent, reason)
+  }
 })
 
 test('a first-release node that presents its serving certificate is accepted in both dial directions', async (t) => {
