@@ -59,7 +59,8 @@ describe('the Helm chart on the layout of K3s', { skip: 'missing' in programs &&
       const lines = text.split('\n').map((line) => line.split(/ {2,}/))
       const at = lines.findIndex(([first]) => first === 'STARTED')
       assert.deepEqual(lines[at], sample.split('\n')[0]?.split(/ {2,}/), text)
-      assert.deepEqual([lines[at + 1]?.[1], lines[at + 1]?.[3]], [`docker.io/${name}`, 'node-1'], text)
+      const [, pulled, , source] = lines[at + 1] ?? []
+      assert.deepEqual([pulled, source?.split(';')[0]], [`docker.io/${name}`, 'node-1'], text)
     }
     // The nodes already have the first layer, from their sandbox image.
     const { digest } = image.layers.at(-1) ?? assert.fail()

@@ -52,6 +52,7 @@ const longestSpecs: readonly string[] = [
   'spec/integration/upgrading.spec.ts',
   'spec/integration/ways-back.spec.ts',
   'spec/robustness/situations.spec.ts',
+  'spec/integration/kubernetes-k3s.spec.ts',
 ]
 
 /** These files run alone. Most measure memory or throughput, which another file would distort. */
