@@ -246,7 +246,7 @@ export class Claimant {
         ...statusFor(from, own, this.#conditions(nowMs)),
         ...registryRate(own.role, this.#roles.values(), nowMs),
         ...ownRate(own.role, this.#view.sources),
-        ...(this.#waits.isUnblocked(own.role) && ({ isUnblocked: true } as const)),
+        ...(this.#waits.isUnblocked(own.role, nowMs) && ({ isUnblocked: true } as const)),
       }
       effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
     } else if (message.type === 'word') {

@@ -1,6 +1,6 @@
 import type { DownloadQueue, QueuedDownload } from './download-queue.ts'
 import type { FlightKey } from './flight-key.ts'
-import { hasStarted, type OwnRole } from './roles.ts'
+import { backlogBytes, hasStarted, type OwnRole } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
 
 /** Decides how long a request may hold a download slot without data. download-queue.ts explains the rules. */
@@ -35,15 +35,22 @@ export class SlotWaits {
     return nowMs - Math.max(role.grewMs, this.progressMs) >= timeoutMs
   }
 
-  /** Whether the leader of a role's flight is certainly downloading: it has started a download, or no request holds a slot. */
-  isUnblocked(role: OwnRole | undefined): boolean {
+  /** Whether the leader of a role's flight is certainly downloading: one of its downloads advances, or no request holds a slot. */
+  isUnblocked(role: OwnRole | undefined, nowMs: number): boolean {
     if (role?.role !== 'lead') return role?.parentStatus?.isUnblocked === true
     const running = [...this.#roles.values()].filter(({ progress }) => progress.state === 'open')
-    return running.some(hasStarted) || running.every((own) => own.role === 'lead')
+    return running.some((own) => this.#isAdvancing(own, nowMs)) || running.every((own) => own.role === 'lead')
   }
 
   yielded(): void {
     this.#isDeadlocked = true
+  }
+
+  /** A follower can stop halfway, if its leader is replaced by a node whose download is still queued. */
+  #isAdvancing(role: OwnRole, nowMs: number): boolean {
+    if (role.role === 'lead' || !hasStarted(role)) return hasStarted(role)
+    const isFed = backlogBytes(role) > 0 || role.parentStatus?.registryRate !== undefined
+    return isFed || nowMs - Math.max(role.grewMs, role.passedMs) < this.#settings.patienceMs
   }
 
   /** Whether the role and a download that this node leads could be waiting for each other. */

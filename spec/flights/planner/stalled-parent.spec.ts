@@ -115,6 +115,33 @@ test('a leader reports its time to download, which begins with its last lead', (
   assert.deepEqual(statusAt(7100), ['absent', 2100, undefined], 'a follower without data may block it')
 })
 
+test('a leader may be blocked by a download that has stopped halfway, unless its source has or gets data', () => {
+  for (const [more, expected] of [
+    [{}, undefined],
+    [{ registryRate: 1000 }, true],
+    [{ offset: 30 }, true],
+  ] as const) {
+    const own = claimant()
+    const led = { ...key, digest: digestOf('led') }
+    const isUnblockedAt = (nowMs: number) => {
+      const [effect] = own.step({ ...childAsks, message: { type: 'ask', ...led } }, nowMs)
+      assert.ok(effect?.type === 'send' && effect.message.type === 'word')
+      return effect.message.isUnblocked
+    }
+    own.step(want(1), 0)
+    own.step(verdict(1, 'follow'), 0)
+    own.step(want(2, led), 0)
+    own.step(verdict(2, 'lead'), 0)
+    watch(own, 20, 500)
+    assert.equal(isUnblockedAt(600), true)
+    own.step(
+      { ...holderStatus, message: { ...holderStatus.message, state: 'open', offset: 20, ...more } },
+      5000,
+    )
+    assert.equal(isUnblockedAt(5100), expected)
+  }
+})
+
 test("a request with a new parent frees its slot if that and this node's own download may block each other", () => {
   for (const [more, expected] of [
     [{}, 'lost'],
