@@ -29,10 +29,9 @@ export function provingTrial(
   return samples.find(({ against, endMs, bytesPerSecond, isFaster }) => {
     // A verdict holds for all nodes of the rollout, because each would otherwise pay for its own trial.
     const isAdopted = isFaster === true && endMs >= pullBeganMs && nowMs - endMs <= trialMs
-    return (
-      against === suspect.peerId &&
-      (isAdopted || (nowMs - endMs <= freshMs && bytesPerSecond >= requiredRate))
-    )
+    // A leader may be slow because the registry's link has become slow since the previous pull.
+    const isFresh = nowMs - endMs <= freshMs && (endMs >= pullBeganMs || suspect.uploadRate > 0)
+    return against === suspect.peerId && (isAdopted || (isFresh && bytesPerSecond >= requiredRate))
   })
 }
 
