@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import type {
   ClusterActivityView,
   ExplainView,
@@ -23,6 +24,14 @@ const sum = ({ slots }: HistoryView, what: 'here' | 'neighbours' | 'given') =>
 
 const given = async () => sum(await cluster.node(0).ops<HistoryView>('history'), 'given')
 
+/** Workers report their transfers in batches, so the last one may still be missing. */
+const settledGiven = () =>
+  eventually(async () => {
+    const bytes = await given()
+    await delay(1000)
+    return bytes > 0 && bytes === (await given()) ? bytes : undefined
+  })
+
 describe('activity reports for a pull between nodes', () => {
   before(async () => {
     image = await buildImage({ seed: 'shared', layers: [{ sizeBytes: 300_000 }, { sizeBytes: 5000 }] })
@@ -42,7 +51,7 @@ describe('activity reports for a pull between nodes', () => {
   })
 
   it('list the transfer on both nodes, with its source and its client', async () => {
-    givenBefore = await given()
+    givenBefore = await settledGiven()
     assert.equal(await pullThrough(cluster.node(1), name, image), imageSizeBytes(image))
     const layer = image.layers[0]
     const find = async (node: number) => {
@@ -59,7 +68,6 @@ describe('activity reports for a pull between nodes', () => {
   })
 
   it('count the bytes once on each node', async () => {
-    // Workers report their transfers in batches.
     const taken = await eventually(async () => {
       const history = await cluster.node(1).ops<HistoryView>('history')
       return sum(history, 'neighbours') + sum(history, 'here') >= imageSizeBytes(image) ? history : undefined
