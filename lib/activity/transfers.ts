@@ -4,7 +4,6 @@
 import type { TransfersView, TransferView } from '../core/activity-view.ts'
 import type { StoreBlob } from '../core/content-store.ts'
 import type { RequestReport } from '../core/lookup.ts'
-import type { Clock } from '../core/ports.ts'
 import { contentRequestOf, isMiss } from './content-request.ts'
 import { Ring } from './ring.ts'
 
@@ -14,26 +13,19 @@ const maxKept = 256
 interface Kept {
   readonly id: number
   readonly report: RequestReport
-  readonly endedMs: number
   /** Size of a blob that containerd downloaded from the upstream registry, known once the blob is stored. */
   storedBytes?: number
 }
 
 /** Tracks running and recently finished manifest and blob requests. */
 export class Transfers {
-  readonly #clock: Clock
   readonly #served = new Ring<Kept>(maxKept)
   readonly #missed = new Ring<Kept>(maxKept)
   readonly #given = new Ring<Kept>(maxKept)
   /** Running requests by thread. */
   readonly #running = new Map<string, readonly RequestReport[]>()
   readonly #ids = new Map<string, number>()
-  #reportedMs = 0
   #lastId = 0
-
-  constructor(clock: Clock) {
-    this.#clock = clock
-  }
 
   ended(report: RequestReport): void {
     const { running, fromPeer, status } = report
@@ -42,7 +34,7 @@ export class Transfers {
     // Rejected peer requests are routine: the peer just tries another holder.
     if ((fromPeer && status >= 400) || contentRequestOf(report) === undefined) return
     const ring = fromPeer ? this.#given : isMiss(report) ? this.#missed : this.#served
-    ring.push({ id: shownId ?? ++this.#lastId, report, endedMs: this.#clock.wallMs() })
+    ring.push({ id: shownId ?? ++this.#lastId, report })
   }
 
   /** Fills in the sizes of missed blobs once they appear in the store. */
@@ -65,13 +57,12 @@ export class Transfers {
     }
     if (content.length > 0) this.#running.set(thread, content)
     else this.#running.delete(thread)
-    this.#reportedMs = this.#clock.wallMs()
   }
 
   view(): TransfersView {
     const running = [...this.#running.values()].flat().flatMap((report) => {
       const id = this.#ids.get(report.running ?? '')
-      return id === undefined ? [] : [transferView(id, 'running', report, this.#reportedMs)]
+      return id === undefined ? [] : [transferView(id, 'running', report)]
     })
     return { running: running.sort((a, b) => a.id - b.id), recent: this.recent() }
   }
@@ -81,25 +72,22 @@ export class Transfers {
     return [this.#served, this.#missed, this.#given]
       .flatMap((ring) => ring.values())
       .filter(({ report }) => matches(report))
-      .sort((a, b) => b.endedMs - a.endedMs || b.id - a.id)
-      .map(({ id, report, endedMs, storedBytes = null }) => {
-        const view = transferView(id, stateOf(report), report, endedMs)
+      .sort((a, b) => endMs(b.report) - endMs(a.report) || b.id - a.id)
+      .map(({ id, report, storedBytes = null }) => {
+        const view = transferView(id, stateOf(report), report)
         return view.state === 'missed' ? { ...view, sizeBytes: storedBytes } : view
       })
   }
 }
+
+const endMs = ({ startedAtMs, durationMs }: RequestReport) => startedAtMs + durationMs
 
 function stateOf(report: RequestReport): TransferView['state'] {
   if (isMiss(report)) return 'missed'
   return report.incomplete || report.status === 0 ? 'broken' : 'done'
 }
 
-function transferView(
-  id: number,
-  state: TransferView['state'],
-  report: RequestReport,
-  atMs: number,
-): TransferView {
+function transferView(id: number, state: TransferView['state'], report: RequestReport): TransferView {
   const { registry = null, source, peers, fromPeer, client = '', durationMs, reason, reasonCode } = report
   const { repository = '', target = '' } = contentRequestOf(report) ?? {}
   const hasContent = report.status < 400
@@ -114,7 +102,7 @@ function transferView(
     client: fromPeer ? client : null,
     bytes: hasContent ? report.bytes : 0,
     sizeBytes: hasContent ? (report.sizeBytes ?? null) : null,
-    startedAt: new Date(atMs - durationMs).toISOString(),
+    startedAt: new Date(report.startedAtMs).toISOString(),
     durationMs: Math.round(durationMs * 10) / 10,
     reason,
     reasonCode,

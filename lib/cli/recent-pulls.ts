@@ -34,7 +34,10 @@ const endOf = (transfer: TransferView) => startOf(transfer) + transfer.durationM
 
 /** Groups a node's recent requests into pulls, newest first. */
 export function recentPulls(transfers: readonly TransferView[]): RecentPull[] {
-  const own = transfers.filter(({ client }) => client === null).toSorted((a, b) => startOf(a) - startOf(b))
+  // A pull's first requests can start within the same millisecond.
+  const own = transfers
+    .filter(({ client }) => client === null)
+    .toSorted((a, b) => startOf(a) - startOf(b) || Number(isTag(b)) - Number(isTag(a)))
   const open = new Map<string, TransferView[]>()
   const pulls: TransferView[][] = []
   for (const transfer of own) {

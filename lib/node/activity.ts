@@ -42,7 +42,7 @@ export interface Activity extends Service {
 }
 
 export function createActivity({ clock, log, problems, moved }: ActivityOptions): Activity {
-  const transfers = new Transfers(clock)
+  const transfers = new Transfers()
   const history = new TrafficHistory(clock)
   const events = new EventLog(clock)
   const tell = events.add.bind(events)

@@ -24,6 +24,7 @@ function reportOf(changes: Partial<RequestReport> = {}): RequestReport {
     reasonCode: 'local',
     peers: [],
     bytes: 1000,
+    startedAtMs: 1_800_000_000_000,
     durationMs: 5,
     incomplete: false,
     fromPeer: false,
@@ -46,7 +47,7 @@ function handClock() {
 
 describe('transfers', () => {
   it('keep their id after they finish', () => {
-    const transfers = new Transfers(handClock())
+    const transfers = new Transfers()
     transfers.answering('1', [reportOf({ running: '1-1', bytes: 10, sizeBytes: 1000 })])
     const [running] = transfers.view().running
     assert.deepEqual([running?.state, running?.bytes, running?.sizeBytes], ['running', 10, 1000])
@@ -57,15 +58,25 @@ describe('transfers', () => {
     assert.deepEqual(recent.map(({ id }) => id).sort(), [running?.id, (running?.id ?? 0) + 1])
   })
 
+  it('keep their start times and their order if a thread reports late', () => {
+    const transfers = new Transfers()
+    transfers.ended(reportOf({ startedAtMs: 2000 }))
+    transfers.ended(reportOf({ startedAtMs: 1000 }))
+    assert.deepEqual(
+      transfers.recent().map(({ startedAt }) => Date.parse(startedAt)),
+      [2000, 1000],
+    )
+  })
+
   it('end when their thread exits', () => {
-    const transfers = new Transfers(handClock())
+    const transfers = new Transfers()
     transfers.answering('1', [reportOf({ running: '1-1' })])
     transfers.answering('1', [])
     assert.deepEqual(transfers.view().running, [])
   })
 
   it('are retained per category, so peer requests cannot evict a miss', () => {
-    const transfers = new Transfers(handClock())
+    const transfers = new Transfers()
     transfers.ended(reportOf({ status: 404, reason: 'nobody has it', bytes: 300 }))
     for (let count = 0; count < 5000; count++) transfers.ended(reportOf({ fromPeer: true, client: 'node-2' }))
     const { recent } = transfers.view()
@@ -77,7 +88,7 @@ describe('transfers', () => {
 })
 
 it('report the size of a missed blob once containerd has stored it', () => {
-  const transfers = new Transfers(handClock())
+  const transfers = new Transfers()
   transfers.ended(reportOf({ status: 404, sizeBytes: 9 }))
   const sizes = () => transfers.recent().map(({ sizeBytes }) => sizeBytes)
   assert.deepEqual(sizes(), [null])

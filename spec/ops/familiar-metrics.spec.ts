@@ -14,6 +14,7 @@ const report: RequestReport = {
   peers: ['node-2'],
   bytes: 5000,
   durationMs: 20,
+  startedAtMs: 0,
   incomplete: false,
   fromPeer: false,
   local: false,

@@ -272,6 +272,7 @@ describe('registry control', () => {
       peers: ['node-a'],
       bytes: 10,
       durationMs: 1.234,
+      startedAtMs: 0,
       incomplete: false,
       fromPeer: false,
       client: 'self',

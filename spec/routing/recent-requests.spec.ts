@@ -15,6 +15,7 @@ function report(id: string | undefined, changes: Partial<RequestReport> = {}): R
     peers: ['node-2'],
     bytes: 5,
     durationMs: 1,
+    startedAtMs: 0,
     incomplete: false,
     fromPeer: false,
     client: 'node-1',

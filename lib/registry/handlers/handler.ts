@@ -102,6 +102,7 @@ export class RegistryHandler {
   #reportAtEnd(received: ReceivedRequest): void {
     const { request, response, client, startedMs, out, exchange, refusal } = received
     const id = requestIdOf(request.headers)
+    const startedAtMs = Date.now()
     const report = (): RequestReport => ({
       method: (request.method ?? '').slice(0, 20),
       path: (request.url ?? '').slice(0, maxReportedPathLength),
@@ -112,6 +113,7 @@ export class RegistryHandler {
       reasonCode: exchange?.reason.code ?? refusal?.reason ?? 'pending',
       peers: exchange?.peers ?? [],
       bytes: out.sentBytes,
+      startedAtMs,
       durationMs: this.#services.now() - startedMs,
       incomplete: out.headSent && !response.writableFinished && !out.hasLeft,
       fromPeer: exchange?.request.fromPeer ?? false,

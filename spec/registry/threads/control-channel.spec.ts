@@ -30,6 +30,7 @@ const report: RequestReport = {
   peers: [],
   bytes: 0,
   durationMs: 0,
+  startedAtMs: 0,
   incomplete: false,
   fromPeer: false,
   client: undefined,
