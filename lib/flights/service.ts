@@ -19,7 +19,6 @@ import { type FlightKey, keyText } from './planner/flight-key.ts'
 import { isReadDirectly } from './planner/image-leaders.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
 import type { FollowerVerdict } from './planner/role-health.ts'
-import { recordTransferCheckEnd } from './planner/role-reports.ts'
 import type { OwnRole } from './planner/roles.ts'
 import { defaultFlightSettings, type FlightSettings } from './planner/settings.ts'
 import { type Flight, Steward } from './planner/steward.ts'
@@ -100,7 +99,7 @@ export interface FlightsService extends Service {
   list(): Promise<readonly ListedDownload[]>
   /** Leads a blob's flight without a claim, whether or not it has a leader. */
   lead(blob: BlobName): Promise<void>
-  /** Keeps leading a blob, but for no other node. */
+  /** Keeps leading a blob, but for no other node until it is complete. */
   withdraw(key: FlightKey): void
   /** Counts a requeue, and leaves the blob's flight. False if another requeue could fail the pull. */
   requeue(key: FlightKey): Promise<boolean>
@@ -345,11 +344,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       // A trial may take less than the interval between two looks.
       downloads.watch(key, () => void look(key))
     },
-    withdraw(key) {
-      const role = roles.get(keyText(key))
-      if (role !== undefined && role.slots > 0) Object.assign(role, { slots: 0, nextReportMs: 0 })
-      arm()
-    },
+    withdraw: (key) => step({ type: 'withdraw', key }),
     async requeue({ registry, digest }) {
       const key = { registry, digest }
       const verdict = await withDownload(key, () => {
@@ -373,8 +368,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     async note({ registry, digest, parent, what, bytes }) {
       const key = { registry, digest }
       metrics.count('starling_flight_bytes_total', {}, bytes)
-      const role = roles.get(keyText(key))
-      if (what === 'ended' && role?.parent === parent) recordTransferCheckEnd(role)
+      if (what === 'ended') step({ type: 'transfer-ended', key, parent })
       if (what === 'wrong') {
         const node = memberOf(parent)?.record.name
         log.warn({ ...key, parent: node }, 'data from a shared download does not match its digest')

@@ -4,7 +4,7 @@ import { type RoundPlan, replayCommand, selectorOf } from './plan.ts'
 import { allowedCopies, registryLimitBytes } from './registry-limit.ts'
 import { type RoundResult, runRound } from './round.ts'
 import type { Testbed } from './testbed.ts'
-import { excerptOf, saveTimeline, takeTimeline } from './timeline.ts'
+import { excerptOf, repeatedLayers, saveTimeline, takeTimeline } from './timeline.ts'
 import { mebibytes, quarantineViolations, registryViolations, seconds, violationsOf } from './verdict.ts'
 
 export interface RoundReport {
@@ -32,7 +32,7 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0)
     throw new Error(`${message}\nReplay: ${replayCommand(plan, testbed.registryKind)}`, { cause: error })
   })
   const timeline = await takeTimeline(testbed, result.times.started, marksOf(result))
-  if (process.env.STARLING_KEEP_LOGS === '1') await diagnose(testbed, plan, timeline)
+  if (process.env.STARLING_KEEP_LOGS === '1') await diagnose(testbed, result, timeline)
   const violations = violationsOfRound(result)
   if (result.missed && violations.length === 0) {
     if (attempt + 1 < maxAttempts) return checkRound(testbed, plan, attempt + 1)
@@ -46,7 +46,7 @@ export async function checkRound(testbed: Testbed, plan: RoundPlan, attempt = 0)
     failure:
       violations.length === 0
         ? undefined
-        : [...violations, ...(await diagnose(testbed, plan, timeline))].join('\n'),
+        : [...violations, ...(await diagnose(testbed, result, timeline))].join('\n'),
     pullCount: result.comparisons.length,
     violationCount: violations.length,
     peerBytes,
@@ -90,9 +90,14 @@ const marksOf = ({ times, victim }: RoundResult): LogLine[] => [
 
 async function diagnose(
   { registryKind }: Testbed,
-  plan: RoundPlan,
+  { plan, image }: RoundResult,
   timeline: readonly LogLine[],
 ): Promise<string[]> {
   const file = await saveTimeline(`${plan.seed}-${plan.round}-${plan.fault}-${plan.role}`, timeline)
-  return [`Replay: ${replayCommand(plan, registryKind)}`, `Complete logs: ${file}`, ...excerptOf(timeline)]
+  return [
+    `Replay: ${replayCommand(plan, registryKind)}`,
+    `Complete logs: ${file}`,
+    ...repeatedLayers(timeline, image.layers),
+    ...excerptOf(timeline),
+  ]
 }

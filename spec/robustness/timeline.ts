@@ -1,6 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LogLine } from '../support/cluster/node-process.ts'
+import type { Descriptor } from '../support/oci-image.ts'
 import { projectDir } from '../support/project.ts'
 import type { Testbed } from './testbed.ts'
 
@@ -52,4 +53,16 @@ export function excerptOf(timeline: readonly LogLine[]): string[] {
     )
     .slice(0, maxExcerptLines)
     .map(formatLine)
+}
+
+/** The layers that several nodes were sent to the registry for, largest first. They explain an excess of copies. */
+export function repeatedLayers(timeline: readonly LogLine[], layers: readonly Descriptor[]): string[] {
+  const misses = timeline.filter(({ fromPeer, status }) => fromPeer === false && status === 404)
+  return layers
+    .toSorted((a, b) => b.size - a.size)
+    .flatMap(({ digest, size }) => {
+      const own = misses.filter(({ path }) => String(path).includes(digest))
+      const nodes = own.map(({ machine, time }) => `${machine} at ${time.slice(11, 23)}`)
+      return own.length > 1 ? `${digest.slice(0, 15)}, ${size} bytes: ${nodes.join(', ')}` : []
+    })
 }

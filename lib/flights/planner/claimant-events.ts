@@ -43,6 +43,10 @@ export type ClaimantEvent =
   | { readonly type: 'held'; readonly key: FlightKey }
   /** The parent's data did not match the digest. */
   | { readonly type: 'wrong'; readonly key: FlightKey }
+  /** Other nodes should stop waiting for this node's download. */
+  | { readonly type: 'withdraw'; readonly key: FlightKey }
+  /** A request to this parent has ended. */
+  | { readonly type: 'transfer-ended'; readonly key: FlightKey; readonly parent: PeerId }
   /** The members have changed, and possibly the stewards with them. */
   | { readonly type: 'members' }
   | { readonly type: 'wake' }

@@ -13,12 +13,10 @@ import {
   isUnresponsive,
   parentLoss,
   parentView,
-  registryRate,
-  statusFor,
   unknownParent,
   wayBack,
 } from './role-health.ts'
-import { dueWork, ownRate, report, stewardsOf } from './role-reports.ts'
+import { dueWork, recordTransferEnd, report, statusMessage, stewardsOf, withdraw } from './role-reports.ts'
 import {
   type AssignedRole,
   beginRole,
@@ -148,6 +146,9 @@ export class Claimant {
       effects.push({ type: 'verdict', request, key, verdict, parent: undefined })
     } else if (event.type === 'held') this.#held(event.key, nowMs, effects)
     else if (event.type === 'wrong') this.#wrong(event.key, nowMs, effects)
+    else if (event.type === 'withdraw') withdraw(this.#roles.get(keyText(event.key)))
+    else if (event.type === 'transfer-ended')
+      recordTransferEnd(this.#roles.get(keyText(event.key)), event.parent)
     else if (event.type === 'wake') this.#wake(nowMs, effects)
     // A new steward must know the leaders before it appoints others.
     else for (const role of this.#roles.values()) if (role.role === 'lead') role.nextReportMs = nowMs
@@ -235,20 +236,12 @@ export class Claimant {
       if (role !== 'lead' || this.#claims.mayAppointLeader(claim, from))
         this.#decided(claim, { role, parent, steward: from, intervalMs }, nowMs, effects)
     } else if (message.type === 'ask') {
-      const { registry, digest } = message
-      const own = {
-        role: this.#roles.get(keyText(message)),
-        claim: this.#claims.get(message),
-        isHeld: this.#view.isHeld(message),
-        isExpected: this.#view.isExpected(message),
-      }
-      const word = {
-        ...statusFor(from, own, this.#conditions(nowMs)),
-        ...registryRate(own.role, this.#roles.values(), nowMs),
-        ...ownRate(own.role, this.#view.sources),
-        ...(this.#waits.isUnblocked(own.role, nowMs) && ({ isUnblocked: true } as const)),
-      }
-      effects.push({ type: 'send', to: from, message: { type: 'word', registry, digest, ...word } })
+      const state = { roles: this.#roles, claims: this.#claims, waits: this.#waits, view: this.#view }
+      effects.push({
+        type: 'send',
+        to: from,
+        message: statusMessage(from, message, state, this.#conditions(nowMs)),
+      })
     } else if (message.type === 'word') {
       const role = this.#roles.get(keyText(message))
       if (role?.role === 'lead' && message.state === 'wrong' && stewardsOf(role, this.#view).has(from))

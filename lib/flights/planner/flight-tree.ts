@@ -24,7 +24,7 @@ export interface Participant {
   claimId: number | undefined
   /** When it last became the child of each of its parents. */
   readonly followedMs: Map<PeerId, number>
-  /** Children that reported it lost since its last report. */
+  /** Children that reported it lost since its last message. */
   doubts: number
   /** Parents that it has lost. */
   readonly lost: Set<PeerId>

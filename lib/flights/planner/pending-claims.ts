@@ -80,12 +80,14 @@ export class PendingClaims {
 
   /** Records an attempt and returns its recipients, or none if the claim has timed out. */
   nextAttempt(claim: PendingClaim, nowMs: number): readonly PeerId[] {
-    const { message, askedMs, sent } = claim
+    const { message, askedMs } = claim
     const { claimIntervalMs, claimAttempts, claimForMs, silentForMs } = this.#settings
     const stewards = this.#view.stewardsOf(message)
     const [first] = stewards
     if (first === undefined) return []
     const roundTripMs = this.#view.sources.roundTripMs(first)
+    // A new steward is not to blame for the attempts that its predecessor has ignored.
+    const sent = claim.steward?.peerId === first ? claim.steward.sent : 0
     if (sent > aloneAttempts && nowMs - askedMs >= claimForMs + 2 * roundTripMs) return []
     for (const [peerId, untilMs] of this.#unresponsive)
       if (untilMs <= nowMs) this.#unresponsive.delete(peerId)
@@ -94,6 +96,7 @@ export class PendingClaims {
     if (sent * intervalMs >= claimAttempts * claimIntervalMs + roundTripMs)
       this.#unresponsive.set(first, nowMs + silentForMs)
     claim.sent++
+    claim.steward = { peerId: first, sent: sent + 1 }
     claim.resendMs = nowMs + intervalMs
     return sent >= aloneAttempts || this.#isUnreliable(first) ? stewards : [first]
   }
@@ -109,10 +112,13 @@ export class PendingClaims {
     )
   }
 
-  /** A stand-in may appoint a leader only if the first steward is unresponsive, since a slow one may know a leader. */
+  /**
+   * A stand-in may appoint a leader only if the first steward is unresponsive, since a slow one may know a leader. One that
+   * has also failed a transfer counts as unresponsive as soon as the claim has moved on to the stand-in.
+   */
   mayAppointLeader({ message }: PendingClaim, from: PeerId): boolean {
     const [first = from] = this.#view.stewardsOf(message)
-    return from === first || this.#isUnreliable(first)
+    return from === first || this.#isUnreliable(first) || this.#view.sources.isAvoided(first)
   }
 
   #isUnreliable(steward: PeerId): boolean {

@@ -9,6 +9,7 @@ import {
   hasStarted,
   nextMultiple,
   type OwnRole,
+  offeredSlots,
   type PendingClaim,
   reachedBytes,
 } from './roles.ts'
@@ -56,7 +57,8 @@ export function statusFor(
 ): Omit<Extract<FlightMessage, { type: 'word' }>, 'type' | keyof FlightKey> {
   const { role, isHeld, isExpected, claim } = own
   const { nowMs, patienceMs, busyMs, ledMs } = conditions
-  if (role?.slots === 0) return { ...role.progress, state: 'gone', quietMs: 0 }
+  if (role !== undefined && offeredSlots(role, role.progress) === 0)
+    return { ...role.progress, state: 'gone', quietMs: 0 }
   if (role?.role === 'lead') {
     const mayBeQueued = role.progress.state === 'open' && !hasStarted(role)
     const quietMs = Math.max(1, nowMs - role.grewMs)
@@ -65,6 +67,8 @@ export function statusFor(
     return { ...role.progress, state, quietMs, activeMs, ...(role.isSuccessor && { isPatient: true }) }
   }
   if (role !== undefined) {
+    // A follower with a pending claim has left its source, so its children must not judge it by that source.
+    if (claim !== undefined) return { ...reportedProgress(role, conditions), quietMs: 0 }
     const ancestors = ancestorsOf(role)
     if (ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs: 0 }
     const { sourceRate } = role

@@ -1,10 +1,13 @@
 /** The periodic work of a role: looks at its download, requests for its parent's status, and reports to its stewards. */
 import type { PeerId } from '../../core/peer-id.ts'
 import type { ClaimantEffect, ClaimantView, SourceModel } from './claimant-events.ts'
-import type { Progress } from './messages.ts'
-import { type Conditions, needsStatus, reportedProgress } from './role-health.ts'
+import { type FlightKey, keyText } from './flight-key.ts'
+import type { FlightMessage, Progress } from './messages.ts'
+import type { PendingClaims } from './pending-claims.ts'
+import { type Conditions, needsStatus, registryRate, reportedProgress, statusFor } from './role-health.ts'
 import { hasStarted, isDirect, nextMultiple, type OwnRole, progressOf } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
+import type { SlotWaits } from './slot-waits.ts'
 
 /** The steward that assigned the role, and the current one. The stand-in only needs to know the leader. */
 export function stewardsOf(role: OwnRole, view: ClaimantView): Set<PeerId> {
@@ -25,8 +28,34 @@ export function report(
   return [...stewardsOf(role, view)].flatMap((to) => (to === except ? [] : { type: 'send', to, message }))
 }
 
+/** The response to a child's request for this node's status. */
+export function statusMessage(
+  child: PeerId,
+  { registry, digest }: FlightKey,
+  state: {
+    readonly roles: ReadonlyMap<string, OwnRole>
+    readonly claims: PendingClaims
+    readonly waits: SlotWaits
+    readonly view: ClaimantView
+  },
+  conditions: Conditions,
+): FlightMessage {
+  const { roles, claims, waits, view } = state
+  const key = { registry, digest }
+  const role = roles.get(keyText(key))
+  const own = { role, claim: claims.get(key), isHeld: view.isHeld(key), isExpected: view.isExpected(key) }
+  return {
+    type: 'word',
+    ...key,
+    ...statusFor(child, own, conditions),
+    ...registryRate(role, roles.values(), conditions.nowMs),
+    ...ownRate(role, view.sources),
+    ...(waits.isUnblocked(role, conditions.nowMs) && { isUnblocked: true }),
+  }
+}
+
 /** The rate at which data reaches this node, as its status states it. */
-export function ownRate(
+function ownRate(
   role: OwnRole | undefined,
   sources: SourceModel,
 ): { leaderRate?: number; feedRate?: number } {
@@ -35,8 +64,13 @@ export function ownRate(
 }
 
 /** Records that a transfer has ended. A new request for the blob, or a report of its progress, reverses that. */
-export function recordTransferCheckEnd(role: OwnRole): void {
-  if (isDirect(role)) role.watchedMs = Number.NEGATIVE_INFINITY
+export function recordTransferEnd(role: OwnRole | undefined, parent: PeerId): void {
+  if (role?.parent === parent && isDirect(role)) role.watchedMs = Number.NEGATIVE_INFINITY
+}
+
+/** Makes a role refuse children, and reports that immediately. */
+export function withdraw(role: OwnRole | undefined): void {
+  if (role?.isWithdrawn === false) Object.assign(role, { isWithdrawn: true, nextReportMs: 0 })
 }
 
 /** A direct follower has no children, so only its own transfer needs the parent's status. */

@@ -17,6 +17,8 @@ export interface PendingClaim {
   readonly askedMs: number
   /** The number of attempts so far. */
   sent: number
+  /** The first steward of the last attempt, and the number of attempts that went to it. */
+  steward?: { readonly peerId: PeerId; readonly sent: number }
   resendMs: number
 }
 
@@ -30,7 +32,9 @@ export interface OwnRole {
   steward: PeerId | undefined
   parent: PeerId | undefined
   progress: Progress
-  slots: number
+  readonly slots: number
+  /** The download is too slow for other nodes to wait for it. Once complete, it is as good as any copy. */
+  isWithdrawn: boolean
   /** This role may replace a lost or skipped peer. */
   isSuccessor: boolean
   /** The request waits although it should have been requeued: see download-queue.ts. */
@@ -103,6 +107,7 @@ export function beginRole(
     parent: role === 'follow' ? parent : undefined,
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
+    isWithdrawn: false,
     isSuccessor: lost.length > 0,
     mayDeadlock,
     download,
@@ -138,13 +143,16 @@ export function nextMultiple(nowMs: number, intervalMs: number): number {
   return (Math.floor(nowMs / intervalMs) + 1) * intervalMs
 }
 
+/** The number of children that a role accepts. */
+export function offeredSlots({ slots, isWithdrawn }: OwnRole, { state }: Progress): number {
+  return isWithdrawn && state !== 'done' ? 0 : slots
+}
+
 /** The progress report on a role. */
-export function progressOf(
-  { key, role, parent, slots }: OwnRole,
-  progress: Progress,
-): Extract<FlightMessage, { type: 'progress' }> {
+export function progressOf(own: OwnRole, progress: Progress): Extract<FlightMessage, { type: 'progress' }> {
+  const { key, role, parent } = own
   const { registry, digest } = key
-  return { type: 'progress', registry, digest, ...progress, role, parent, slots }
+  return { type: 'progress', registry, digest, ...progress, role, parent, slots: offeredSlots(own, progress) }
 }
 
 /** Returns why the role must end now, or undefined if it continues. */

@@ -49,6 +49,12 @@ const isComplete = ({ progress }: Participant): boolean => progress.state === 'd
 const isAwaited = (one: Participant): boolean => one.silent && !isComplete(one)
 const hasData = (one: Participant): boolean => isComplete(one) || one.progress.offset > 0
 
+/** Any message shows that its sender is alive, so that it may have children again. */
+function heardFrom(sender: Participant, zone: string, nowMs: number): void {
+  Object.assign(sender, { zone, heardMs: nowMs, silent: false })
+  if (sender.doubts < maxDoubts) sender.doubts = 0
+}
+
 type Of<T extends FlightMessage['type']> = Extract<FlightMessage, { type: T }>
 
 /**
@@ -136,8 +142,8 @@ export class Steward {
     if (known !== undefined && (isComplete(known) || (isAwaited(known) && !mayLead))) tree.remove(known)
     const me = tree.get(from) ?? tree.add(from, nowMs)
     const { offset, sizeBytes } = claim
-    const heard = { heardMs: nowMs, decidedMs: nowMs, silent: false }
-    Object.assign(me, { zone, slots: mayLead ? claim.slots : 0, ...heard })
+    heardFrom(me, zone, nowMs)
+    Object.assign(me, { slots: mayLead ? claim.slots : 0, decidedMs: nowMs })
     me.progress = { state: me.progress.state, offset, sizeBytes: sizeBytes ?? me.progress.sizeBytes }
     if (me.claimId !== claim.id) for (const peer of claim.lost) this.#lost(tree, me, peer, nowMs)
     me.claimId = claim.id
@@ -199,8 +205,8 @@ export class Steward {
   #lost(tree: FlightTree, child: Participant, peer: PeerId, nowMs: number): void {
     const lost = tree.get(peer)
     if (child.parent?.peerId === peer) tree.detach(child)
-    // A stand-in has not assigned the parent, so it excuses only one that has just reported a loss itself.
-    const unknownMs = nowMs - (lost?.lost.size ? this.#settings.patienceMs : 0)
+    // A stand-in has not assigned the parent, so it excuses only one that has reported a loss itself.
+    const unknownMs = lost?.lost.size ? Number.NEGATIVE_INFINITY : nowMs
     if (lost !== undefined && lost.decidedMs > (child.followedMs.get(peer) ?? unknownMs)) {
       child.lost.delete(peer)
       return
@@ -233,8 +239,7 @@ export class Steward {
     } else if (told.parent !== undefined && nowMs - me.decidedMs >= settledMs) {
       this.#acceptParent(tree, me, told.parent, nowMs)
     }
-    Object.assign(me, { zone, heardMs: nowMs, silent: false })
-    if (me.doubts < maxDoubts) me.doubts = 0
+    heardFrom(me, zone, nowMs)
     me.slots = isBarred ? 0 : told.slots
     me.progress = { state: told.state, offset: told.offset, sizeBytes: told.sizeBytes }
     return []

@@ -102,16 +102,25 @@ test('a repeated claim gets the same parent, also if that parent was excused', (
     assert.equal(ask(steward, peer(2), nowMs, { id: 0, lost: [peer(1), peer(0)] }), peer(1))
 })
 
-test('a stand-in excuses a lost parent only if that has just replaced its own source', () => {
+test('a stand-in excuses a lost parent once, and only if that has replaced its own source', () => {
   for (const [lost, afterMs, expected] of [
     [[peer(0)], 100, peer(1)],
-    [[peer(0)], settings.patienceMs, 'lead'],
+    [[peer(0)], settings.patienceMs, peer(1)],
     [[], 100, 'lead'],
   ] as const) {
     const steward = new Steward(settings)
     ask(steward, peer(1), 0, { lost })
     assert.equal(ask(steward, peer(2), afterMs, { lost: [peer(1)] }), expected)
+    assert.equal(ask(steward, peer(2), afterMs + 100, { lost: [peer(1)] }), 'lead')
   }
+})
+
+test('a new leader gets followers although a child has left it before its appointment', () => {
+  const steward = new Steward(settings)
+  for (let index = 0; index < 3; index++) ask(steward, peer(index), 0)
+  assert.equal(ask(steward, peer(2), 100, { lost: [peer(1)] }), peer(0))
+  assert.equal(ask(steward, peer(1), 200, { lost: [peer(0)] }), 'lead')
+  assert.equal(ask(steward, peer(2), 300, { lost: [peer(0), peer(1)] }), peer(1))
 })
 
 test('the most advanced follower replaces a lost leader, whichever reports the loss first', () => {
