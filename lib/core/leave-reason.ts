@@ -12,6 +12,7 @@ export const leaveReasons = {
   'source-avoided': "the peer's own source is avoided",
   'slower-than-peer': 'another peer is faster',
   'slower-than-registry': 'the registry is faster',
+  'late-metadata': 'the registry responds much sooner',
   trial: 'this layer measures the registry',
   'slot-needed': 'another download needs the slot',
 } as const

@@ -21,6 +21,7 @@ import { Fallback, type FallbackOptions } from './fallback.ts'
 import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
+import { isMetadata, PullStart } from './ranking/pull-start.ts'
 import { provingTrial, trialReason } from './ranking/registry-verdict.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
@@ -129,6 +130,8 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const isPatient = isMetered && !this.sources.isStarved(sourcePolicy.meteredWaitMs)
     if (lost !== undefined && !(isPatient && lost === 'unresponsive'))
       return { action: 'leave', reason: lost }
+    if (progress.canFallBack && !progress.hasResponded && (await this.#isLateMetadata(progress)))
+      return { action: 'release', reason: 'late-metadata' }
     const step = await this.#trials.progressed(progress)
     if (step !== undefined) return { action: step === 'requeue' ? step : 'release', reason: 'trial' }
     const decision = this.observe(peerId, () => {
@@ -161,6 +164,16 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       action: decision?.action === 'ask-load' ? 'ask-load' : 'stay',
       isFlowing: quietMs <= 1.2 * progressIntervalMs,
     }
+  }
+
+  /** Whether the registry should send this blob because the pull's start has waited too long: see `PullStart`. */
+  async #isLateMetadata(blob: BlobName): Promise<boolean> {
+    const { isMetered, stallTimeoutMs } = this.#options.settings()
+    const { start } = this.sources.registries.repository(blob)
+    if (isMetered || start?.isLate(this.patienceMs(stallTimeoutMs), this.nowMs) !== true) return false
+    if (!isMetadata(blob.digest, await this.#options.downloads().list())) return false
+    start.hasFallenBack = true
+    return true
   }
 
   /** Whether a parent's own source is skipped. A parent that learns of the same trial gets time to leave it first. */
@@ -200,15 +213,20 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     if (head) {
       this.sources.beginPull(this.nowMs)
       this.#trials.beginPull()
-      registries.repository({ registry, repository }).isResolvedUpstream = !given.found
+      registries.repository({ registry, repository }).start = given.found
+        ? undefined
+        : new PullStart(this.nowMs)
     }
     const digest = given.found ? given.digest : target.kind === 'digest' ? target.digest : undefined
     if (digest === undefined) return share(given)
     const blob = { registry, repository, digest }
     if (claim === undefined) return share(await this.#withoutAvoided(blob, given, true))
     registries.requested(blob, this.nowMs)
-    this.sources.load.requested(this.nowMs)
+    this.sources.requested(digest, this.nowMs)
     const isShareable = given.found ? !given.local : given.miss === 'no-holder'
+    const hasFallenBack = registries.repository(blob).start?.hasFallenBack === true
+    if (isShareable && hasFallenBack && (await this.#isLateMetadata(blob)))
+      return avoided(blob, leaveReasons['late-metadata'])
     const step =
       isShareable && claim.lost.length === 0 ? await this.#trials.requested(blob, claim) : undefined
     const none = { registry, digest, local: false, candidates: [], holders: 0 }

@@ -5,7 +5,6 @@ import {
   resolveWanted,
   wholeBody,
 } from '../../core/byte-range.ts'
-import { leaveReasons } from '../../core/leave-reason.ts'
 import type { Candidate } from '../../core/lookup.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
@@ -14,7 +13,7 @@ import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
 import type { Found } from './exchange.ts'
 import { checkAndPass, claimAgain, followFlight } from './follow-flight.ts'
 import { type OpenBlobDeps, sendOpenBlob } from './open-blob.ts'
-import { allHoldersFailed, fromPeersReason, peerNames, sharesOf } from './reasons.ts'
+import { fromPeersReason, peerNames, sharesOf, transferFailure } from './reasons.ts'
 import type { Needs } from './services.ts'
 import { type BlobRequest, peerPath } from './sources.ts'
 import { untilOnline } from './until-online.ts'
@@ -137,10 +136,7 @@ function finish({ exchange, found }: BlobRequest, services: PeerDeps, result: Tr
     exchange.reason = { code, text: found.flight === 'follow' ? `in flight ${text}` : text }
     finishBody(exchange)
   } else if (result.outcome === 'unsatisfiable') unsatisfiable(exchange, result.sizeBytes)
-  else if (result.outcome === 'release') {
-    const message = `falling back to ${found.registry} for ${digest}: ${leaveReasons.trial}`
-    exchange.fail({ status: 404, code: 'BLOB_UNKNOWN', reason: 'holders-avoided', message })
-  } else exchange.fail(allHoldersFailed(found, result.attempts, 'BLOB_UNKNOWN'))
+  else exchange.fail(transferFailure(found, result, 'BLOB_UNKNOWN'))
 }
 
 /** Repeats the lookup, because more nodes may have received the blob in the meantime. */

@@ -1,7 +1,9 @@
 import { describeError } from '../../core/errors.ts'
+import { leaveReasons } from '../../core/leave-reason.ts'
 import type { PeerShare } from '../../core/lookup.ts'
 import type { OciFailure } from '../http/oci-error.ts'
 import type { TransferAttempt } from '../transfer/transfer-attempt.ts'
+import type { TransferResult } from '../transfer/transfer-job.ts'
 import type { Found, Reason } from './exchange.ts'
 
 const maxNamed = 5
@@ -42,6 +44,14 @@ export function fromPeersReason(found: Found, attempts: readonly TransferAttempt
     code: found.flight === 'follow' ? 'shared-download' : 'peer',
     text: failed.length === 0 ? `${from} ${of}` : `${from} ${of}; failed: ${list(failed)}`,
   }
+}
+
+/** The error for a transfer that has ended without sending anything. */
+export function transferFailure(found: Found, result: TransferResult, code: OciFailure['code']): OciFailure {
+  if (result.outcome !== 'release' || result.reason === undefined)
+    return allHoldersFailed(found, result.attempts, code)
+  const message = `falling back to ${found.registry} for ${found.digest}: ${leaveReasons[result.reason]}`
+  return { status: 404, code, reason: 'holders-avoided', message }
 }
 
 /** The error for content that none of its holders served. */

@@ -11,7 +11,7 @@ import type { TransferDeps } from '../transfer/transfer-job.ts'
 import type { Exchange, Found } from './exchange.ts'
 import { hasExternalUrls } from './external-urls.ts'
 import { followFlight } from './follow-flight.ts'
-import { allHoldersFailed, fromLocalStore, fromPeersReason, peerNames, sharesOf } from './reasons.ts'
+import { fromLocalStore, fromPeersReason, peerNames, sharesOf, transferFailure } from './reasons.ts'
 import { type DownloadDeps, isCommitted } from './serve-partial-blob.ts'
 import type { Needs } from './services.ts'
 import { openLocal, peerPath } from './sources.ts'
@@ -121,6 +121,7 @@ async function readFromPeers(
   found: Found,
 ): Promise<Uint8Array | undefined> {
   const chunks: Uint8Array[] = []
+  const isDownload = !exchange.request.head && !exchange.request.fromPeer
   const result = await runTransfer(
     {
       digest: found.digest,
@@ -130,6 +131,7 @@ async function readFromPeers(
       maxSizeBytes: maxManifestSizeBytes,
       urgent: true,
       signal: exchange.out.signal,
+      ...(isDownload && { name: { registry: found.registry, repository: name }, canFallBack: true }),
       ...(found.flight === 'follow' ? followFlight(exchange, services, name, found) : {}),
     },
     { begin: () => {}, write: async (bytes) => void chunks.push(Uint8Array.from(bytes)) },
@@ -137,7 +139,7 @@ async function readFromPeers(
   )
   if (exchange.isRequeued) return undefined
   if (result.outcome !== 'finished') {
-    exchange.fail(allHoldersFailed(found, result.attempts, 'MANIFEST_UNKNOWN'))
+    exchange.fail(transferFailure(found, result, 'MANIFEST_UNKNOWN'))
     return undefined
   }
   const bytes = Buffer.concat(chunks)

@@ -183,7 +183,8 @@ export class HolderAnswer {
       startOffset: wanted.kind === 'span' ? wanted.start : 0,
     })
     // The control plane has counted on a release, even if this request has ended meanwhile.
-    if (verdict.action === 'release' || verdict.action === 'requeue') this.#job.release(verdict.action)
+    if (verdict.action === 'release' || verdict.action === 'requeue')
+      this.#job.release(verdict.action, verdict.reason)
     if (this.#isEnded) return
     if ('isFlowing' in verdict) {
       this.#isFlowing = verdict.isFlowing

@@ -1,5 +1,6 @@
 import type { RequestedRange } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
+import type { LeaveReason } from '../../core/leave-reason.ts'
 import type { CandidatePeer, TransferControl } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Metrics } from '../../core/ports.ts'
@@ -67,7 +68,7 @@ export interface TransferJob extends Pick<HoldersOptions, 'candidates' | 'refres
 export interface RunningJob extends TransferJob {
   readonly hasResponded: () => boolean
   /** Ends the transfer with this outcome. */
-  readonly release: (outcome: 'release' | 'requeue') => void
+  readonly release: (outcome: 'release' | 'requeue', reason: LeaveReason) => void
 }
 
 export interface TransferDeps {
@@ -102,6 +103,8 @@ export interface TransferResult {
     | 'disputed'
     | 'release'
     | 'requeue'
+  /** The reason for a `release` or `requeue`. */
+  readonly reason?: LeaveReason
   readonly sizeBytes: number | undefined
   /** The body was verified. */
   readonly verified: boolean

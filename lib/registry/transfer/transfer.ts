@@ -1,4 +1,5 @@
 import type { BodySpan } from '../../core/byte-range.ts'
+import type { LeaveReason } from '../../core/leave-reason.ts'
 import { BodyReader, type ReceivedChunk } from './body-reader.ts'
 import { ended } from './ended.ts'
 import { roundTrips } from './holder-answer.ts'
@@ -37,7 +38,7 @@ class Transfer {
   #begun: boolean
   #sizeBytes: number | undefined
   #isVerified = false
-  #released: 'release' | 'requeue' | undefined
+  #released: { readonly outcome: 'release' | 'requeue'; readonly reason: LeaveReason } | undefined
   /** The holders that supplied the current pass, each with its starting offset. */
   #senders: { readonly holder: Holder; readonly from: number }[] = []
   /** Buffers to return to the pool once they are written. */
@@ -53,8 +54,8 @@ class Transfer {
     this.#begun = job.begunSizeBytes !== undefined
     const { signal } = this.#stop
     const { hasResponded = () => this.#begun } = job
-    const release = (outcome: 'release' | 'requeue') => {
-      this.#released = outcome
+    const release = (outcome: 'release' | 'requeue', reason: LeaveReason) => {
+      this.#released = { outcome, reason }
       this.#stop.abort(ended)
     }
     this.#reader = new BodyReader({ ...job, signal, hasResponded, release }, deps, () => this.#begun)
@@ -89,7 +90,8 @@ class Transfer {
     clearTimeout(late)
     this.#reader.close()
     const attempts = this.#reader.attempts
-    return { outcome, sizeBytes: this.#sizeBytes, verified: this.#isVerified, attempts }
+    const released = this.#released?.outcome === outcome && this.#released
+    return { outcome, ...released, sizeBytes: this.#sizeBytes, verified: this.#isVerified, attempts }
   }
 
   /** Returns `again` if nothing was sent and other holders report a different size. */
@@ -110,7 +112,7 @@ class Transfer {
       return 'finished'
     } catch (error) {
       if (signal.aborted) return 'cancelled'
-      if (this.#released !== undefined) return this.#released
+      if (this.#released !== undefined) return this.#released.outcome
       if (this.#begun) return 'ended-early'
       return error instanceof NoPeersLeftError && this.#reader.startOver() ? 'again' : 'not-found'
     } finally {

@@ -1,8 +1,6 @@
 import { progressIntervalMs } from '../../core/lookup.ts'
 import { sourcePolicy } from './policy.ts'
-
-/** A pull begins with its index, manifest and configuration, each of which containerd stores before it requests the next. */
-const serialBlobs = 3
+import { serialBlobs } from './pull-start.ts'
 
 /** How busy this machine is during the current pull. */
 export class OwnLoad {

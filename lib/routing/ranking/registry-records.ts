@@ -5,6 +5,7 @@ import type { PeerId } from '../../core/peer-id.ts'
 import type { BlobAccess } from '../../upstream/registry-client.ts'
 import { Penalty } from './penalty.ts'
 import { sourcePolicy } from './policy.ts'
+import type { PullStart } from './pull-start.ts'
 
 const never = Number.NEGATIVE_INFINITY
 const maxEntries = 1024
@@ -16,10 +17,15 @@ export class RepositoryRecord {
   #checked: (BlobAccess & { readonly atMs: number }) | undefined
   /** Imposed when containerd returns for a blob that it was sent to the registry for. */
   readonly penalty = new Penalty()
-  /** The mirror has left the current pull's first request to the registry, so a request for a blob shows that it works. */
-  isResolvedUpstream = false
+  /** Present if the mirror has left the current pull's first request to the registry. */
+  start: PullStart | undefined
   /** The holder that has last delivered one of its blobs. */
   lastHolder: PeerId | undefined
+
+  /** Whether a request for a blob shows that the registry works, because it has resolved the pull's tag. */
+  get isResolvedUpstream(): boolean {
+    return this.start !== undefined
+  }
 
   /** Undefined if no recent check has shown it. */
   access(nowMs: number): BlobAccess['access'] | undefined {
@@ -61,6 +67,7 @@ export class RegistryRecords {
   requested(blob: BlobName, nowMs: number): void {
     const ageMs = nowMs - (this.#divertedMs.peek(blob.digest) ?? nowMs)
     const repository = this.repository(blob)
+    repository.start?.requested(blob.digest, nowMs)
     if (ageMs >= retryGapMs && ageMs < sourcePolicy.forgetMs && !repository.isResolvedUpstream)
       repository.penalty.impose('unresponsive', nowMs)
     this.#divertedMs.delete(blob.digest)

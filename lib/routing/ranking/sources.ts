@@ -73,6 +73,12 @@ export class Sources {
     this.peers.beginPull(nowMs)
   }
 
+  /** Containerd requests a blob. If the list lacks it, the list is older than the pull's layers. */
+  requested(digest: Digest, nowMs: number): void {
+    this.load.requested(nowMs)
+    if (this.listed?.blobs.some((one) => one.digest === digest) === false) this.listed = undefined
+  }
+
   finished(report: TransferReport, timeoutMs: number, nowMs: number): void {
     const { peerId, rest } = report
     if (rest !== undefined) {

@@ -268,7 +268,7 @@ export function pullingNode(options: NodeOptions = {}) {
   }
 
   return {
-    ...{ state, judge, wait, lookup, pull, store },
+    ...{ state, judge, queue, wait, lookup, pull, store },
     /** Containerd's first request of a pull. */
     beginPull: () =>
       control.lookup({
