@@ -5,9 +5,14 @@ import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import {
+  type Script,
+  type SeenRequest,
+  startScriptedRegistry,
+  writeHead,
+} from '../support/scripted-registry.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { wrongBlobs } from './containerd-lab.ts'
-import { type Script, type SeenRequest, startScriptedRegistry, writeHead } from './scripted-registry.ts'
 
 interface Pulled {
   readonly image: PlatformImage

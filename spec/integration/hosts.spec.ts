@@ -11,9 +11,13 @@ import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { initTrust } from '../../lib/trust/init.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
+import {
+  type ScriptedRegistry,
+  type SeenRequest,
+  startScriptedRegistry,
+} from '../support/scripted-registry.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { skipLab } from './containerd-lab.ts'
-import { type ScriptedRegistry, type SeenRequest, startScriptedRegistry } from './scripted-registry.ts'
 
 describe('a real containerd reads what configure writes', { skip: skipLab }, () => {
   let folder: TempFolder

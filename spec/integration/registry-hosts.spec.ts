@@ -5,22 +5,20 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo, Server } from 'node:net'
 import { join } from 'node:path'
-import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { upstreamHosts } from '../../lib/config/hosts/upstream-hosts.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
-import type { Digest } from '../../lib/core/digest.ts'
 import type { StatusView } from '../../lib/core/ops-view.ts'
 import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
+import { scriptedHandler, startScriptedRegistry } from '../support/scripted-registry.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
 import { type Lab, registry, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
-import { startScriptedRegistry } from './scripted-registry.ts'
 
 const image = await buildImage({ seed: 'hosts', layers: [{ sizeBytes: 1000 }] })
 const pullOnly = 'capabilities = ["pull"]'
@@ -61,24 +59,18 @@ describe("Starling's requests follow containerd's", { skip: containerdAvailable(
   /** The hosts that were asked to resolve a reference, with the request's path and query. */
   const seen: { host: string; url: string }[] = []
   const urls: Record<string, string> = { DOWN: 'http://127.0.0.1:1' }
+  const serveImage = scriptedHandler('hosts', image)
   let containerd: TestContainerd
   let certsDir = ''
 
-  async function respond({ method, url = '', headers }: IncomingMessage, response: ServerResponse) {
-    const [, host = '', reference = ''] = /^\/([^/]+)\/.*\/([^/?]+)/.exec(url) ?? []
+  async function respond(request: IncomingMessage, response: ServerResponse) {
+    const { method, url = '', headers } = request
+    const [, host = ''] = url.split('/')
     if (method === 'HEAD' && url.includes('/manifests/')) seen.push({ host, url })
     if (host === 'slow' && method === 'HEAD') await new Promise((resolve) => setTimeout(resolve, 300))
     const isAuthorized = host === '401' && headers.authorization !== undefined
     if (/^\d/.test(host) && !isAuthorized) return void response.writeHead(Number(host)).end()
-    const blob = image.blobs.get((reference === '1' ? image.root.digest : reference) as Digest)
-    if (blob === undefined) return void response.writeHead(404).end()
-    const { mediaType, digest, size } = blob.descriptor
-    response.writeHead(200, {
-      'content-type': mediaType,
-      'docker-content-digest': digest,
-      'content-length': size,
-    })
-    Readable.from(blob.bytes()).pipe(response)
+    serveImage(request, response)
   }
 
   async function listen(server: Server): Promise<string> {

@@ -1,9 +1,9 @@
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer, type RequestListener, type ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import type { Digest } from '../../lib/core/digest.ts'
-import type { TestBlob, TestImage } from '../support/oci-image.ts'
+import type { TestBlob, TestImage } from './oci-image.ts'
 
 /** One entry in the request log that the scripted registries share. */
 export interface SeenRequest {
@@ -48,14 +48,14 @@ function answer(request: SeenRequest, scripted: ScriptedAnswer): void {
   scripted.response.end(request.what.startsWith('HEAD') ? undefined : scripted.bytes.subarray(scripted.start))
 }
 
-/** Starts the registry on loopback. It appends its requests to `seen`. */
-export async function startScriptedRegistry(
+/** The registry's request handler, for a test that needs its own server. It appends its requests to `seen`. */
+export function scriptedHandler(
   of: string,
   image: TestImage,
-  seen: SeenRequest[],
+  seen: SeenRequest[] = [],
   script: Script = () => false,
-): Promise<ScriptedRegistry> {
-  const handle = async (incoming: IncomingMessage, response: ServerResponse): Promise<void> => {
+): RequestListener {
+  return async (incoming, response) => {
     const url = new URL(incoming.url ?? '', 'http://registry')
     const [kind = '', reference = ''] = url.pathname.split('/').slice(-2)
     const request: SeenRequest = {
@@ -73,7 +73,13 @@ export async function startScriptedRegistry(
     const scripted = { response, socket: incoming.socket, blob, bytes, start }
     if (!script(request, scripted)) answer(request, scripted)
   }
-  const server = createServer((incoming, response) => void handle(incoming, response))
+}
+
+/** Starts the registry on loopback. */
+export async function startScriptedRegistry(
+  ...options: Parameters<typeof scriptedHandler>
+): Promise<ScriptedRegistry> {
+  const server = createServer(scriptedHandler(...options))
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   return {
