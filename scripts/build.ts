@@ -75,7 +75,7 @@ function bundle(target: string): Promise<RolldownOutput> {
   return writeBundle(input, { dir: target, format: 'esm', ...names })
 }
 
-/** See `loadTransient`. */
+/** Bundles each `*.transient.ts` module separately, for `loadTransient`. */
 function bundleTransients(target: string): Promise<RolldownOutput[]> {
   return Promise.all(
     modulesMatching('lib/**/*.transient.ts').map((path) =>

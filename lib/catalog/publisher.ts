@@ -13,9 +13,12 @@ import { replace } from './replica/replace.ts'
 /** A change that needs more messages than this is announced as a bare checkpoint, and peers fetch the content. */
 const maxDeltasInRow = 4
 const retryMs = 5_000
-/** The interval between announcements of layers during flights. A steward knows a complete node for longer than this. */
+/**
+ * The interval between announcements of layers during flights. It is shorter than the time for which a steward keeps track
+ * of a node that has finished its download.
+ */
 const flightGapMs = 3000
-/** The same for layers that already have enough holders. */
+/** The interval for layers that already have enough holders. */
 const redundantGapMs = 5 * flightGapMs
 const flightRecheckMs = 250
 
@@ -73,9 +76,9 @@ export class CatalogPublisher {
   }
 
   /**
-   * In a rollout, every node would announce every layer separately, although the stewards already know its holders. A node
-   * therefore announces layers only at multiples of an interval on its own clock. The clocks differ, so the first
-   * announcements make the others redundant, as in Trickle (RFC 6206).
+   * Whether to postpone the pending announcement. In a rollout, every node would announce every layer separately, although
+   * the stewards already know the layer's holders. A node therefore announces layers only at multiples of an interval on its
+   * own clock. The clocks differ, so the first announcements make the others redundant, as in Trickle (RFC 6206).
    */
   #canWait({ name, pending }: MirroredRegistry, scheduledMs: number): boolean {
     const { flights, clock } = this.#context.options
@@ -177,7 +180,7 @@ export class CatalogPublisher {
     this.#context.timers.after(this.#context.between(reminderMs.min, reminderMs.max), () => {
       if (this.#context.isOver(mirrored) || mirrored.state.origins.self.checkpoint !== checkpoint) return
       const { clock, metrics, flights } = this.#context.options
-      // A pull announces more, and its next delta reveals a gap just as well.
+      // The reminder is postponed during a pull, whose next delta also shows peers that they have missed one.
       if (flights?.hasRoles() === true) this.#remindOf(mirrored, checkpoint)
       else if (this.#context.pace.isBusy(clock.monotonicMs()))
         metrics.count('starling_catalog_reminders_left_out_total')

@@ -46,7 +46,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   let mirrors: MirrorSet = { names: [], wildcard: false }
   const leftOut = new Set<string>()
   let started = false
-  /** Members that do or do not understand reserved tags. An older version would list and replicate them as real tags. */
+  /** Members by whether they understand reserved tags. A node before 0.3.0 would list and replicate them as real tags. */
   const readers = { current: new Set<PeerId>(), older: new Set<PeerId>() }
 
   function join(name: string): MirroredRegistry {

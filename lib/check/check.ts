@@ -203,7 +203,7 @@ async function nodeLines(
   ]
 }
 
-/** The node's counters cover its entire uptime, so they can only raise a suspicion. New probes must confirm it. */
+/** The node's counters cover its entire uptime and may show a past fault, so a new sample must confirm any problem. */
 async function currentUdpVerdict(
   config: NodeConfig,
   node: NodeAnswers,
@@ -283,7 +283,7 @@ async function passwordLines(config: NodeConfig, registries: RegistriesPlan): Pr
   )
   const lines: CheckLine[] = []
   using client = openRegistryClient(config, registries)
-  // Credentials for a host do not show that containerd contacts it.
+  // Only hosts that containerd contacts are queried. A host can have credentials without being one of them.
   const names = [
     ...registries.entries.map(({ registry }) => registry),
     ...hosts.map(([host]) => canonicalRegistry(host)),

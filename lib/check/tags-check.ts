@@ -44,7 +44,7 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
           )),
     })
   })
-  // With `private: auto`, the check of that setting reports them.
+  // With `private: auto`, private-check.ts reports the registries with unknown hosts.
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
   if (unknownHosts !== undefined && config.private !== 'auto')
     lines.push({ what, ...warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts) })

@@ -7,7 +7,7 @@ export interface Backoff {
   readonly growth?: number
 }
 
-/** Keeps the power finite after any number of failures. */
+/** Keeps `growth ** exponent` finite after any number of failures. */
 const maxExponent = 30
 
 /** Returns an exponential backoff delay: `firstMs` if no delay came before it, and at most `maxMs`. */

@@ -36,7 +36,10 @@ export async function readAtMost(
   return Buffer.concat(chunks)
 }
 
-/** Limits a collection that is read in insertion order, or that is too small to justify `createLru`. */
+/**
+ * Removes the oldest entries until `maxEntries` remain. Use it instead of `createLru` for a collection that is small or is
+ * read in insertion order.
+ */
 export function evictOldest<K>(entries: Map<K, unknown> | Set<K>, maxEntries: number): void {
   for (const key of entries.keys()) {
     if (entries.size <= maxEntries) return

@@ -43,7 +43,7 @@ export interface CredentialSet {
   readonly client: KeyPair
   readonly keyring: Keyring
   readonly revocations?: readonly Revocation[]
-  /** The CAs are those of Kubernetes, which also certify users and components. Only kubelets are accepted. */
+  /** Accepts only certificates of kubelets. It is set for the CAs of Kubernetes, which also certify users and components. */
   readonly kubeletsOnly?: boolean
 }
 

@@ -55,7 +55,10 @@ const unprintable = /[\p{Cc}\p{Zl}\p{Zp}]/gu
  */
 export class StarlingError extends Error {
   readonly code: ErrorCode
-  /** A finer cause, which some errors have: an `ErrorReason`, or a subclass's own. Unlike `code`, it may change between versions. */
+  /**
+   * A more specific cause, if there is one: an `ErrorReason`, or a value that a subclass defines. Unlike `code`, it may
+   * change between versions.
+   */
   readonly reason?: string | undefined
   readonly hint: string | undefined
   readonly position: FilePosition | undefined

@@ -1,5 +1,5 @@
 /**
- * Every reason for which a transfer leaves its source, with its description for the request's log line.
+ * The reasons for which a transfer abandons its source, each with its description for the request's log line.
  * docs/transfers.md lists the same codes.
  */
 export const leaveReasons = {

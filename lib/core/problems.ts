@@ -10,7 +10,7 @@ export type Severity = (typeof severities)[number]
 const error = (fix: string) => ({ severity: 'error', fix }) as const
 const warning = (fix: string) => ({ severity: 'warning', fix }) as const
 
-/** Each fix applies to every cause of its problem. The message of an occurrence has the names and values. */
+/** The severity and general fix of each problem. Names and values belong in the message of an occurrence. */
 export const problemCatalog = {
   CONFIG_REJECTED: error('Correct the file at the reported position'),
   CONFIG_INEFFECTIVE: warning('Correct or remove the setting'),

@@ -103,7 +103,10 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     if (isRestoring) isStoreNew = false
   }
 
-  /** Updates `missing` if that is due. Returns whether it did. The store's status reports why it is unavailable. */
+  /**
+   * Updates `missing` if a comparison is due, and returns whether it did. An unavailable store is not reported here, because
+   * the store's own status covers it.
+   */
   async function compareWithStore(): Promise<boolean> {
     if (!isStoreNew && clock.monotonicMs() - comparedMs < compareIntervalMs) return false
     comparedMs = clock.monotonicMs()

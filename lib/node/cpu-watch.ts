@@ -7,7 +7,7 @@ import { Poll } from '../system/poll.ts'
 const intervalMs = 5_000
 /** Short bursts reach any limit. Throttling for this share of an interval delays pulls noticeably. */
 const minThrottledShare = 0.2
-/** Below this share of the limit, other processes in the cgroup cause the throttling. */
+/** If this process uses less than this share of the limit, other processes in the cgroup cause the throttling. */
 const minUsedShare = 0.5
 /** The problem stays reported for this long, so that it does not clear whenever containerd pauses to unpack a layer. */
 const reportMs = 30_000

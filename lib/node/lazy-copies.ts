@@ -19,7 +19,10 @@ import { imageParts } from './image-parts.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 
 const maxLayers = 4096
-/** A copy would slow a starting container down, so it waits for a pause in the reads, but only up to `maxWaitMs`. */
+/**
+ * A copy waits until lazy reads have paused for this long, or for `maxWaitMs`, because it would slow down a starting
+ * container.
+ */
 const quietMs = 2000
 const maxWaitMs = 10_000
 const backoff = { firstMs: 1000, maxMs: 300_000 }
@@ -149,7 +152,8 @@ export class LazyCopies implements Service {
     )
     const lookUp = (digest: Digest) =>
       control.lookup({ registry, target: { kind: 'digest', repository, digest }, fromPeer: false })
-    // A snapshotter also skips layers that it does not mount from here, but a holder of the image needs them all.
+    // Also queues the image's other missing layers. A snapshotter may skip them without reading them from this mirror, and a
+    // holder needs every layer.
     for (const { digest } of missing)
       if (!this.#pending.has(digest) && (await lookUp(digest)).found) this.#add({ ...layer, digest })
     const sizeBytes = missing.find((part) => part.digest === digest)?.sizeBytes

@@ -23,7 +23,7 @@ const maxPeers = 3
  * at a round trip of one second that has not been measured yet. A single unresponsive holder costs only the stall timeout.
  */
 const timeoutMs = 4000
-/** Measured round trips extend the timeout, for slow start in a large manifest. */
+/** The timeout grows by this many measured round trips, to allow for TCP slow start on a large manifest. */
 const roundTrips = 4
 
 /** Discards transfer reports, so that inspecting an image does not affect peer selection. */
@@ -68,7 +68,10 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
   let reader: BlobReader | undefined
   const peers = new PeerClient(registryCredentials(credentials.current()), defaultRegistryLimits, clock)
   const unsubscribe = credentials.subscribe((next) => peers.setCredentials(registryCredentials(next)))
-  /** Caches manifests from peers, because the same image is often inspected repeatedly. A peer may refuse it under another name. */
+  /**
+   * Caches manifests from peers, because the same image is often inspected repeatedly. The key includes the repository,
+   * because a peer may refuse the same digest under another name.
+   */
   const fetched = new LRUCache<string, Uint8Array>({
     maxSize: 4 * 2 ** 20,
     sizeCalculation: (bytes) => bytes.length + 1,

@@ -327,7 +327,7 @@ export async function startNode(
     }
   } catch (error) {
     await running.stop()
-    // A locked data directory belongs to a running node, and so do the files.
+    // If the data directory is locked, another node is running and still needs its hosts.toml files and keys.
     const isDuplicate = error instanceof StarlingError && error.code === 'DATA_DIR_LOCKED'
     if (!isDuplicate) await withdrawAfterFailedStart(config, log)
     throw error

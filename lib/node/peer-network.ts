@@ -143,7 +143,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     filter,
     flights: {
       hasRoles: (): boolean => flights.hasRoles(),
-      // Two holders can be the roots of a flight, and the blob stays known if one fails.
+      // Two holders are enough to seed a flight, and the catalog still lists the blob if one of them fails.
       hasEnoughHolders: (name, digest): boolean =>
         judge.candidatesFor(name, digest).candidates.filter(({ peer }) => judge.isHealthyAndNear(peer.peerId))
           .length >= 2,
@@ -171,7 +171,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     nameOf: (peerId) => membership.get(peerId)?.record.name ?? peerId,
     doubt: (digest) => integrity.doubt(digest),
     changed(peerId, state) {
-      // A released peer starts without its earlier penalties.
+      // A peer that leaves quarantine starts without its earlier penalties.
       if (state === 'out') judge.sources.peers.forget(peerId)
     },
     log: log.child({ part: 'quarantine' }),

@@ -20,7 +20,10 @@ export interface NodeSources {
   storeChanged(change: StoreChange): void
 }
 
-/** Creates the judge of a node's sources, with the zone's knowledge of registries. */
+/**
+ * Creates the `SourceJudge`, which chooses between peers and the registry, and the service that shares registry download
+ * rates within the zone.
+ */
 export function createSources(
   { config, upstream, registryClient, clock, rng, log, metrics }: PeerNetworkOptions,
   {
@@ -32,7 +35,7 @@ export function createSources(
   const imported = new ImportedBlobs()
   const rates = new RateService({
     ...{ membership: parts.membership, clock, rpc, file: ratesFile(config.dataDir, log) },
-    // A blob that this node does not offer must not become known through this question.
+    // The response must not reveal a blob that this node does not offer.
     originOf: async (registry, digest) =>
       parts.catalog.hasLocal(registry, digest)
         ? { isImported: imported.has(digest), downloadRate: await writeRate(store, digest) }
@@ -54,7 +57,7 @@ export function createSources(
   }
 }
 
-/** Undefined if the store cannot tell. */
+/** The rate at which the store downloaded a blob, in bytes per second. Undefined if the store does not record it. */
 async function writeRate(store: ContentStore, digest: Digest): Promise<number | undefined> {
   const reader = store.reader()
   try {

@@ -13,8 +13,8 @@ export async function withdrawIfBroken(config: NodeConfig, log: Logger): Promise
 }
 
 /**
- * Cleans up as a shutdown does. A pod that keeps failing is not running when the chart is uninstalled, so this is its last chance.
- * Never rejects.
+ * Cleans up as a shutdown does. A pod in a crash loop is not running when the chart is uninstalled, so it cannot clean up
+ * then. Never rejects.
  */
 export async function withdrawAfterFailedStart(config: NodeConfig, log: Logger): Promise<void> {
   if (config.manageHosts !== true || config.removeHostsAtStop !== true) return withdrawIfBroken(config, log)

@@ -1,7 +1,7 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import type { Metrics } from '../core/ports.ts'
 
-/** Each sample wakes the thread. A stall is reported up to this much shorter than it was. */
+/** The sampling interval. It is long because each sample wakes the thread. A stall may be underreported by up to this much. */
 const resolutionMs = 100
 /** Sampling stops after this time without a scrape. */
 const idleMs = 120_000

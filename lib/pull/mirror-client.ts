@@ -24,7 +24,10 @@ export interface MirrorRequest {
   readonly id?: string | undefined
   /** The start offset of a Range request. */
   readonly fromByte?: number
-  /** Sends a lazy read up to this offset, which waits for slow holders instead of falling back to the registry. */
+  /**
+   * Makes the request a lazy read that ends at this offset, inclusive. The mirror then waits for slow holders instead of
+   * falling back to the registry.
+   */
   readonly lazyToByte?: number
   /** The platform to resolve a tag for. Defaults to the host platform. */
   readonly platform?: Platform

@@ -32,6 +32,7 @@ export async function keepKubeletCertificates(
   return keepRenewing('trust.kubelet', copy, folder, options)
 }
 
+/** Retries `copy` until the kubelet's certificates are issued, for at most `issuingTimeoutMs`. */
 async function onceIssued(copy: () => Promise<boolean>, { clock, log, signal }: Options): Promise<boolean> {
   const deadlineMs = clock.monotonicMs() + issuingTimeoutMs
   for (let attempt = 0; ; attempt += 1) {

@@ -225,7 +225,10 @@ export class AttestationStore implements AttestationRegistry, Service {
     return true
   }
 
-  /** Older K3s and RKE2 versions give all kubelets one key, so a kubelet's key is reserved only under its name. */
+  /**
+   * The map key under which a certificate's key is reserved. For kubelets it includes the node name, because older K3s and
+   * RKE2 versions issue one key to all kubelets.
+   */
   #keyOf({ certificateKeyHash, subject }: Attestation): string {
     const key = Buffer.from(certificateKeyHash).toString('base64')
     return this.#kubeletsOnly ? `${key} ${subject}` : key

@@ -4,7 +4,7 @@ import { createLru } from '../core/lru.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
 import { type HttpRequest, type HttpResponse, RequestFailure, UpstreamConnections } from './connections.ts'
 
-/** Containerd's limit. */
+/** The same limit as containerd's. */
 const maxRedirects = 9
 /** A gateway and the registry behind it may each require a token. */
 const maxTokensPerRequest = 2

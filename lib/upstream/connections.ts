@@ -22,7 +22,7 @@ const maxStepTimeoutMs = 30_000
 const tunnelGraceMs = 1_000
 const agentOptions = {
   keepAlive: true,
-  /** Closes an idle connection before the kubelet's second retry, so that it cannot hide an outage of DNS for long. */
+  /** Closes an idle connection before the kubelet's second retry, because a reused connection hides a DNS outage. */
   timeout: 15_000,
   maxFreeSockets: 2,
   /** Node.js abandons an address after this time. Its default is shorter than an intercontinental round trip. */
@@ -52,7 +52,7 @@ export interface HttpRequest {
   readonly method: 'GET' | 'HEAD'
   readonly headers: OutgoingHttpHeaders
   readonly tls: Pick<RequestOptions, 'ca' | 'rejectUnauthorized'>
-  /** The least time allowed for each of the name lookup, the TLS handshake and the response. */
+  /** The minimum timeout of each step: the DNS lookup, the TLS handshake and the response. */
   readonly stepTimeoutMs: number
   readonly maxBodySizeBytes: number
 }
@@ -60,7 +60,7 @@ export interface HttpRequest {
 export interface HttpResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
-  /** Undefined if it exceeds the limit. */
+  /** Undefined if it exceeds `maxBodySizeBytes`, or if the status is 429 or 5xx. */
   readonly body: Buffer | undefined
 }
 
@@ -88,7 +88,7 @@ export class UpstreamConnections {
       try {
         return await complete(outgoing, request)
       } catch (error) {
-        // The host may have closed an idle connection just now. Each attempt uses up one of them.
+        // The host may have just closed this idle connection. Each retry discards one idle connection, so the loop ends.
         if (outgoing.reusedSocket && /^(?:ECONNRESET|EPIPE)$/.test(systemErrorCode(error) ?? '')) continue
         throw failureOf(error as Error, url, proxy)
       }
@@ -127,7 +127,7 @@ async function complete(outgoing: ClientRequest, request: HttpRequest): Promise<
     stepStartedMs = performance.now()
     clearTimeout(timer)
     const timeoutMs = Math.min(Math.max(leastMs, stepMargin * slowestStepMs), maxStepTimeoutMs)
-    // Pending I/O comes first, so that a busy event loop causes no timeout.
+    // `setImmediate` lets pending I/O run first, so that a busy event loop causes no timeout.
     const own = setTimeout(() => setImmediate(() => timer === own && expire()), timeoutMs)
     timer = own
   }
@@ -146,7 +146,7 @@ async function complete(outgoing: ClientRequest, request: HttpRequest): Promise<
   const read = async (response: IncomingMessage) => {
     const { statusCode: status = 0, headers } = response
     nextStep()
-    // A new connection may reach a healthy server behind the load balancer.
+    // Closing the connection lets the next request reach another server behind the load balancer.
     if (status >= 500 || status === 429) return { status, headers, body: void response.socket.destroy() }
     return { status, headers, body: await readAtMost(response, request.maxBodySizeBytes) }
   }

@@ -11,12 +11,13 @@ import type { AnonymousProbeResult } from './registry-client.ts'
 
 /** One repository is classified per interval. */
 export const stepIntervalMs = 1_000
-/** The pause after a round that left work, and the first pause after a probe without a verdict. */
+/** The pause between rounds, and the first backoff after a probe without a verdict. */
 const retryMs = 15_000
-/** The pause for a registry doubles up to the first limit, or up to the second if it is reachable and may be rate-limiting. */
+/** The maximum backoff for an unreachable registry. */
 const maxOutagePauseMs = 60_000
+/** The maximum backoff for a reachable registry, which may be rate-limiting, and for an inconclusive repository. */
 const maxLimitedPauseMs = 960_000
-/** A repository can become private without being pulled again. */
+/** A verdict is renewed at this age, because a repository can become private without being pulled again. */
 const maxVerdictAgeMs = 86_400_000
 /** Old tags are often deleted from a registry, so a 404 is checked against further images. */
 const maxImagesPerRepository = 3
@@ -27,7 +28,10 @@ export interface HeldRepositoriesOptions {
   readonly evidence: Evidence
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'tags'>
   readonly mirrors: () => MirrorSet
-  /** Requests the evidence of the one holder that queries the registry for all. Returns undefined if that is this node. */
+  /**
+   * Requests the evidence of the leader: the holder with the lowest peer ID, which queries the registry for all holders.
+   * Returns undefined if this node is the leader.
+   */
   readonly askLeader: (
     query: EvidenceQuery & { readonly digest: Digest },
   ) => Promise<readonly EvidenceReport[] | undefined>
@@ -43,15 +47,16 @@ interface Repository {
 }
 
 /**
- * Obtains verdicts that no pull asks for, so that they exist before an outage: for the repositories that this node holds, and in place
- * of verdicts from before 0.3.0. To spare the registry's rate limit, one holder queries it and the others adopt its verdict.
+ * Classifies repositories as public or private in the background, so that their verdicts exist before an outage. It covers
+ * the repositories that this node holds, and those with a public verdict from before 0.3.0. To spare the registry's rate
+ * limit, one holder queries the registry and the others adopt its verdict.
  */
 export class HeldRepositories {
   readonly #options: HeldRepositoriesOptions
   readonly #images = new Map<string, StoreImage>()
   /** By registry, or by registry and repository. */
   readonly #paused = new LRUCache<string, { forMs: number; untilMs: number }>({ max: maxFailures })
-  /** Repositories that were left to their leader, the holder with the lowest peer ID, in an earlier round. This node takes over if they still lack a verdict. */
+  /** Repositories that an earlier round left to their leader. This node takes over if they still lack a verdict. */
   readonly #deferred = new Set<string>()
   /** Repositories whose probe gave no verdict, oldest first. They go last, so that one broken repository blocks no others. */
   readonly #failed = new Set<string>()

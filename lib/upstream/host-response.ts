@@ -44,8 +44,8 @@ export function isFromRegistry(status: number | string): boolean {
 }
 
 /**
- * Requests each host in turn, as containerd's resolver does, and stops at the first that serves the request. It also stops if
- * containerd might succeed where Starling did not: with more patience, another CA or the node's credentials.
+ * Sends the request to each host in turn, as containerd's resolver does, and stops at the first that serves it. It also
+ * stops if containerd might succeed where Starling did not: with a longer timeout, another CA or the node's credentials.
  * @param isServed defaults to a status of 200
  */
 export async function tryInOrder(

@@ -11,9 +11,9 @@ import { probeWaitMs } from './upstream-reach.ts'
 const maxProbes = 1_024
 /** How long a registry's verdict is used before the registry is queried again. */
 const validMs = 60_000
-/** The same for a probe that produced no verdict. */
+/** How long the result of a probe without a verdict is cached. */
 const retryMs = 15_000
-/** The same if the registry's hosts are unknown. It is short, because a hosts.toml may be missing only during a restart. */
+/** How long `hosts-unknown` is cached. It is short, because a hosts.toml may be missing only during a restart. */
 const unknownHostsMs = 1_000
 /** Limits concurrent probes that no pull is waiting for. */
 const maxBackgroundProbes = 16
@@ -67,7 +67,7 @@ export class OpenRepositories {
   readonly #running = new Map<string, Promise<AnonymousProbeResult>>()
   /** Registries whose images are served without a verdict, and the evidence for that. */
   readonly #airGapped = new LRUCache<string, 'imports' | 'no-upstream'>({ max: maxProbes })
-  /** When an image was last treated as private for lack of evidence, by registry. */
+  /** The last pull that was treated as private for lack of evidence, by registry. */
   readonly #unverified = new LRUCache<string, UnverifiedPull>({ max: maxProbes })
   /** Registries that gave a verdict at their latest probe. */
   readonly #responsive = new LRUCache<string, true>({ max: maxProbes })
@@ -164,7 +164,7 @@ export class OpenRepositories {
     this.#responsive.set(registry, isResponse || undefined)
     this.#withUnknownHosts.set(registry, answer === 'hosts-unknown' || undefined)
     if (!isResponse) return answer
-    // This replaces the result of a pull that stopped waiting.
+    // A pull that stopped waiting for this probe has cached `unknown`, which is now outdated.
     for (const key of [registry, `${registry}/${repository}`])
       if (this.#probes.peek(key)?.answer === 'unknown') this.#probes.delete(key)
     if (answer === 'inconclusive') this.#cache(imageKey(registry, repository, reference, held), answer)

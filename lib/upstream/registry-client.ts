@@ -78,7 +78,7 @@ export class RegistryClient implements Disposable {
     return isDigest(reference) ? hosts : hosts?.filter(({ isPullOnly }) => isPullOnly !== true)
   }
 
-  /** The registries whose hosts were unknown when last needed, sorted. Checks them again for the next call. */
+  /** The registries whose hosts were unknown at their last lookup, sorted. Repeats those lookups in the background. */
   registriesWithUnknownHosts(): string[] {
     const registries = [...this.#withUnknownHosts.keys()].sort()
     for (const registry of registries) this.hostsOf(registry).catch(() => {})
@@ -112,7 +112,7 @@ export class RegistryClient implements Disposable {
     const served = responses.find(({ status }) => status === 200)
     if (served === undefined) return worstOf(responses) ?? 'missing'
     if (served.host.isPullOnly) return 'inconclusive'
-    // A tag is only a name. If it leads to another manifest than the cluster holds, it proves nothing about the cluster's.
+    // If the tag resolves to another manifest than the cluster holds, the cluster's manifest needs its own request.
     const others = held.filter((other) => other !== served.digest)
     if (others.length > maxHeld) return 'refused'
     const result = worstOf(
@@ -129,7 +129,7 @@ export class RegistryClient implements Disposable {
 
   /**
    * Finds out whether the registry can resolve a tag now. A registry that denies the request or lacks the tag is up.
-   * @param onResponse called at each response on the way
+   * @param onResponse called for every response, including redirects, challenges and tokens
    */
   async probeTag(
     registry: string,

@@ -20,13 +20,14 @@ const maxKnown = 1024
 const nextPullMs = 5_000
 /** An unreachable registry is probed again at this interval while pulls have recently needed it. */
 const recheckMs = 20_000
+/** A registry counts as recently needed for this long after a repeated miss. */
 const neededMs = 600_000
 
 /** Tracks whether upstream registries are reachable. Every promise resolves within a few seconds. */
 export interface UpstreamReach {
   /** Whether containerd can fall back to the registry. */
   isReachable(registry: string): Promise<boolean>
-  /** Like `isReachable`, but presumes nothing. Undefined if the registry's hosts are unknown. */
+  /** Like `isReachable`, but returns undefined if the registry's hosts are unknown. */
   responds(registry: string): Promise<boolean | undefined>
   /** Whether the tag must be left to the registry: it serves, denies or lacks the tag, or its hosts are unknown. */
   decidesTag(registry: string, repository: string, tag: string): Promise<boolean>

@@ -146,7 +146,7 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   })
   if (containerd !== 'ready') {
     const isRestarted = await restartContainerd(context, options.restartContainerd === true)
-    // The node's findings describe containerd before this change, and the summary must describe it afterwards.
+    // The node checked containerd before this change. Restarting the node brings the summary up to date.
     if (isRestarted || containerd === 'changed') {
       await machine.systemctl('restart', 'starling')
       await waitUntilReady(config.ops.socket, startedMs)

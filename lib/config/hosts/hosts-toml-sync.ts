@@ -49,7 +49,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   const poll = new Poll(pollIntervalMs, keep, () => {
     if (wanted === undefined) return []
     const { manageHosts, certsDir, trust } = wanted.config
-    // A failed update is retried, because its cause may be elsewhere, such as a full disk.
+    // A failed update is retried even if no file has changed, because its cause may be elsewhere, such as a full disk.
     if (manageHosts === true && problem !== undefined) return undefined
     const named = Object.values(wanted.registries.hosts).flatMap(({ tls }) => [
       tls.caFile,

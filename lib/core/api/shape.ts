@@ -31,7 +31,7 @@ type ObjectOf<S> = Merged<
   }
 >
 
-/** Declarations name this type with its shape, which keeps the comments of the fields. */
+/** A named interface makes the generated declarations refer to the shape `S`, which preserves the comments of its fields. */
 export interface ObjectSchema<S> extends TypedSchema<ObjectOf<S>> {}
 
 const plain = <T>(json: JsonSchema): TypedSchema<T> => ({ json })

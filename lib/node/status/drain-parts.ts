@@ -50,7 +50,7 @@ export async function partialLosses(
     const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
     const isHeld = (part: Digest) =>
       catalog.hasLocal(registry, part) || catalog.findHolders(registry, part, 1).holders > 0
-    // Containerd stores the manifests of other platforms without their layers. Nothing runs from those.
+    // Containerd stores the manifests of other platforms without their layers. An incomplete manifest is no loss.
     return blobs.length > 0 && blobs.every(isHeld) && [digest, ...blobs].some(isSole) ? [digest] : []
   }
 

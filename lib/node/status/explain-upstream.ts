@@ -38,7 +38,7 @@ export async function explainUpstream(
     .map(({ host, status }) => `${URL.parse(host.url)?.host} ${describeStatus(status)}`)
     .join('; ')
   const codes = statuses.map(codeOf)
-  // A host that has the image says more about the pull than one that lacks it or is down.
+  // A host that may have the image explains the failure better than one that lacks it or is down.
   const code =
     (['credentials-required', 'rate-limited', 'registry-error', 'not-found'] as const).find((one) =>
       codes.includes(one),

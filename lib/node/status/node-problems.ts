@@ -18,7 +18,7 @@ import { sharedKeyLine } from './shared-keys.ts'
 import { silenceLine } from './silence-line.ts'
 import type { StatusSources } from './status-sources.ts'
 
-/** The log and `starling check` show the warnings beyond this limit. */
+/** The status lists at most this many warnings about files. The log and `starling check` show them all. */
 const maxFileWarnings = 5
 
 /** The parts of the status from which problems follow. */

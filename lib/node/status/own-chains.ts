@@ -4,7 +4,10 @@ import { readCertificates } from '../../trust/certificate-chain.ts'
 
 type Chain = [X509Certificate, ...X509Certificate[]]
 
-/** The status is computed every few seconds, and parsing would be most of its cost. A node has four PEM texts. */
+/**
+ * Caches the node's four PEM texts, because parsing would be most of the cost of the status, which is computed every few
+ * seconds.
+ */
 const parsed = new LRUCache<string, Chain>({ max: 8, memoMethod: (pem) => readCertificates(pem) as Chain })
 
 /** Parses a PEM text of the loaded credentials, which always contain a certificate. */

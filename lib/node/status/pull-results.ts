@@ -16,7 +16,7 @@ import { imageKey, StoreView } from '../../core/store-view.ts'
 const maxPullMs = 3_600_000
 const maxNames = 4096
 const maxPulls = 64
-/** One image can be an accident, such as a pull during Starling's restart or a manual removal of content. */
+/** A problem is reported only after this many pulls. A single one may coincide with a restart or a manual removal of content. */
 const minPulls = 2
 
 /** A CRI pull of a new image from a mirrored registry. */
@@ -47,8 +47,8 @@ export class PullResults {
   /** Blobs that were requested or stored, and that belong to no finished pull yet. */
   readonly #downloads: LRUCache<string, true>
   /**
-   * Blobs that were stored after the last bypass. A pull counts as a bypass only if its manifest is among them, so
-   * concurrent pulls count once. They may all have begun before Starling wrote hosts.toml.
+   * Blobs that were stored after the last bypass. A pull counts as a bypass only if its manifest is among them. Concurrent
+   * pulls thus count once, because they may all have begun before Starling wrote hosts.toml.
    */
   readonly #storedSinceBypass: LRUCache<string, true>
   readonly #pulls = new LRUCache<Digest, Pull>({ max: maxPulls })
@@ -76,7 +76,7 @@ export class PullResults {
 
   stored(change: StoreChange): void {
     this.#forgetAfterRestart()
-    // The first listing has the content of earlier pulls. A later one can report any part of a current pull.
+    // The first snapshot is skipped, because it lists earlier pulls. A later snapshot may include part of a current pull.
     const { images, blobs } = this.#isListed ? contentOf(change) : { images: [], blobs: [] }
     this.#isListed ||= change.type === 'snapshot'
     for (const { digest } of blobs) {
@@ -98,7 +98,7 @@ export class PullResults {
     const pulls = [...this.#pulls.rvalues()].flatMap((pull) =>
       pull && this.#isFromCri(pull) && isMirrored(mirrors, pull.registry) ? pull : [],
     )
-    // The evidence must not outlast a cause that is corrected without a restart of containerd.
+    // Discards bypasses with a known cause. Otherwise they would be reported after a fix that does not restart containerd.
     if (known.some(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))
       for (const pull of pulls) pull.isBypass = false
     const bypasses = [
@@ -120,7 +120,10 @@ export class PullResults {
     ]
   }
 
-  /** Whether the image still exists and came from CRI. Other clients reveal themselves only after creating its name. */
+  /**
+   * Whether the image still exists and came from CRI. `#record` cannot decide this, because the labels and names that
+   * identify other clients appear later.
+   */
   #isFromCri({ key }: Pull): boolean {
     const image = this.#store.images.get(key)
     if (image === undefined || image.imported === true) return false

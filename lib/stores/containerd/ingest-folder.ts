@@ -84,7 +84,7 @@ export class IngestFolder {
     }
   }
 
-  /** Concurrent callers share a read, because containerd creates the ingests of all layers and then requests several. */
+  /** Returns an ingest's digest. Concurrent callers share one read, because containerd requests several layers concurrently. */
   #digestOf(id: string): Digest | 'none' | Promise<Digest | 'none'> {
     const known = this.#digests.get(id) ?? this.#reading.get(id)
     if (known !== undefined) return known

@@ -2,7 +2,7 @@ import { constants, type FSWatcher, watch } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { every } from '../../system/ticker.ts'
 
-/** The safety net for lost events, and for file systems that accept a watch but never report. */
+/** The polling interval with a watch. It covers lost events, and file systems that accept a watch but send no events. */
 const watchedPollMs = 2000
 /** The interval without a watch, for example when the host has no inotify instances left. */
 const unwatchedPollMs = 100
@@ -25,7 +25,8 @@ export function watchIngest(directory: string, changed: () => void): () => void 
   }
 
   async function attach(): Promise<void> {
-    // `watch` resolves its path synchronously. The link to an open descriptor resolves without the disk, which may hang.
+    // `watch` resolves its path synchronously, so a hung disk would block the thread. The /proc link of an open descriptor
+    // resolves without disk access.
     await using opened = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY)
     if (isEnded) return
     watcher = watch(`/proc/self/fd/${opened.fd}`, { persistent: false }, changed)

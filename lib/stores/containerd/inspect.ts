@@ -74,7 +74,7 @@ async function compareWithFile(
   }
 }
 
-/** Returns a lookup function for `walkImage`. It inspects the children of a manifest together, at the first one's lookup. */
+/** Returns a lookup function for `walkImage`. The first lookup of a manifest's child inspects its siblings in the same batch. */
 export function inspectNode(context: SessionContext): FindNode {
   const batches = new Map<Digest, () => Promise<Map<Digest, Inspected>>>()
 
@@ -93,7 +93,7 @@ export function inspectNode(context: SessionContext): FindNode {
     if (!manifest) return { blob, index: false }
     const node = await manifestNode(context, blob)
     const unseen = (node?.blob.children ?? []).filter((child) => !batches.has(child))
-    // Further children exceed the limits of the walk, which then never looks them up.
+    // The walk never looks up more than `maxDigests` blobs, so further children need no batch.
     const children = unseen.slice(0, treeBounds.maxDigests - batches.size)
     for (let first = 0; first < children.length; first += maxBatch)
       addBatch(children.slice(first, first + maxBatch))

@@ -5,7 +5,7 @@ import { writeBlob } from './blob-write.ts'
 import { ContainerdClient, ignoring, isAlreadyThere, isNotFound } from './client.ts'
 import { labelBlob } from './image-writer.ts'
 
-/** Containerd removes the remains of a copy that a crash interrupted after this time. */
+/** The lease's lifetime. If a crash interrupts a copy, containerd removes the partial data after this time. */
 const leaseMs = 86_400_000
 
 export interface LayerCopy {

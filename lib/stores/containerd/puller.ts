@@ -87,7 +87,7 @@ function criPuller(client: ContainerdClient): ImagePuller {
 function layerFetcher(client: ContainerdClient, host: PullHost): NonNullable<ImagePuller['fetchLayers']> {
   return async (reference, signal) => {
     const version = await client.version()
-    // Earlier versions would ignore hosts.toml, and with it the operator's endpoints and credentials.
+    // Containerd 1.x would ignore hosts.toml, and with it the operator's endpoints and credentials.
     if (/^v?1\./.test(version))
       throw new StarlingError(
         'STORE_UNAVAILABLE',

@@ -24,7 +24,7 @@ export class Session {
   readonly #queue = new WorkQueue()
   readonly #ended = new AbortController()
   readonly #timers = new Set<NodeJS.Timeout>()
-  /** The blobs that wait for `newBlobDelayMs`, each with the number of its last event. */
+  /** The blobs that wait for `newBlobDelayMs`, each with the sequence number of its last event. */
   readonly #newBlobs = new Map<Digest, number>()
   #blobEvents = 0
   readonly #newNames: { readonly namespace: string; readonly name: string }[] = []
@@ -128,7 +128,10 @@ export class Session {
     }
   }
 
-  /** A new blob needs no inspection of its own if a walk that began after its last event has reported it with its source. */
+  /**
+   * Cancels the pending inspection of each new blob that an image walk has already reported with its source label.
+   * @param lastEvent the sequence number of the last blob event before the walk. A blob with a later event stays pending.
+   */
   #forgetWalked(trees: WalkedImages, lastEvent: number): void {
     for (const { digest, sources } of trees.values().flatMap((tree) => tree.blobs))
       if (sources.length > 0 && (this.#newBlobs.get(digest) ?? 0) <= lastEvent) this.#newBlobs.delete(digest)
