@@ -47,7 +47,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   const leftOut = new Set<string>()
   let started = false
   /** Members by whether they understand reserved tags. A node before 0.3.0 would list and replicate them as real tags. */
-  const readers = { current: new Set<PeerId>(), older: new Set<PeerId>() }
+  const membersByVersion = { current: new Set<PeerId>(), older: new Set<PeerId>() }
 
   function join(name: string): MirroredRegistry {
     const mirrored = context.open(name)
@@ -120,10 +120,13 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   }
 
   function noteFeatures(origin: PeerId, state: OriginState, features: number): void {
-    readers.current.delete(origin)
-    readers.older.delete(origin)
-    if (state !== 'removed') readers[features & memberFeatures.listedNames ? 'current' : 'older'].add(origin)
-    const touched = context.local.offerListings(readers.older.size === 0 && readers.current.size > 0)
+    membersByVersion.current.delete(origin)
+    membersByVersion.older.delete(origin)
+    if (state !== 'removed')
+      membersByVersion[features & memberFeatures.listedNames ? 'current' : 'older'].add(origin)
+    const touched = context.local.offerListings(
+      membersByVersion.older.size === 0 && membersByVersion.current.size > 0,
+    )
     if (touched.size > 0) announce(touched)
   }
 

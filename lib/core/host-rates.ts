@@ -32,7 +32,7 @@ export class HostRates {
   readonly #clock: Clock
   readonly #hosts = createLru<string, Window>(maxHosts)
   readonly #strangers: Window = { sinceMs: Number.NEGATIVE_INFINITY, count: 0 }
-  readonly #metMs = createLru<string, number>(maxHosts)
+  readonly #authenticatedMs = createLru<string, number>(maxHosts)
 
   constructor(limits: HostRateLimits, clock: Clock) {
     this.#limits = limits
@@ -49,8 +49,8 @@ export class HostRates {
       this.#hosts.set(host, window)
     }
     if (++window.count > this.#limits.maxPerHostPerSecond) return 'rate'
-    const metMs = this.#metMs.peek(host)
-    if (metMs !== undefined && nowMs - metMs < knownForMs) return undefined
+    const authenticatedMs = this.#authenticatedMs.peek(host)
+    if (authenticatedMs !== undefined && nowMs - authenticatedMs < knownForMs) return undefined
     if (window.count > (this.#limits.maxPerUnknownHostPerSecond ?? Number.POSITIVE_INFINITY)) return 'rate'
     if (nowMs - this.#strangers.sinceMs >= windowMs) {
       this.#strangers.sinceMs = nowMs
@@ -61,7 +61,7 @@ export class HostRates {
 
   /** Records a successful authentication from this host. */
   met(address: string): void {
-    this.#metMs.set(hostKey(address), this.#clock.monotonicMs())
+    this.#authenticatedMs.set(hostKey(address), this.#clock.monotonicMs())
   }
 }
 

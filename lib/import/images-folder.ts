@@ -72,9 +72,9 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   const lister = new FolderLister()
   let leftAlone: readonly SkippedFile[] = []
   /** Whether the store's missing images must still be imported again: after a start, or when another store is configured. */
-  let isStoreNew = true
+  let needsRestore = true
   /** In a newly configured store, even the images that are present are not pinned, so every file is processed again. */
-  let isOtherStore = false
+  let isStoreReplaced = false
   /** Names of imported images that the store lacks. */
   const missing = new Set<string>()
   let comparedMs = Number.NEGATIVE_INFINITY
@@ -86,21 +86,21 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   async function poll(): Promise<void> {
     const next = options.config()
     if (!isDeepStrictEqual(next.store, config.store)) {
-      isStoreNew = true
-      isOtherStore = true
+      needsRestore = true
+      isStoreReplaced = true
     }
     config = next
     const { files, leftAlone: others } = await lister.current(config.images.dir)
     leftAlone = others
-    const isRestoring = (await compareWithStore()) && isStoreNew
+    const isRestoring = (await compareWithStore()) && needsRestore
     const plan = planFolder(files, state, clock.wallMs())
     const again = new Set(listsToRetry(state, triedMs, options.offered, clock.monotonicMs()))
     for (const [name, { images }] of state)
-      if (isOtherStore || (isRestoring && images.some((image) => missing.has(image.name)))) again.add(name)
+      if (isStoreReplaced || (isRestoring && images.some((image) => missing.has(image.name)))) again.add(name)
     const due = [...new Set([...plan.due, ...files.filter(({ name }) => again.has(name))])]
     if (due.length > 0 || plan.gone.length > 0) await reconcile(due, plan.gone)
-    isOtherStore = false
-    if (isRestoring) isStoreNew = false
+    isStoreReplaced = false
+    if (isRestoring) needsRestore = false
   }
 
   /**
@@ -108,10 +108,10 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
    * the store's own status covers it.
    */
   async function compareWithStore(): Promise<boolean> {
-    if (!isStoreNew && clock.monotonicMs() - comparedMs < compareIntervalMs) return false
+    if (!needsRestore && clock.monotonicMs() - comparedMs < compareIntervalMs) return false
     comparedMs = clock.monotonicMs()
     const imported = [...state.values()].flatMap(({ images }) => images)
-    const platform = isStoreNew ? (parsePlatform(config.images.platform) ?? 'all') : undefined
+    const platform = needsRestore ? (parsePlatform(config.images.platform) ?? 'all') : undefined
     const found =
       imported.length === 0 ? [] : await untilStopped(missingImages(config.store, imported, platform))
     if (found === undefined) return false
@@ -194,7 +194,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       store,
       platform,
       known: alike,
-      done: again && !isOtherStore ? before.images.filter(({ name }) => !missing.has(name)) : [],
+      done: again && !isStoreReplaced ? before.images.filter(({ name }) => !missing.has(name)) : [],
       mirror: mirrorOf(config),
       others: othersOf(file.name, state, isUnchanged(file, before)),
     }

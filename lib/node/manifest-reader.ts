@@ -27,7 +27,7 @@ const timeoutMs = 4000
 const roundTrips = 4
 
 /** Discards transfer reports, so that inspecting an image does not affect peer selection. */
-const unmoved: TransferControl = {
+const noopControl: TransferControl = {
   transferStarted: () => {},
   progressed: async () => ({ action: 'stay', isFlowing: false }),
   isLastSource: async () => false,
@@ -120,7 +120,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
         signal: AbortSignal.timeout(Math.round(timeoutMs + roundTrips * distanceMs)),
       },
       { begin: () => {}, write: async (bytes) => void chunks.push(Uint8Array.from(bytes)) },
-      { peers, control: unmoved, limits: defaultRegistryLimits, now: () => clock.monotonicMs() },
+      { peers, control: noopControl, limits: defaultRegistryLimits, now: () => clock.monotonicMs() },
     )
     return outcome === 'finished' ? Buffer.concat(chunks) : undefined
   }

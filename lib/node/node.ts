@@ -38,7 +38,7 @@ import type { PeerNetwork } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
-import { PullResults } from './status/pull-results.ts'
+import { PullDiagnostics } from './status/pull-diagnostics.ts'
 import { withdrawAfterFailedStart, withdrawIfBroken } from './withdraw.ts'
 
 const readyPollMs = 50
@@ -183,7 +183,7 @@ export async function startNode(
       config: () => settings.current().config,
       network: () => network(),
     })
-    const pulls = new PullResults({
+    const pulls = new PullDiagnostics({
       clock,
       mirrors: () => settings.current().mirrors,
       connectedMs: () => network()?.store.status().sinceMs,

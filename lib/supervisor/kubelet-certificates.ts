@@ -28,12 +28,15 @@ export async function keepKubeletCertificates(
     const texts = await readKubeletFiles(files, config.node.name, clock.wallMs())
     return folder.set({ ...texts, identity: await folder.identity(), revocations: '' })
   }
-  await onceIssued(copy, options)
+  await retryUntilIssued(copy, options)
   return keepRenewing('trust.kubelet', copy, folder, options)
 }
 
 /** Retries `copy` until the kubelet's certificates are issued, for at most `issuingTimeoutMs`. */
-async function onceIssued(copy: () => Promise<boolean>, { clock, log, signal }: Options): Promise<boolean> {
+async function retryUntilIssued(
+  copy: () => Promise<boolean>,
+  { clock, log, signal }: Options,
+): Promise<boolean> {
   const deadlineMs = clock.monotonicMs() + issuingTimeoutMs
   for (let attempt = 0; ; attempt += 1) {
     try {

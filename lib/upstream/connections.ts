@@ -121,12 +121,12 @@ async function complete(outgoing: ClientRequest, request: HttpRequest): Promise<
   let slowestStepMs = 0
   let isConnected = false
   let isFinished = false
-  const nextStep = (leastMs = request.stepTimeoutMs) => {
+  const nextStep = (minTimeoutMs = request.stepTimeoutMs) => {
     if (isFinished) return
     slowestStepMs = Math.max(slowestStepMs, performance.now() - stepStartedMs)
     stepStartedMs = performance.now()
     clearTimeout(timer)
-    const timeoutMs = Math.min(Math.max(leastMs, stepMargin * slowestStepMs), maxStepTimeoutMs)
+    const timeoutMs = Math.min(Math.max(minTimeoutMs, stepMargin * slowestStepMs), maxStepTimeoutMs)
     // `setImmediate` lets pending I/O run first, so that a busy event loop causes no timeout.
     const own = setTimeout(() => setImmediate(() => timer === own && expire()), timeoutMs)
     timer = own

@@ -16,7 +16,7 @@ const retryMs = 15_000
 /** The maximum backoff for an unreachable registry. */
 const maxOutagePauseMs = 60_000
 /** The maximum backoff for a reachable registry, which may be rate-limiting, and for an inconclusive repository. */
-const maxLimitedPauseMs = 960_000
+const maxRateLimitPauseMs = 960_000
 /** A verdict is renewed at this age, because a repository can become private without being pulled again. */
 const maxVerdictAgeMs = 86_400_000
 /** Old tags are often deleted from a registry, so a 404 is checked against further images. */
@@ -149,8 +149,8 @@ export class HeldRepositories {
       return void this.#paused.delete(registry)
     if (this.#failed.size < maxFailures) this.#failed.add(`${registry}/${repository}`)
     // The registry is healthy, so its other repositories need not wait.
-    if (result === 'inconclusive') return void this.#pause(`${registry}/${repository}`, maxLimitedPauseMs)
-    this.#pause(registry, (await isReachable(registry)) ? maxLimitedPauseMs : maxOutagePauseMs)
+    if (result === 'inconclusive') return void this.#pause(`${registry}/${repository}`, maxRateLimitPauseMs)
+    this.#pause(registry, (await isReachable(registry)) ? maxRateLimitPauseMs : maxOutagePauseMs)
   }
 
   #pause(name: string, limitMs: number): void {

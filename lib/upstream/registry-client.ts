@@ -15,7 +15,7 @@ import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { probeRoot, requestChallenge, requestRoot } from './root-request.ts'
 
 /** The most digests of a disputed tag that one probe verifies. */
-const maxHeld = 4
+const maxDisputedDigests = 4
 const maxRegistries = 1_024
 
 /**
@@ -114,7 +114,7 @@ export class RegistryClient implements Disposable {
     if (served.host.isPullOnly) return 'inconclusive'
     // If the tag resolves to another manifest than the cluster holds, the cluster's manifest needs its own request.
     const others = held.filter((other) => other !== served.digest)
-    if (others.length > maxHeld) return 'refused'
+    if (others.length > maxDisputedDigests) return 'refused'
     const result = worstOf(
       await Promise.all(
         others.map((other) => requestManifest(this.#session, served.host, { repository, reference: other })),

@@ -28,14 +28,14 @@ export async function requestRoot(session: AnonymousSession, host: UpstreamHost)
  * secret, so the certificate is not verified, and a demand for a client certificate counts as a response.
  */
 export async function probeRoot(session: AnonymousSession, host: UpstreamHost): Promise<HostResponse> {
-  let subject = ''
-  const failed = (response: HostResponse) => ({ ...response, problem: `${subject}${response.problem}` })
+  let problemPrefix = ''
+  const failed = (response: HostResponse) => ({ ...response, problem: `${problemPrefix}${response.problem}` })
   const get = (url: URL) => session.request({ ...host, skipVerify: true }, url, request)
   try {
     let response: AnonymousResponse = await get(rootOf(host))
     const tokenServer = tokenUrl(response)
     if (tokenServer !== undefined) {
-      subject = 'its token server '
+      problemPrefix = 'its token server '
       response = await get(tokenServer)
     }
     const { status, url } = response

@@ -7,13 +7,13 @@ import type { Clock } from '../../core/ports.ts'
 import { type Problem, problem } from '../../core/problems.ts'
 import type { Mirror } from '../mirror.ts'
 import { mirrorCertificateFault } from './mirror-certificate.ts'
-import type { PullResults } from './pull-results.ts'
+import type { PullDiagnostics } from './pull-diagnostics.ts'
 
 export interface ContainerdSources {
   readonly settings: Pick<SettingsWatcher, 'current'>
   readonly hosts: Pick<HostsTomlSync, 'unasked'>
   readonly containerd: Pick<ContainerdWatch, 'lines' | 'look'>
-  readonly pulls: Pick<PullResults, 'lines'>
+  readonly pulls: Pick<PullDiagnostics, 'lines'>
   readonly mirror: Pick<Mirror, 'network'>
   readonly credentials: Credentials
   readonly clock: Clock

@@ -40,9 +40,9 @@ async function readRecords(
 ): Promise<Map<Digest, ContentInfo[]>> {
   const records = new Map<Digest, ContentInfo[]>(digests.map((digest) => [digest, []]))
   const add = (info: ContentInfo | undefined): void => void (info && records.get(info.digest)?.push(info))
-  const isListed = digests.length > callsPerListing + view.blobs.size / scannedPerCall
+  const isListingCheaper = digests.length > callsPerListing + view.blobs.size / scannedPerCall
   for (const namespace of namespaces) {
-    if (isListed) for await (const info of client.contents(namespace, digests)) add(info)
+    if (isListingCheaper) for await (const info of client.contents(namespace, digests)) add(info)
     else await forEachBounded(digests, concurrency, (one) => client.contentInfo(namespace, one).then(add))
   }
   return records

@@ -111,7 +111,7 @@ export class Session {
           if (deleted && !this.#watching)
             this.#later(this.#context.timing.collectDelayMs, () => void this.#queue.markAll())
         }
-        this.#forgetWalked(trees, lastEvent)
+        this.#skipWalkedBlobs(trees, lastEvent)
         break
       }
       case 'digests': {
@@ -132,7 +132,7 @@ export class Session {
    * Cancels the pending inspection of each new blob that an image walk has already reported with its source label.
    * @param lastEvent the sequence number of the last blob event before the walk. A blob with a later event stays pending.
    */
-  #forgetWalked(trees: WalkedImages, lastEvent: number): void {
+  #skipWalkedBlobs(trees: WalkedImages, lastEvent: number): void {
     for (const { digest, sources } of trees.values().flatMap((tree) => tree.blobs))
       if (sources.length > 0 && (this.#newBlobs.get(digest) ?? 0) <= lastEvent) this.#newBlobs.delete(digest)
   }

@@ -3,14 +3,14 @@ import { describe, it } from 'node:test'
 import { type CheckLine, warning, wrong } from '../../../lib/core/check-line.ts'
 import type { StoreBlob } from '../../../lib/core/content-store.ts'
 import type { RequestReport } from '../../../lib/core/lookup.ts'
-import { PullResults } from '../../../lib/node/status/pull-results.ts'
+import { PullDiagnostics } from '../../../lib/node/status/pull-diagnostics.ts'
 import { systemClock } from '../../../lib/system/clock.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
 /** The store changes and requests of one pull, as separate steps. */
 function setUp({ isListed = true } = {}) {
   const world = { connectedMs: 1 }
-  const results = new PullResults({
+  const results = new PullDiagnostics({
     clock: systemClock,
     mirrors: () => ({ names: ['a.io', 'b.io'], wildcard: false }),
     connectedMs: () => world.connectedMs,

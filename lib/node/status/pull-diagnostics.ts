@@ -31,7 +31,7 @@ interface Pull {
   isBypass: boolean
 }
 
-export interface PullResultsOptions {
+export interface PullDiagnosticsOptions {
   readonly clock: Clock
   readonly mirrors: () => MirrorSet
   /** Changes when containerd restarts, which is when a new configuration takes effect. */
@@ -39,8 +39,8 @@ export interface PullResultsOptions {
 }
 
 /** Compares the images that appear in containerd with the requests that the mirror received. */
-export class PullResults {
-  readonly #options: PullResultsOptions
+export class PullDiagnostics {
+  readonly #options: PullDiagnosticsOptions
   readonly #store = new StoreView()
   /** The digests and repositories that local clients have requested. */
   readonly #requested: LRUCache<string, true>
@@ -53,9 +53,9 @@ export class PullResults {
   readonly #storedSinceBypass: LRUCache<string, true>
   readonly #pulls = new LRUCache<Digest, Pull>({ max: maxPulls })
   #connectedMs: number | undefined
-  #isListed = false
+  #hasSnapshot = false
 
-  constructor(options: PullResultsOptions) {
+  constructor(options: PullDiagnosticsOptions) {
     this.#options = options
     const limits = { max: maxNames, ttl: maxPullMs, perf: { now: () => options.clock.monotonicMs() } }
     this.#requested = new LRUCache(limits)
@@ -77,8 +77,8 @@ export class PullResults {
   stored(change: StoreChange): void {
     this.#forgetAfterRestart()
     // The first snapshot is skipped, because it lists earlier pulls. A later snapshot may include part of a current pull.
-    const { images, blobs } = this.#isListed ? contentOf(change) : { images: [], blobs: [] }
-    this.#isListed ||= change.type === 'snapshot'
+    const { images, blobs } = this.#hasSnapshot ? contentOf(change) : { images: [], blobs: [] }
+    this.#hasSnapshot ||= change.type === 'snapshot'
     for (const { digest } of blobs) {
       if (this.#store.blobs.has(digest)) continue
       this.#storedSinceBypass.set(digest, true)
@@ -109,14 +109,14 @@ export class PullResults {
     ]
       .filter(({ length }) => length >= minPulls)
       .flat()
-    const emptied = pulls.filter(
+    const withoutLayers = pulls.filter(
       ({ downloaded }) =>
         downloaded.length > 0 && !downloaded.some((digest) => this.#store.blobs.has(digest)),
     )
     const isExplained = known.some(({ cost }) => cost === 'not-shared')
     return [
       ...(bypasses.length === 0 ? [] : [bypassLine(bypasses)]),
-      ...(emptied.length < minPulls || isExplained ? [] : [missingLayersLine(emptied)]),
+      ...(withoutLayers.length < minPulls || isExplained ? [] : [missingLayersLine(withoutLayers)]),
     ]
   }
 
@@ -160,7 +160,7 @@ export class PullResults {
     const connectedMs = this.#options.connectedMs()
     if (connectedMs === this.#connectedMs) return
     this.#connectedMs = connectedMs
-    this.#isListed = false
+    this.#hasSnapshot = false
     for (const evidence of [this.#pulls, this.#downloads, this.#storedSinceBypass]) evidence.clear()
   }
 }
