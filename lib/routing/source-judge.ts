@@ -22,7 +22,7 @@ import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import { isMetadata, PullStart } from './ranking/pull-start.ts'
-import { provingTrial, trialReason } from './ranking/registry-verdict.ts'
+import { isProvenSlow, provingTrial, trialReason } from './ranking/registry-verdict.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials } from './registry-trials.ts'
@@ -116,6 +116,11 @@ export class SourceJudge extends PeerRanking implements SourceModel {
         ...[peerId, parent?.root ?? peerId].map((one) => (this.isNear(one) ? 0 : this.roundTripMs(one))),
       ),
       isOverloaded: this.isOverloaded,
+      isProvenSlow: (suspect) =>
+        (suspect === peerId || this.isNear(suspect)) &&
+        this.#options.rates
+          .samples(registry)
+          .some((sample) => isProvenSlow(suspect, sample, this.sources.own.pullBeganMs, this.nowMs)),
       registryVerdict: (comparison) => {
         const samples = this.#options.rates.samples(registry)
         const isFaster = provingTrial(comparison, samples, this.nowMs) !== undefined
@@ -134,13 +139,13 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       return { action: 'release', reason: 'late-metadata' }
     const step = await this.#trials.progressed(progress)
     if (step !== undefined) return { action: step === 'requeue' ? step : 'release', reason: 'trial' }
-    const decision = this.observe(peerId, () => {
-      const decided =
-        isPatient || this.isSkipped(peerId) ? undefined : this.sources.decide(situation, this.nowMs)
-      if (decided?.action === 'compare' && this.#trials.isFaster(progress, decided.comparison, holderOf))
-        this.sources.avoidForRegistry(peerId, this.nowMs)
-      return decided
-    })
+    const decision =
+      isPatient || this.isSkipped(peerId)
+        ? undefined
+        : this.observe(peerId, () => this.sources.decide(situation, this.nowMs))
+    if (decision?.action === 'avoid') this.#avoid(decision.peerId)
+    else if (decision?.action === 'compare' && this.#trials.isFaster(progress, decision.comparison, holderOf))
+      this.#avoid(peerId)
     if (decision?.action === 'bypass') return leave('slower-than-peer')
     const faster = decision?.action === 'switch' ? this.parentOf(decision.to) : undefined
     if (faster !== undefined) return { action: 'switch', reason: 'slower-than-peer', to: faster }
@@ -164,6 +169,10 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       action: decision?.action === 'ask-load' ? 'ask-load' : 'stay',
       isFlowing: quietMs <= 1.2 * progressIntervalMs,
     }
+  }
+
+  #avoid(peerId: PeerId): void {
+    if (!this.isSkipped(peerId)) this.observe(peerId, () => this.sources.avoidForRegistry(peerId, this.nowMs))
   }
 
   /** Whether the registry should send this blob because the pull's start has waited too long: see `PullStart`. */

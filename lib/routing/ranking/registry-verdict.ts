@@ -16,6 +16,18 @@ export interface Comparison {
   readonly isDoubtful: boolean
 }
 
+/** Whether a trial of this pull has found a peer too slow. That holds for all nodes, because each would otherwise pay for its own. */
+export function isProvenSlow(
+  peerId: PeerId,
+  { against, endMs, isFaster }: RateSample,
+  pullBeganMs: number,
+  nowMs: number,
+): boolean {
+  return (
+    against === peerId && isFaster === true && endMs >= pullBeganMs && nowMs - endMs <= sourcePolicy.trialMs
+  )
+}
+
 /**
  * The trial that has just shown the registry to be the better source. A fallback cannot be undone, so an older rate
  * does not suffice: other downloads may be using the link now.
@@ -25,13 +37,12 @@ export function provingTrial(
   samples: readonly RateSample[],
   nowMs: number,
 ): RateSample | undefined {
-  const { freshMs, trialMs } = sourcePolicy
-  return samples.find(({ against, endMs, bytesPerSecond, isFaster }) => {
-    // A verdict holds for all nodes of the rollout, because each would otherwise pay for its own trial.
-    const isAdopted = isFaster === true && endMs >= pullBeganMs && nowMs - endMs <= trialMs
+  return samples.find((sample) => {
+    const { against, endMs, bytesPerSecond } = sample
     // A leader may be slow because the registry's link has become slow since the previous pull.
-    const isFresh = nowMs - endMs <= freshMs && (endMs >= pullBeganMs || suspect.uploadRate > 0)
-    return against === suspect.peerId && (isAdopted || (isFresh && bytesPerSecond >= requiredRate))
+    const isFresh = nowMs - endMs <= sourcePolicy.freshMs && (endMs >= pullBeganMs || suspect.uploadRate > 0)
+    const suffices = against === suspect.peerId && isFresh && bytesPerSecond >= requiredRate
+    return suffices || isProvenSlow(suspect.peerId, sample, pullBeganMs, nowMs)
   })
 }
 

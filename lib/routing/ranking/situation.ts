@@ -15,6 +15,8 @@ export interface Situation {
   readonly isOverloaded: boolean
   /** The healthy holders of the blob, best first. */
   readonly holders: () => readonly PeerId[]
+  /** Whether a trial of this pull has found the peer, or a root in this zone, too slow, whatever its load. */
+  readonly isProvenSlow: (peerId: PeerId) => boolean
   /** Whether a trial has shown that the registry is faster than this source, or one is needed. */
   readonly registryVerdict: (comparison: Comparison) => 'faster' | 'needs-trial' | undefined
 }

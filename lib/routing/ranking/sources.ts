@@ -22,11 +22,12 @@ import type { PendingBlob } from './trial-blob.ts'
 
 /**
  * `ask-load`: the peer's load is needed first. `bypass`: the steward should assign another parent. `compare`: the source
- * is slow enough for the registry to matter.
+ * is slow enough for the registry to matter. `avoid`: a trial has settled that.
  */
 export type Decision =
   | { readonly action: 'stay' | 'ask-load' | 'bypass' }
   | { readonly action: 'switch'; readonly to: PeerId }
+  | { readonly action: 'avoid'; readonly peerId: PeerId }
   | { readonly action: 'compare'; readonly comparison: Comparison }
 
 /** `isLink`: the peer has data, so the rate is that of its link. Otherwise the peer is waiting for its own source. */
@@ -191,6 +192,10 @@ export class Sources {
     const isBypassed = faster === undefined && isSlowRelay(situation, near, known)
     const comparison =
       far < infinite && progress.canFallBack ? this.#compare(situation, judged, far) : undefined
+    // A relay is as slow as its root, so it needs no trial of its own.
+    const proven =
+      comparison && [parent?.root, progress.peerId].find((one) => one && situation.isProvenSlow(one))
+    if (proven !== undefined) return { action: 'avoid', peerId: proven }
     const verdict = comparison && situation.registryVerdict(comparison)
     const isAtRisk = faster !== undefined || isBypassed || verdict !== undefined
     // Other nodes may have joined or left the rollout since the response began.

@@ -103,11 +103,11 @@ export function pullingNode(options: NodeOptions = {}) {
   const queue = new Map<string, number>()
   const downloads = new Map<string, { readonly sizeBytes: number; readonly endMs: number }>()
 
+  const rates = Object.assign(loneRates(membership, clock), {
+    askHolder: async () => ({ isImported: options.isImported }),
+  })
   const judge = testJudge({
-    ...{ catalog, membership, clock },
-    rates: Object.assign(loneRates(membership, clock), {
-      askHolder: async () => ({ isImported: options.isImported }),
-    }),
+    ...{ catalog, membership, clock, rates },
     checkAccess: async () => ({ access, durationMs: registryRoundTripMs }),
     downloads: () => ({
       list: async () =>
@@ -268,7 +268,7 @@ export function pullingNode(options: NodeOptions = {}) {
   }
 
   return {
-    ...{ state, judge, queue, wait, lookup, pull, store },
+    ...{ state, judge, rates, queue, wait, lookup, pull, store },
     /** Containerd's first request of a pull. */
     beginPull: () =>
       control.lookup({

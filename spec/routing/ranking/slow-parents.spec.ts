@@ -146,6 +146,21 @@ for (const [leaderRate, expected] of [
   })
 }
 
+test("a follower needs no trial for a relay whose root another node's trial has found too slow", async () => {
+  const { pull, beginPull, rates, state, causeOf } = pullingNode({ holders: ['root'] })
+  state.holders = []
+  await beginPull()
+  const trial = { bytesPerSecond: megabyte, isMeasured: false, durationMs: 100, isFaster: true }
+  rates.measured({ registry: 'registry.test', ...trial, against: idOf('root'), endMs: state.nowMs })
+  const status = () =>
+    ({ state: 'open', offset: 0, quietMs: 0, sourceRate: 1000, ancestors: [idOf('root')] }) as const
+  const { result } = await pull('parent', { rate: 1000, status })
+  assert.deepEqual(
+    [result, causeOf('root'), causeOf('parent'), state.trials],
+    ['left', 'slower-than-registry', undefined, 0],
+  )
+})
+
 test('a follower leaves a parent whose own source it skips', async () => {
   const { pull, judge, causeOf } = pullingNode()
   judge.unresponsive(idOf('holder'))
