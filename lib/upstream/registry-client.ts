@@ -26,8 +26,8 @@ const maxRegistries = 1_024
  * - `missing`: every host responds 404.
  * - `inconclusive`: a host serves the request, which proves nothing about the cluster's image. The host is not trusted to resolve
  *   tags, or the cluster's manifest may have come from a later host.
- * - `unknown`: another error, or no response.
- * - `no-upstream`: containerd has no host that resolves tags.
+ * - `unknown`: another error, no response, or no host that resolves tags.
+ * - `no-upstream`: containerd has no host at all.
  * - `hosts-unknown`: Starling cannot tell which hosts containerd uses, and has contacted none.
  */
 export type AnonymousProbeResult =
@@ -107,7 +107,9 @@ export class RegistryClient implements Disposable {
   ): Promise<AnonymousProbeResult> {
     const hosts = await this.hostsOf(registry, reference)
     if (hosts === undefined) return 'hosts-unknown'
-    if (hosts.every(({ isPullOnly }) => isPullOnly)) return 'no-upstream'
+    // Hosts that resolve no tags still serve private images by digest.
+    if (hosts.length === 0)
+      return (await this.#lookUpHosts(registry))?.length === 0 ? 'no-upstream' : 'unknown'
     const responses = await this.#resolve(registry, hosts, { repository, reference })
     const served = responses.find(({ status }) => status === 200)
     if (served === undefined) return worstOf(responses) ?? 'missing'

@@ -188,6 +188,13 @@ describe('anonymous requests to a registry', () => {
     assert.deepEqual(kindsSeen(), ['open', 'basic'])
   })
 
+  it('does not take a registry for air-gapped if its only hosts serve images by digest', async () => {
+    const hosts = [{ ...hostOf('basic'), isPullOnly: true }]
+    assert.equal(await probe(hosts, 'app', digestOf('app'), held), 'refused')
+    assert.equal(await probe(hosts, 'app', '1', held), 'unknown')
+    assert.equal(await probe([], 'app', '1', held), 'no-upstream')
+  })
+
   it("stops at a host that may accept the node's credentials", async () => {
     for (const [kind, result] of [
       ['basic', 'refused'],

@@ -29,8 +29,7 @@ export async function upstreamHosts(
   if (entries === undefined) return undefined
   const isMirror = ownMirror(config)
   const usable = entries.filter((entry) => !isMirror(entry) && entry.capabilities?.includes('pull') !== false)
-  // Credentials decide only whether a later host is contacted.
-  const authenticated = usable.length > 1 ? await hostsWithCriCredentials(config.certsDir) : []
+  const authenticated = await hostsWithCriCredentials(config.certsDir)
   return usable.map((entry) => {
     const url = addressOf({ ...entry, url: entry.url ?? registryUrl(registry) })
     const { host = '', protocol, port } = URL.parse(url) ?? {}
