@@ -11,7 +11,7 @@ import type { AnonymousProbeResult } from '../upstream/registry-client.ts'
 import type { MachineTags, TagName } from './machine-tags.ts'
 import type { QuarantineService } from './quarantine/service.ts'
 
-/** The data plane gives up on a lookup after five seconds. */
+/** Limits how long these checks delay a pull. After it, peers resolve the tag, so a distant peer fails no pull. */
 const lookupBudgetMs = 4000
 /** Limits the remembered attempts. Their lifetime exceeds the kubelet's longest backoff. */
 const attemptCacheLimits = { max: 256, ttl: 600_000 }
