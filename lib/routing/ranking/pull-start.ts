@@ -36,7 +36,10 @@ export class PullStart {
   }
 }
 
-/** Whether one of a pull's first blobs is metadata. If the image has no index, the last of them is a layer. */
-export function isMetadata(digest: Digest, downloads: readonly ListedDownload[]): boolean {
-  return downloads.some((one) => one.digest === digest && one.sizeBytes <= sourcePolicy.burstBytes)
+/**
+ * Whether one of a pull's first blobs is metadata. If the image has no index, the last of them is a layer. Beside other downloads,
+ * a fallback would also have to wait in containerd's queue, and the blob's followers with it.
+ */
+export function isMetadata(digest: Digest, [only, ...others]: readonly ListedDownload[]): boolean {
+  return only?.digest === digest && only.sizeBytes <= sourcePolicy.burstBytes && others.length === 0
 }

@@ -48,13 +48,13 @@ describe("a pull's metadata", () => {
 
   it('comes from the registry after one part has, but the layers still come from peers', async () => {
     const { node } = await waitForBlob({ resolveMs: 50 })
-    node.queue
-      .set('config', 2000)
-      .set('large layer', 10 * megabyte)
-      .set('small layer', 2000)
+    node.queue.clear()
+    node.queue.set('config', 2000)
     assert.equal(await node.sourceOf('config'), 'registry')
-    assert.equal(await node.sourceOf('large layer'), 'holder')
+    node.queue.clear()
+    node.queue.set('small layer', 2000).set('large layer', 10 * megabyte)
     assert.equal(await node.sourceOf('small layer'), 'holder')
+    assert.equal(await node.sourceOf('large layer'), 'holder')
   })
 
   for (const [when, start] of Object.entries({
