@@ -18,6 +18,7 @@ export function hasEnoughHolders(
 /**
  * Extends a catalog result with flights. A peer may read a blob that this node is still downloading. For a blob with
  * few holders, a local client reads from the parent that the steward assigns.
+ * @param claims the number of this claim for the request
  */
 export async function withSharedDownload(
   query: LookupQuery,
@@ -25,6 +26,7 @@ export async function withSharedDownload(
   flights: Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'> &
     Partial<Pick<FlightsService, 'expect' | 'lead'>>,
   peers: { parentOf(peerId: PeerId): Candidate | undefined; isHealthyAndNear(peerId: PeerId): boolean },
+  claims = 1,
 ): Promise<LookupAnswer> {
   const { target, fromPeer, claim } = query
   const { registry } = answer
@@ -62,10 +64,11 @@ export async function withSharedDownload(
   if (first !== undefined && !holders.includes(first)) {
     const parent = peers.parentOf(first)
     if (parent !== undefined) return { ...shared, candidates: [parent], flight: 'follow' }
-    // This node cannot use the parent, so the steward must assign another one or make this node the leader.
-    if (!lost.includes(first) && lost.length < maxNamedPeers) {
-      const again = { ...query, claim: { ...claim, lost: [...lost, first] } }
-      return withSharedDownload(again, answer, flights, peers)
+    // This node cannot use the parent, so the steward must assign another one or make this node the leader. A steward
+    // names a lost parent once more if that has claimed since.
+    if (claims < maxNamedPeers) {
+      const again = { ...query, claim: { ...claim, lost: [...new Set([...lost, first])] } }
+      return withSharedDownload(again, answer, flights, peers, claims + 1)
     }
   }
   if (answer.found) {

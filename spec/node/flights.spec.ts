@@ -61,6 +61,14 @@ describe('the result of a lookup with flights', () => {
     assert.equal(await withSharedDownload(query, nobody, flying(dead.record.peerId), judge), nobody)
   })
 
+  it('is another parent if the steward names a lost one again, which this node cannot use', async () => {
+    const verdicts = [dead, parent].map(({ record }) => [record.peerId])
+    const flights = { ...flying(), holdersFor: async () => verdicts.shift() ?? [] }
+    const again = { ...query, claim: { lost: [dead.record.peerId] } }
+    const answer = await withSharedDownload(again, nobody, flights, judge)
+    assert.deepEqual(answer.found && answer.candidates.map(({ peer }) => peer.name), ['parent'])
+  })
+
   it('is a miss for a leader, with an explanation, and for a node that falls back to the registry', async () => {
     const leads = await withSharedDownload(query, nobody, flying(undefined, true), judge)
     assert.match(leads.found ? '' : leads.detail, /nobody has it; this node downloads it from the registry/)
