@@ -81,6 +81,10 @@ export class PeerRanking {
     return member && this.candidate(member)
   }
 
+  isFar(peerId: PeerId): boolean {
+    return this.member(peerId) !== undefined && !this.isNear(peerId)
+  }
+
   isHealthyAndNear(peerId: PeerId): boolean {
     return this.isNear(peerId) && this.penaltyOf(peerId) === undefined
   }

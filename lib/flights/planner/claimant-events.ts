@@ -72,6 +72,8 @@ export interface SourceModel {
   isUnreliable(peerId: PeerId): boolean
   /** Whether the peer has any penalty. */
   isAvoided(peerId: PeerId): boolean
+  /** Whether the peer is known to be in another zone. */
+  isFar(peerId: PeerId): boolean
   isHealthyAndNear(peerId: PeerId): boolean
   /** A parent has stopped responding. */
   unresponsive(peerId: PeerId): void

@@ -233,7 +233,7 @@ export class Claimant {
         this.#leaders.follows({ ...claim.message, repository: claim.repository }, message.leader, nowMs)
       // A stand-in responds late because the first steward did not.
       this.#view.sources.responded(this.#view.stewardsOf(claim.message)[0] ?? from, nowMs - claim.askedMs)
-      if (role !== 'lead' || this.#claims.mayAppointLeader(claim, from))
+      if (this.#claims.accepts(claim, from, message))
         this.#decided(claim, { role, parent, steward: from, intervalMs }, nowMs, effects)
     } else if (message.type === 'ask') {
       const state = { roles: this.#roles, claims: this.#claims, waits: this.#waits, view: this.#view }

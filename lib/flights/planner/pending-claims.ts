@@ -1,7 +1,7 @@
 import type { PeerId } from '../../core/peer-id.ts'
 import type { ClaimantView, Want } from './claimant-events.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
-import { maxNamedPeers } from './messages.ts'
+import { type FlightMessage, maxNamedPeers } from './messages.ts'
 import type { PendingClaim } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
 
@@ -113,12 +113,19 @@ export class PendingClaims {
   }
 
   /**
-   * A stand-in may appoint a leader only if the first steward is unresponsive, since a slow one may know a leader. One that
-   * has also failed a transfer counts as unresponsive as soon as the claim has moved on to the stand-in.
+   * A stand-in may appoint a leader, or a parent in another zone, only if the first steward is unresponsive. A slow one may know
+   * a node that is fetching that copy already. One that has also failed a transfer counts as unresponsive as soon as the claim has
+   * moved on to the stand-in.
    */
-  mayAppointLeader({ message }: PendingClaim, from: PeerId): boolean {
+  accepts(
+    { message }: PendingClaim,
+    from: PeerId,
+    { verdict, parent }: Extract<FlightMessage, { type: 'verdict' }>,
+  ): boolean {
+    const { sources } = this.#view
+    const isNewCopy = verdict === 'lead' || (parent !== undefined && sources.isFar(parent))
     const [first = from] = this.#view.stewardsOf(message)
-    return from === first || this.#isUnreliable(first) || this.#view.sources.isAvoided(first)
+    return !isNewCopy || from === first || this.#isUnreliable(first) || sources.isAvoided(first)
   }
 
   #isUnreliable(steward: PeerId): boolean {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { ClaimantEffect } from '../../../lib/flights/planner/claimant-events.ts'
+import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { testJudge } from '../../support/source-judge.ts'
 import {
   claimant,
@@ -68,4 +69,17 @@ test('a withdrawn download takes no children until it is complete', () => {
   assert.deepEqual(slotsIn(own.step({ type: 'wake' }, 2)), new Set([0]))
   assert.equal(statusIn(own.step(askStatus, 3)), 'gone')
   assert.deepEqual(slotsIn(own.step({ type: 'held', key }, 4)), new Set([4]))
+})
+
+test('a parent in another zone is accepted from the stand-in only after the first steward has timed out', () => {
+  const far = fakeMember('far', { zone: 'far' })
+  const own = claimant(
+    false,
+    testJudge({ membership: fakeMembership([{ ...far, record: { ...far.record, peerId: parent } }]) }),
+  )
+  own.step(want(1), 0)
+  assert.deepEqual(own.step(verdict(1, 'follow', second), 600), [])
+  const timeoutMs = (settings.claimAttempts + 1) * settings.claimIntervalMs
+  while ((own.wakeAtMs ?? timeoutMs) < timeoutMs) own.step({ type: 'wake' }, own.wakeAtMs ?? 0)
+  assert.deepEqual(verdicts(own.step(verdict(1, 'follow', second), timeoutMs)), [[1, parent]])
 })
