@@ -30,6 +30,21 @@ export function fasterHolder(
 }
 
 /**
+ * Finds a holder in this zone that has been clearly faster during this pull than all that arrives now. That needs no status of
+ * the parent, which can have one good excuse after the other if its link is failing.
+ * @param near the break-even rate, judged only by the data that has arrived
+ */
+export function provenHolder(
+  { progress, holders }: Situation,
+  near: number,
+  known: Knowledge,
+): PeerId | undefined {
+  if (near === infinite) return undefined
+  const isFaster = (to: PeerId) => (known.peers.find(to)?.meter.measured ?? 0) >= sourcePolicy.margin * near
+  return holders().find((to) => to !== progress.peerId && known.zoneOf(to) === undefined && isFaster(to))
+}
+
+/**
  * Whether a parent passes data on much more slowly than the nodes above it can, so that another place in the tree is
  * better. If another peer has been about as slow, this node's own link is the likelier cause.
  */

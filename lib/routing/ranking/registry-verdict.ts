@@ -51,11 +51,19 @@ export function provingTrial(
  * confirmed rate, and the pull could end too late.
  */
 export function trialReason(
-  { suspect, requiredRate, waitedMs, remainingBytes, pullRate }: Comparison,
+  { suspect, requiredRate, waitedMs, remainingBytes, pullRate, pullBeganMs }: Comparison,
   samples: readonly RateSample[],
   self: PeerId,
 ): 'expected' | 'unknown' | undefined {
   const { margin, lateMs } = sourcePolicy
+  // A leader that waits for the registry and another node's trial are two nodes that see it slow now, whatever it was before.
+  const confirms = ({ node, against, isMeasured, endMs, bytesPerSecond }: RateSample) =>
+    against !== undefined &&
+    node !== suspect.peerId &&
+    isMeasured &&
+    endMs >= pullBeganMs &&
+    bytesPerSecond < requiredRate
+  if (suspect.uploadRate === 0 && samples.some(confirms)) return undefined
   const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, suspect)
   // If a leader's replacement is slow too, the registry is the likelier cause.
   if (bytesPerSecond >= requiredRate * (suspect.isReplacement ? margin : 1)) return 'expected'

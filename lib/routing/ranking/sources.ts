@@ -8,7 +8,7 @@ import {
 } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
-import { fasterHolder, isSlowRelay } from './faster-holder.ts'
+import { fasterHolder, isSlowRelay, provenHolder } from './faster-holder.ts'
 import { Meter } from './meter.ts'
 import { OwnDownloads, type OwnSample } from './own-downloads.ts'
 import { OwnLoad } from './own-load.ts'
@@ -177,7 +177,15 @@ export class Sources {
   decide(situation: Situation, nowMs: number): Decision {
     const { progress, parent, timeoutMs } = situation
     const record = this.peers.of(progress.peerId)
+    const known: Knowledge = { peers: this.peers, zoneOf: this.#zoneOf, peakRate: this.#peakRate }
     const evidence = this.#evidence(situation, record, nowMs)
+    // A parent's own link is compared with the holders below.
+    const isExcusedParent =
+      parent !== undefined && evidence?.isLink !== true && this.#zoneOf(progress.peerId) === undefined
+    const to = isExcusedParent
+      ? provenHolder(situation, this.#starvedRate(timeoutMs, nowMs), known)
+      : undefined
+    if (to !== undefined) return { action: 'switch', to }
     if (evidence === undefined) return stay
     // A parent that waits for its own source gets time to leave that source first.
     const factor = parent?.bottleneck === 'source' ? 3 : 1
@@ -187,7 +195,6 @@ export class Sources {
     // The parent's source limits this transfer, however fast the others are.
     const near =
       parent?.bottleneck === 'source' && own < infinite ? Math.min(own, parent.bytesPerSecond) : own
-    const known: Knowledge = { peers: this.peers, zoneOf: this.#zoneOf, peakRate: this.#peakRate }
     const faster = fasterHolder(situation, near, far, known)
     const isBypassed = faster === undefined && isSlowRelay(situation, near, known)
     const comparison =
@@ -217,6 +224,17 @@ export class Sources {
     if (faster.isMeasured && (parent?.bottleneck ?? 'link') === 'link')
       record.penalty.impose('slower-than-peer', nowMs)
     return { action: 'switch', to: faster.to }
+  }
+
+  /** The break-even rate within the zone, after the parent has had one timeout to replace its own source. */
+  #starvedRate(timeoutMs: number, nowMs: number): number {
+    const remainingBytes = this.#remainingBytes(nowMs)
+    const evidence = { meter: this.#total, remainingBytes, minWindowMs: 2 * timeoutMs, minBytesPerSecond: 0 }
+    return breakEvenRate({ ...evidence, unseenBytes: 0, sharers: 1 }, sourcePolicy.nearCostMs)
+  }
+
+  #remainingBytes(nowMs: number): number {
+    return this.pending(nowMs).reduce((sum, one) => sum + one.remainingBytes, 0)
   }
 
   #compare(
@@ -271,7 +289,7 @@ export class Sources {
     nowMs: number,
   ): Evidence | undefined {
     if (parent?.bottleneck === 'elsewhere') return undefined
-    const remainingBytes = this.pending(nowMs).reduce((sum, one) => sum + one.remainingBytes, 0)
+    const remainingBytes = this.#remainingBytes(nowMs)
     const minWindowMs = timeoutMs + sourcePolicy.slowStartRoundTrips * distanceMs
     const common = { meter: this.#total, remainingBytes, minWindowMs }
     // A leader's steps alternate with pauses, in which its link is no faster.

@@ -41,7 +41,8 @@ export function chooseTrialBlob(
   const { burstBytes, trialShare, farCostMs, margin } = sourcePolicy
   const { suspect, remainingBytes } = comparison
   const reason = trialReason(comparison, samples, self)
-  if (reason === undefined) return undefined
+  // If a leader's replacement is slow too, the registry is the likelier cause, so it gets a single cheap trial.
+  if (reason === undefined || (suspect.isReplacement && unclear !== undefined)) return undefined
   // A leader shows that the registry is at least as fast as it is.
   const leaderRate = suspect.uploadRate > 0 ? 0 : suspect.bytesPerSecond
   const knownRate = Math.max(leaderRate, ...samples.map(({ bytesPerSecond }) => bytesPerSecond))
@@ -53,7 +54,8 @@ export function chooseTrialBlob(
   )
   const cheapBytes = Math.max(burstBytes, margin * trialShare * remainingBytes)
   const minBytes = 1.25 * (unclear?.sizeBytes ?? 0)
-  const maxBytes = isWorthAnyBlob(reason, facts) ? Number.POSITIVE_INFINITY : cheapBytes
+  const maxBytes =
+    !suspect.isReplacement && isWorthAnyBlob(reason, facts) ? Number.POSITIVE_INFINITY : cheapBytes
   // A blob that is too small costs only another trial.
   const distance = ({ remainingBytes: bytes }: PendingBlob) =>
     Math.abs(Math.log(bytes / wanted)) * (bytes > wanted ? 1.5 : 1)

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
-import { type Comparison, provingTrial } from '../../../lib/routing/ranking/registry-verdict.ts'
+import { type Comparison, provingTrial, trialReason } from '../../../lib/routing/ranking/registry-verdict.ts'
+import { chooseTrialBlob } from '../../../lib/routing/ranking/trial-blob.ts'
 import type { RateSample } from '../../../lib/routing/ranking/zone-rates.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const peerId = 'slow' as PeerId
 
@@ -16,4 +18,49 @@ test("the previous pull's trial justifies leaving a holder, but not a leader, wh
     const comparison = { suspect: { peerId, uploadRate }, requiredRate: 200, pullBeganMs } as Comparison
     assert.equal(provingTrial(comparison, [sample], 5000) === sample, isProof)
   }
+})
+
+const [self, other] = ['self', 'other'] as unknown as [PeerId, PeerId]
+const earlier = { node: self, bytesPerSecond: 1e8, isMeasured: true, endMs: 0, durationMs: 3000 }
+
+/** A pull that waits for a leader at 1 MB/s. */
+function slowPull(suspect: Partial<Comparison['suspect']> = {}): Comparison {
+  return {
+    suspect: {
+      peerId,
+      bytesPerSecond: 1e6,
+      uploadRate: 0,
+      isReplacement: false,
+      ownTrialsSinceMs: 5000,
+      ...suspect,
+    },
+    ...{
+      requiredRate: 2e6,
+      waitedMs: 3000,
+      remainingBytes: 6e7,
+      pullRate: 1e6,
+      pullBeganMs: 5000,
+      isDoubtful: false,
+    },
+  }
+}
+
+test("a leader needs no further trial once another node's trial in this pull has been slow too", () => {
+  const trial = { node: other, against: peerId, bytesPerSecond: 3e5, isMeasured: true, durationMs: 2000 }
+  for (const [endMs, uploadRate, reason] of [
+    [8000, 0, undefined],
+    [4000, 0, 'expected'],
+    [8000, 1e6, 'expected'],
+  ] as const)
+    assert.equal(trialReason(slowPull({ uploadRate }), [{ ...trial, endMs }, earlier], self), reason)
+})
+
+test("a leader's replacement is compared with the registry once, and only with a cheap layer", () => {
+  const choose = (remainingBytes: number, isReplacement: boolean, isRepeated: boolean) =>
+    chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], {
+      ...{ comparison: slowPull({ isReplacement }), samples: [earlier], self, overheadMs: 200 },
+      unclear: isRepeated ? { sizeBytes: 1000, isClose: true } : undefined,
+    })?.remainingBytes
+  assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])
+  assert.deepEqual([choose(5e7, true, false), choose(1e6, true, true)], [undefined, undefined])
 })

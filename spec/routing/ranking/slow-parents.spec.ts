@@ -161,6 +161,22 @@ test("a follower needs no trial for a relay whose root another node's trial has 
   )
 })
 
+test('a follower moves to a holder that it has found fast, whatever excuse its parent has', async () => {
+  const excuses = [
+    { state: 'open', offset: 0, quietMs: 0 },
+    { state: 'absent', offset: 0, quietMs: 1, activeMs: 0, isPatient: true },
+  ] as const
+  for (const status of excuses)
+    for (const [holderRate, expected] of [
+      [50 * megabyte, 'holder'],
+      [1000, 'stayed'],
+    ] as const) {
+      const { pull } = pullingNode({ access: 'absent' })
+      await pull('holder', { rate: holderRate, blob: 'earlier', sizeBytes: 2 * holderRate, queued: [] })
+      assert.equal((await pull('parent', { rate: 1000, status: () => status })).result, expected)
+    }
+})
+
 test('a follower leaves a parent whose own source it skips', async () => {
   const { pull, judge, causeOf } = pullingNode()
   judge.unresponsive(idOf('holder'))
