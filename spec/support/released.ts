@@ -10,7 +10,7 @@ import type { TempFolder } from './temp-folder.ts'
 
 /** The first release. Later versions must understand its files and messages as long as clusters upgrade from it. */
 const firstRelease = 'da9c491'
-/** The release before this version. */
+/** Version 0.2.0, from which the test of the systemd installation upgrades. */
 export const previousRelease = '9a04654'
 
 /** The build is cached, because it is slow and a commit never changes. */
