@@ -80,3 +80,11 @@ export function sent(effects: readonly ClaimantEffect[], type: FlightMessage['ty
 export function statusIn([effect]: readonly ClaimantEffect[]): string | undefined {
   return effect?.type === 'send' && effect.message.type === 'word' ? effect.message.state : undefined
 }
+
+/** Wakes the node at each scheduled time and collects its effects. */
+export function wakeUntil(own: Claimant, untilMs: number): ClaimantEffect[] {
+  const effects: ClaimantEffect[] = []
+  for (let atMs = own.wakeAtMs ?? Infinity; atMs <= untilMs; atMs = own.wakeAtMs ?? Infinity)
+    effects.push(...own.step({ type: 'wake' }, atMs))
+  return effects
+}

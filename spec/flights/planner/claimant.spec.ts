@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { ClaimantEffect } from '../../../lib/flights/planner/claimant-events.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { testJudge } from '../../support/source-judge.ts'
@@ -15,6 +14,7 @@ import {
   statusIn,
   verdict,
   verdicts,
+  wakeUntil,
   want,
   watch,
 } from './claimant-support.ts'
@@ -326,14 +326,6 @@ test('a download that received corrupt data continues upstream, unshared, until 
   assert.deepEqual(verdicts(own.step(want(3, resumed), 60_000)), [[3, 'upstream']])
   assert.equal(slotsOf(own.step(want(4), 61_000)), 4, 'a new one may be followed: this node did not lead')
 })
-
-/** Wakes the node at each scheduled time and collects its effects. */
-function wakeUntil(own: Claimant, untilMs: number): ClaimantEffect[] {
-  const effects: ClaimantEffect[] = []
-  for (let atMs = own.wakeAtMs ?? Infinity; atMs <= untilMs; atMs = own.wakeAtMs ?? Infinity)
-    effects.push(...own.step({ type: 'wake' }, atMs))
-  return effects
-}
 
 function slotsOf(effects: readonly ClaimantEffect[]): number | undefined {
   for (const effect of effects)

@@ -14,6 +14,7 @@ import {
   statusIn,
   verdict,
   verdicts,
+  wakeUntil,
   want,
 } from './claimant-support.ts'
 import { key, peer } from './support.ts'
@@ -34,7 +35,7 @@ test('a new steward is not blamed for the attempts that its predecessor has igno
   const own = new Claimant(settings, view)
   own.step(want(1), 0)
   const diedMs = settings.claimAttempts * settings.claimIntervalMs
-  while ((own.wakeAtMs ?? diedMs) < diedMs) own.step({ type: 'wake' }, own.wakeAtMs ?? 0)
+  wakeUntil(own, diedMs - 1)
   stewards = [first, second]
   assert.deepEqual(sent(own.step({ type: 'wake' }, diedMs), 'claim'), [first])
   assert.deepEqual(own.step(verdict(1, 'lead', second), diedMs), [])
@@ -45,7 +46,7 @@ test('the stand-in of a steward that has refused a connection appoints a leader 
   sources.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs: 1 })
   const own = claimant(false, sources)
   own.step(want(1), 0)
-  for (const attempt of [1, 2]) own.step({ type: 'wake' }, attempt * settings.claimIntervalMs)
+  wakeUntil(own, 2 * settings.claimIntervalMs)
   assert.deepEqual(verdicts(own.step(verdict(1, 'lead', second), 600)), [[1, 'lead']])
 })
 
@@ -80,6 +81,6 @@ test('a parent in another zone is accepted from the stand-in only after the firs
   own.step(want(1), 0)
   assert.deepEqual(own.step(verdict(1, 'follow', second), 600), [])
   const timeoutMs = (settings.claimAttempts + 1) * settings.claimIntervalMs
-  while ((own.wakeAtMs ?? timeoutMs) < timeoutMs) own.step({ type: 'wake' }, own.wakeAtMs ?? 0)
+  wakeUntil(own, timeoutMs - 1)
   assert.deepEqual(verdicts(own.step(verdict(1, 'follow', second), timeoutMs)), [[1, parent]])
 })
