@@ -40,11 +40,8 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
   after(() => lab?.[Symbol.asyncDispose]())
 
   /** A node's request log for the layer. */
-  const requestsOfLayer = (index: number): LogLine[] =>
-    lab
-      .node(index)
-      .starling.logs()
-      .filter((line) => line.msg === 'request' && String(line.path).includes(layer.digest))
+  const requestsOfLayer = async (index: number): Promise<LogLine[]> =>
+    (await lab.node(index).starling.requestLog()).filter((line) => String(line.path).includes(layer.digest))
 
   /** Resets the cluster so that only node 1 holds the layer and every node knows it. */
   async function onlyFirstHolds(): Promise<void> {
@@ -101,7 +98,7 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
     await download.finish()
     assert.deepEqual(await wrongBlobs(third.containerd, image), [])
     assert.deepEqual(lab.upstream.requests(), [])
-    const [request, ...more] = requestsOfLayer(2)
+    const [request, ...more] = await requestsOfLayer(2)
     assert.deepEqual(more, [])
     const peers = (request?.peers ?? []) as readonly string[]
     assert.deepEqual(peers.toSorted(), ['node-1', 'node-2'], 'whichever was asked first')
@@ -130,13 +127,13 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
   it('resumes upstream, which serves only the remaining bytes', async () => {
     await onlyFirstHolds()
     const third = lab.node(2)
-    const seen = requestsOfLayer(2).length
+    const seen = (await requestsOfLayer(2)).length
     lab.upstream.forget()
     const download = await beginFetch(2)
     await lab.node(0).starling.kill()
     await download.finish()
     assert.deepEqual(await wrongBlobs(third.containerd, image), [])
-    const [begun, refused, ...more] = requestsOfLayer(2).slice(seen)
+    const [begun, refused, ...more] = (await requestsOfLayer(2)).slice(seen)
     assert.equal(begun?.incomplete, true)
     assert.deepEqual([begun?.reasonCode, begun?.peers], ['holders-failed', ['node-1']])
     assert.equal(refused?.status, 404)

@@ -43,10 +43,7 @@ describe('images shared between three containerd nodes', { skip: skipLab }, () =
     for (const { containerd } of lab.nodes) {
       for (const image of images) assert.deepEqual(await wrongBlobs(containerd, image.host), [])
     }
-    const reasons = lab
-      .node(1)
-      .starling.logs()
-      .filter((line) => line.msg === 'request')
+    const reasons = await lab.node(1).starling.requestLog()
     assert.ok(reasons.some((line) => /^from node-1 /.test(String(line.reason))))
     for (const { starling } of lab.nodes)
       await waitHolders(starling, names[0], ['node-1', 'node-2', 'node-3'])

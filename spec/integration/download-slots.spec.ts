@@ -68,8 +68,8 @@ describe("containerd's download slots", { skip: skipLab || newest?.skip }, () =>
     })
   }
 
-  it('are freed by requeued requests, which are not logged as failures', () => {
-    const lines = lab.nodes.flatMap(({ starling }) => starling.logs())
+  it('are freed by requeued requests, which are not logged as failures', async () => {
+    const lines = (await Promise.all(lab.nodes.map(({ starling }) => starling.requestLog()))).flat()
     const requeued = lines.filter(({ reason }) => String(reason).startsWith('requeued'))
     assert.deepEqual(new Set(requeued.map(({ incomplete }) => incomplete)), new Set([false]))
   })

@@ -85,7 +85,8 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     assert.equal(output.split(' ')[0], running.sums[index])
   }
 
-  const lazyRequests = () => scene.reader.starling.logs().filter(({ lazy }) => lazy === true)
+  const lazyRequests = async () =>
+    (await scene.reader.starling.requestLog()).filter(({ lazy }) => lazy === true)
   const upstreamReads = ({ layers }: PlatformImage) =>
     scene.lab.upstream.requests().filter(({ path }) => layers.some(({ digest }) => path.includes(digest)))
 
@@ -105,7 +106,7 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
 
   it('does not depend on Starling by default', async () => {
     const image = await run('declined:1')
-    assert.deepEqual(new Set(lazyRequests().map(({ status }) => status)), new Set([404]))
+    assert.deepEqual(new Set((await lazyRequests()).map(({ status }) => status)), new Set([404]))
     assert.equal(await snapshotterVerdict(), 'warning')
     await scene.reader.starling.kill()
     await readNextFile()
@@ -116,7 +117,9 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     await scene.useTransfer({ lazyPulls: true, lazyMaxDiskPercent: 0 })
     const image = await run('app:1')
     await readNextFile()
-    const data = lazyRequests().filter(({ path }) => String(path).includes(image.layers[1]?.digest ?? ''))
+    const data = (await lazyRequests()).filter(({ path }) =>
+      String(path).includes(image.layers[1]?.digest ?? ''),
+    )
     const bytes = data.reduce((sum, request) => sum + Number(request.bytes), 0)
     assert.ok(bytes >= fileSizeBytes / 2 && bytes <= 2 * fileSizeBytes, `${bytes} bytes`)
     assert.deepEqual(upstreamReads(image), [])

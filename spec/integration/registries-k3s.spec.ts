@@ -72,6 +72,6 @@ describe('Starling as an ordinary endpoint of K3s', { skip: skipLab }, () => {
       assert.deepEqual(await wrongBlobs(containerd, image), [])
       await containerd.ctr('images', 'rm', '--sync', name)
     }
-    assert.ok(node.logs().some((line) => line.msg === 'request' && /^from node-1/.test(String(line.reason))))
+    assert.ok((await node.requestLog()).some((line) => /^from node-1/.test(String(line.reason))))
   })
 })

@@ -10,8 +10,8 @@ import type { TempFolder } from './temp-folder.ts'
 
 /** The first release. Later versions must understand its files and messages as long as clusters upgrade from it. */
 const firstRelease = 'da9c491'
-/** Version 0.2.0, from which the test of the systemd installation upgrades. */
-export const previousRelease = '9a04654'
+/** Version 0.3.0, from which the test of the systemd installation upgrades. */
+export const previousRelease = '38b9156e'
 
 /** The build is cached, because it is slow and a commit never changes. */
 const builtDirOf = (commit: string) => join(projectDir, 'node_modules', '.cache', `starling-${commit}`)

@@ -1,4 +1,5 @@
 import type { ChildProcess } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -221,6 +222,17 @@ export class ClusterNode {
           return { level: 'fatal', time: '', msg: line }
         }
       })
+  }
+
+  /**
+   * The log lines of all requests that have ended. The log lags, because a worker reports in batches, so this waits for the
+   * line of a last request of its own. That proves the order only for a node with one worker.
+   */
+  async requestLog(): Promise<LogLine[]> {
+    const marker = `/v2/?marker=${randomUUID()}`
+    await this.fetch(marker)
+    await eventually(() => this.#logText().includes(marker), { what: `${this.name} logs its requests` })
+    return this.logs().filter(({ msg, path }) => msg === 'request' && !String(path).includes('?marker='))
   }
 
   logTail(lines = 40): string {
