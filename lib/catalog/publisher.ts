@@ -20,7 +20,6 @@ const retryMs = 5_000
 const flightGapMs = 3000
 /** The interval for layers that already have enough holders. */
 const redundantGapMs = 5 * flightGapMs
-const flightRecheckMs = 250
 
 /** Announces this node's inventories. It is their only writer and applies changes serially. */
 export class CatalogPublisher {
@@ -34,6 +33,7 @@ export class CatalogPublisher {
    */
   #spent = false
   readonly #scheduled = new Set<MirroredRegistry>()
+  readonly #postponed = new Set<MirroredRegistry>()
   readonly #sentMs = new WeakMap<MirroredRegistry, number>()
   readonly #turns = new SerialQueue()
 
@@ -67,27 +67,38 @@ export class CatalogPublisher {
     const { clock, rng } = this.#context.options
     const waitMs = Math.max(delayMs, this.#context.pace.waitMs(clock.monotonicMs(), sentMs, rng))
     this.#scheduled.add(mirrored)
-    const scheduledMs = clock.monotonicMs()
     this.#context.timers.after(waitMs, () => {
       this.#scheduled.delete(mirrored)
-      if (this.#canWait(mirrored, scheduledMs)) this.schedule(mirrored, flightRecheckMs)
+      if (this.#layersInFlight(mirrored).length > 0) this.#postpone(mirrored)
       else this.#enqueue(mirrored, () => this.#announce(mirrored))
     })
   }
 
-  /**
-   * Whether to postpone the pending announcement. In a rollout, every node would announce every layer separately, although
-   * the stewards already know the layer's holders. A node therefore announces layers only at multiples of an interval on its
-   * own clock. The clocks differ, so the first announcements make the others redundant, as in Trickle (RFC 6206).
-   */
-  #canWait({ name, pending }: MirroredRegistry, scheduledMs: number): boolean {
-    const { flights, clock } = this.#context.options
-    if (flights?.hasRoles() !== true) return false
+  /** The pending changes, if they are only layers and this node takes part in a flight. */
+  #layersInFlight({ pending }: MirroredRegistry) {
+    if (this.#context.options.flights?.hasRoles() !== true) return []
     const layers = [...pending.values()].filter((element) => typeof element === 'string')
-    if (layers.length < pending.size) return false
-    const isDue = (gapMs: number) => Math.floor(clock.monotonicMs() / gapMs) > Math.floor(scheduledMs / gapMs)
-    if (!isDue(flightGapMs)) return true
-    return !isDue(redundantGapMs) && layers.every((digest) => flights.hasEnoughHolders(name, digest))
+    return layers.length === pending.size ? layers : []
+  }
+
+  /**
+   * In a rollout, every node would announce every layer separately, although the stewards already know the layer's
+   * holders. A node therefore announces layers only at multiples of an interval on its own clock. The clocks differ, so
+   * the first announcements make the others redundant, as in Trickle (RFC 6206).
+   */
+  #postpone(mirrored: MirroredRegistry): void {
+    if (this.#postponed.has(mirrored) || this.#context.isOver(mirrored)) return
+    this.#postponed.add(mirrored)
+    const { flights, clock } = this.#context.options
+    const nowMs = clock.monotonicMs()
+    const dueMs = (Math.floor(nowMs / flightGapMs) + 1) * flightGapMs
+    this.#context.timers.after(dueMs - nowMs, () => {
+      this.#postponed.delete(mirrored)
+      const layers = dueMs % redundantGapMs === 0 ? [] : this.#layersInFlight(mirrored)
+      if (layers.length > 0 && layers.every((digest) => flights?.hasEnoughHolders(mirrored.name, digest)))
+        this.#postpone(mirrored)
+      else this.#enqueue(mirrored, () => this.#announce(mirrored))
+    })
   }
 
   /** Moves to an epoch above `above`, a checkpoint that peers still hold from an earlier run of this node. */
