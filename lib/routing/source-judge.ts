@@ -198,11 +198,22 @@ export class SourceJudge extends PeerRanking implements SourceModel {
   async isLastSource({ peerId, trouble, ...blob }: HolderRequest): Promise<boolean> {
     if (this.healthyHolders(blob).some(({ peer }) => peer.peerId !== peerId) && trouble !== 'busy')
       return false
-    if (this.#isAwaited(peerId)) return true
+    if (this.#isAwaited(peerId) || (trouble === 'stalled' && this.#mayBeCrowdedOut(peerId))) return true
     const isPromising =
       trouble === 'busy' ||
       (trouble === 'stalled' && this.sources.peers.of(peerId).lostMs < sourcePolicy.lastSourceMs)
     return isPromising && this.usable(peerId) !== undefined && !(await this.#fallback.isUp(blob, [peerId]))
+  }
+
+  /**
+   * Whether a stalled holder gets a second connection. Packet loss starves a connection while other nodes fill the link
+   * to the holder's zone, and the registry is probably behind the same link. A second timeout makes the holder unresponsive.
+   */
+  #mayBeCrowdedOut(peerId: PeerId): boolean {
+    const { timeoutResponses, lateMs } = sourcePolicy
+    const stallMs = this.#options.settings().stallTimeoutMs + timeoutResponses * this.roundTripMs(peerId)
+    const isShared = this.isFar(peerId) && this.sources.peers.of(peerId).load.peers > 1
+    return isShared && this.parentOf(peerId) !== undefined && 2 * stallMs < lateMs
   }
 
   /**

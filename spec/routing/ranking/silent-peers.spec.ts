@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
-import { idOf, megabyte, type NodeOptions, pullingNode } from './pulling-node.ts'
+import { idOf, megabyte, type NodeOptions, pullingNode, unlimited } from './pulling-node.ts'
 
 function setUp(options: NodeOptions = {}) {
   const node = pullingNode({ holders: ['a', 'b', 'c', 'd'], ...options })
@@ -83,5 +83,30 @@ describe('a peer with an unreachable registry port', () => {
     assert.deepEqual(view(), { peers, hasNoResponse: false })
     await wait(sourcePolicy.forgetMs)
     assert.deepEqual(view().peers, [])
+  })
+})
+
+describe('a holder whose connection stalls', () => {
+  /** Whether the holder is requested again after its first and its second timeout. */
+  async function retries(name: string, peers: number, roundTripMs = 300): Promise<boolean[]> {
+    const { judge, pull, report } = pullingNode({ holders: [name], roundTripsMs: { [name]: roundTripMs } })
+    await pull(name, { rate: megabyte, sizeBytes: megabyte, load: { peers, limitBytesPerSecond: unlimited } })
+    const blob = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('next') }
+    const verdicts = []
+    for (let time = 0; time < 2; time++) {
+      report(name, 'stalled', 2000 + 4 * roundTripMs)
+      verdicts.push(await judge.isLastSource({ ...blob, peerId: idOf(name), trouble: 'stalled' }))
+    }
+    return verdicts
+  }
+
+  it('gets one more if other nodes share the link to its zone', async () => {
+    assert.deepEqual(await retries('far', 2), [true, false])
+  })
+
+  it('is left if no other reader explains the stall, or a second timeout would make the pull late', async () => {
+    assert.deepEqual(await retries('far', 1), [false, false])
+    assert.deepEqual(await retries('near', 2), [false, false])
+    assert.deepEqual(await retries('far', 2, 1000), [false, false])
   })
 })
