@@ -7,10 +7,13 @@ export const maxDatagramSizeBytes = 1200
 /** The maximum payload, after the header, signature and authentication tag (trust/datagram-seal). */
 export const maxDatagramBodySizeBytes = 1040
 
-/** Unordered, unreliable, encrypted and signed datagrams. Only those from attested senders are delivered. */
+/** Unordered, unreliable, encrypted and authenticated datagrams. Only those from attested senders are delivered. */
 export interface DatagramTransport {
-  /** Sends and forgets; an unreachable address is not an error. */
-  send(to: Endpoint, body: Uint8Array): void
+  /**
+   * Sends and forgets; an unreachable address is not an error.
+   * @param recipient the peer at that address. Naming it allows a cheaper seal, which only that peer can open.
+   */
+  send(to: Endpoint, body: Uint8Array, recipient?: PeerId): void
   /** `replyTo` is the source address. A reply to it uses the socket that received the datagram. */
   onDatagram(listener: (from: PeerId, body: Uint8Array, replyTo: Endpoint) => void): void
   /** False where UDP is not bound or known to be blocked: probes then run over `PeerRpc`. */
@@ -23,7 +26,7 @@ export function observeSenders(
   observe: (from: PeerId, replyTo: Endpoint) => void,
 ): DatagramTransport {
   return {
-    send: (to, body) => datagrams.send(to, body),
+    send: (to, body, recipient) => datagrams.send(to, body, recipient),
     available: () => datagrams.available(),
     onDatagram: (listener) =>
       datagrams.onDatagram((from, body, replyTo) => {

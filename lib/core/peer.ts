@@ -68,8 +68,21 @@ export interface MemberRecord {
   readonly features?: number
 }
 
-/** Capabilities that peers must know of. `listedNames`: the node understands the catalog's reserved tags. */
-export const memberFeatures = { listedNames: 1 } as const
+/** Capabilities that peers must know of. */
+export const memberFeatures = {
+  /** The node understands the catalog's reserved tags. */
+  listedNames: 1,
+  /** The node opens paired datagrams. */
+  pairedDatagrams: 2,
+} as const
+
+/**
+ * Whether to send this member paired datagrams. One that is not known to be alive may have returned with an older version,
+ * or another node may have its address.
+ */
+export function readsPairedDatagrams(member: Member | undefined): boolean {
+  return member?.state === 'alive' && ((member.record.features ?? 0) & memberFeatures.pairedDatagrams) !== 0
+}
 
 /**
  * `alive`, `suspect` and `dead` are SWIM's states. `left` announced its departure, and `stalled` accepts connections

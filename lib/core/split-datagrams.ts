@@ -13,7 +13,7 @@ export function splitDatagrams<Name extends string>(
     listeners.get(known.has(body[0]) ? body[0] : undefined)?.(from, body, replyTo)
   })
   const part = (version: number | undefined): DatagramTransport => ({
-    send: (to, body) => datagrams.send(to, body),
+    send: (to, body, recipient) => datagrams.send(to, body, recipient),
     available: () => datagrams.available(),
     onDatagram: (listener) => void listeners.set(version, listener),
   })

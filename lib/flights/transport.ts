@@ -99,7 +99,7 @@ export class FlightTransport {
       return
     }
     this.#flush(to)
-    if (sizeBytes > maxDatagramBodySizeBytes) this.#parts.datagrams.send(endpoint, body)
+    if (sizeBytes > maxDatagramBodySizeBytes) this.#parts.datagrams.send(endpoint, body, to)
     else this.#outbox.set(to, { endpoint, first: body, others: [], sizeBytes })
     if (this.#readsBundles.get(to) === true) queueMicrotask(() => this.#flush(to))
     else this.#flush(to)
@@ -108,7 +108,8 @@ export class FlightTransport {
   #flush(to: PeerId): void {
     const queued = this.#outbox.get(to)
     this.#outbox.delete(to)
-    if (queued !== undefined) this.#parts.datagrams.send(queued.endpoint, bundle(queued.first, queued.others))
+    if (queued !== undefined)
+      this.#parts.datagrams.send(queued.endpoint, bundle(queued.first, queued.others), to)
   }
 
   async #request(to: PeerId, body: Uint8Array): Promise<void> {

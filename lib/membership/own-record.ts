@@ -55,7 +55,7 @@ export class OwnRecord {
     const record = {
       ...this.#facts,
       sequence: this.#sequence,
-      features: memberFeatures.listedNames,
+      features: memberFeatures.listedNames | memberFeatures.pairedDatagrams,
       registriesCount: this.#registries.length,
       registriesHash: hashRegistries(this.#registries),
     }

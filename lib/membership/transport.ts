@@ -71,7 +71,7 @@ export class MembershipTransport {
   }
 
   send(to: PeerId, endpoint: Endpoint | undefined, body: Uint8Array): void {
-    if (endpoint !== undefined && this.usesDatagrams()) this.#parts.datagrams.send(endpoint, body)
+    if (endpoint !== undefined && this.usesDatagrams()) this.#parts.datagrams.send(endpoint, body, to)
     else void this.#sendOverTcp(to, body)
   }
 

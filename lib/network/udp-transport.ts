@@ -5,9 +5,11 @@ import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts
 import { createLru } from '../core/lru.ts'
 import type { AttestationRegistry, DatagramTransport } from '../core/messaging.ts'
 import { type Endpoint, formatEndpoint } from '../core/peer.ts'
+import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
 import { ThrottledLog } from '../system/throttled-log.ts'
 import { DatagramOpener, DatagramSealer } from '../trust/datagram-seal.ts'
+import { PairSecrets } from '../trust/pair-secrets.ts'
 import type { ConnectionTroubles } from './connection-trouble.ts'
 import { bindAll } from './listeners.ts'
 import { defaultReceiveGate, ReceiveGate, type ReceiveGateOptions } from './receive-gate.ts'
@@ -29,6 +31,8 @@ export interface UdpTransportOptions {
   readonly clock: Clock
   readonly logger: Logger
   readonly metrics: Metrics
+  /** Whether a peer opens paired datagrams. The others receive signed ones. */
+  readonly readsPaired?: (peerId: PeerId) => boolean
   readonly receiveGate?: Partial<ReceiveGateOptions>
   /** Records senders that use an unknown PSK. */
   readonly troubles?: Pick<ConnectionTroubles, 'note'>
@@ -42,7 +46,7 @@ export interface UdpTransport extends DatagramTransport, Service {
 type Listener = Parameters<DatagramTransport['onDatagram']>[0]
 
 /**
- * Creates a transport for encrypted, signed datagrams. Its `start` throws StarlingError PORT_IN_USE if a port is
+ * Creates a transport for encrypted, authenticated datagrams. Its `start` throws StarlingError PORT_IN_USE if a port is
  * already bound.
  */
 export function createUdpTransport(options: UdpTransportOptions): UdpTransport {
@@ -67,16 +71,19 @@ class EncryptedUdpTransport implements UdpTransport {
     this.#gate = new ReceiveGate({ ...defaultReceiveGate, ...options.receiveGate })
     const { identityPublicKey, identityPrivateKey, peerId } = credentials.current()
     const keyring = () => credentials.current().keyring
+    const secrets = new PairSecrets(identityPrivateKey)
     this.#sealer = new DatagramSealer({
       publicKey: identityPublicKey,
       privateKey: identityPrivateKey,
       keyring,
+      secrets,
       bootSalt: randomBytes(bootSaltSizeBytes),
     })
     this.#opener = new DatagramOpener({
       keyring,
       isAttested: (sender) => attestations.isAttested(sender),
       self: peerId,
+      secrets,
     })
   }
 
@@ -125,16 +132,22 @@ class EncryptedUdpTransport implements UdpTransport {
     this.#listener = listener
   }
 
-  send(to: Endpoint, body: Uint8Array): void {
+  send(to: Endpoint, body: Uint8Array, recipient?: PeerId): void {
     const bound = this.#socketFor(to)
     if (bound === undefined || bound.socket.getSendQueueCount() >= maxQueuedSends) {
       this.#dropped(bound === undefined ? 'no-socket' : 'queue-full', to)
       return
     }
+    const isPaired = recipient !== undefined && this.#options.readsPaired?.(recipient) === true
     try {
-      bound.socket.send(this.#sealer.seal(body), to.port, to.host, (error) => {
-        if (error !== null) this.#sendFailed(error, to)
-      })
+      bound.socket.send(
+        this.#sealer.seal(body, isPaired ? recipient : undefined),
+        to.port,
+        to.host,
+        (error) => {
+          if (error !== null) this.#sendFailed(error, to)
+        },
+      )
       this.#options.metrics.count('starling_datagrams_sent_total')
     } catch (error) {
       this.#sendFailed(error, to)

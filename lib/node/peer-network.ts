@@ -8,7 +8,7 @@ import { offerFilter } from '../config/tag-policy.ts'
 import { normaliseTransfer } from '../config/transfer-section.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import { describeError } from '../core/errors.ts'
-import { type Endpoint, isReachable } from '../core/peer.ts'
+import { type Endpoint, isReachable, readsPairedDatagrams } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Reference } from '../core/reference.ts'
 import { splitDatagrams } from '../core/split-datagrams.ts'
@@ -79,6 +79,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     ...common,
     attestations,
     enabled: config.p2p.udp,
+    readsPaired: (peerId) => readsPairedDatagrams(membership.get(peerId)),
     logger: log.child({ part: 'datagrams' }),
   })
   const heard = new LastSeen(clock)

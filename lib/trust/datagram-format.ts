@@ -1,14 +1,18 @@
 import type { Psk } from '../core/credentials.ts'
 import { maxDatagramSizeBytes } from '../core/messaging.ts'
-import { publicKeySizeBytes } from '../core/peer-id.ts'
+import { type PeerId, publicKeySizeBytes } from '../core/peer-id.ts'
 import { ed25519SignatureSizeBytes } from './key-signature.ts'
 import { deriveKey, keyIdSizeBytes } from './keyring.ts'
 
 /**
- * A datagram: header | AES-256-GCM of (signature | body) | tag. The header, authenticated but in the clear:
- * version (1), key id (4), sender's public key (32), boot salt (16), counter (8, big-endian).
+ * A datagram: header | AES-256-GCM of the content | tag. The header, authenticated but in the clear:
+ * format (1), key id (4), sender's public key (32), boot salt (16), counter (8, big-endian).
+ *
+ * - `signed`: the content is signature | body. Every member can derive the key, so the signature proves the sender.
+ * - `paired`: the content is the body. Only the sender and the recipient can derive the key, which proves the sender at a
+ *   fraction of the CPU time. Nodes before 0.4.0 cannot read it.
  */
-export const datagramVersion = 1
+export const datagramFormats = { signed: 1, paired: 2 } as const
 export const bootSaltSizeBytes = 16
 export const tagSizeBytes = 16
 
@@ -19,9 +23,13 @@ const saltAt = publicKeyAt + publicKeySizeBytes
 const counterAt = saltAt + bootSaltSizeBytes
 export const headerSizeBytes = counterAt + counterSizeBytes
 
-export const minDatagramSizeBytes = headerSizeBytes + ed25519SignatureSizeBytes + tagSizeBytes
+const envelopeSizeBytes = headerSizeBytes + tagSizeBytes
 /** Space left after header, signature and tag. The body limit in lib/core is slightly lower. */
-export const maxBodySizeBytes = maxDatagramSizeBytes - minDatagramSizeBytes
+export const maxBodySizeBytes = maxDatagramSizeBytes - envelopeSizeBytes - ed25519SignatureSizeBytes
+
+export function minDatagramSizeBytes(isPaired: boolean): number {
+  return envelopeSizeBytes + (isPaired ? 0 : ed25519SignatureSizeBytes)
+}
 
 export interface DatagramHeader {
   readonly keyId: number
@@ -33,9 +41,9 @@ export interface DatagramHeader {
 const signatureContext = Buffer.from('starling/1/datagram\0')
 const noncePrefix = Buffer.alloc(12 - counterSizeBytes)
 
-export function writeHeader(header: DatagramHeader): Buffer {
+export function writeHeader(header: DatagramHeader, isPaired = false): Buffer {
   const bytes = Buffer.allocUnsafe(headerSizeBytes)
-  bytes[0] = datagramVersion
+  bytes[0] = isPaired ? datagramFormats.paired : datagramFormats.signed
   bytes.writeUInt32BE(header.keyId, keyIdAt)
   bytes.set(header.publicKey, publicKeyAt)
   bytes.set(header.salt, saltAt)
@@ -63,9 +71,21 @@ export function signedText(header: Uint8Array, body: Uint8Array): Uint8Array {
   return Buffer.concat([signatureContext, header, body])
 }
 
-/** Derives the AES-256 key for one combination of PSK, sender and boot salt. */
+/** Derives the AES-256 key of signed datagrams for one combination of PSK, sender and boot salt. */
 export function datagramKey(psk: Psk, publicKey: Uint8Array, salt: Uint8Array): Buffer {
   return deriveKey(psk, 'datagram', { salt, context: publicKey, sizeBytes: 32 })
+}
+
+/**
+ * Derives the AES-256 key of paired datagrams. The order of the identities gives each direction its own key.
+ * @param secret from `PairSecrets`
+ */
+export function pairedKey(
+  psk: Psk,
+  { from, to, salt, secret }: { from: PeerId; to: PeerId; salt: Uint8Array; secret: Uint8Array },
+): Buffer {
+  const context = Buffer.concat([Buffer.from(`${from}\0${to}\0`), secret])
+  return deriveKey(psk, 'paired-datagram', { salt, context, sizeBytes: 32 })
 }
 
 export function keyIdOf(psk: Psk): number {

@@ -9,26 +9,28 @@ import { type PeerId, peerIdFromPublicKey } from '../core/peer-id.ts'
 import {
   bootSaltSizeBytes,
   type DatagramHeader,
+  datagramFormats,
   datagramKey,
-  datagramVersion,
   headerSizeBytes,
   keyIdOf,
   maxBodySizeBytes,
   minDatagramSizeBytes,
   nonceOf,
+  pairedKey,
   readHeader,
   signedText,
   tagSizeBytes,
   writeHeader,
 } from './datagram-format.ts'
 import { ed25519PublicKey, ed25519SignatureSizeBytes } from './key-signature.ts'
+import type { PairSecrets } from './pair-secrets.ts'
 import { ReplayWindow } from './replay-window.ts'
 
 const cipherName = 'aes-256-gcm'
 const cipherOptions = { authTagLength: tagSizeBytes }
 /** Maximum number of datagrams per key, within AES-GCM's limits (NIST SP 800-38D §8.3). */
 const defaultMaxCounter = 2 ** 32
-const defaultMaxSenders = 20_000
+const maxPeers = 20_000
 /** Maximum number of boot salts, one per process start, tracked for each sender. */
 const maxSaltsPerSender = 4
 
@@ -41,15 +43,20 @@ export interface DatagramSealerOptions {
   readonly bootSalt: Uint8Array
   /** Number of datagrams to send before replacing the salt. */
   readonly maxCounter?: number
+  /** Without it, every datagram is signed. */
+  readonly secrets?: PairSecrets
 }
 
-/** Signs and encrypts outgoing datagrams synchronously. */
+/** Authenticates and encrypts outgoing datagrams synchronously. */
 export class DatagramSealer {
   readonly #options: DatagramSealerOptions
   readonly #maxCounter: number
+  readonly #self: PeerId
   #salt: Uint8Array
   #counter = 0
-  #key: { readonly psk: Psk; readonly bytes: Buffer } | undefined
+  /** The keys of the current salt and PSK. */
+  #keys: { readonly psk: Psk; readonly signed: Buffer } | undefined
+  readonly #pairedKeys = createLru<PeerId, Buffer>(maxPeers)
 
   /** @throws RangeError if the salt is not 16 bytes long */
   constructor(options: DatagramSealerOptions) {
@@ -59,12 +66,16 @@ export class DatagramSealer {
       )
     }
     this.#options = options
+    this.#self = peerIdFromPublicKey(options.publicKey)
     this.#salt = Uint8Array.from(options.bootSalt)
     this.#maxCounter = options.maxCounter ?? defaultMaxCounter
   }
 
-  /** @throws StarlingError FRAME_TOO_LARGE if the body exceeds `maxBodySizeBytes` */
-  seal(body: Uint8Array): Uint8Array {
+  /**
+   * @param recipient a peer that reads paired datagrams. Without it, the datagram is signed, and any member can open it.
+   * @throws StarlingError FRAME_TOO_LARGE if the body exceeds `maxBodySizeBytes`
+   */
+  seal(body: Uint8Array, recipient?: PeerId): Uint8Array {
     if (body.length > maxBodySizeBytes) {
       const message = `datagram body of ${body.length} bytes exceeds the limit of ${maxBodySizeBytes} bytes`
       throw new StarlingError('FRAME_TOO_LARGE', message)
@@ -72,11 +83,17 @@ export class DatagramSealer {
     const { publicKey, privateKey } = this.#options
     const psk = this.#options.keyring()[0]
     const counter = this.#nextCounter()
-    const header = writeHeader({ keyId: keyIdOf(psk), publicKey, salt: this.#salt, counter })
-    const cipher = createCipheriv(cipherName, this.#keyFor(psk), nonceOf(header), cipherOptions)
+    if (this.#keys?.psk.id !== psk.id) {
+      this.#keys = { psk, signed: datagramKey(psk, publicKey, this.#salt) }
+      this.#pairedKeys.clear()
+    }
+    const paired = recipient === undefined ? undefined : this.#pairedKey(psk, recipient)
+    const isPaired = paired !== undefined
+    const header = writeHeader({ keyId: keyIdOf(psk), publicKey, salt: this.#salt, counter }, isPaired)
+    const cipher = createCipheriv(cipherName, paired ?? this.#keys.signed, nonceOf(header), cipherOptions)
     cipher.setAAD(header)
-    const signature = sign(null, signedText(header, body), privateKey)
-    const sealed = cipher.update(Buffer.concat([signature, body]))
+    const content = isPaired ? body : Buffer.concat([sign(null, signedText(header, body), privateKey), body])
+    const sealed = cipher.update(content)
     cipher.final()
     return Buffer.concat([header, sealed, cipher.getAuthTag()])
   }
@@ -89,18 +106,20 @@ export class DatagramSealer {
         'buffer',
       ).subarray(0, bootSaltSizeBytes)
       this.#counter = 0
-      this.#key = undefined
+      this.#keys = undefined
     }
     const counter = this.#counter
     this.#counter += 1
     return counter
   }
 
-  #keyFor(psk: Psk): Buffer {
-    if (this.#key?.psk.id !== psk.id) {
-      this.#key = { psk, bytes: datagramKey(psk, this.#options.publicKey, this.#salt) }
-    }
-    return this.#key.bytes
+  #pairedKey(psk: Psk, to: PeerId): Buffer | undefined {
+    const known = this.#pairedKeys.get(to)
+    if (known !== undefined) return known
+    const secret = this.#options.secrets?.with(to)
+    const key = secret && pairedKey(psk, { from: this.#self, to, salt: this.#salt, secret })
+    this.#pairedKeys.set(to, key)
+    return key
   }
 }
 
@@ -124,27 +143,35 @@ export interface DatagramOpenerOptions {
   readonly isAttested: (peerId: PeerId) => boolean
   /** This node's PeerId. Its own datagrams count as replays if they are reflected back to it. */
   readonly self?: PeerId
+  /** Paired datagrams need this and `self`. */
+  readonly secrets?: PairSecrets
   /** Maximum number of senders with cached keys and replay windows. The least recently seen is evicted. */
   readonly maxSenders?: number
 }
 
-/** Key and replay window for one run of a sender's process. */
+/** The last key and the replay window for one run of a sender's process. */
 interface Boot {
   readonly window: ReplayWindow
-  keyId: number
-  key: Buffer
+  key: DerivedKey
+}
+
+interface DerivedKey {
+  readonly keyId: number
+  readonly isPaired: boolean
+  readonly bytes: Buffer
 }
 
 interface Sender {
   readonly peerId: PeerId
-  readonly publicKey: KeyObject
+  /** Parsed for the first signed datagram. */
+  publicKey: KeyObject | undefined
   /** Per-run state by boot salt, with the most recently seen last. */
   readonly boots: Map<string, Boot>
 }
 
 /**
  * Decrypts datagrams and authenticates their senders. Never throws. Cheap checks run first. State is stored only after
- * the signature is verified, so unauthenticated senders cannot evict members.
+ * the sender is authenticated, so unauthenticated senders cannot evict members.
  *
  * Replay protection covers a sender's four latest boot salts and resets when this process restarts. Payloads must
  * therefore tolerate older replays, as SWIM does with sequence and incarnation numbers.
@@ -156,13 +183,14 @@ export class DatagramOpener {
 
   constructor(options: DatagramOpenerOptions) {
     this.#options = options
-    this.#senders = createLru(options.maxSenders ?? defaultMaxSenders)
+    this.#senders = createLru(options.maxSenders ?? maxPeers)
   }
 
   open(bytes: Uint8Array): OpenedDatagram {
-    if (bytes.length < minDatagramSizeBytes) return refused('truncated')
+    const isPaired = bytes[0] === datagramFormats.paired
+    if (bytes.length < minDatagramSizeBytes(isPaired)) return refused('truncated')
     if (bytes.length > maxDatagramSizeBytes) return refused('oversized')
-    if (bytes[0] !== datagramVersion) return refused('version')
+    if (!isPaired && bytes[0] !== datagramFormats.signed) return refused('version')
     const datagram = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
     const header = readHeader(datagram)
     // Counters above 2^53 lose precision, and no legitimate sender reaches them.
@@ -177,20 +205,26 @@ export class DatagramOpener {
     const boot = known?.boots.get(textOf(header.salt))
     if (boot?.window.seen(header.counter) === true) return refused('replayed')
 
-    const key = boot?.keyId === header.keyId ? boot.key : datagramKey(psk, header.publicKey, header.salt)
-    const opened = decrypt(datagram, key)
-    if (opened === undefined) return refused('unsealed')
-    const signature = opened.subarray(0, ed25519SignatureSizeBytes)
-    const body = opened.subarray(ed25519SignatureSizeBytes)
-    const publicKey = known?.publicKey ?? publicKeyOf(header.publicKey)
-    const signed = signedText(datagram.subarray(0, headerSizeBytes), body)
-    if (publicKey === undefined || !verify(null, signed, publicKey, signature))
-      return refused('bad-signature')
+    const isCached = boot?.key.keyId === header.keyId && boot.key.isPaired === isPaired
+    const key = isCached ? boot.key : this.#derive(psk, header, peerId, isPaired)
+    const content = key && decrypt(datagram, key.bytes)
+    if (key === undefined || content === undefined) return refused('unsealed')
+    const sender = known ?? { peerId, publicKey: undefined, boots: new Map() }
+    const body = isPaired ? content : verifiedBody(sender, datagram, content)
+    if (body === undefined) return refused('bad-signature')
 
-    const sender = known ?? { peerId, publicKey, boots: new Map() }
     if (known === undefined) this.#senders.set(senderId, sender)
     remember(sender, header, key)
     return { ok: true, from: peerId, body }
+  }
+
+  #derive(psk: Psk, header: DatagramHeader, from: PeerId, isPaired: boolean): DerivedKey | undefined {
+    const { keyId, publicKey, salt } = header
+    if (!isPaired) return { keyId, isPaired, bytes: datagramKey(psk, publicKey, salt) }
+    const { self: to, secrets } = this.#options
+    const secret = secrets?.with(from)
+    if (to === undefined || secret === undefined) return undefined
+    return { keyId, isPaired, bytes: pairedKey(psk, { from, to, salt, secret }) }
   }
 
   #pskOf(keyId: number): Psk | undefined {
@@ -202,10 +236,20 @@ export class DatagramOpener {
   }
 }
 
-function remember(sender: Sender, header: DatagramHeader, key: Buffer): void {
+/** Returns the body of a signed datagram's content, or undefined if the signature is not the sender's. */
+function verifiedBody(sender: Sender, datagram: Buffer, content: Buffer): Buffer | undefined {
+  sender.publicKey ??= publicKeyOf(readHeader(datagram).publicKey)
+  const signature = content.subarray(0, ed25519SignatureSizeBytes)
+  const body = content.subarray(ed25519SignatureSizeBytes)
+  const signed = signedText(datagram.subarray(0, headerSizeBytes), body)
+  return sender.publicKey !== undefined && verify(null, signed, sender.publicKey, signature)
+    ? body
+    : undefined
+}
+
+function remember(sender: Sender, header: DatagramHeader, key: DerivedKey): void {
   const salt = textOf(header.salt)
-  const boot = sender.boots.get(salt) ?? { window: new ReplayWindow(), keyId: header.keyId, key }
-  boot.keyId = header.keyId
+  const boot = sender.boots.get(salt) ?? { window: new ReplayWindow(), key }
   boot.key = key
   boot.window.mark(header.counter)
   sender.boots.delete(salt)

@@ -10,7 +10,7 @@ const maxPskSizeBytes = 256
 const maxKeys = 16
 
 /** Domain separation label, so that each use of a PSK derives a different key. */
-export type KeyPurpose = 'datagram' | 'p2p-preamble' | 'p2p-channel'
+export type KeyPurpose = 'datagram' | 'paired-datagram' | 'p2p-preamble' | 'p2p-channel'
 
 /**
  * Wraps a key with its derived ID.

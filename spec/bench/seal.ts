@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { DatagramOpener, DatagramSealer } from '../../lib/trust/datagram-seal.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { makePsk } from '../../lib/trust/keyring.ts'
+import { PairSecrets } from '../../lib/trust/pair-secrets.ts'
 import type { Benchmark } from './benchmark.ts'
 
 const bodySizeBytes = 300
@@ -15,11 +16,20 @@ export const seal: Benchmark = {
     const datagramsPerRound = quick ? 100 : 2000
     const identity = readIdentity(makeIdentityPem())
     const stranger = readIdentity(makeIdentityPem())
+    const self = readIdentity(makeIdentityPem())
     const keyring = [makePsk(randomBytes(32))] as const
     const sealerOf = ({ publicKey, privateKey }: typeof identity) =>
-      new DatagramSealer({ publicKey, privateKey, keyring: () => keyring, bootSalt: randomBytes(16) })
+      new DatagramSealer({
+        publicKey,
+        privateKey,
+        keyring: () => keyring,
+        bootSalt: randomBytes(16),
+        secrets: new PairSecrets(privateKey),
+      })
     const opener = new DatagramOpener({
       keyring: () => keyring,
+      self: self.peerId,
+      secrets: new PairSecrets(self.privateKey),
       isAttested: (peerId) => peerId === identity.peerId,
     })
     const body = randomBytes(bodySizeBytes)
@@ -37,6 +47,8 @@ export const seal: Benchmark = {
     forgedBoot.set(randomBytes(16), 37)
 
     const cases: [string, () => void][] = [
+      ['paired: seal', () => void sealer.seal(body, self.peerId)],
+      ['paired: seal and open', () => expect(sealer.seal(body, self.peerId), true)],
       ['seal and sign', () => void sealer.seal(body)],
       ['seal and sign, open and verify', () => expect(sealer.seal(body), true)],
       ['drop: sender is not attested', () => expect(fromStranger, false)],
@@ -54,7 +66,7 @@ export const seal: Benchmark = {
       rows,
       notes: [
         `Median of ${rounds} rounds of ${datagramsPerRound} datagrams after one warm-up round, one thread, wall time.`,
-        'AES-256-GCM with a cached key for each sender and boot, Ed25519 signature inside; all synchronous.',
+        'AES-256-GCM with cached keys. A datagram that is not paired contains an Ed25519 signature.',
       ],
     }
   },

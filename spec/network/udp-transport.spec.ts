@@ -36,7 +36,7 @@ const authority = await makeTestAuthority()
 async function startTransport(
   t: TestContext,
   credentials: CredentialSet,
-  options: Partial<Pick<UdpTransportOptions, 'listen' | 'enabled' | 'receiveGate'>> = {},
+  options: Partial<Pick<UdpTransportOptions, 'listen' | 'enabled' | 'receiveGate' | 'readsPaired'>> = {},
 ): Promise<TestTransport> {
   const recorder = new Recorder()
   const attestations = new MemoryAttestations(credentials)
@@ -103,6 +103,24 @@ test('attested nodes exchange datagrams and reply to the source address', async 
   })
   assert.deepEqual(a.heard[0], { from: b.credentials.peerId, text: 'hello!', replyTo: b.endpoint })
   assert.equal(refused(a, 'unattested') + refused(b, 'unattested'), 0)
+})
+
+test('a datagram is paired only if its recipient is named and reads that format', async (t) => {
+  const [first, b] = await pair(t)
+  const a = await startTransport(t, first.credentials, { readsPaired: (id) => id === b.credentials.peerId })
+  const formats: (number | undefined)[] = []
+  const tap = createSocket('udp4').on('message', (bytes) => {
+    formats.push(bytes[0])
+    tap.send(bytes, b.endpoint.port, b.endpoint.host)
+  })
+  t.after(() => void tap.close())
+  await new Promise<void>((resolve) => tap.bind(0, '127.0.10.3', resolve))
+  const to = { host: '127.0.10.3', port: tap.address().port }
+  a.transport.send(to, Buffer.from('paired'), b.credentials.peerId)
+  a.transport.send(to, Buffer.from('unnamed'))
+  first.transport.send(to, Buffer.from('older'), b.credentials.peerId)
+  await eventually(() => b.heard.length === 3)
+  assert.deepEqual(formats, [2, 1, 1])
 })
 
 test('a reply uses the socket that received the request', async (t) => {
