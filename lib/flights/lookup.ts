@@ -24,13 +24,15 @@ export async function withSharedDownload(
   query: LookupQuery,
   answer: LookupAnswer,
   flights: Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'> &
-    Partial<Pick<FlightsService, 'expect' | 'lead'>>,
+    Partial<Pick<FlightsService, 'beginPull' | 'expect' | 'lead'>>,
   peers: { parentOf(peerId: PeerId): Candidate | undefined; isHealthyAndNear(peerId: PeerId): boolean },
   claims = 1,
 ): Promise<LookupAnswer> {
   const { target, fromPeer, claim } = query
   const { registry } = answer
-  if (target.kind !== 'digest' || registry === undefined) return answer
+  if (registry === undefined) return answer
+  if (!fromPeer && query.head === true) flights.beginPull?.({ registry, repository: target.repository })
+  if (target.kind !== 'digest') return answer
   const { digest } = target
   const key = { registry, digest }
   if (fromPeer) {

@@ -16,7 +16,7 @@ import { Claimant } from './planner/claimant.ts'
 import type { ClaimantEffect, ClaimantEvent, SourceModel, Want } from './planner/claimant-events.ts'
 import type { QueuedDownload } from './planner/download-queue.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
-import { isReadDirectly } from './planner/image-leaders.ts'
+import { type ImageName, isReadDirectly } from './planner/image-leaders.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
 import type { FollowerVerdict } from './planner/role-health.ts'
 import type { OwnRole } from './planner/roles.ts'
@@ -91,6 +91,8 @@ export interface FlightsService extends Service {
    * timeout and never rejects.
    */
   holdersFor(blob: FlightKey, known: KnownHolders): Promise<readonly PeerId[] | 'requeue'>
+  /** Containerd is resolving an image, which is its first step in a pull. */
+  beginPull(image: ImageName): void
   /** See `Claimant.watch`. */
   watch(progress: TransferProgress, uploadRate: number | undefined): FollowerVerdict
   /** See `RegistryControl.sendHeadersEarly`. */
@@ -336,6 +338,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
           claimant.sendHeadersEarly({ ...key, isResume }, download)
         return isAffordable ? seen.sizeBytes : undefined
       }),
+    beginPull: (image) => claimant.beginPull(image),
     list: () => downloads.list(),
     async lead({ registry, repository, digest }) {
       const key = { registry, digest }

@@ -85,6 +85,19 @@ describe('the result of a lookup with flights', () => {
     assert.deepEqual(flights.claims, [])
   })
 
+  it("begins a pull with containerd's HEAD request, but not with a peer's", async () => {
+    const begun: unknown[] = []
+    const flights = { ...flying(), beginPull: (image: unknown) => void begun.push(image) }
+    const tag = {
+      ...query,
+      target: { kind: 'tag', repository: 'library/one', tag: '1' },
+      head: true,
+    } as const
+    for (const asked of [query, { ...tag, fromPeer: true }, tag])
+      await withSharedDownload(asked, nobody, flights, judge)
+    assert.deepEqual(begun, [{ registry, repository: 'library/one' }])
+  })
+
   it('is unchanged for tags and size queries', async () => {
     const flights = flying(undefined, true)
     const { claim: _, ...size } = query

@@ -77,6 +77,10 @@ export class Claimant {
     return this.hasRole(key) || (this.#claims.get(key)?.message.slots ?? 0) > 0
   }
 
+  beginPull(image: ImageName): void {
+    this.#leaders.beginPull(image)
+  }
+
   /** The leader from which this node can read the image's small blobs without a claim. */
   directLeader(image: ImageName, nowMs: number): PeerId | undefined {
     const leader = this.#leaders.leaderOf(image, nowMs)
@@ -251,7 +255,8 @@ export class Claimant {
       if (role.unanswered > 0) this.#view.sources.responded(from, nowMs - role.askedMs)
       // Another zone has its own link to the registry.
       const isForeign = message.registryRate !== undefined && !this.#view.sources.isHealthyAndNear(from)
-      noteStatus(role, isForeign ? { ...message, registryRate: 0 } : message, nowMs)
+      const state = this.#leaders.mayNotKnowYet(role, message, nowMs) ? 'open' : message.state
+      noteStatus(role, { ...message, state, ...(isForeign && { registryRate: 0 }) }, nowMs)
     }
   }
 

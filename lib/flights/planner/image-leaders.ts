@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { ingestStepBytes } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
+import { hasStarted, type OwnRole } from './roles.ts'
 
 /** A node keeps following an image's leader for this long after it last read from it. */
 const followForMs = 3000
@@ -26,6 +27,11 @@ export class ImageLeaders {
   readonly #followed = new LRUCache<string, Following>({ max: maxEntries })
   readonly #ledMs = new LRUCache<string, number>({ max: maxEntries })
 
+  /** The leader of an earlier pull, or its failure, says nothing about this one. */
+  beginPull(image: ImageName): void {
+    this.#followed.delete(nameOf(image))
+  }
+
   follows(image: ImageName, leader: PeerId, nowMs: number): void {
     const known = this.#current(image, nowMs)
     const isLost = known !== undefined && known.leader === undefined
@@ -46,6 +52,20 @@ export class ImageLeaders {
 
   leaderOf(image: ImageName, nowMs: number): PeerId | undefined {
     return this.#current(image, nowMs)?.leader
+  }
+
+  /**
+   * Whether a parent's first status may deny a blob only because the question has overtaken the request that makes an image's
+   * leader expect it. A leader that really lacks the blob responds 404.
+   */
+  mayNotKnowYet(
+    role: OwnRole,
+    status: { state: string; sizeBytes: number | undefined },
+    nowMs: number,
+  ): boolean {
+    const isUnknown = status.state === 'gone' && status.sizeBytes === undefined
+    if (!isUnknown || role.parentStatus !== undefined || hasStarted(role)) return false
+    return this.leaderOf({ registry: role.key.registry, repository: role.repository }, nowMs) === role.parent
   }
 
   #current(image: ImageName, nowMs: number): Following | undefined {
