@@ -169,7 +169,7 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     await server.type('systemctl', 'restart', 'starling')
     await pullFromPeer(server, agent)
     await npmInstall(agent, current)
-    // A repeated installation also replaces the systemd unit.
+    // A repeated installation restarts the service, even if no file changes.
     await agent.type(
       'starling',
       'install',

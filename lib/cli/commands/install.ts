@@ -132,8 +132,11 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   }
   const startedMs = Date.now()
   if (written.has(unit)) await machine.systemctl('daemon-reload')
-  // If a file was replaced, the service may be running with the old version and needs a restart.
-  if ([...written.values()].every((state) => state === 'absent'))
+  // If a file or the package was replaced, the service may be running with the old version and needs a restart.
+  if (
+    [...written.values()].every((state) => state === 'absent') &&
+    !(await runsOtherVersion(config.ops.socket))
+  )
     await machine.systemctl('enable', '--now', 'starling')
   else {
     await machine.systemctl('enable', 'starling')
@@ -189,6 +192,15 @@ async function orWarn(context: CliContext, work: Promise<unknown>): Promise<void
     if (!(error instanceof StarlingError)) throw error
     context.note(`warning: ${error.format()}; then run starling configure --containerd`)
   })
+}
+
+async function runsOtherVersion(socket: string): Promise<boolean> {
+  const { createOpsClient } = await import('../../ops/client.ts')
+  const { version } = await import('../../system/version.ts')
+  const status = await createOpsClient(socket)
+    .status()
+    .catch(() => undefined)
+  return status !== undefined && status.version !== version
 }
 
 async function waitUntilReady(socket: string, startedMs: number): Promise<void> {
