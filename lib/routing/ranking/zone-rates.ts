@@ -45,8 +45,13 @@ export class ZoneRates {
   }
 }
 
-/** A low lower bound does not contradict a higher rate. A trial is always kept, because other nodes wait for it. */
+/**
+ * A low lower bound does not contradict a higher rate. A trial is always kept, because other nodes wait for it. Downloads
+ * that were running beside it do not replace its result, or the same pull would pay for another trial.
+ */
 function replaces(sample: RateSample, known: RateSample): boolean {
+  const ranBeside = sample.against === undefined && sample.endMs - sample.durationMs < known.endMs
+  if (ranBeside && known.against !== undefined && known.isMeasured) return false
   const isInformative =
     sample.isMeasured || sample.against !== undefined || sample.bytesPerSecond >= known.bytesPerSecond
   return isInformative && sample.endMs >= known.endMs

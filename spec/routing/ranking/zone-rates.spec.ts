@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { expectedRate, type RateSample, type Suspect } from '../../../lib/routing/ranking/zone-rates.ts'
+import {
+  expectedRate,
+  type RateSample,
+  type Suspect,
+  ZoneRates,
+} from '../../../lib/routing/ranking/zone-rates.ts'
 import { peer } from '../../flights/planner/support.ts'
 
 const [self, slow, other, third] = [peer(0), peer(1), peer(2), peer(3)]
@@ -60,3 +65,12 @@ for (const [name, samples, more, expected] of cases) {
     assert.deepEqual([bytesPerSecond, isConfirmed], expected)
   })
 }
+
+test("keeps a trial's result until the node measures the registry after it", () => {
+  const [node, against] = [self, slow]
+  const rates = new ZoneRates()
+  const download = { node, bytesPerSecond: 400_000, isMeasured: true, durationMs: 10_000 }
+  rates.add('registry.test', { ...download, bytesPerSecond: 90_000, endMs: 20_000, against })
+  assert.equal(rates.add('registry.test', { ...download, endMs: 21_000 }), false)
+  assert.equal(rates.add('registry.test', { ...download, endMs: 30_000 }), true)
+})
