@@ -218,6 +218,8 @@ export class RegistryTrials {
     const { registries } = sources
     const samples = rates.samples(blob.registry)
     if (this.#isLeft(given.suspect.peerId) || provingTrial(given, samples, this.#nowMs)) return undefined
+    // A trial must be clearly faster than all that arrives now, which includes this download from the same registry.
+    if (sources.isDownloading(blob, this.#nowMs)) return undefined
     const listedBytes = pending.reduce((sum, one) => sum + one.remainingBytes, 0)
     // Without a list of the queued layers, the pull is expected to take as long again.
     const guessedBytes = this.#hasQueue ? 0 : (given.waitedMs * given.pullRate) / 1000

@@ -86,6 +86,14 @@ export class OwnDownloads {
     return this.#downloads.has(digest)
   }
 
+  /** Whether the current pull has sent containerd to the registry for a blob that has not arrived, apart from a trial. */
+  isWaitingFor({ registry, repository }: Omit<BlobName, 'digest'>): boolean {
+    const period = this.#periods.get(registry)
+    const meter = this.#meters.get(`${registry}/${repository}`)
+    if (period === undefined || period.activeMs < this.pullBeganMs) return false
+    return period.open.values().some((one) => one.meter === meter)
+  }
+
   /** The blob comes from peers after all. */
   abandoned(digest: Digest): void {
     const download = this.#downloads.peek(digest)

@@ -1,6 +1,8 @@
 import { LRUCache } from 'lru-cache'
 import type { Digest } from '../../core/digest.ts'
 import {
+  type BlobName,
+  downloadSlots,
   ingestStepBytes,
   progressIntervalMs,
   type TransferProgress,
@@ -54,6 +56,8 @@ export class Sources {
   #total = new Meter()
   /** The best rate of any pull, which shows that this node's own link is at least as fast. */
   #peakRate = 0
+  /** The most concurrent transfers so far, up to containerd's default. It has at least this many download slots. */
+  #slots = 0
   readonly #running = new LRUCache<Digest, RunningTransfer>({ max: 256 })
 
   /** @param zoneOf returns undefined for this node's own zone */
@@ -117,6 +121,11 @@ export class Sources {
       )
   }
 
+  /** Whether a download from the registry holds one of the pull's slots: it is not queued, because transfers leave one free. */
+  isDownloading(image: Omit<BlobName, 'digest'>, nowMs: number): boolean {
+    return this.own.isWaitingFor(image) && this.running(nowMs).length < this.#slots
+  }
+
   /** See `SourceModel.feedRate`. */
   get feedRate(): number | undefined {
     return this.#total.rate(2 * sourcePolicy.measuredMs) ?? this.#total.measured
@@ -165,6 +174,7 @@ export class Sources {
     const heldBytes = hasSentData ? 0 : offset - startOffset
     const remainingBytes = sizeBytes === undefined ? 0 : sizeBytes - offset
     this.#running.set(digest, { digest, remainingBytes, heldBytes, hasSentData, atMs: nowMs })
+    this.#slots = Math.max(this.#slots, Math.min(downloadSlots, this.running(nowMs).length))
     if (parent === undefined && progress.bytes > 0)
       this.registries.repository(progress).lastHolder = progress.peerId
     // A holder's request times out by itself, but a parent may be waiting for data.

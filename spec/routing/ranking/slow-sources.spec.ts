@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 import { megabyte, type NodeOptions, type Pull, pullingNode, unlimited } from './pulling-node.ts'
 
 /** 2 Mbit/s. The default registry is 400 times faster. */
@@ -235,5 +236,27 @@ describe('among several holders', () => {
   it('a transfer does not try another zone without evidence, or any holder on a metered link', async () => {
     await assertResult({ ...airGap, holders: ['holder', 'far'] }, { rate: slow }, 'stayed')
     await assertResult({ isMetered: true, holders: ['holder', 'other'] }, { rate: slow }, 'stayed')
+  })
+})
+
+describe('a node that downloads a layer of the pull from the registry itself', () => {
+  /** The trials beside that download, after an earlier pull has used all three slots. */
+  async function trialsWith(streams: number): Promise<number> {
+    const { pull, judge, state, beginPull, wait } = pullingNode()
+    await pull('holder', { rate: 100 * megabyte, streams: 3, blob: 'earlier' })
+    await wait(sourcePolicy.queueAgeMs)
+    await beginPull()
+    const own = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('own') }
+    judge.sources.own.started(own, {}, state.nowMs)
+    await pull('holder', { rate: slow, streams })
+    return state.trials
+  }
+
+  it('needs no trial while that download has a slot', async () => {
+    assert.equal(await trialsWith(2), 0)
+  })
+
+  it('runs a trial if slow transfers keep that download in the queue', async () => {
+    assert.notEqual(await trialsWith(3), 0)
   })
 })
