@@ -26,15 +26,20 @@ export interface HandOverOptions {
 /**
  * The control plane during a restart of the peer network. The stopped network still knows holders, but neither new images nor
  * flights. A miss therefore waits for the next network, instead of sending containerd to the registry.
+ * @param started the next network if it runs. After the wait, its flights are useful even with an incomplete catalog.
  */
-export function interimControl(stopped: RegistryControl, next: Promise<RegistryControl>): RegistryControl {
+export function interimControl(
+  stopped: RegistryControl,
+  next: Promise<RegistryControl>,
+  started: () => RegistryControl | undefined = () => undefined,
+): RegistryControl {
   const nextInTime = Promise.race([next, delay(maxDelayMs, undefined, { ref: false })])
   return {
     ...stopped,
     async lookup(query) {
       const answer = await stopped.lookup(query)
       const isFinal = answer.found || query.fromPeer || !['no-holder', 'unknown-tag'].includes(answer.miss)
-      return isFinal ? answer : ((await nextInTime)?.lookup(query) ?? answer)
+      return isFinal ? answer : (((await nextInTime) ?? started())?.lookup(query) ?? answer)
     },
   }
 }

@@ -233,7 +233,8 @@ export class Mirror {
     this.#known = this.#handOver?.known() ?? knownBy(network)
     // If this network stops before it has handled lookups, the one before it keeps handling them, with a new deadline.
     this.#interim ??= { stopped: network.control, next: Promise.withResolvers() }
-    this.#registry?.setControl(interimControl(this.#interim.stopped, this.#interim.next.promise))
+    const { stopped, next } = this.#interim
+    this.#registry?.setControl(interimControl(stopped, next.promise, () => this.#network?.control))
     this.#handOver?.cancel()
     this.#handOver = undefined
     this.#network = undefined

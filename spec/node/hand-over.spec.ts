@@ -96,3 +96,10 @@ test('a miss falls back to the registry if the next network is late', async (t) 
   t.after(() => clearInterval(keepAlive))
   assert.equal(await interimControl(answering(miss), new Promise(() => {})).lookup(query), miss)
 })
+
+test('a miss uses the flights of a next network that runs but has not taken over', async (t) => {
+  const keepAlive = setInterval(() => {}, 1000)
+  t.after(() => clearInterval(keepAlive))
+  const control = interimControl(answering(miss), new Promise(() => {}), () => answering(hit))
+  assert.equal(await control.lookup(query), hit)
+})
