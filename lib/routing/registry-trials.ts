@@ -31,7 +31,7 @@ export interface RegistryTrialsOptions {
   readonly self: () => PeerId
   readonly sources: Sources
   readonly fallback: Fallback
-  readonly rates: Pick<RateService, 'samples' | 'measured' | 'exchange'>
+  readonly rates: Pick<RateService, 'samples' | 'measured' | 'exchange' | 'beginTrial' | 'endTrial'>
   readonly downloads: () => LocalDownloads
   readonly nameOf: (peerId: PeerId) => string | undefined
   readonly clock: Clock
@@ -45,8 +45,6 @@ interface OpenTrial {
   readonly registry: string
   readonly repository: string
   readonly suspect: PeerId
-  /** The keeper that was skipped for this trial. */
-  readonly except: PeerId | undefined
   readonly untilMs: number
 }
 
@@ -94,7 +92,11 @@ export class RegistryTrials {
       return true
     }
     const terms = this.#current()?.trial.period.trial
-    if (terms?.against === comparison.suspect.peerId) terms.requiredRate = comparison.requiredRate
+    if (terms?.against === comparison.suspect.peerId) {
+      terms.requiredRate = comparison.requiredRate
+      if (terms.besideRate !== undefined)
+        terms.besideRate = Math.max(terms.besideRate, comparison.suspect.registryRate)
+    }
     if (terms === undefined && !this.#isPreparing && nowMs - this.#preparedMs >= progressIntervalMs / 2) {
       this.#isPreparing = true
       void this.#prepare(blob, comparison, holderOf).finally(() => {
@@ -194,20 +196,21 @@ export class RegistryTrials {
       )
       if (sourcePolicy.blobMargin * downloadRate <= Math.max(bytesPerSecond, uploadRate)) return
     }
-    const except = first.isCheap ? suspect : undefined
-    if (!(await rates.exchange(registry, true, except))) return
+    if (!(await rates.beginTrial(registry, suspect, first.isCheap))) return
     // The keeper's rates may have changed the plan.
     const chosen = await plan()
-    if (chosen === undefined) return void (await rates.exchange(registry, false, except))
+    if (chosen === undefined) return rates.endTrial(registry, suspect)
     const { digest, remainingBytes, overheadMs } = chosen
     const period = beginPeriod(this.#nowMs, {
       against: suspect,
       overheadMs,
       requiredRate: given.requiredRate,
+      // A large blob slows the leader by itself, long after the result is known.
+      besideRate: chosen.isCheap ? given.suspect.registryRate : undefined,
     })
     const isRunning = sources.running(this.#nowMs).some((one) => one.digest === digest)
     const trial = new Trial(chosen, this.#hasQueue ? sources.pending(this.#nowMs) : [], period, isRunning)
-    this.#open = { trial, registry, repository, suspect, except, untilMs: this.#nowMs + sourcePolicy.trialMs }
+    this.#open = { trial, registry, repository, suspect, untilMs: this.#nowMs + sourcePolicy.trialMs }
     const fields = { registry, peer: this.#options.nameOf(suspect), digest, remainingBytes }
     log.info(fields, 'a peer is slow, so one layer will measure the registry')
   }
@@ -314,7 +317,7 @@ export class RegistryTrials {
   #close(): void {
     const open = this.#open
     this.#open = undefined
-    if (open !== undefined) void this.#options.rates.exchange(open.registry, false, open.except)
+    if (open !== undefined) void this.#options.rates.endTrial(open.registry, open.suspect)
   }
 
   get #nowMs(): number {

@@ -25,12 +25,12 @@ import { isMetadata, PullStart } from './ranking/pull-start.ts'
 import { isProvenSlow, provingTrial, trialReason } from './ranking/registry-verdict.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
-import { type LocalDownloads, RegistryTrials } from './registry-trials.ts'
+import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from './registry-trials.ts'
 
 export interface SourceJudgeOptions
   extends PeerRankingOptions,
     Pick<FallbackOptions, 'isReachable' | 'checkAccess'> {
-  readonly rates: Pick<RateService, 'samples' | 'measured' | 'exchange' | 'askHolder'>
+  readonly rates: RegistryTrialsOptions['rates'] & Pick<RateService, 'askHolder'>
   readonly downloads: () => LocalDownloads
   readonly metrics: Metrics
 }

@@ -139,6 +139,7 @@ export function parentLoss(
 export const unknownParent: ParentView = {
   ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, upstreamRate: 0 },
   ...{
+    registryRate: 0,
     leaderRate: Number.POSITIVE_INFINITY,
     isReplacement: false,
     askedAgoMs: 0,
@@ -162,6 +163,7 @@ export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Condi
     bytesPerSecond: sourceRate ?? 0,
     // A parent that waits for this blob's source may be fed quickly with other blobs.
     upstreamRate: Math.max(registryRate, waitsFor === 'source' ? 0 : feedRate),
+    registryRate,
     leaderRate: leaderRate(role, conditions),
     isReplacement: isPatient,
     timeoutMs: patienceMs,

@@ -22,6 +22,8 @@ interface TrialTerms {
   /** The slow source, and the rate from which the registry is the better one. */
   readonly against: PeerId
   requiredRate: number
+  /** See `RateSample.besideRate`. */
+  besideRate: number | undefined
   /** The part of a download's time in which no data may flow. */
   readonly overheadMs: number
 }
@@ -156,7 +158,11 @@ function sampleOf(period: DownloadPeriod): Omit<RateSample, 'node'> {
       : eachMs >= measuredMs + 2 * trial.overheadMs
   const isMeasured = (isLong && bytes >= unseenBytes([...open])) || isTooSlow(period, activeMs)
   const bytesPerSecond = (bytes * 1000) / durationMs
-  const result = trial && { against: trial.against, isFaster: bytesPerSecond >= trial.requiredRate }
+  const result = trial && {
+    against: trial.against,
+    besideRate: trial.besideRate,
+    isFaster: bytesPerSecond >= trial.requiredRate,
+  }
   return { bytesPerSecond, isMeasured, endMs: activeMs, durationMs, ...result }
 }
 

@@ -1,6 +1,6 @@
 import type { PeerId } from '../../core/peer-id.ts'
 import { sourcePolicy } from './policy.ts'
-import { expectedRate, type RateSample, type Suspect } from './zone-rates.ts'
+import { bestRecentRate, expectedRate, type RateSample, type Suspect, trialRate } from './zone-rates.ts'
 
 /** A source that is slow enough for a faster registry to matter. */
 export interface Comparison {
@@ -48,7 +48,7 @@ export function provingTrial(
 
 /**
  * Whether the registry deserves a trial. `expected`: the zone has seen it faster than required. `unknown`: the zone has no
- * confirmed rate, and the pull could end too late.
+ * confirmed rate or the leader has disproved it, and the pull could end too late.
  */
 export function trialReason(
   { suspect, requiredRate, waitedMs, remainingBytes, pullRate, pullBeganMs }: Comparison,
@@ -57,15 +57,25 @@ export function trialReason(
 ): 'expected' | 'unknown' | undefined {
   const { margin, lateMs } = sourcePolicy
   // A leader that waits for the registry and another node's trial are two nodes that see it slow now, whatever it was before.
-  const confirms = ({ node, against, isMeasured, endMs, bytesPerSecond }: RateSample) =>
-    against !== undefined &&
-    node !== suspect.peerId &&
-    isMeasured &&
-    endMs >= pullBeganMs &&
-    bytesPerSecond < requiredRate
+  const confirms = (sample: RateSample) =>
+    sample.against !== undefined &&
+    sample.node !== suspect.peerId &&
+    sample.isMeasured &&
+    sample.endMs >= pullBeganMs &&
+    trialRate(sample) < requiredRate
   if (suspect.uploadRate === 0 && samples.some(confirms)) return undefined
   const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, suspect)
   // If a leader's replacement is slow too, the registry is the likelier cause.
   if (bytesPerSecond >= requiredRate * (suspect.isReplacement ? margin : 1)) return 'expected'
-  return !isConfirmed && waitedMs + (remainingBytes * 1000) / pullRate >= lateMs ? 'unknown' : undefined
+  const isUnknown = !isConfirmed || isDisproved(samples, suspect, pullBeganMs)
+  return isUnknown && waitedMs + (remainingBytes * 1000) / pullRate >= lateMs ? 'unknown' : undefined
+}
+
+/** Whether a leader is clearly faster than the zone's earlier downloads, so that the registry may be faster still. */
+function isDisproved(samples: readonly RateSample[], suspect: Suspect, pullBeganMs: number): boolean {
+  const known = samples.filter(({ against, endMs }) => against !== undefined || endMs < pullBeganMs)
+  // A trial alone may have had any share of its link.
+  if (suspect.isReplacement || !known.some(({ against, isMeasured }) => against === undefined && isMeasured))
+    return false
+  return suspect.registryRate > sourcePolicy.trialMargin * bestRecentRate(known).bytesPerSecond
 }

@@ -262,8 +262,9 @@ export class Sources {
     const uploadRate = evidence.isLink ? bytesPerSecond * evidence.sharers : 0
     // Transfers from other peers may be filling this node's link.
     const totalRate = latestRate({ ...evidence, meter: this.#total, minBytesPerSecond: 0 })
+    const registryRate = Math.round(Math.min(parent?.registryRate ?? 0, bytesPerSecond))
     return {
-      suspect: { peerId, bytesPerSecond, uploadRate, isReplacement, ownTrialsSinceMs },
+      suspect: { peerId, bytesPerSecond, uploadRate, registryRate, isReplacement, ownTrialsSinceMs },
       requiredRate: (isDirect ? trialMargin : margin) * Math.max(breakEven, totalRate),
       waitedMs: this.#total.waitedMs,
       remainingBytes: evidence.remainingBytes,

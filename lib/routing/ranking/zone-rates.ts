@@ -19,6 +19,13 @@ export interface RateSample {
   readonly against?: PeerId | undefined
   /** The trial has found the registry clearly faster than that source. */
   readonly isFaster?: boolean | undefined
+  /** For a trial with a small blob: the source's highest `registryRate` during it. */
+  readonly besideRate?: number | undefined
+}
+
+/** The rate that a trial shows for the registry. A leader's download beside it may have taken most of a shared link. */
+export function trialRate({ bytesPerSecond, besideRate = 0 }: RateSample): number {
+  return Math.max(bytesPerSecond, besideRate)
 }
 
 /** The rates that the nodes of this zone have seen, one for each node and registry. */
@@ -64,6 +71,8 @@ export interface Suspect {
   readonly bytesPerSecond: number
   /** The rate for all its peers if its link is what limits it, and otherwise 0. */
   readonly uploadRate: number
+  /** The rate at which data from the registry arrives through it. It is 0 for a holder. */
+  readonly registryRate: number
   /** It leads in place of a node that was slow too. */
   readonly isReplacement: boolean
   /** This node's own trials since this time are valid for it, whatever other nodes have seen. */
@@ -71,8 +80,21 @@ export interface Suspect {
 }
 
 /**
- * The rate to expect from a registry. One slow node proves nothing about it, so the best rate of the last two nodes that
- * have measured it counts, and a low rate is confirmed only by a node other than the suspect.
+ * One slow node proves nothing about a registry, so the best rate since the last two nodes measured it counts.
+ * @param samples newest first
+ */
+export function bestRecentRate(samples: readonly RateSample[]): Pick<RateSample, 'bytesPerSecond' | 'endMs'> {
+  const sinceMs = samples.filter(({ isMeasured }) => isMeasured)[1]?.endMs ?? Number.NEGATIVE_INFINITY
+  let best = { bytesPerSecond: 0, endMs: Number.NEGATIVE_INFINITY }
+  for (const sample of samples) {
+    const bytesPerSecond = sample.endMs >= sinceMs ? zoneRate(sample, samples) : 0
+    if (bytesPerSecond > best.bytesPerSecond) best = { bytesPerSecond, endMs: sample.endMs }
+  }
+  return best
+}
+
+/**
+ * The rate to expect from a registry. A low rate is confirmed only by a node other than the suspect.
  * @param samples newest first
  */
 export function expectedRate(
@@ -81,16 +103,11 @@ export function expectedRate(
   suspect: Suspect,
 ): { readonly bytesPerSecond: number; readonly isConfirmed: boolean } {
   const measured = samples.filter(({ isMeasured }) => isMeasured)
-  const sinceMs = measured[1]?.endMs ?? Number.NEGATIVE_INFINITY
-  let best = { bytesPerSecond: 0, endMs: Number.NEGATIVE_INFINITY }
-  for (const sample of samples) {
-    const bytesPerSecond = sample.endMs >= sinceMs ? zoneRate(sample, samples) : 0
-    if (bytesPerSecond > best.bytesPerSecond) best = { bytesPerSecond, endMs: sample.endMs }
-  }
+  const best = bestRecentRate(samples)
   // Other nodes may be faster, but this one has seen for itself.
   const own = measured.find(({ node, against }) => node === self && against !== undefined)
   if (own !== undefined && own.endMs >= Math.max(suspect.ownTrialsSinceMs, best.endMs - sourcePolicy.trialMs))
-    return { bytesPerSecond: own.bytesPerSecond, isConfirmed: true }
+    return { bytesPerSecond: trialRate(own), isConfirmed: true }
   // A suspect that uploads faster than it has downloaded was not limited by its own link.
   const confirms = ({ node, bytesPerSecond }: RateSample) =>
     node !== suspect.peerId || sourcePolicy.uploadMargin * bytesPerSecond <= suspect.uploadRate
@@ -102,7 +119,7 @@ export function expectedRate(
 
 /** Concurrent downloads of a zone may share one link, so their rates add up. A trial is compared with them instead. */
 function zoneRate(sample: RateSample, samples: readonly RateSample[]): number {
-  if (sample.against !== undefined) return sample.bytesPerSecond
+  if (sample.against !== undefined) return trialRate(sample)
   let rate = 0
   for (const { endMs, durationMs, bytesPerSecond, against } of samples) {
     const overlapMs =

@@ -26,11 +26,22 @@ export function ratesFile(dataDir: string, log: Logger): StateFile<readonly Save
 
 function isRate(value: unknown): value is SavedRate {
   if (!isObject(value)) return false
-  const { registry, node, against = node, bytesPerSecond, isMeasured, endMs, durationMs } = value
+  const {
+    registry,
+    node,
+    against = node,
+    bytesPerSecond,
+    besideRate = 0,
+    isMeasured,
+    endMs,
+    durationMs,
+  } = value
   return (
     typeof registry === 'string' &&
     typeof isMeasured === 'boolean' &&
     [node, against].every((peerId) => typeof peerId === 'string' && isPeerId(peerId)) &&
-    [bytesPerSecond, endMs, durationMs].every((number) => Number.isSafeInteger(number) && Number(number) >= 0)
+    [bytesPerSecond, besideRate, endMs, durationMs].every(
+      (number) => Number.isSafeInteger(number) && Number(number) >= 0,
+    )
   )
 }

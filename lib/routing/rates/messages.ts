@@ -46,6 +46,7 @@ export function encodeRates(message: RatesMessage, nowMs: number): Uint8Array {
         .uint(5, Math.round(sample.durationMs))
         .bytes(6, sample.against && publicKeyFromPeerId(sample.against))
         .bool(7, sample.isFaster)
+        .uint(8, sample.besideRate)
     })
     .bool(3, isTrying)
     .bool(4, isGranted)
@@ -75,7 +76,14 @@ export function decodeRates(bytes: Uint8Array, nowMs: number): RatesMessage {
 function decodeSample(outer: Field, nowMs: number): RateSample {
   let node: PeerId | undefined
   let against: PeerId | undefined
-  const sample = { bytesPerSecond: 0, isMeasured: false, isFaster: false, endMs: nowMs, durationMs: 1 }
+  const sample = {
+    bytesPerSecond: 0,
+    isMeasured: false,
+    isFaster: false,
+    besideRate: 0,
+    endMs: nowMs,
+    durationMs: 1,
+  }
   outer.fields(maxMessageSizeBytes, (field) => {
     if (field.number === 1) node = peerOf(field)
     else if (field.number === 2) sample.bytesPerSecond = field.uint()
@@ -84,6 +92,7 @@ function decodeSample(outer: Field, nowMs: number): RateSample {
     else if (field.number === 5) sample.durationMs = Math.max(1, field.uint())
     else if (field.number === 6) against = peerOf(field)
     else if (field.number === 7) sample.isFaster = field.bool()
+    else if (field.number === 8) sample.besideRate = field.uint()
   })
   if (node === undefined) throw new StarlingError('WIRE_MALFORMED', 'a rate names no node')
   return { ...sample, node, against }

@@ -101,6 +101,24 @@ export class RateService implements Service {
     return isTrying
   }
 
+  /**
+   * Requests the zone's trial. All nodes that suspect a peer skip it as a keeper, so they ask the same one.
+   * @param isCheap otherwise the first keeper must agree too, which nodes with another suspect ask
+   */
+  async beginTrial(registry: string, suspect: PeerId, isCheap: boolean): Promise<boolean> {
+    if (!(await this.exchange(registry, true, suspect))) return false
+    if (isCheap || this.#keepersOf(registry)[0] !== suspect || (await this.exchange(registry, true)))
+      return true
+    await this.exchange(registry, false, suspect)
+    return false
+  }
+
+  /** Ends this node's trial at each keeper that has granted it, and reports the result. */
+  async endTrial(registry: string, suspect: PeerId): Promise<void> {
+    if (this.#keepersOf(registry)[0] === suspect) void this.#ask(suspect, { registry })
+    await this.exchange(registry, false, suspect)
+  }
+
   /** Learns a holder's rates, and where it got the blob. */
   async askHolder(holder: PeerId, { registry, digest }: BlobName): Promise<BlobOrigin> {
     return (await this.#ask(holder, { registry, digest })) ?? {}

@@ -85,7 +85,7 @@ export function pullingNode(options: NodeOptions = {}) {
     isReachable = true,
     isMetered = false,
   } = options
-  const state = { nowMs: 1_000_000, holders, reachChecks: 0, trials: 0, trialBytes: 0 }
+  const state = { nowMs: 1_000_000, holders, registryRate, reachChecks: 0, trials: 0, trialBytes: 0 }
   const clock = { monotonicMs: () => state.nowMs, wallMs: () => state.nowMs }
   const memberOf = (name: string): Member => ({
     ...fakeMember(name, { zone: name.startsWith('far') ? 'far' : '' }),
@@ -176,7 +176,7 @@ export function pullingNode(options: NodeOptions = {}) {
       state.trialBytes += sizeBytes
       downloads.set(blob, {
         sizeBytes,
-        endMs: state.nowMs + registryRoundTripMs + (sizeBytes * 1000) / registryRate,
+        endMs: state.nowMs + registryRoundTripMs + (sizeBytes * 1000) / state.registryRate,
       })
     }
   }

@@ -30,6 +30,7 @@ function slowPull(suspect: Partial<Comparison['suspect']> = {}): Comparison {
       peerId,
       bytesPerSecond: 1e6,
       uploadRate: 0,
+      registryRate: 1e6,
       isReplacement: false,
       ownTrialsSinceMs: 5000,
       ...suspect,

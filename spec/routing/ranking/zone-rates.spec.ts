@@ -14,6 +14,7 @@ const suspect: Suspect = {
   peerId: slow,
   bytesPerSecond: 10,
   uploadRate: 0,
+  registryRate: 0,
   isReplacement: false,
   ownTrialsSinceMs: 0,
 }

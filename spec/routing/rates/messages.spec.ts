@@ -12,6 +12,7 @@ const samples = fc.record({
   bytesPerSecond: fc.nat(2 ** 40),
   isMeasured: fc.boolean(),
   isFaster: fc.boolean(),
+  besideRate: fc.nat(2 ** 40),
   endMs: fc.nat(2 ** 30),
   durationMs: fc.integer({ min: 1, max: 2 ** 30 }),
   against: fc.option(peers, { nil: undefined }),

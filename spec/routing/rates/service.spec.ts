@@ -80,6 +80,22 @@ test('one node at a time may run a trial, until it ends that or its time is up',
   assert.equal(await a.exchange(registry, true), true)
 })
 
+test('a cheap and an expensive trial exclude each other, whichever peer is slow', async () => {
+  const { start } = network()
+  const [a, b] = await Promise.all(names.map(async (name) => (await start(name)).service))
+  assert.ok(a && b)
+  for (const suspect of names.map(idOf)) {
+    for (const isCheap of [true, false]) {
+      const granted: boolean[] = [await a.beginTrial(registry, suspect, isCheap)]
+      granted.push(await b.beginTrial(registry, suspect, !isCheap))
+      await a.endTrial(registry, suspect)
+      granted.push(await b.beginTrial(registry, suspect, !isCheap))
+      await b.endTrial(registry, suspect)
+      assert.deepEqual(granted, [true, false, true])
+    }
+  }
+})
+
 test('a node whose peers lack the protocol may run a trial', async () => {
   for (const name of names)
     assert.equal(await (await network().start(name)).service.exchange(registry, true), true)
