@@ -68,8 +68,8 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     return this.sources.feedRate
   }
 
-  maxDownloadRate(digest: Digest): number | undefined {
-    return this.sources.own.maxRate(digest, this.nowMs)
+  downloadRate(digest: Digest): ReturnType<SourceModel['downloadRate']> {
+    return this.sources.own.rate(digest, this.nowMs)
   }
 
   started(peerId: PeerId): void {

@@ -77,6 +77,8 @@ export type FlightMessage =
       readonly activeMs?: number
       /** An upper bound of the rate at which the leader downloads this image. Nodes of 0.3.0 and earlier ignore it. */
       readonly leaderRate?: number
+      /** A lower bound of the leader's average rate for this image. Nodes of 0.3.0 and earlier ignore it. */
+      readonly averageRate?: number
       /** The rate at which a follower receives data while it waits for some. Nodes of 0.3.0 and earlier ignore it. */
       readonly feedRate?: number
       /** The follower's containerd reads more slowly than its source sends. Nodes of 0.3.0 and earlier ignore it. */
@@ -124,7 +126,10 @@ const field = {
   leader: 23,
   feedRate: 24,
   slowReader: 25,
+  averageRate: 26,
 } as const
+
+const lastField = Math.max(...Object.values(field))
 
 /** The fields of a status that may be absent. */
 const optionalNumbers = {
@@ -132,6 +137,7 @@ const optionalNumbers = {
   registryRate: field.registryRate,
   activeMs: field.active,
   leaderRate: field.leaderRate,
+  averageRate: field.averageRate,
   feedRate: field.feedRate,
 } as const
 
@@ -203,7 +209,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       else if (entry.number === field.ancestor) add(ancestors, entry, maxAncestors)
       else if (entry.number === field.parent) parent = peerOf(entry)
       else if (entry.number === field.leader) named = { leader: peerOf(entry) }
-      else if (entry.number <= field.slowReader) numbers.set(entry.number, entry.uint())
+      else if (entry.number <= lastField) numbers.set(entry.number, entry.uint())
     },
     flightsVersion,
   )

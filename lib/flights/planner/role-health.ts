@@ -139,7 +139,7 @@ export function parentLoss(
 export const unknownParent: ParentView = {
   ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, upstreamRate: 0 },
   ...{
-    registryRate: 0,
+    averageRate: 0,
     leaderRate: Number.POSITIVE_INFINITY,
     isReplacement: false,
     askedAgoMs: 0,
@@ -151,7 +151,7 @@ export const unknownParent: ParentView = {
 export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Conditions): ParentView {
   const { nowMs, patienceMs } = conditions
   const { state = 'open', quietMs = 0, sourceRate, isPatient = false } = role.parentStatus ?? {}
-  const { registryRate = 0, feedRate = 0 } = role.parentStatus ?? {}
+  const { registryRate = 0, feedRate = 0, averageRate = 0 } = role.parentStatus ?? {}
   const waitsFor =
     sourceRate !== undefined ? 'source' : quietMs > 0 && state !== 'done' ? 'registry' : 'elsewhere'
   return {
@@ -163,7 +163,7 @@ export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Condi
     bytesPerSecond: sourceRate ?? 0,
     // A parent that waits for this blob's source may be fed quickly with other blobs.
     upstreamRate: Math.max(registryRate, waitsFor === 'source' ? 0 : feedRate),
-    registryRate,
+    averageRate,
     leaderRate: leaderRate(role, conditions),
     isReplacement: isPatient,
     timeoutMs: patienceMs,

@@ -58,9 +58,13 @@ export function statusMessage(
 function ownRate(
   role: OwnRole | undefined,
   sources: SourceModel,
-): { leaderRate?: number; feedRate?: number } {
-  const rate = role && (role.role === 'lead' ? sources.maxDownloadRate(role.key.digest) : sources.feedRate())
-  return rate === undefined ? {} : { [role?.role === 'lead' ? 'leaderRate' : 'feedRate']: Math.round(rate) }
+): { leaderRate?: number; averageRate?: number; feedRate?: number } {
+  if (role?.role === 'lead') {
+    const rate = sources.downloadRate(role.key.digest)
+    return rate === undefined ? {} : { leaderRate: Math.round(rate.max), averageRate: Math.round(rate.min) }
+  }
+  const rate = role && sources.feedRate()
+  return rate === undefined ? {} : { feedRate: Math.round(rate) }
 }
 
 /** Records that a transfer has ended. A new request for the blob, or a report of its progress, reverses that. */

@@ -130,12 +130,14 @@ export class OwnDownloads {
     return { bytes, registry, sample: isTelling ? { registry, ...sampleOf(period) } : undefined }
   }
 
-  /** An upper bound of the rate at which the blobs of this blob's pull have arrived lately. Undefined if it has just begun. */
-  maxRate(digest: Digest, nowMs: number): number | undefined {
+  /** See `SourceModel.downloadRate`. */
+  rate(digest: Digest, nowMs: number): { readonly min: number; readonly max: number } | undefined {
     const { period, meter } = this.#downloads.peek(digest) ?? {}
     if (period === undefined || meter === undefined) return undefined
     advance(meter, 0, nowMs)
-    return meter.maxRate(unseenBytes([...period.open].filter((one) => one.meter === meter)))
+    const max = meter.maxRate(unseenBytes([...period.open].filter((one) => one.meter === meter)))
+    const min = Math.max(0, meter.rate(meter.waitedMs, -sourcePolicy.burstBytes) ?? 0)
+    return max === undefined ? undefined : { min, max }
   }
 }
 

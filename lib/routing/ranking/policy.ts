@@ -65,7 +65,7 @@ export const sourcePolicy = {
   freshMs: 10_000,
   /** A rate is forgotten after a week. */
   rateAgeMs: 7 * 86_400_000,
-  /** A holder that uploads this many times faster than it has downloaded was not limited by its own link. */
+  /** A node that transfers this many times faster than an earlier download shows that its link allows more. */
   uploadMargin: 1.5,
   /** The same for the rate of a single blob, which has waited in a queue and shared the link with others. */
   blobMargin: 8,

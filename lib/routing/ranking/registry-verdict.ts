@@ -73,9 +73,10 @@ export function trialReason(
 
 /** Whether a leader is clearly faster than the zone's earlier downloads, so that the registry may be faster still. */
 function isDisproved(samples: readonly RateSample[], suspect: Suspect, pullBeganMs: number): boolean {
-  const known = samples.filter(({ against, endMs }) => against !== undefined || endMs < pullBeganMs)
+  const known = samples.filter(
+    ({ isMeasured, against, endMs }) => isMeasured && (against !== undefined || endMs < pullBeganMs),
+  )
   // A trial alone may have had any share of its link.
-  if (suspect.isReplacement || !known.some(({ against, isMeasured }) => against === undefined && isMeasured))
-    return false
-  return suspect.registryRate > sourcePolicy.trialMargin * bestRecentRate(known).bytesPerSecond
+  if (suspect.isReplacement || known.every(({ against }) => against !== undefined)) return false
+  return suspect.registryRate > sourcePolicy.uploadMargin * bestRecentRate(known).bytesPerSecond
 }

@@ -262,7 +262,9 @@ export class Sources {
     const uploadRate = evidence.isLink ? bytesPerSecond * evidence.sharers : 0
     // Transfers from other peers may be filling this node's link.
     const totalRate = latestRate({ ...evidence, meter: this.#total, minBytesPerSecond: 0 })
-    const registryRate = Math.round(Math.min(parent?.registryRate ?? 0, bytesPerSecond))
+    // Another zone has its own link to the registry, and this node's own link may be slower than the leader's.
+    const averageRate = this.#zoneOf(peerId) === undefined ? (parent?.averageRate ?? 0) : 0
+    const registryRate = Math.round(Math.min(averageRate, bytesPerSecond))
     return {
       suspect: { peerId, bytesPerSecond, uploadRate, registryRate, isReplacement, ownTrialsSinceMs },
       requiredRate: (isDirect ? trialMargin : margin) * Math.max(breakEven, totalRate),

@@ -71,7 +71,7 @@ export interface Suspect {
   readonly bytesPerSecond: number
   /** The rate for all its peers if its link is what limits it, and otherwise 0. */
   readonly uploadRate: number
-  /** The rate at which data from the registry arrives through it. It is 0 for a holder. */
+  /** If it leads in this zone: the rate at which data from the registry arrives through it. Otherwise 0. */
   readonly registryRate: number
   /** It leads in place of a node that was slow too. */
   readonly isReplacement: boolean

@@ -60,6 +60,7 @@ const messages: fc.Arbitrary<FlightMessage> = fc.oneof(
       ancestors: fc.array(someone, { minLength: 1, maxLength: maxAncestors, size: 'max' }),
       sourceRate: fc.oneof(fc.constant(0), count),
       leaderRate: count,
+      averageRate: count,
       feedRate: count,
       isSlowReader: fc.constant(true as const),
       registryRate: count,

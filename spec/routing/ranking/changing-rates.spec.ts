@@ -17,7 +17,7 @@ function leader(bytesAt: (elapsedMs: number) => number): Pull {
     status(elapsedMs) {
       meter.add(stepped(elapsedMs), 500, elapsedMs)
       const [offset, leaderRate] = [offsetAt(elapsedMs), meter.maxRate(stepBytes)]
-      const rates = { registryRate: (offset * 1000) / elapsedMs, ...(leaderRate && { leaderRate }) }
+      const rates = { averageRate: (offset * 1000) / elapsedMs, ...(leaderRate && { leaderRate }) }
       return { state: 'open', offset, quietMs: 1, activeMs: elapsedMs, ...rates }
     },
   }

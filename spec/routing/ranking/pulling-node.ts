@@ -53,6 +53,7 @@ export type Status = Pick<
   | 'ancestors'
   | 'registryRate'
   | 'leaderRate'
+  | 'averageRate'
 >
 
 export interface Pull {

@@ -56,6 +56,18 @@ test("a leader needs no further trial once another node's trial in this pull has
     assert.equal(trialReason(slowPull({ uploadRate }), [{ ...trial, endMs }, earlier], self), reason)
 })
 
+test('a leader disproves a lower rate, whatever it has reported about its own download', () => {
+  const slow = { ...earlier, node: other, bytesPerSecond: 5e5 }
+  const running = { node: peerId, bytesPerSecond: 1.1e6, durationMs: 1000 }
+  for (const own of [
+    { ...running, isMeasured: false, endMs: 4000 },
+    { ...running, isMeasured: true, endMs: 7000 },
+  ]) {
+    assert.equal(trialReason(slowPull(), [own, slow], self), 'unknown')
+    assert.equal(trialReason(slowPull({ registryRate: 6e5 }), [own, slow], self), undefined)
+  }
+})
+
 test("a leader's replacement is compared with the registry once, and only with a cheap layer", () => {
   const choose = (remainingBytes: number, isReplacement: boolean, isRepeated: boolean) =>
     chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], {
