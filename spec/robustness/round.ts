@@ -106,6 +106,11 @@ async function pullAndCompare(round: Round) {
  */
 async function impairUplink({ testbed, plan }: Round, repair: AsyncDisposableStack): Promise<void> {
   const { uplink, network, control, faultyControl } = testbed
+  if (faults[plan.fault].dropsPackets) {
+    // After a total loss, BBR can pace the registry's next segment 30 s later, long after the fault has been repaired.
+    repair.defer(() => network.setHostCongestionControl())
+    await network.setHostCongestionControl('reno')
+  }
   if (plan.uplink === 'outage') await uplink.block(plan.outage, repair)
   if (plan.uplink !== 'slow-uplink') return
   await uplink.throttle(repair)

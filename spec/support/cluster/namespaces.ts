@@ -60,6 +60,8 @@ export interface NamespaceNetwork extends CuttableNetwork {
   siteBytes(): number
   /** Changes the rate of the remote site's WAN link in both directions. */
   setSiteRate(rate: string): Promise<void>
+  /** Sets the congestion control of the host's new connections in this network. Without a name, the default applies. */
+  setHostCongestionControl(name?: string): Promise<void>
 }
 
 const tbf = (device: string, rate: string) =>
@@ -190,6 +192,10 @@ export async function namespaceNetwork(
     hostAddress: `${prefix}.254`,
     addressOf: (index) => linkOf(index).address,
     commandFor: (index, file, args) => ['ip', 'netns', 'exec', linkOf(index).namespace, file, ...args],
+    async setHostCongestionControl(name) {
+      const route = [`${prefix}.0/24`, 'dev', bridge, 'src', `${prefix}.254`]
+      await runOrFail('ip', ['route', 'replace', ...route, ...(name === undefined ? [] : ['congctl', name])])
+    },
     async cut(groups) {
       const groupOf = (index: number) => groups.find((members) => members.includes(index)) ?? [index]
       await cutWhere((to, from) => groupOf(to).includes(from))
