@@ -73,6 +73,8 @@ export class Sources {
   }
 
   beginPull(nowMs: number): void {
+    // The wait of a pull that has just ended does not make this one late.
+    if (this.running(nowMs).length === 0) this.#total = new Meter()
     this.own.beginPull(nowMs)
     this.load.beginPull()
     this.peers.beginPull(nowMs)

@@ -69,3 +69,15 @@ for (const [leaderRate, expected] of [
     assert.deepEqual([result, state.trials], expected)
   })
 }
+
+test('short pulls in a row do not add up to one that is late', async () => {
+  const { pull, beginPull, state } = pullingNode({ holders: [], registryRate: megabyte })
+  for (const blob of ['first', 'second', 'third']) {
+    await beginPull()
+    const sizes = { sizeBytes: 16 * megabyte, queued: [0.3 * megabyte] }
+    const { result } = await pull('parent', { ...leader(steadily(3 * megabyte)), ...sizes, blob })
+    assert.deepEqual([result, state.trials], ['stayed', 0], blob)
+    // The test's transfers end without a last report, so they seem to run for another interval.
+    state.nowMs += 800
+  }
+})
