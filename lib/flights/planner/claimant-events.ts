@@ -79,7 +79,7 @@ export interface SourceModel {
   unresponsive(peerId: PeerId): void
   /** Records the length of a download that this node leads. */
   grew(digest: Digest, offset: number, sizeBytes: number | undefined): void
-  /** The rate of the pull that downloads this blob: at least `min` on average, and at most `max` lately. Undefined if it has just begun. */
+  /** The registry has sent at least `min` on average, and this blob's pull gets at most `max` lately. Undefined if it has just begun. */
   downloadRate(digest: Digest): { readonly min: number; readonly max: number } | undefined
   /** The rate at which this node receives data while it waits for some. Undefined without enough evidence. */
   feedRate(): number | undefined

@@ -77,7 +77,7 @@ export type FlightMessage =
       readonly activeMs?: number
       /** An upper bound of the rate at which the leader downloads this image. Nodes of 0.3.0 and earlier ignore it. */
       readonly leaderRate?: number
-      /** A lower bound of the leader's average rate for this image. Nodes of 0.3.0 and earlier ignore it. */
+      /** A lower bound of the leader's average rate from this registry. Nodes of 0.3.0 and earlier ignore it. */
       readonly averageRate?: number
       /** The rate at which a follower receives data while it waits for some. Nodes of 0.3.0 and earlier ignore it. */
       readonly feedRate?: number

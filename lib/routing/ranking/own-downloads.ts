@@ -136,7 +136,9 @@ export class OwnDownloads {
     if (period === undefined || meter === undefined) return undefined
     advance(meter, 0, nowMs)
     const max = meter.maxRate(unseenBytes([...period.open].filter((one) => one.meter === meter)))
-    const min = Math.max(0, meter.rate(meter.waitedMs, -sourcePolicy.burstBytes) ?? 0)
+    // Data is visible only in steps, so the time since the last one would understate the rate.
+    const bytes = Math.max(0, period.bytes - sourcePolicy.burstBytes)
+    const min = (bytes * 1000) / Math.max(sourcePolicy.measuredMs, period.activeMs - period.startedMs)
     return max === undefined ? undefined : { min, max }
   }
 }
