@@ -236,7 +236,9 @@ async function hostsLines(config: NodeConfig, registries: RegistriesPlan): Promi
     return [{ what: 'hosts.toml', ...ok(detail) }]
   }
   const { result, notes } = await planHostsChange({
-    ...{ config, registries, dryRun: true },
+    config,
+    registries,
+    dryRun: true,
     knowsReferrers: () => knowsReferrers(config),
   })
   // Files that make containerd fail pulls are reported before merely outdated ones.

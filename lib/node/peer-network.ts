@@ -8,7 +8,7 @@ import { offerFilter } from '../config/tag-policy.ts'
 import { normaliseTransfer } from '../config/transfer-section.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import { describeError } from '../core/errors.ts'
-import { type Endpoint, isReachable, readsPairedDatagrams } from '../core/peer.ts'
+import { isReachable, readsPairedDatagrams } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Reference } from '../core/reference.ts'
 import { splitDatagrams } from '../core/split-datagrams.ts'
@@ -16,13 +16,10 @@ import { createNodeFlights } from '../flights/create.ts'
 import { flightsVersion } from '../flights/planner/messages.ts'
 import { hostPlatform } from '../import/platform.ts'
 import type { RunningMembership } from '../membership/options.ts'
-import { createMembershipService } from '../membership/service.ts'
 import { othersIn } from '../network/addresses.ts'
-import { createBootstrapResolver } from '../network/bootstrap-resolver.ts'
 import { ConnectionTroubles } from '../network/connection-trouble.ts'
 import { createHost } from '../network/host.ts'
 import { LinkWatch } from '../network/link-watch.ts'
-import { machineAddresses } from '../network/machine-addresses.ts'
 import { PeerAddresses } from '../network/peer-addresses.ts'
 import { allowForDistance } from '../network/rpc-distance.ts'
 import { createUdpTransport } from '../network/udp-transport.ts'
@@ -36,31 +33,29 @@ import { TagSource } from '../routing/tag-source.ts'
 import { createStore } from '../stores/create-store.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { every } from '../system/ticker.ts'
-import { version } from '../system/version.ts'
 import { AttestationStore } from '../trust/attestation-store.ts'
 import { certificateKeyHashOf } from '../trust/certificate-chain.ts'
 import { createExpulsion } from '../trust/expulsion.ts'
 import { createRevocationGossip } from '../trust/revocation-gossip.ts'
 import { createOpenness } from '../upstream/service.ts'
-import { checkForClone } from './clone-check.ts'
 import { GoneMembers } from './gone-members.ts'
+import { createNodeMembership, refreshAddresses } from './node-membership.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createPortRecheck } from './port-recheck.ts'
 import { createSources, type NodeSources } from './sources.ts'
 import { avoidedView } from './status/avoided-peers.ts'
+import { throttledAudit } from './store-audit.ts'
 
 const datagramVersions = { flights: flightsVersion, activity: loadVersion }
 const sweepIntervalMs = 30_000
 /** The polling interval for the machine's addresses. */
 const addressesIntervalMs = 2_000
-/** The minimum time between store scans that missing blobs trigger. */
-const minAuditGapMs = 2_000
 /** While the store is being listed, peers are asked to retry; after this time it may be unreachable. */
 const maxListingMs = 10_000
 
 /** Creates the parts and connects their events. Opens nothing before `start`. */
 export async function createPeerNetwork(options: PeerNetworkOptions): Promise<PeerNetwork> {
-  const { config, credentials, settings, registry, addPeers, clock, rng, log, metrics } = options
+  const { config, credentials, settings, registry, clock, rng, log, metrics } = options
   const set = credentials.current()
   const troubles = new ConnectionTroubles(clock)
   const common = { clock, metrics, rng, credentials, troubles, listen: config.p2p.listen }
@@ -69,7 +64,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     ...config.p2p,
     hints: { others: othersIn(config), isNamed: (host) => certificate.checkIP(host) !== undefined },
   })
-  const resolveBootstrap = createBootstrapResolver(config.bootstrap, log)
   const filter = offerFilter(config)
 
   const attestations = new AttestationStore({ ...common, logger: log, dataDir: config.dataDir })
@@ -90,37 +84,16 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   }
   const recordOf = (peerId: PeerId) => membership.get(peerId)?.record
   const datagrams = splitDatagrams(addresses.listenTo(heard.listenTo(udp), recordOf), datagramVersions)
-  const membership: RunningMembership = await createMembershipService({
-    clock,
-    rng,
-    logger: log,
-    metrics,
-    datagrams: datagrams.membership,
+  const membership: RunningMembership = await createNodeMembership(options, {
+    host,
     rpc,
-    connector: host,
     attestations,
-    isSelfRevoked: options.isSelfRevoked,
-    privateKey: set.identityPrivateKey,
-    own: {
-      peerId: set.peerId,
-      name: config.node.name,
-      p2p: addresses.own,
-      registryPort: config.registry.listen[0]?.port ?? 0,
-      zone: config.node.zone,
-      role: options.role,
-      version,
-      certificateKeyHash: certificateKeyHashOf(set.serving.certPem),
-      startedMs: options.copies.startedMs,
-      privateHash: hashPrivate(config.private, config.public),
-    },
-    onDuplicateIdentity: (record) => void checkForClone(record, { copies: options.copies, host, addresses }),
-    registries: settings.current().mirrors.names,
-    bootstrap: async () => (await addPeers(await resolveBootstrap())).filter((at) => !addresses.isOwn(at)),
-    endpointsOf: (record) => addresses.of(record),
-    snapshotPath: join(config.dataDir, 'members'),
+    addresses,
+    datagrams: datagrams.membership,
   })
   options.observer.connected({ membership, datagrams: datagrams.activity, rpc })
   const store = await createStore({ ...options, filter })
+  const audit = throttledAudit(store, clock, log)
   const catalog = createCatalogService({
     bus: host,
     rpc,
@@ -165,7 +138,11 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   let { stallTimeoutMs } = config.registry
   const link = new LinkWatch({ host: () => addresses.own[0]?.host, clock })
   const quarantine = createQuarantine({
-    ...{ dataDir: config.dataDir, rpc, connector: host, clock, metrics },
+    dataDir: config.dataDir,
+    rpc,
+    connector: host,
+    clock,
+    metrics,
     lengthMs: () => transfer.quarantineMs,
     nameOf: (peerId) => membership.get(peerId)?.record.name ?? peerId,
     doubt: (digest) => integrity.doubt(digest),
@@ -176,14 +153,30 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     log: log.child({ part: 'quarantine' }),
   })
   const sources: NodeSources = createSources(options, {
-    ...{ catalog, membership, quarantine, heard, rpc, store, credentials, roundTripMs },
+    catalog,
+    membership,
+    quarantine,
+    heard,
+    rpc,
+    store,
+    credentials,
+    roundTripMs,
     downloads: () => flights,
     transfer: () => transfer,
     settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
   })
   const { judge, manifests, readAhead } = sources
   const flights = createNodeFlights({
-    ...{ peerId: set.peerId, membership, catalog, settings, config, store, filter, clock, log, metrics },
+    peerId: set.peerId,
+    membership,
+    catalog,
+    settings,
+    config,
+    store,
+    filter,
+    clock,
+    log,
+    metrics,
     memory: options.flightMemory,
     datagrams: datagrams.flights,
     rpc,
@@ -194,11 +187,19 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   })
   const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
   const tagSource = new TagSource({
-    ...{ catalog, machineTags, quarantine, clock },
+    catalog,
+    machineTags,
+    quarantine,
+    clock,
     probe: ({ registry, repository, tag }) => options.registryClient.probeAccess(registry, repository, tag),
   })
   const openness = createOpenness({
-    ...{ config, rpc, membership, catalog, clock, rng },
+    config,
+    rpc,
+    membership,
+    catalog,
+    clock,
+    rng,
     mirrors: () => settings.current().mirrors,
     client: options.registryClient,
     upstream: options.upstream,
@@ -233,7 +234,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       options.observer.requested(report)
     },
     answering: options.observer.answering,
-    onMissing: () => audit(),
+    onMissing: audit,
     onDamaged: (digest) => integrity.damaged(digest),
     onVerified: (digest) => integrity.verified(digest),
   })
@@ -241,7 +242,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   const expelRevoked = createExpulsion({ self: set.peerId, membership, catalog, host, attestations, log })
   let servingPem = set.serving.certPem
   let hasInventory = false
-  let auditedMs = Number.NEGATIVE_INFINITY
   const timers: (() => void)[] = []
   const gone = new GoneMembers({ membership, catalog, host, clock, log })
   const unsubscribers = [
@@ -271,12 +271,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   })
   catalog.onRegistriesChanged((registries) => membership.setRegistries(registries))
 
-  function audit(): void {
-    if (clock.monotonicMs() - auditedMs < minAuditGapMs) return
-    auditedMs = clock.monotonicMs()
-    store.audit().catch((error) => log.warn({ error: describeError(error) }, 'the store could not be listed'))
-  }
-
   async function onStoreChange(change: StoreChange): Promise<void> {
     openness.storeChanged(change)
     await catalog.applyStoreChange(change)
@@ -288,17 +282,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     if (change.type !== 'snapshot') return
     hasInventory = true
     registry.setSource(store.source())
-  }
-
-  function refreshAddresses(): void {
-    const isHere = (endpoint: Endpoint) => addresses.isOwn(endpoint)
-    const before = addresses.own.filter(isHere)
-    const machine = machineAddresses()
-    addresses.look(machine)
-    link.check(machine)
-    membership.setFacts({ p2p: addresses.own })
-    // Connections from a removed address stall without reporting an error.
-    if (!before.every(isHere)) for (const { peerId } of host.connections()) void host.disconnect(peerId)
   }
 
   const revocations = createRevocationGossip({
@@ -315,8 +298,19 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
 
   return {
     bypassedTags,
-    ...{ host, udp, membership, catalog, store, integrity, quarantine, flights, openness, control, heard },
-    ...{ manifests, machineTags },
+    host,
+    udp,
+    membership,
+    catalog,
+    store,
+    integrity,
+    quarantine,
+    flights,
+    openness,
+    control,
+    heard,
+    manifests,
+    machineTags,
     applySettings(next) {
       transfer = next.config.transfer ?? normaliseTransfer()
       stallTimeoutMs = next.config.registry.stallTimeoutMs
@@ -338,7 +332,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       timers.push(
         every(config.auditIntervalMs, audit),
         every(sweepIntervalMs, () => gone.sweep()),
-        every(addressesIntervalMs, refreshAddresses),
+        every(addressesIntervalMs, () => refreshAddresses({ addresses, link, membership, host })),
       )
     },
     async leave() {

@@ -37,7 +37,10 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
   const { rpc, store } = parts
   const imported = new ImportedBlobs()
   const rates = new RateService({
-    ...{ membership: parts.membership, clock, rpc, file: ratesFile(config.dataDir, log) },
+    membership: parts.membership,
+    clock,
+    rpc,
+    file: ratesFile(config.dataDir, log),
     // The response must not reveal a blob that this node does not offer.
     originOf: async (registry, digest) =>
       parts.catalog.hasLocal(registry, digest)
@@ -45,7 +48,11 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
         : {},
   })
   const judge = new SourceJudge({
-    ...{ ...parts, rates, clock, rng, metrics },
+    ...parts,
+    rates,
+    clock,
+    rng,
+    metrics,
     isReachable: (registry) => upstream.isReachable(registry),
     sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
     checkAccess: (blob) => registryClient.blobAccess(blob),

@@ -29,7 +29,9 @@ async function withdraw(config: NodeConfig, log: Logger): Promise<void> {
   const { certsDir } = config
   try {
     const { changes } = await configureHosts({
-      ...{ config, registries: await readSharedRegistries(config), withoutMirror: true },
+      config,
+      registries: await readSharedRegistries(config),
+      withoutMirror: true,
       knowsReferrers: async () =>
         (await import('../containerd-config/running-containerd.ts')).knowsReferrers(config),
     })

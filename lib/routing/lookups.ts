@@ -86,7 +86,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   /** Replaces a miss with the holders under other registries, unless the registry is the better source. */
   async function withOtherRegistries(query: LookupQuery, answer: LookupAnswer): Promise<LookupAnswer> {
     const other = findInOtherRegistries(query, answer, {
-      ...{ catalog, membership, privates },
+      catalog,
+      membership,
+      privates,
       candidatesFor: (registry, digest) => judge.candidatesFor(registry, digest).candidates,
     })
     if (other === undefined) return answer

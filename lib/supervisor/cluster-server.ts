@@ -113,7 +113,11 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
   })
   const isThere = (peerId: string) => presence().some((member) => member.isThere && member.peerId === peerId)
   const enrollment = new Enrollment({
-    ...{ store, lifetimeMs, clock, log, metrics },
+    store,
+    lifetimeMs,
+    clock,
+    log,
+    metrics,
     isGone: ({ peerId }) => {
       const { keepNamesMs = 86_400_000 } = supervisorOf(config)
       return service.silentMs(peerId) >= keepNamesMs && !isThere(peerId)

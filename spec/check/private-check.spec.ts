@@ -38,8 +38,14 @@ describe('starling check for private images', () => {
     const node = parseConfig(`${config}\ncertsDir: /nowhere\n`, 'c.yaml', { hostname: 'h' })
     const registries = parseRegistries(`mirrors: {a.test: ${mirrors}}`, 'r.yaml')
     const images = repositories.map((repository) => ({
-      ...{ reference: `a.test/${repository}:1`, registry: 'a.test', repository, tag: '1', digest },
-      ...{ local: true, holders: [], whole: null },
+      reference: `a.test/${repository}:1`,
+      registry: 'a.test',
+      repository,
+      tag: '1',
+      digest,
+      local: true,
+      holders: [],
+      whole: null,
     }))
     const lines = await privateLines(node, registries, {
       listImages: async ({ offset = 0, limit = 0 }) => ({

@@ -35,9 +35,18 @@ describe('starling top', () => {
       return { running: [{ ...running, durationMs: (1000 * bytes) / mib } as TransferView], recent: [] }
     }
     const flight: FlightView = {
-      ...{ registry: 'docker.io', digest: testDigest, role: 'lead', state: 'open', tree: [] },
-      ...{ steward: null, leader: 'node-1', parent: null, participants: 1 },
-      ...{ reachedBytes: mib, sizeBytes: 2 * mib, savedBytes: 0 },
+      registry: 'docker.io',
+      digest: testDigest,
+      role: 'lead',
+      state: 'open',
+      tree: [],
+      steward: null,
+      leader: 'node-1',
+      parent: null,
+      participants: 1,
+      reachedBytes: mib,
+      sizeBytes: 2 * mib,
+      savedBytes: 0,
     }
     const status = () => ({ ...view.status(), flights: [flight] })
     server = createOpsServer({

@@ -25,7 +25,9 @@ test('reprocesses only the files whose image names conflicted in an earlier vers
   await using folder = await tempFolder('sf')
   const file = join(folder.path, 'state.json')
   const record = (name: string, digit: string) => ({
-    ...{ sizeBytes: 1, mtimeMs: 2, sha256: 'x' },
+    sizeBytes: 1,
+    mtimeMs: 2,
+    sha256: 'x',
     images: [{ name, digest: `sha256:${digit.repeat(64)}` }],
   })
   const files = { a: record('r.test/a:1', '1'), b: record('r.test/a:1', '2'), c: record('r.test/c:1', '3') }

@@ -64,7 +64,11 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
   const network = await isolatedNetwork(undo)
   const lab = undo.use(
     await startLab({
-      ...{ nodes: 2, network, cri: true, snapshotter: 'overlayfs', mirrors: [registry, madeUp] },
+      nodes: 2,
+      network,
+      cri: true,
+      snapshotter: 'overlayfs',
+      mirrors: [registry, madeUp],
       configure: (base) => ({
         ...base,
         ...config,
@@ -102,7 +106,11 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
   }
 
   return {
-    ...{ lab, network, holder, reader, useSettings },
+    lab,
+    network,
+    holder,
+    reader,
+    useSettings,
     async publish(target, image) {
       const name = `${registry}/${target}`
       const [repository = '', tag = ''] = target.split(':')

@@ -57,9 +57,13 @@ describe("pulls on a node with the chart's settings", { skip: skipLab }, () => {
         isDiskFull ? ['unshare', '--mount', 'sh', '-c', fillDisk, 'sh', file, ...args] : [file, ...args],
     }
     lab = await startLab({
-      ...{ nodes: 2, cri: true, network },
+      nodes: 2,
+      cri: true,
+      network,
       configure: (config, { dir }) => ({
-        ...{ ...config, manageHosts: true, removeHostsAtStop: true },
+        ...config,
+        manageHosts: true,
+        removeHostsAtStop: true,
         trust: { authority: join(dir, '..', 'trust', 'ca') },
       }),
     })

@@ -42,7 +42,8 @@ describe('responses of a mock holder', { skip: skipLab }, () => {
   before(async () => {
     lab = cleanup.use(
       await startLab({
-        ...{ nodes: 2, cri: true },
+        nodes: 2,
+        cri: true,
         releaseOf: () => releases.at(-1),
         configure: (config, { index, address }) =>
           index === 0

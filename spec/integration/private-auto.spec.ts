@@ -74,7 +74,9 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
   before(async () => {
     lab = cleanup.use(
       await startLab({
-        ...{ cri: true, mirrors: ['*'], starlingProxyUser },
+        cri: true,
+        mirrors: ['*'],
+        starlingProxyUser,
         releaseOf: (index) => releases.at(index - 1),
         configure: (config) => ({ ...config, private: 'auto' }),
       }),

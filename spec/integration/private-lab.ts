@@ -50,8 +50,12 @@ export async function startHtpasswdRegistry(lab: Lab): Promise<PasswordRegistry>
   const htpasswdFile = join(dir, 'htpasswd')
   await writeFile(htpasswdFile, htpasswd)
   const started = await startUpstreamRegistry({
-    ...{ dir: join(dir, 'htpasswd-registry'), storageDir: join(dir, 'up', 'storage') },
-    ...{ address: addressOf(lab), port: 5101, tls: tlsFiles(lab), htpasswdFile },
+    dir: join(dir, 'htpasswd-registry'),
+    storageDir: join(dir, 'up', 'storage'),
+    address: addressOf(lab),
+    port: 5101,
+    tls: tlsFiles(lab),
+    htpasswdFile,
   })
   return { ...started, requests: () => started.requests().map(inShort) }
 }

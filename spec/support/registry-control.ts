@@ -46,7 +46,9 @@ export function testControl(options: TestControlOptions): RegistryControl {
     upstream: { decidesTag: async () => false },
     machineTags,
     tagSource: new TagSource({
-      ...{ catalog, machineTags, clock },
+      catalog,
+      machineTags,
+      clock,
       quarantine: { has: () => false, size: () => 0 },
       probe: async () => 'no-upstream',
     }),
@@ -57,8 +59,14 @@ export function testControl(options: TestControlOptions): RegistryControl {
     quarantine: { condemn: ignore },
     isListing: () => false,
     isOffline: () => false,
-    ...{ clock, log: recordingLog(), metrics: recordingMetrics() },
-    ...{ requested: ignore, answering: ignore, onMissing: ignore, onDamaged: ignore, onVerified: ignore },
+    clock,
+    log: recordingLog(),
+    metrics: recordingMetrics(),
+    requested: ignore,
+    answering: ignore,
+    onMissing: ignore,
+    onDamaged: ignore,
+    onVerified: ignore,
     ...options,
   })
 }

@@ -9,7 +9,9 @@ import { fakeCatalog, fakeMembership, recordingLog, recordingMetrics } from './f
 /** The rates of a node whose peers do not respond to requests for theirs. */
 export function loneRates(membership: RateServiceOptions['membership'], clock: Clock): RateService {
   return new RateService({
-    ...{ membership, clock, originOf: async () => ({}) },
+    membership,
+    clock,
+    originOf: async () => ({}),
     rpc: { handle: () => {}, request: async () => [] },
     file: { load: async () => [], save: async () => {} },
   })
@@ -20,7 +22,9 @@ export function testJudge(options: Partial<SourceJudgeOptions> = {}): SourceJudg
   const { membership = fakeMembership([]), clock = systemClock } = options
   return new SourceJudge({
     catalog: fakeCatalog({ registries: [] }),
-    ...{ membership, clock, rates: loneRates(membership, clock) },
+    membership,
+    clock,
+    rates: loneRates(membership, clock),
     downloads: () => ({
       list: async () => [],
       lead: async () => {},

@@ -51,7 +51,10 @@ export function addConfigureCommand(program: Command, context: CliContext): void
       const dryRun = options.dryRun === true || options.check === true
       const certsDir = options.certsD === undefined ? {} : { certsDir: options.certsD }
       const { result, notes, apply } = await planHostsChange({
-        ...{ config, registries, dryRun, ...certsDir },
+        config,
+        registries,
+        dryRun,
+        ...certsDir,
         knowsReferrers: () => askForReferrers(config),
       })
       for (const error of [...registries.warnings, ...notes.map((note) => note.error)]) {

@@ -121,7 +121,12 @@ async function spread(references: readonly string[], options: Options, context: 
     nodes: options.node,
     zones: options.zone,
     private: options.private,
-    ...{ copies, atOnce, bytesPerSecond, pinMs, maxDiskPercent, authority },
+    copies,
+    atOnce,
+    bytesPerSecond,
+    pinMs,
+    maxDiskPercent,
+    authority,
   }
   const view = await runOrder(node, request, context)
   print(context, options.output, view, spreadText)

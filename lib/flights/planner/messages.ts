@@ -253,7 +253,12 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
       numbers.has(one) ? [[name, numbers.get(one)]] : [],
     )
     return {
-      ...{ type, ...key, state, offset, sizeBytes, quietMs: number('quiet') },
+      type,
+      ...key,
+      state,
+      offset,
+      sizeBytes,
+      quietMs: number('quiet'),
       ...(ancestors.length > 0 && { ancestors }),
       ...(Object.fromEntries(optional) as Partial<Record<keyof typeof optionalNumbers, number>>),
       ...(number('slowReader') === 1 && { isSlowReader: true }),

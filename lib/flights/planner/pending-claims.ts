@@ -49,8 +49,12 @@ export class PendingClaims {
     const { sources } = this.#view
     const message = {
       type: 'claim',
-      ...{ id: this.#nextId++, registry, digest, slots },
-      ...{ offset: seen?.offset ?? 0, sizeBytes: seen?.sizeBytes },
+      id: this.#nextId++,
+      registry,
+      digest,
+      slots,
+      offset: seen?.offset ?? 0,
+      sizeBytes: seen?.sizeBytes,
       ...(leader !== undefined && !sources.isAvoided(leader) && { leader }),
       ...(mayWait === 'no' && ({ cannotWait: true } as const)),
       ...(isAhead === true && ({ cannotLead: true } as const)),

@@ -137,14 +137,16 @@ export function parentLoss(
 
 /** The view of a parent that no role names. It gives no reason to blame that peer. */
 export const unknownParent: ParentView = {
-  ...{ bottleneck: 'elsewhere', sizeBytes: undefined, starvedMs: 0, bytesPerSecond: 0, upstreamRate: 0 },
-  ...{
-    averageRate: 0,
-    leaderRate: Number.POSITIVE_INFINITY,
-    isReplacement: false,
-    askedAgoMs: 0,
-    timeoutMs: Number.POSITIVE_INFINITY,
-  },
+  bottleneck: 'elsewhere',
+  sizeBytes: undefined,
+  starvedMs: 0,
+  bytesPerSecond: 0,
+  upstreamRate: 0,
+  averageRate: 0,
+  leaderRate: Number.POSITIVE_INFINITY,
+  isReplacement: false,
+  askedAgoMs: 0,
+  timeoutMs: Number.POSITIVE_INFINITY,
 }
 
 /** @param hasBacklog the parent has had data for this node throughout the last interval */

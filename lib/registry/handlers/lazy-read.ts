@@ -117,7 +117,13 @@ class LazyRead {
       exchange.source = 'local'
       exchange.reason = fromLocalStore
       const { reached } = await sendLocalBlob({
-        ...{ digest: found.digest, blob, range, out: exchange.out, slabs, hot, canRetry: false },
+        digest: found.digest,
+        blob,
+        range,
+        out: exchange.out,
+        slabs,
+        hot,
+        canRetry: false,
         integrity: limits.transfer.verify === 'full' ? integrity : undefined,
         expectedSizeBytes: cache.likelySize(found.digest),
         begin: () => this.#begin(range),
@@ -134,7 +140,10 @@ class LazyRead {
     const { digest, candidates } = found
     const { outcome, attempts, sizeBytes } = await runTransfer(
       {
-        ...{ digest, candidates, path: peerPath('blobs', this.#name, found), signal: out.signal },
+        digest,
+        candidates,
+        path: peerPath('blobs', this.#name, found),
+        signal: out.signal,
         wanted: this.#rest(),
         begunSizeBytes: this.#body?.sizeBytes,
       },

@@ -119,7 +119,13 @@ export function parseRequest(
   const back = parseBack(query.get('back'))
   return {
     value: {
-      ...{ head, route: route.value, registry: registry.value, fromPeer, exact, anonymous, back },
+      head,
+      route: route.value,
+      registry: registry.value,
+      fromPeer,
+      exact,
+      anonymous,
+      back,
       ...(platform === undefined || platform === 'all' ? {} : { platform }),
     },
   }

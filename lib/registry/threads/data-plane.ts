@@ -87,7 +87,9 @@ export class DataPlane {
         this.#disputes.suspect(suspicion)
       },
       startCheck: createMapCheck({
-        ...{ peers, maps, metrics },
+        peers,
+        maps,
+        metrics,
         isDisputed: (digest) => this.#disputes.isDisputed(digest),
       }),
       fillSpools: (blob) => void fillSpools(blob, this.#services, this.#stopped.signal),

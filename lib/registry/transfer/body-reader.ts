@@ -56,7 +56,10 @@ export class BodyReader {
     const { now, limits, control } = deps
     const { name, digest, canFallBack, parents } = job
     this.#holders = new Holders({
-      ...{ ...job, now, patienceMs: limits.openBudgetMs, ceilingMs: limits.flightCeilingMs },
+      ...job,
+      now,
+      patienceMs: limits.openBudgetMs,
+      ceilingMs: limits.flightCeilingMs,
       isLastSource: async (peerId, trouble) =>
         name !== undefined &&
         canFallBack === true &&

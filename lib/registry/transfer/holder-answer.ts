@@ -179,8 +179,13 @@ export class HolderAnswer {
     this.#parkIfUnread()
     if (name === undefined) return
     const verdict = await control.progressed({
-      ...{ ...name, ...this.#takeMeasurements(), canFallBack, hasResponded: this.#job.hasResponded() },
-      ...{ peerId: this.holder.peer.peerId, offset: this.#next, sizeBytes: this.#sizeBytes },
+      ...name,
+      ...this.#takeMeasurements(),
+      canFallBack,
+      hasResponded: this.#job.hasResponded(),
+      peerId: this.holder.peer.peerId,
+      offset: this.#next,
+      sizeBytes: this.#sizeBytes,
       startOffset: wanted.kind === 'span' ? wanted.start : 0,
       isStripe: this.#holders.isStripe(this.holder),
       ...(isSpooled && { isSpooled }),

@@ -12,7 +12,9 @@ const iso = (ms: number): string => new Date(ms).toISOString()
 export function accusationView(accusation: Accusation): AccusationView {
   const { name, peerId, sinceMs, untilMs, digest, evidence } = accusation
   return {
-    ...{ name, peerId, digest },
+    name,
+    peerId,
+    digest,
     since: iso(sinceMs),
     until: iso(untilMs),
     reason: describeEvidence(evidence),

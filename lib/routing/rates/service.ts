@@ -205,8 +205,11 @@ export class RateService implements Service {
     return this.#options.file.save(() =>
       this.#rates.registries().flatMap((registry) =>
         this.samples(registry).map((sample) => ({
-          ...{ registry, ...sample, bytesPerSecond: Math.round(sample.bytesPerSecond) },
-          ...{ endMs: Math.round(sample.endMs + offsetMs), durationMs: Math.round(sample.durationMs) },
+          registry,
+          ...sample,
+          bytesPerSecond: Math.round(sample.bytesPerSecond),
+          endMs: Math.round(sample.endMs + offsetMs),
+          durationMs: Math.round(sample.durationMs),
         })),
       ),
     )

@@ -306,7 +306,10 @@ describe('the local inventory', () => {
     ]) {
       const change = twin.step(step).change!
       replace(state, own, { base: own.sets, change }, (setHash, count) => ({
-        ...{ epoch: 1, sequence: 1, setHash, count },
+        epoch: 1,
+        sequence: 1,
+        setHash,
+        count,
         signature: new Uint8Array(64),
       }))
       assert.equal(own.checkpoint?.count, twin.elements.size)

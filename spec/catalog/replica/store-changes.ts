@@ -71,7 +71,11 @@ export class AnnouncedStore extends LocalInventory {
       if (length === 0) return []
       const signature = new Uint8Array(64)
       replace(state, own, { base: own.sets, change: next }, (setHash, count) => ({
-        ...{ epoch: 1, sequence: 1, setHash, count, signature },
+        epoch: 1,
+        sequence: 1,
+        setHash,
+        count,
+        signature,
       }))
       return [told]
     })

@@ -46,7 +46,12 @@ describe('the TLS files that hosts.toml names', () => {
       )
     await issue('first')
     return {
-      ...{ config, certsDir, issue, sync, hostsOf, client: join(certsDir, '.starling.client.pem') },
+      config,
+      certsDir,
+      issue,
+      sync,
+      hostsOf,
+      client: join(certsDir, '.starling.client.pem'),
       poll: () => sync.write({ config, registries }),
       refused: () => refusedPulls(certsDir, registries),
     }

@@ -178,7 +178,11 @@ export class MixedRequests implements AsyncDisposable {
       const outgoing = request({
         ...tls,
         ...(how === 'drop' ? { agent: false, checkServerIdentity } : { agent: this.#agent }),
-        ...{ host, port, method, path, timeout: 20_000 },
+        host,
+        port,
+        method,
+        path,
+        timeout: 20_000,
         headers: range === undefined ? {} : { range: `bytes=${range}` },
       })
       outgoing.once('timeout', () => outgoing.destroy(new Error(`no answer to ${method} ${path}`)))

@@ -56,8 +56,12 @@ describe('explain', () => {
     await once(registry.listen(0, '127.0.0.1'), 'listening')
     const upstream = { endpoint: [`http://127.0.0.1:${(registry.address() as AddressInfo).port}`] }
     const mirrors = {
-      ...{ 'up.test': upstream, 'guarded.test': upstream, 'fresh.test': upstream, 'off.test': upstream },
-      ...{ 'alone.test': {}, 'alone-off.test': {} },
+      'up.test': upstream,
+      'guarded.test': upstream,
+      'fresh.test': upstream,
+      'off.test': upstream,
+      'alone.test': {},
+      'alone-off.test': {},
     }
     const configure = (config: object) => ({
       ...config,

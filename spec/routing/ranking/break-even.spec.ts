@@ -19,7 +19,9 @@ function required(pull: Pull, scale = 1): number {
   const meter = new Meter()
   for (const [index, bytes] of pull.history.entries()) meter.add(scale * bytes, 500, 500 * index)
   const evidence = {
-    ...{ meter, sharers: pull.sharers, minWindowMs: 2000 },
+    meter,
+    sharers: pull.sharers,
+    minWindowMs: 2000,
     minBytesPerSecond: scale * pull.minBytesPerSecond,
     unseenBytes: scale * pull.unseenBytes,
     remainingBytes: scale * pull.remainingBytes,

@@ -24,14 +24,18 @@ async function waitForBlob({ resolveMs, sizeBytes = 2000, earlier = 0, ...option
   while (node.state.nowMs - startedMs < 20_000) {
     await node.wait(progressIntervalMs)
     const progress = {
-      ...{
-        registry: 'registry.test',
-        repository: 'team/app',
-        digest: fakeDigest('blob'),
-        peerId: idOf('holder'),
-      },
-      ...{ offset: 0, startOffset: 0, sizeBytes: undefined, bytes: 0, waitedMs: progressIntervalMs },
-      ...{ isParent: false, canFallBack: true, hasResponded: false },
+      registry: 'registry.test',
+      repository: 'team/app',
+      digest: fakeDigest('blob'),
+      peerId: idOf('holder'),
+      offset: 0,
+      startOffset: 0,
+      sizeBytes: undefined,
+      bytes: 0,
+      waitedMs: progressIntervalMs,
+      isParent: false,
+      canFallBack: true,
+      hasResponded: false,
     }
     const verdict = await node.judge.progressed(progress, undefined)
     if ('reason' in verdict && verdict.reason === 'late-metadata')

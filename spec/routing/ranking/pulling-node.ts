@@ -108,7 +108,10 @@ export function pullingNode(options: NodeOptions = {}) {
     askHolder: async () => ({ isImported: options.isImported }),
   })
   const judge = testJudge({
-    ...{ catalog, membership, clock, rates },
+    catalog,
+    membership,
+    clock,
+    rates,
     checkAccess: async () => ({ access, durationMs: registryRoundTripMs }),
     downloads: () => ({
       list: async () =>
@@ -131,7 +134,12 @@ export function pullingNode(options: NodeOptions = {}) {
     sources: judge,
   })
   const control = testControl({
-    ...{ catalog, membership, clock, judge, log: recordingLog(), metrics: recordingMetrics() },
+    catalog,
+    membership,
+    clock,
+    judge,
+    log: recordingLog(),
+    metrics: recordingMetrics(),
     mirrors: () => ({ names: [registry], wildcard: false }),
     filter: new OfferFilter(),
     flights: {
@@ -249,9 +257,19 @@ export function pullingNode(options: NodeOptions = {}) {
       const bytes = Math.min(Math.round(sentBytes), sizeBytes - request.offset)
       request.offset += bytes
       const verdict = await control.progressed({
-        ...{ registry, repository, digest: fakeDigest(request.blob), peerId, sizeBytes, bytes, waitedMs },
-        ...{ offset: request.offset, load: request.load, isParent: status !== undefined, canFallBack: true },
-        ...{ startOffset: 0, hasResponded: false },
+        registry,
+        repository,
+        digest: fakeDigest(request.blob),
+        peerId,
+        sizeBytes,
+        bytes,
+        waitedMs,
+        offset: request.offset,
+        load: request.load,
+        isParent: status !== undefined,
+        canFallBack: true,
+        startOffset: 0,
+        hasResponded: false,
       })
       request.load = verdict.action === 'ask-load' ? laterLoad : undefined
       if (verdict.action === 'requeue') {
@@ -269,7 +287,14 @@ export function pullingNode(options: NodeOptions = {}) {
   }
 
   return {
-    ...{ state, judge, rates, queue, wait, lookup, pull, store },
+    state,
+    judge,
+    rates,
+    queue,
+    wait,
+    lookup,
+    pull,
+    store,
     /** Containerd's first request of a pull. */
     beginPull: () =>
       control.lookup({

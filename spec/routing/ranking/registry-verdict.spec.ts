@@ -35,14 +35,12 @@ function slowPull(suspect: Partial<Comparison['suspect']> = {}): Comparison {
       isReplacement: false,
       ...suspect,
     },
-    ...{
-      requiredRate: 2e6,
-      waitedMs: 3000,
-      remainingBytes: 6e7,
-      pullRate: 1e6,
-      pullBeganMs: 5000,
-      isDoubtful: false,
-    },
+    requiredRate: 2e6,
+    waitedMs: 3000,
+    remainingBytes: 6e7,
+    pullRate: 1e6,
+    pullBeganMs: 5000,
+    isDoubtful: false,
   }
 }
 
@@ -71,7 +69,10 @@ test('a leader disproves a lower rate, whatever it has reported about its own do
 test("a leader's replacement is compared with the registry once, and only with a cheap layer", () => {
   const choose = (remainingBytes: number, isReplacement: boolean, isRepeated: boolean) =>
     chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], {
-      ...{ comparison: slowPull({ isReplacement }), samples: [earlier], self, overheadMs: 200 },
+      comparison: slowPull({ isReplacement }),
+      samples: [earlier],
+      self,
+      overheadMs: 200,
       unclear: isRepeated ? { sizeBytes: 1000, isClose: true } : undefined,
     })?.remainingBytes
   assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])

@@ -128,7 +128,9 @@ test('a damaged file is discarded', async () => {
 
 test('the layers of an imported image count as imported, and those of a pulled one do not', () => {
   const blobOf = (name: string, sources: string[], child?: string): StoreBlob => ({
-    ...{ digest: fakeDigest(name), sizeBytes: 1, sources },
+    digest: fakeDigest(name),
+    sizeBytes: 1,
+    sources,
     children: child === undefined ? undefined : [fakeDigest(child)],
   })
   const imported = new ImportedBlobs()

@@ -79,7 +79,10 @@ export class SimNode implements Machine {
     const log: Logger = { debug: write, info: write, warn: write, error: write, child: () => log }
     const hasLocal = (_: string, digest: Digest) => this.containerd.downloads.get(digest)?.state === 'done'
     const catalog = {
-      ...{ hasLocal, expect: ignore, summaries: () => [], registries: () => [imageName.registry] },
+      hasLocal,
+      expect: ignore,
+      summaries: () => [],
+      registries: () => [imageName.registry],
       findHolders: (_: string, digest: Digest, limit: number) => this.#findHolders(digest, limit),
     } as Partial<CatalogService> as CatalogService
     const membership = {
@@ -91,12 +94,16 @@ export class SimNode implements Machine {
     const common = { catalog, membership, clock, rng, log, metrics }
     const transports = this.#transports()
     this.rates = new RateService({
-      ...{ ...common, rpc: transports.rpc, file: { load: async () => [], save: async () => {} } },
+      ...common,
+      rpc: transports.rpc,
+      file: { load: async () => [], save: async () => {} },
       // A blob shares the link with the pull's other downloads.
       originOf: async () => ({ downloadRate: this.registryRate / network.slots }),
     })
     this.judge = new SourceJudge({
-      ...{ ...common, rates: this.rates, downloads: () => this.flights },
+      ...common,
+      rates: this.rates,
+      downloads: () => this.flights,
       settings: () => ({
         stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs,
         isMetered: network.isMetered,
@@ -128,7 +135,11 @@ export class SimNode implements Machine {
       }),
     })
     this.flights = createFlightsService({
-      ...{ ...common, ...transports, self: this.peerId, sources: this.judge, hasLocal },
+      ...common,
+      ...transports,
+      self: this.peerId,
+      sources: this.judge,
+      hasLocal,
       members: membership.members,
       memberOf: membership.get,
       registriesOf: () => [imageName.registry],
@@ -145,7 +156,10 @@ export class SimNode implements Machine {
       },
     })
     this.control = testControl({
-      ...{ ...common, judge: this.judge, flights: this.flights, readAhead: this.readAhead },
+      ...common,
+      judge: this.judge,
+      flights: this.flights,
+      readAhead: this.readAhead,
       mirrors: () => ({ names: [imageName.registry], wildcard: false }),
       filter: { excludesAny: false } as OfferFilter,
     })
@@ -196,7 +210,11 @@ export class SimNode implements Machine {
     if (known?.state === state) return known
     const isProbed = this.cluster.rng.next() * this.cluster.nodes.length < probedMembers
     const member: Member = {
-      ...{ record: other.record, state, incarnation: 0, sinceMs: 0, self: other === this },
+      record: other.record,
+      state,
+      incarnation: 0,
+      sinceMs: 0,
+      self: other === this,
       endpoints: [{ host: other.name, port: other.index }],
       rttMs: isProbed && other !== this ? this.cluster.roundTripMs(this, other) : undefined,
     }

@@ -177,7 +177,9 @@ export class PeerAnswer implements Flow {
       ...imageName,
       ...place,
       ...this.#takeMeasurements(),
-      ...{ canFallBack: true, startOffset: this.#request.start, hasResponded: this.#request.hasHeaders },
+      canFallBack: true,
+      startOffset: this.#request.start,
+      hasResponded: this.#request.hasHeaders,
       isStripe: this.#holders.isStripe(this.#holder),
       isSpooled: this.#request.filled !== undefined,
     })

@@ -49,7 +49,8 @@ describe('images imported into', { skip }, () => {
 
       // An archive for another platform must neither provide nor replace this platform's image.
       const foreign = await buildImage({
-        ...{ seed: 'r', layers: [{ sizeBytes: 9 }] },
+        seed: 'r',
+        layers: [{ sizeBytes: 9 }],
         platform: { os: 'linux', architecture: 'riscv64' },
       })
       const [alone, later] = ['made-up.test/team/foreign:1', 'made-up.test/team/later:1']

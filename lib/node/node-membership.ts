@@ -1,0 +1,73 @@
+import { join } from 'node:path'
+import { hashPrivate } from '../config/private-names.ts'
+import type { Endpoint } from '../core/peer.ts'
+import type { MembershipOptions, RunningMembership } from '../membership/options.ts'
+import { createMembershipService } from '../membership/service.ts'
+import { createBootstrapResolver } from '../network/bootstrap-resolver.ts'
+import type { LinkWatch } from '../network/link-watch.ts'
+import { machineAddresses } from '../network/machine-addresses.ts'
+import type { PeerAddresses } from '../network/peer-addresses.ts'
+import { version } from '../system/version.ts'
+import { certificateKeyHashOf } from '../trust/certificate-chain.ts'
+import { checkForClone } from './clone-check.ts'
+import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
+
+interface Connections {
+  readonly host: PeerNetwork['host']
+  readonly addresses: PeerAddresses
+}
+
+/** Creates the membership service, with the record that describes this node to its peers. */
+export function createNodeMembership(
+  options: PeerNetworkOptions,
+  parts: Connections & Pick<MembershipOptions, 'datagrams' | 'rpc' | 'attestations'>,
+): Promise<RunningMembership> {
+  const { config, credentials, settings, addPeers, clock, rng, log, metrics } = options
+  const { host, addresses, datagrams, rpc, attestations } = parts
+  const set = credentials.current()
+  const resolveBootstrap = createBootstrapResolver(config.bootstrap, log)
+  return createMembershipService({
+    clock,
+    rng,
+    logger: log,
+    metrics,
+    datagrams,
+    rpc,
+    connector: host,
+    attestations,
+    isSelfRevoked: options.isSelfRevoked,
+    privateKey: set.identityPrivateKey,
+    own: {
+      peerId: set.peerId,
+      name: config.node.name,
+      p2p: addresses.own,
+      registryPort: config.registry.listen[0]?.port ?? 0,
+      zone: config.node.zone,
+      role: options.role,
+      version,
+      certificateKeyHash: certificateKeyHashOf(set.serving.certPem),
+      startedMs: options.copies.startedMs,
+      privateHash: hashPrivate(config.private, config.public),
+    },
+    onDuplicateIdentity: (record) => void checkForClone(record, { copies: options.copies, host, addresses }),
+    registries: settings.current().mirrors.names,
+    bootstrap: async () => (await addPeers(await resolveBootstrap())).filter((at) => !addresses.isOwn(at)),
+    endpointsOf: (record) => addresses.of(record),
+    snapshotPath: join(config.dataDir, 'members'),
+  })
+}
+
+/** Updates the node's record and link state from the machine's current addresses. */
+export function refreshAddresses(
+  parts: Connections & { link: LinkWatch; membership: RunningMembership },
+): void {
+  const { addresses, link, membership, host } = parts
+  const isOwn = (endpoint: Endpoint) => addresses.isOwn(endpoint)
+  const before = addresses.own.filter(isOwn)
+  const machine = machineAddresses()
+  addresses.look(machine)
+  link.check(machine)
+  membership.setFacts({ p2p: addresses.own })
+  // Connections from a removed address stall without reporting an error.
+  if (!before.every(isOwn)) for (const { peerId } of host.connections()) void host.disconnect(peerId)
+}

@@ -1,0 +1,16 @@
+import type { ContentStore } from '../core/content-store.ts'
+import { describeError } from '../core/errors.ts'
+import type { Clock, Logger } from '../core/ports.ts'
+
+/** The minimum time between store scans that missing blobs trigger. */
+const minAuditGapMs = 2_000
+
+/** Returns a function that rescans the store in the background, unless a scan has just started. */
+export function throttledAudit(store: ContentStore, clock: Clock, log: Logger): () => void {
+  let auditedMs = Number.NEGATIVE_INFINITY
+  return () => {
+    if (clock.monotonicMs() - auditedMs < minAuditGapMs) return
+    auditedMs = clock.monotonicMs()
+    store.audit().catch((error) => log.warn({ error: describeError(error) }, 'the store could not be listed'))
+  }
+}
