@@ -1,7 +1,7 @@
 import type { Digest } from '../core/digest.ts'
 import type { ErrorReason } from '../core/error-reason.ts'
 import { isIndexMediaType, treeBounds } from '../core/image-tree.ts'
-import type { ImageIntake, ImageTarget, Labels } from '../core/image-writer.ts'
+import type { ImageTarget, ImportTransaction, Labels } from '../core/image-writer.ts'
 import { isObject } from '../core/is-object.ts'
 import { isManifestMediaType, maxManifestSizeBytes } from '../core/media-types.ts'
 import { matches, type Platform, readPlatform } from '../core/platform.ts'
@@ -13,7 +13,7 @@ import {
   parseJson,
 } from './documents.ts'
 
-type Source = Pick<ImageIntake, 'sizeOf' | 'readSmall'>
+type Source = Pick<ImportTransaction, 'sizeOf' | 'readSmall'>
 
 export interface ImageContent {
   /** Every blob, with the labels that protect its children from containerd's garbage collector. */

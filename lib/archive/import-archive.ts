@@ -2,7 +2,7 @@
 // hashed in one streaming pass, and its images are published only after all of them have been validated.
 
 import { Readable } from 'node:stream'
-import type { ImageIntake, ImageTarget } from '../core/image-writer.ts'
+import type { ImageTarget, ImportTransaction } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
 import { formatReference, parseReference } from '../core/reference.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
@@ -56,19 +56,19 @@ interface Root {
 export async function importArchive(options: ImportOptions): Promise<ImportedArchive> {
   const { path, writer, onProgress } = options
   await using file = await ArchiveFile.open(path)
-  const intake = await writer.begin()
+  const transaction = await writer.begin()
   let images: number | undefined
   const reportProgress = () => onProgress?.({ readBytes: file.position, totalBytes: file.sizeBytes, images })
   const timer = setInterval(reportProgress, 500)
   try {
-    const entries = await readEntries(file, intake, (name, bytes) => {
+    const entries = await readEntries(file, transaction, (name, bytes) => {
       images = countImages(name, bytes) ?? images
     })
     const sha256 = await file.finish()
-    const roots = await findRoots(entries, file, intake)
+    const roots = await findRoots(entries, file, transaction)
     const named = withNames(roots, options)
-    const plan = await planImages(named, intake, options)
-    await intake.publish(plan.blobs, plan.images)
+    const plan = await planImages(named, transaction, options)
+    await transaction.publish(plan.blobs, plan.images)
     images = named.length
     reportProgress()
     return {
@@ -79,7 +79,7 @@ export async function importArchive(options: ImportOptions): Promise<ImportedArc
     }
   } finally {
     clearInterval(timer)
-    await intake.close()
+    await transaction.close()
   }
 }
 
@@ -127,11 +127,15 @@ function countImages(document: string, bytes: Uint8Array): number | undefined {
   return Array.isArray(list) ? list.filter((entry) => !isUnsupportedEntry(entry)).length : undefined
 }
 
-async function findRoots(entries: ArchiveEntries, file: ArchiveFile, intake: ImageIntake): Promise<Root[]> {
+async function findRoots(
+  entries: ArchiveEntries,
+  file: ArchiveFile,
+  transaction: ImportTransaction,
+): Promise<Root[]> {
   const index = entries.documents.get('index.json')
   const docker = entries.documents.get('manifest.json')
   if (entries.documents.has('oci-layout') && index !== undefined) return ociRoots(index, file.path)
-  if (docker !== undefined) return dockerRoots(docker, entries, file.path, intake)
+  if (docker !== undefined) return dockerRoots(docker, entries, file.path, transaction)
   const inner = [...entries.blobs.keys()].filter((name) => compressionOfName(name) !== undefined)
   throw invalidArchive(
     file.path,
@@ -163,7 +167,7 @@ async function dockerRoots(
   manifest: Uint8Array,
   entries: ArchiveEntries,
   path: string,
-  intake: ImageIntake,
+  transaction: ImportTransaction,
 ): Promise<Root[]> {
   const images = parseDockerImages(manifest)
   if (images === undefined)
@@ -185,7 +189,7 @@ async function dockerRoots(
       const { digest, sizeBytes, head } = need(name)
       return { mediaType: dockerLayerType(head), digest, sizeBytes }
     })
-    const blob = await intake.addBlob(Readable.from([dockerManifest(config, layers)]))
+    const blob = await transaction.addBlob(Readable.from([dockerManifest(config, layers)]))
     const target = { mediaType: mediaTypes.dockerManifest, ...blob }
     if (image.names.length === 0) roots.push({ name: undefined, target })
     for (const name of image.names) roots.push({ name: fullName(name), target })

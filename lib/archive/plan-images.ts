@@ -3,9 +3,9 @@ import type { Digest } from '../core/digest.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import { mergeSourceLabel, pinnedLabels, sourceLabel } from '../core/image-labels.ts'
 import type {
-  ImageIntake,
   ImageTarget,
   ImageWriter,
+  ImportTransaction,
   LabelledImage,
   Labels,
   NewImage,
@@ -47,7 +47,7 @@ export interface PlanOptions {
  */
 export async function planImages(
   roots: readonly { readonly name: string; readonly target: ImageTarget }[],
-  intake: ImageIntake,
+  transaction: ImportTransaction,
   options: PlanOptions,
 ): Promise<{ blobs: Map<Digest, Labels>; images: NewImage[] }> {
   const { path, platform, writer, hostPlatform } = options
@@ -62,7 +62,7 @@ export async function planImages(
   for (const { name, target } of roots) {
     let content: ImageContent
     try {
-      content = await imageContent(target, intake, platform, hostPlatform)
+      content = await imageContent(target, transaction, platform, hostPlatform)
     } catch (error) {
       if (error instanceof StarlingError) throw error
       const reason = error instanceof UnusableImage ? error.reason : 'unreadable'
@@ -80,9 +80,9 @@ export async function planImages(
     const joined = await joinWithOthers(
       name,
       { target, images: content.images },
-      { ...options, intake, before },
+      { ...options, transaction, before },
     )
-    if (joined.digest !== target.digest) keep(await imageContent(joined, intake, 'all', hostPlatform))
+    if (joined.digest !== target.digest) keep(await imageContent(joined, transaction, 'all', hostPlatform))
     images.set(name, { name, target: joined, labels })
     const byDigest = `${reference.registry}/${reference.repository}@${target.digest}`
     images.set(byDigest, { name: byDigest, target, labels })
@@ -101,18 +101,18 @@ async function joinWithOthers(
   name: string,
   own: NamedContent,
   means: PlanOptions & {
-    readonly intake: ImageIntake
+    readonly transaction: ImportTransaction
     /** Returns the current target of a name in the store. */
     readonly before: (name: string) => Promise<Digest | undefined>
   },
 ): Promise<ImageTarget> {
-  const { intake, platform, hostPlatform, others = { older: [], newer: [] } } = means
+  const { transaction, platform, hostPlatform, others = { older: [], newer: [] } } = means
   const contentOf = async (digest: Digest): Promise<NamedContent[]> => {
     if (digest === own.target.digest) return []
-    const target = await targetOf(digest, intake)
+    const target = await targetOf(digest, transaction)
     if (target === undefined) return []
     // Skip images that are no longer complete.
-    const content = await imageContent(target, intake, platform, hostPlatform).catch(() => undefined)
+    const content = await imageContent(target, transaction, platform, hostPlatform).catch(() => undefined)
     return content === undefined ? [] : [{ target, images: content.images }]
   }
   const contentsOf = async (all: readonly NamedDigest[]): Promise<NamedContent[]> => {
@@ -131,13 +131,13 @@ async function joinWithOthers(
   }
   const joined = joinPlatforms(contents, hostPlatform)
   if (!(joined instanceof Uint8Array)) return joined
-  return { mediaType: mediaTypes.ociIndex, ...(await intake.addBlob(Readable.from([joined]))) }
+  return { mediaType: mediaTypes.ociIndex, ...(await transaction.addBlob(Readable.from([joined]))) }
 }
 
 /** Builds the descriptor of a stored manifest. Returns undefined if the blob is missing or is not a manifest. */
 export async function targetOf(
   digest: Digest,
-  store: Pick<ImageIntake, 'readSmall'>,
+  store: Pick<ImportTransaction, 'readSmall'>,
 ): Promise<ImageTarget | undefined> {
   const bytes = await store.readSmall(digest)
   const manifest = bytes && parseManifest(bytes)

@@ -1,5 +1,5 @@
 import { type Digest, isDigest } from '../core/digest.ts'
-import type { ImageIntake, StoredBlob } from '../core/image-writer.ts'
+import type { ImportTransaction, StoredBlob } from '../core/image-writer.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
 import type { ArchiveFile } from './archive-file.ts'
@@ -33,7 +33,7 @@ const maxLinkDepth = 8
  */
 export async function readEntries(
   file: ArchiveFile,
-  intake: ImageIntake,
+  transaction: ImportTransaction,
   onDocument: (name: string, bytes: Uint8Array) => void = () => {},
 ): Promise<ArchiveEntries> {
   const blobs = new Map<string, ArchiveBlob>()
@@ -55,7 +55,7 @@ export async function readEntries(
       documents.set(entry.name, bytes)
       onDocument(entry.name, bytes)
     } else if (unusedNames.test(entry.name)) for await (const _ of entry.bytes);
-    else blobs.set(entry.name, await storeBlob(file, entry, intake))
+    else blobs.set(entry.name, await storeBlob(file, entry, transaction))
   }
   return { blobs, links, documents }
 }
@@ -96,7 +96,7 @@ function digestOf(name: string): Digest | undefined {
 async function storeBlob(
   file: ArchiveFile,
   entry: Extract<TarEntry, { type: 'file' }>,
-  intake: ImageIntake,
+  transaction: ImportTransaction,
 ): Promise<ArchiveBlob> {
   const expected = digestOf(entry.name)
   const head = new Uint8Array(headBytes)
@@ -108,7 +108,7 @@ async function storeBlob(
       yield piece
     }
   })()
-  const blob = await intake.addBlob(bytes)
+  const blob = await transaction.addBlob(bytes)
   if (expected !== undefined && blob.digest !== expected) {
     throw invalidArchive(
       file.path,

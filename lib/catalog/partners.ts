@@ -2,7 +2,7 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Rng } from '../core/ports.ts'
 
 /** With fewer connected peers than this, any member may be chosen, because the node needs more connections anyway. */
-const enoughNeighbours = 8
+const enoughConnectedPeers = 8
 /** Fraction of comparisons that may use any member, so that disconnected groups of peers converge. */
 const unconnectedShare = 0.1
 
@@ -19,5 +19,5 @@ export function preferConnected(
 ): readonly PeerId[] {
   const near = all.filter((peerId) => connected.has(peerId))
   if (isCatchingUp && near.length > 0) return near
-  return near.length < enoughNeighbours || rng.next() < unconnectedShare ? all : near
+  return near.length < enoughConnectedPeers || rng.next() < unconnectedShare ? all : near
 }

@@ -28,8 +28,8 @@ export async function contentFacts(
   try {
     const exported = await client.contentPath()
     const place = store.contentPath ?? exported ?? defaultContentPath
-    const isComing = place === exported && (await isNotCreatedYet(place))
-    return [place, isComing ? undefined : await folderProblem(place)]
+    const isPending = place === exported && (await isNotCreatedYet(place))
+    return [place, isPending ? undefined : await folderProblem(place)]
   } finally {
     client.close()
   }

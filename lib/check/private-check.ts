@@ -1,4 +1,4 @@
-import { registryUrl } from '../config/hosts/asked-hosts.ts'
+import { registryUrl } from '../config/hosts/configured-hosts.ts'
 import { unknownHostsProblem } from '../config/hosts/upstream-hosts.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
 import { forEachBounded } from '../core/bounded.ts'

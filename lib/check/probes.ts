@@ -62,9 +62,9 @@ export async function probeRegistry(
     const signal = AbortSignal.timeout(timeoutMs)
     const response = await httpRequest({ host, port, path: '/v2/' }, { ...options, signal })
     response.resume()
-    const toldMs = Date.parse(response.headers.date ?? '')
+    const serverTimeMs = Date.parse(response.headers.date ?? '')
     const problem = response.statusCode === 200 ? undefined : `${address} responded ${response.statusCode}`
-    return { problem, skewMs: Number.isNaN(toldMs) ? undefined : toldMs + 500 - Date.now() }
+    return { problem, skewMs: Number.isNaN(serverTimeMs) ? undefined : serverTimeMs + 500 - Date.now() }
   } catch (error) {
     return { problem: `${address} ${connectionProblem(error)}`, skewMs: undefined }
   }

@@ -5,7 +5,7 @@ import { forEachBounded } from '../core/bounded.ts'
 import { type CheckLine, ok, warning } from '../core/check-line.ts'
 import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
-import { sectionToChange } from '../system/own-place.ts'
+import { sectionToChange } from '../system/deployment-kind.ts'
 import { openRegistryClient } from './registry-client.ts'
 
 const maxRegistries = 16

@@ -7,7 +7,7 @@ const dayMs = 86_400_000
 const soonMs = 14 * dayMs
 const clockWarningMs = 30_000
 /** Certificates are backdated by five minutes, so a node with a larger skew rejects new ones. */
-const clockWrongMs = 300_000
+const maxClockSkewMs = 300_000
 
 export function certificatesVerdict(
   certificates: readonly { readonly name: string; readonly notAfterMs: number }[],
@@ -197,7 +197,7 @@ export function clockVerdict(peers: readonly PeerFacts[]): Verdict {
   const here =
     far.length * 2 > told.length ? 'the clock of this machine is off' : 'the clock of another node is off'
   const detail = `${here}: ${someOf(shown)}; synchronize it with NTP`
-  const isWrong = far.some(({ skewMs }) => Math.abs(skewMs) >= clockWrongMs)
+  const isWrong = far.some(({ skewMs }) => Math.abs(skewMs) >= maxClockSkewMs)
   return isWrong ? wrong('CLOCK_WRONG', detail) : warning('CLOCK_SKEWED', detail)
 }
 

@@ -99,10 +99,10 @@ export async function configureContainerd(
     context.note(`${file}: ${state}`)
     return isRead ? 'ready' : 'unread'
   }
-  const { leftBehind, newlyRead } = await import('../config/hosts/left-behind.ts')
+  const { lostHostsWarnings, activatedHostsWarning } = await import('../config/hosts/config-path-warnings.ts')
   const folders = await foldersRead()
-  const news = folders.includes(certsDir) ? undefined : await newlyRead(certsDir)
-  for (const line of [...(await leftBehind(folders, certsDir)), news ?? []].flat())
+  const news = folders.includes(certsDir) ? undefined : await activatedHostsWarning(certsDir)
+  for (const line of [...(await lostHostsWarnings(folders, certsDir)), news ?? []].flat())
     context.note(`warning: ${line}`)
   if (options.dryRun === true || options.check === true) {
     for (const one of planned) show(context, one, options)

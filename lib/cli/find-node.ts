@@ -59,8 +59,8 @@ async function socketIn(file: string): Promise<string> {
   const { decodeText } = await import('../system/decode-text.ts')
   const { content } = await readSmallFile(file, 'CONFIG_INVALID')
   const socket = parseDocument(decodeText(content, file, 'CONFIG_INVALID')).getIn(['ops', 'socket'])
-  const surroundings = { hostname: 'node', folder: dirname(resolve(file)), variables: process.env }
-  return parseConfig(JSON.stringify({ ops: { socket } }), file, surroundings).ops.socket
+  const hostEnvironment = { hostname: 'node', folder: dirname(resolve(file)), variables: process.env }
+  return parseConfig(JSON.stringify({ ops: { socket } }), file, hostEnvironment).ops.socket
 }
 
 function exists(path: string): Promise<boolean> {

@@ -13,8 +13,8 @@ export async function fetchPeerOverview(node: OpsClient, search = ''): Promise<P
   const parts = await Promise.all(
     troubled.map((state) => node.listPeers({ limit: maxTroubled, state, search })),
   )
-  const isTroubled = ({ state }: PeerView) => troubled.some((one) => one === state)
-  const others = first.items.filter((peer) => !isTroubled(peer))
+  const needsAttention = ({ state }: PeerView) => troubled.some((one) => one === state)
+  const others = first.items.filter((peer) => !needsAttention(peer))
   const items = [...parts.flatMap(({ items }) => items), ...others].slice(0, pageSize)
   return { total: first.total, items }
 }

@@ -7,7 +7,7 @@ import { StarlingError } from '../core/errors.ts'
 import { type Endpoint, formatEndpoint, isLoopback } from '../core/peer.ts'
 import { type ConfigDocument, configJsonSchema } from './config-schema.ts'
 import { deepFreeze } from './deep-freeze.ts'
-import { type EffectiveDocument, effectiveDocument, type Surroundings } from './effective-document.ts'
+import { type EffectiveDocument, effectiveDocument, type HostEnvironment } from './effective-document.ts'
 import { isNodeName } from './formats.ts'
 import { hostKeyHint, hostOfKey } from './host-key.ts'
 import { findRoleConflicts } from './join-config.ts'
@@ -19,7 +19,7 @@ import { readYaml, throwAll, type YamlSource } from './yaml-source.ts'
 
 export { configJsonSchema } from './config-schema.ts'
 
-export interface ParseConfigOptions extends Surroundings {
+export interface ParseConfigOptions extends HostEnvironment {
   /** The absolute base for relative paths. Defaults to the directory of `file`. */
   readonly folder?: string
   /** The values for `${NAME}`. If undefined, variables are not expanded. */

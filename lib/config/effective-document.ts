@@ -30,7 +30,7 @@ export type EffectiveDocument = Filled<
 }
 
 /** Facts that defaults depend on. */
-export interface Surroundings {
+export interface HostEnvironment {
   /** The host name, which is the default for `node.name`. */
   readonly hostname: string
   /** Whether the machine supports IPv6. Otherwise, wildcard listeners use only IPv4. */
@@ -45,7 +45,7 @@ export interface Surroundings {
 export function effectiveDocument(
   document: ConfigDocument,
   folder: string,
-  { hostname, ipv6 = false, small = false, role }: Surroundings,
+  { hostname, ipv6 = false, small = false, role }: HostEnvironment,
 ): EffectiveDocument {
   const fill = (schema: Schema, value: unknown) => fillDefaults(schema, value, folder, ipv6)
   const { token: _secret, 'disable-default-endpoint': shortName, ...given } = document

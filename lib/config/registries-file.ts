@@ -2,9 +2,9 @@ import { isShareable, type MirrorSet, noMirrors } from '../core/cluster.ts'
 import { StarlingError } from '../core/errors.ts'
 import { canonicalRegistry } from '../core/reference.ts'
 import { withoutPassword } from '../core/secret-text.ts'
+import { coerceTypes } from './coerce-types.ts'
 import { deepFreeze } from './deep-freeze.ts'
 import { type EndpointUrl, parseEndpointUrl } from './endpoint-url.ts'
-import { fitTypes } from './fit-types.ts'
 import { hostKeyHint, hostOfKey } from './host-key.ts'
 import { type HostSettings, readHostSettings, type Warn } from './host-settings.ts'
 import { type MirrorDocument, type RegistriesDocument, registriesJsonSchema } from './registries-schema.ts'
@@ -55,7 +55,7 @@ export function parseRegistries(content: string | Uint8Array, file: string): Reg
   const warnings: StarlingError[] = []
   const typed = readYaml(content, file, code, (warning) => warnings.push(warning))
   if (typed.value === undefined) return emptyRegistries(file)
-  const source = { ...typed, value: fitTypes(typed, registriesJsonSchema) }
+  const source = { ...typed, value: coerceTypes(typed, registriesJsonSchema) }
   const { errors, wrong, unknownKeys } = checkSchema(source, file, code)
   warnings.push(...unknownKeys, ...errors)
   // An invalid section leaves nothing of the file to use.

@@ -27,9 +27,9 @@ export function suggest(word: string, words: readonly string[]): string | undefi
   let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1
   for (const candidate of words) {
     const known = plain(candidate)
-    const isBeginning =
+    const isPrefix =
       Math.min(wanted.length, known.length) >= 3 && (wanted.startsWith(known) || known.startsWith(wanted))
-    const distance = isBeginning ? 1 : editDistance(wanted, known)
+    const distance = isPrefix ? 1 : editDistance(wanted, known)
     if (distance < bestDistance) {
       best = candidate
       bestDistance = distance

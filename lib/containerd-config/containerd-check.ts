@@ -3,7 +3,7 @@
 
 import { type CheckLine, warning, wrong } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
-import { ownPlace } from '../system/own-place.ts'
+import { deploymentKind } from '../system/deployment-kind.ts'
 import { readContainerdFiles } from './containerd-config.ts'
 import { changedSince, containerdConfigFiles, firstReadable, readTemplates } from './containerd-files.ts'
 import { type ContainerdFacts, containerdLines } from './containerd-verdicts.ts'
@@ -43,7 +43,7 @@ export async function containerdCheck(
     )
     lines.push({ what: 'containerd', ...verdict })
   }
-  const facts = { certsDir, place: ownPlace(), lazyPulls, patch: running?.patch }
+  const facts = { certsDir, place: deploymentKind(), lazyPulls, patch: running?.patch }
   const found = file ?? (await firstReadable(containerdConfigFiles(socket)))
   if (found === undefined) return [...lines, ...(await linesWithoutFile(socket, facts, running?.version))]
   const files = await readContainerdFiles(found)

@@ -1,5 +1,5 @@
 import { type CheckLine, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
-import type { Place } from '../system/own-place.ts'
+import type { Place } from '../system/deployment-kind.ts'
 import { discardedIn, transferConfigPath } from './containerd-config.ts'
 import type { TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'

@@ -1,5 +1,5 @@
 import { ok, type Verdict, warning, wrong } from '../core/check-line.ts'
-import type { Place } from '../system/own-place.ts'
+import type { Place } from '../system/deployment-kind.ts'
 import {
   type ConfigFile,
   type ContainerdVersion,

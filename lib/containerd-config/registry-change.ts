@@ -1,7 +1,7 @@
 import { link, lstat, mkdir, readFile, realpath, rename, rm, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { StarlingError, systemErrorCode } from '../core/errors.ts'
-import { ownPlace } from '../system/own-place.ts'
+import { deploymentKind } from '../system/deployment-kind.ts'
 import { replaceFile, syncFolder } from '../system/replace-file.ts'
 import { type ConfigText, readContainerdFiles } from './containerd-config.ts'
 import {
@@ -130,7 +130,7 @@ async function onDisk(path: string, act: (real: string) => Promise<void>): Promi
   } catch (error) {
     const code = systemErrorCode(error)
     const message = `cannot modify the file (${code ?? String(error)})`
-    if (ownPlace() === 'pod')
+    if (deploymentKind() === 'pod')
       throw refuse(
         path,
         `${message} from a pod`,

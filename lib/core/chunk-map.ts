@@ -79,7 +79,7 @@ export function chunkMapKey(map: ChunkMap): string {
 }
 
 /** Builds a chunk map from a blob's data, in order. */
-export class ChunkMapMaker {
+export class ChunkMapBuilder {
   readonly #digest: Digest
   readonly #whole = createHash('sha256')
   readonly #pieces: Uint8Array[] = []

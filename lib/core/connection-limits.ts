@@ -33,7 +33,7 @@ export class ConnectionLimits<C extends object> {
   readonly #bounds: ConnectionBounds
   readonly #rates: HostRates
   /** Unauthenticated connections by address, oldest first. */
-  readonly #strangers = new Map<string, Set<C>>()
+  readonly #unauthenticated = new Map<string, Set<C>>()
   readonly #hostOf = new Map<C, string>()
   readonly #members = new Set<C>()
 
@@ -54,14 +54,14 @@ export class ConnectionLimits<C extends object> {
     address: string,
   ): { readonly end: C; readonly reason: ConnectionRefusal } | undefined {
     const host = plainHost(address)
-    const own = this.#strangers.get(host) ?? new Set()
+    const own = this.#unauthenticated.get(host) ?? new Set()
     own.add(connection)
-    this.#strangers.set(host, own)
+    this.#unauthenticated.set(host, own)
     this.#hostOf.set(connection, host)
     if (own.size > this.#bounds.maxUnauthenticatedPerHost) return this.#oldestOf(own, 'host')
     if (this.#hostOf.size <= this.#bounds.maxUnauthenticated) return undefined
     let most = own
-    for (const others of this.#strangers.values()) if (others.size > most.size) most = others
+    for (const others of this.#unauthenticated.values()) if (others.size > most.size) most = others
     return this.#oldestOf(most, 'strangers')
   }
 
@@ -90,8 +90,8 @@ export class ConnectionLimits<C extends object> {
 
   #forget(connection: C, host: string): void {
     this.#hostOf.delete(connection)
-    const own = this.#strangers.get(host)
+    const own = this.#unauthenticated.get(host)
     own?.delete(connection)
-    if (own?.size === 0) this.#strangers.delete(host)
+    if (own?.size === 0) this.#unauthenticated.delete(host)
   }
 }

@@ -31,7 +31,7 @@ export class HostRates {
   readonly #limits: HostRateLimits
   readonly #clock: Clock
   readonly #hosts = createLru<string, Window>(maxHosts)
-  readonly #strangers: Window = { sinceMs: Number.NEGATIVE_INFINITY, count: 0 }
+  readonly #unauthenticated: Window = { sinceMs: Number.NEGATIVE_INFINITY, count: 0 }
   readonly #authenticatedMs = createLru<string, number>(maxHosts)
 
   constructor(limits: HostRateLimits, clock: Clock) {
@@ -52,11 +52,11 @@ export class HostRates {
     const authenticatedMs = this.#authenticatedMs.peek(host)
     if (authenticatedMs !== undefined && nowMs - authenticatedMs < knownForMs) return undefined
     if (window.count > (this.#limits.maxPerUnknownHostPerSecond ?? Number.POSITIVE_INFINITY)) return 'rate'
-    if (nowMs - this.#strangers.sinceMs >= windowMs) {
-      this.#strangers.sinceMs = nowMs
-      this.#strangers.count = 0
+    if (nowMs - this.#unauthenticated.sinceMs >= windowMs) {
+      this.#unauthenticated.sinceMs = nowMs
+      this.#unauthenticated.count = 0
     }
-    return ++this.#strangers.count > this.#limits.maxUnauthenticatedPerSecond ? 'strangers' : undefined
+    return ++this.#unauthenticated.count > this.#limits.maxUnauthenticatedPerSecond ? 'strangers' : undefined
   }
 
   /** Records a successful authentication from this host. */

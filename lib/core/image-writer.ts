@@ -35,7 +35,7 @@ export interface StoredBlob {
 export interface ImageWriter {
   readonly kind: 'containerd' | 'oci-layout'
   /** Removes the remains of an interrupted import, and starts a new one. */
-  begin(): Promise<ImageIntake>
+  begin(): Promise<ImportTransaction>
   /** All images of the namespace that is written to. */
   images(): Promise<readonly LabelledImage[]>
   /** Sets an image's labels, removing those that are undefined. Returns false if the image does not exist. */
@@ -49,7 +49,7 @@ export interface ImageWriter {
 }
 
 /** One import transaction. Its content is garbage-collected unless `publish` succeeds. */
-export interface ImageIntake {
+export interface ImportTransaction {
   /** Stores the bytes of `source`, which is read to its end. The caller compares the digest. */
   addBlob(source: AsyncIterable<Uint8Array>): Promise<StoredBlob>
   /** Covers both this import and the store. */

@@ -4,7 +4,7 @@ import type { PeerId } from './peer-id.ts'
 /** The maximum datagram size, which fits the minimum IPv6 MTU of 1280 (RFC 8200 §5). */
 export const maxDatagramSizeBytes = 1200
 
-/** The maximum payload, after the header, signature and authentication tag (trust/datagram-seal). */
+/** The maximum payload, after the header, signature and authentication tag (trust/datagram-cipher). */
 export const maxDatagramBodySizeBytes = 1040
 
 /** Unordered, unreliable, encrypted and authenticated datagrams. Only those from attested senders are delivered. */

@@ -101,7 +101,7 @@ export class Downloads {
   }
 
   /** Like `look`, but treats a download that is being hashed as gone instead of waiting. */
-  async glance(key: FlightKey): Promise<Progress | undefined> {
+  async peek(key: FlightKey): Promise<Progress | undefined> {
     return this.#judged.has(keyText(key)) ? undefined : await this.look(key)
   }
 

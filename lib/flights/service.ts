@@ -30,7 +30,7 @@ const arrangedFromBytes = 256 * 2 ** 10
 /** The maximum number of children, unless the upload limit is lower. */
 const maxSlots = 4
 /** If the store does not respond in this time, the node can follow but cannot be a parent. */
-const maxGlanceMs = 4000
+const maxPeekMs = 4000
 
 /** A parent, a requeue, or undefined for the registry. */
 type Source = PeerId | 'requeue' | undefined
@@ -184,15 +184,15 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     if (progress?.state === 'done' && options.hasLocal(key.registry, key.digest)) step({ type: 'held', key })
   }
 
-  async function glance(key: FlightKey): Promise<Progress | undefined> {
-    const looking = downloads.glance(key)
-    const seen = await within(maxGlanceMs, looking).catch(() => {
+  async function peek(key: FlightKey): Promise<Progress | undefined> {
+    const looking = downloads.peek(key)
+    const seen = await within(maxPeekMs, looking).catch(() => {
       void looking.then(() => claimant.hasRole(key) || downloads.forget(key))
     })
     return seen?.state === 'wrong' ? undefined : (seen ?? undefined)
   }
 
-  /** Containerd's current attempt at a download that `glance` has found. */
+  /** Containerd's current attempt at a download that `peek` has found. */
   function queued(key: FlightKey, isEmpty = false): QueuedDownload | undefined {
     const attempt = downloads.attemptMs(key)
     return attempt === undefined ? undefined : { attempt, isInherited: attempt < createdAtMs, isEmpty }
@@ -219,7 +219,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     key: FlightKey,
     use: (seen: Progress | undefined) => T | Promise<T>,
   ): Promise<T> {
-    const result = await use(options.isWithheld(key.digest) ? undefined : await glance(key))
+    const result = await use(options.isWithheld(key.digest) ? undefined : await peek(key))
     if (!claimant.hasRole(key)) downloads.forget(key)
     return result
   }

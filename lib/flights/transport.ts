@@ -20,7 +20,7 @@ const maxInFlight = 64
 const lostQuestions = 2
 const lostAfterMs = 450
 /** The weight of earlier response times. A slower response replaces the estimate immediately. */
-const easing = 15 / 16
+const decay = 15 / 16
 
 export interface FlightTransportParts {
   readonly datagrams: DatagramTransport
@@ -58,7 +58,7 @@ export class FlightTransport {
     parts.datagrams.onDatagram((from, body) => {
       const nowMs = parts.clock.monotonicMs()
       const tookMs = nowMs - (this.#unanswered.get(from)?.sinceMs ?? nowMs)
-      this.#responseMs = Math.max(Math.min(tookMs, requestTimeoutMs), easing * this.#responseMs)
+      this.#responseMs = Math.max(Math.min(tookMs, requestTimeoutMs), decay * this.#responseMs)
       this.#unanswered.delete(from)
       const { readsBundles, others } = unbundle(body)
       this.#readsBundles.set(from, readsBundles)

@@ -26,23 +26,23 @@ export async function nameStored(
   if (images.length === 0) return true
   const writer = await openWriter(store)
   try {
-    const intake = await writer.begin()
+    const transaction = await writer.begin()
     try {
-      const targets = await Promise.all(images.map(({ digest }) => targetOf(digest, intake)))
+      const targets = await Promise.all(images.map(({ digest }) => targetOf(digest, transaction)))
       const roots = images.flatMap(({ name }, index) => {
         const target = targets[index]
         return target === undefined ? [] : [{ name, target }]
       })
       if (roots.length < images.length) return false
       const options = { path, platform, writer, hostPlatform: hostPlatform(), others }
-      const plan = await planImages(roots, intake, options)
-      await intake.publish(plan.blobs, plan.images)
+      const plan = await planImages(roots, transaction, options)
+      await transaction.publish(plan.blobs, plan.images)
       return true
     } catch (error) {
       if (error instanceof StarlingError && error.code === 'ARCHIVE_INVALID') return false
       throw error
     } finally {
-      await intake.close()
+      await transaction.close()
     }
   } finally {
     await writer.close()

@@ -98,19 +98,19 @@ async function importReference(
   { job, writer, mirror, progress }: ListContext,
 ): Promise<Digest | undefined> {
   const { path, platform, others } = job
-  const intake = await writer.begin()
+  const transaction = await writer.begin()
   const host = hostPlatform()
   const publish = async (target: ImageTarget): Promise<Digest> => {
     const options = { path, platform, writer, hostPlatform: host, others }
-    const plan = await planImages([{ name, target }], intake, options)
-    await intake.publish(
+    const plan = await planImages([{ name, target }], transaction, options)
+    await transaction.publish(
       plan.blobs,
       plan.images.map((image) => ({ ...image, labels: job.labels ?? image.labels })),
     )
     return target.digest
   }
   try {
-    const own = stored === undefined ? undefined : await targetOf(stored, intake)
+    const own = stored === undefined ? undefined : await targetOf(stored, transaction)
     if (own !== undefined) {
       try {
         return await publish(own)
@@ -125,12 +125,12 @@ async function importReference(
       platform: platform === 'all' ? host : platform,
       async take(piece, bytes) {
         progress.totalBytes += piece.target.sizeBytes
-        await intake.addBlob(counted(bytes, progress))
+        await transaction.addBlob(counted(bytes, progress))
       },
     })
     return await publish(root)
   } finally {
-    await intake.close()
+    await transaction.close()
   }
 }
 

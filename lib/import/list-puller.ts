@@ -61,13 +61,13 @@ export function createListPuller({ store, dataDir }: NodeConfig, mirror: MirrorA
         const writer = await openWriter(store)
         try {
           const name = formatReference({ ...reference, digest: undefined })
-          const intake = await writer.begin()
-          const bytes = await intake.readSmall(digest)
+          const transaction = await writer.begin()
+          const bytes = await transaction.readSmall(digest)
           const mediaType = bytes && parseManifest(bytes)?.mediaType
           if (bytes === undefined || mediaType === undefined) return
           const target = { mediaType, digest, sizeBytes: bytes.length }
-          await intake.publish(new Map(), [{ name, target, labels }])
-          await intake.close()
+          await transaction.publish(new Map(), [{ name, target, labels }])
+          await transaction.close()
         } finally {
           await writer.close()
         }

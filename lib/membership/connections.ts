@@ -4,7 +4,7 @@ import { describeError } from '../core/errors.ts'
 import type { Member } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Rng } from '../core/ports.ts'
-import { defaultNeighbourBounds, planNeighbours, urgentNeighbourBounds } from './machine/neighbours.ts'
+import { defaultPeerCountLimits, planConnections, urgentPeerCountLimits } from './machine/connection-plan.ts'
 
 /** Maximum number of concurrent handshakes. Each costs both sides 6 ms of CPU, or 30 ms just after startup. */
 const maxDialling = 2
@@ -34,7 +34,7 @@ export interface ConnectionsParts {
   readonly registriesOf: (peerId: PeerId) => readonly string[] | undefined
 }
 
-/** Opens and closes libp2p connections according to `planNeighbours`. */
+/** Opens and closes libp2p connections according to `planConnections`. */
 export class Connections {
   readonly #parts: ConnectionsParts
   readonly #failedMs = new Map<PeerId, number>()
@@ -63,16 +63,16 @@ export class Connections {
     const peers = new Set(live.map(({ record }) => record.peerId))
     // The steady state of a small cluster leaves nothing to plan.
     const isComplete = peers.size === connected.size && peers.isSubsetOf(connected)
-    if (isComplete && connected.size <= defaultNeighbourBounds.maximum) return
+    if (isComplete && connected.size <= defaultPeerCountLimits.maximum) return
     const candidates = live
       .map(({ record }) => record.peerId)
       .filter((peerId) => connected.has(peerId) || this.#mayDial(peerId, nowMs))
       .map((peerId) => ({ peerId, registries: registriesOf(peerId) }))
-    const bounds = nowMs >= this.#nextFillUpMs ? defaultNeighbourBounds : urgentNeighbourBounds
-    const plan = planNeighbours(candidates, connected.union(this.#dialling), registries, rng, bounds)
+    const bounds = nowMs >= this.#nextFillUpMs ? defaultPeerCountLimits : urgentPeerCountLimits
+    const plan = planConnections(candidates, connected.union(this.#dialling), registries, rng, bounds)
     if (plan.dial.length > 0) this.#nextFillUpMs = nowMs + fillUpMs * (0.5 + rng.next())
     for (const member of live)
-      if (plan.dial.includes(member.record.peerId) && this.#hasRoom(nowMs)) void this.#dial(member)
+      if (plan.dial.includes(member.record.peerId) && this.#hasCapacity(nowMs)) void this.#dial(member)
     for (const peerId of plan.drop) if (this.#ageMs(peerId, nowMs) >= minimumAgeMs) this.#drop(peerId)
     for (const peerId of connected)
       if (!peers.has(peerId) && this.#ageMs(peerId, nowMs) >= nonMemberGraceMs) this.#drop(peerId)
@@ -94,7 +94,7 @@ export class Connections {
     return failedMs === undefined || nowMs - failedMs >= dialBackoffMs
   }
 
-  #hasRoom(nowMs: number): boolean {
+  #hasCapacity(nowMs: number): boolean {
     return nowMs >= this.#pausedUntilMs && this.#dialling.size < (this.#slowFailures > 0 ? 1 : maxDialling)
   }
 

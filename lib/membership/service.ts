@@ -24,7 +24,7 @@ import { MembershipReports } from './reports.ts'
 import { MembershipTransport } from './transport.ts'
 import { MembersView, registriesHashOf } from './view.ts'
 
-const upkeepIntervalMs = 1_000
+const maintenanceIntervalMs = 1_000
 const leaveTimeoutMs = 2_000
 /** If the wall clock gains this much on the monotonic clock, the host is assumed to have been suspended. */
 const sleptThresholdMs = 2_000
@@ -55,7 +55,7 @@ class Membership implements RunningMembership {
   readonly #neighbours: Connections
   readonly #bootstrap: Bootstrap
   readonly #listeners = new Set<(change: MemberChange) => void>()
-  #stopUpkeep: (() => void) | undefined
+  #stopMaintenance: (() => void) | undefined
   #isRecordAnnounced = true
   #clockOffsetMs: number
   #usesDatagrams = true
@@ -160,7 +160,7 @@ class Membership implements RunningMembership {
     this.#driver.start()
     if (!this.#isRecordAnnounced) this.#announceOwnRecord()
     this.#checkTransport()
-    this.#stopUpkeep = every(upkeepIntervalMs, () => this.#maintain())
+    this.#stopMaintenance = every(maintenanceIntervalMs, () => this.#maintain())
     this.#bootstrap.start()
   }
 
@@ -168,7 +168,7 @@ class Membership implements RunningMembership {
     if (!this.#driver.running) return
     this.#driver.stop()
     this.#stopListening()
-    this.#stopUpkeep?.()
+    this.#stopMaintenance?.()
     this.#bootstrap.stop()
     this.#fetcher.stop()
     await this.#memory.save()

@@ -56,7 +56,7 @@ export async function probeOverTcp(
   const { peerId, body, timeoutMs, answerTimeoutMs } = target
   const startedMs = clock.monotonicMs()
   const sinceMs = () => clock.monotonicMs() - startedMs
-  const ask = async (): Promise<Asked> => {
+  const ask = async (): Promise<ProbeRequest> => {
     const options = {
       timeoutMs: Math.max(50, answerTimeoutMs - sinceMs()),
       maxAnswerSizeBytes: maxProbeAnswerSizeBytes,
@@ -71,15 +71,15 @@ export async function probeOverTcp(
   const early = await (asked && Promise.race([asked, delay(Math.min(headStartMs, timeoutMs / 2))]))
   if (early?.ok) return report({ result: 'answered', answers: early.answers })
   const port = reachProcess(target, Math.max(50, timeoutMs - sinceMs()), clock)
-  const answered = asked?.then<PortState | Asked>((outcome) => (outcome.ok ? outcome : port))
-  const first: PortState | Asked = await Promise.race([answered ?? port, port])
+  const answered = asked?.then<PortState | ProbeRequest>((outcome) => (outcome.ok ? outcome : port))
+  const first: PortState | ProbeRequest = await Promise.race([answered ?? port, port])
   if (typeof first !== 'string') return report({ result: 'answered', answers: first.ok ? first.answers : [] })
   report({ result: first, answers: [] })
   if (first !== 'accepted') return
   if (asked === undefined) await delay(dialAfterMs)
   const outcome = await (asked ?? (target.mayDial() ? ask() : undefined))
   if (outcome?.ok) report({ result: 'answered', answers: outcome.answers })
-  else if (outcome !== undefined && isAwake(outcome.error) && outcome.tookMs < 0.9 * answerTimeoutMs) {
+  else if (outcome !== undefined && provesAlive(outcome.error) && outcome.tookMs < 0.9 * answerTimeoutMs) {
     // Peers close every connection from a revoked node. After a PSK rotation, that looks the same as load shedding.
     if (target.isAttested() && !target.isSelfRevoked()) report({ result: 'answered', answers: [] })
   }
@@ -89,13 +89,13 @@ export async function probeOverTcp(
  * A process that closes a connection is running, even if overloaded. A certificate rejection does not count as a sign
  * of life.
  */
-function isAwake(error: unknown): boolean {
+function provesAlive(error: unknown): boolean {
   return !(error instanceof StarlingError && error.code === 'ATTESTATION_REFUSED')
 }
 
 type PortState = 'accepted' | 'refused' | 'silent'
 
-type Asked =
+type ProbeRequest =
   | { readonly ok: true; readonly answers: readonly Uint8Array[] }
   | { readonly ok: false; readonly error: unknown; readonly tookMs: number }
 

@@ -2,7 +2,7 @@ import type { Connection } from '@libp2p/interface'
 import { rpcProtocols } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { ConnectionTable } from './connection-table.ts'
-import { isIdle } from './kept-streams.ts'
+import { isIdle } from './stream-pool.ts'
 
 const busyProtocols = new Set<string>(Object.values(rpcProtocols))
 

@@ -1,6 +1,6 @@
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { ThrottledLog } from '../system/throttled-log.ts'
-import { ConnectionTroubles } from './connection-trouble.ts'
+import { ConnectionFailures } from './connection-failures.ts'
 
 /** The step that rejected a p2p connection: the connection limits or one of the three authentication gates. */
 export type Gate = 'limit' | 'psk' | 'tls' | 'certificate'
@@ -19,17 +19,17 @@ const unlogged: ReadonlySet<string> = new Set(['empty'])
 export class Refusals {
   readonly #metrics: Metrics
   readonly #log: ThrottledLog
-  readonly troubles: ConnectionTroubles
+  readonly connectionFailures: ConnectionFailures
 
   constructor(options: {
     logger: Logger
     metrics: Metrics
     clock: Clock
-    troubles?: ConnectionTroubles | undefined
+    connectionFailures?: ConnectionFailures | undefined
   }) {
     this.#metrics = options.metrics
     this.#log = new ThrottledLog(options.logger, options.clock)
-    this.troubles = options.troubles ?? new ConnectionTroubles(options.clock)
+    this.connectionFailures = options.connectionFailures ?? new ConnectionFailures(options.clock)
   }
 
   /** Records a rejection. `reason` is a metric label and must come from a fixed set; `detail` is free text. */
@@ -41,7 +41,8 @@ export class Refusals {
     const { direction, remote: address, detail = '', peerReason } = fields
     this.#metrics.count('starling_p2p_refused_total', { gate, reason, direction })
     if (unlogged.has(reason)) return
-    if (gate !== 'limit') this.troubles.note({ address, direction, gate, reason, detail, peerReason })
+    if (gate !== 'limit')
+      this.connectionFailures.note({ address, direction, gate, reason, detail, peerReason })
     this.#log.warn(`${gate} ${reason} ${direction}`, messages[gate], () => ({ gate, reason, ...fields }))
   }
 }

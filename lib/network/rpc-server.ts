@@ -7,9 +7,9 @@ import { ThrottledLog } from '../system/throttled-log.ts'
 import { withDeadline } from './deadline.ts'
 import { readFirstFrame, readStream } from './frame-stream.ts'
 import { encodeEnd, encodeFrame } from './frames.ts'
-import { markActive, markIdle } from './kept-streams.ts'
 import { InFlight, type RpcLimits } from './rpc-limits.ts'
 import { isStreamClosed, whenDrained } from './stream-flow.ts'
+import { markActive, markIdle } from './stream-pool.ts'
 
 export type RpcHandler = Parameters<PeerRpc['handle']>[1]
 

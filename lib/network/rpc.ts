@@ -6,9 +6,9 @@ import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { withDeadline } from './deadline.ts'
 import { readAllFrames } from './frame-stream.ts'
 import { encodeFrame } from './frames.ts'
-import { StreamPool } from './kept-streams.ts'
 import { InFlight, type RpcLimits } from './rpc-limits.ts'
 import { type RpcHandler, RpcServer } from './rpc-server.ts'
+import { StreamPool } from './stream-pool.ts'
 
 /** The libp2p operations that `Rpc` depends on. */
 export interface RpcTransport {

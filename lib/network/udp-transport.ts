@@ -8,9 +8,9 @@ import { type Endpoint, formatEndpoint } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../core/ports.ts'
 import { ThrottledLog } from '../system/throttled-log.ts'
-import { DatagramOpener, DatagramSealer } from '../trust/datagram-seal.ts'
+import { DatagramCipher, DatagramOpener } from '../trust/datagram-cipher.ts'
 import { PairSecrets } from '../trust/pair-secrets.ts'
-import type { ConnectionTroubles } from './connection-trouble.ts'
+import type { ConnectionFailures } from './connection-failures.ts'
 import { bindAll } from './listeners.ts'
 import { defaultReceiveGate, ReceiveGate, type ReceiveGateOptions } from './receive-gate.ts'
 import { chooseSocket } from './socket-choice.ts'
@@ -35,7 +35,7 @@ export interface UdpTransportOptions {
   readonly readsPaired?: (peerId: PeerId) => boolean
   readonly receiveGate?: Partial<ReceiveGateOptions>
   /** Records senders that use an unknown PSK. */
-  readonly troubles?: Pick<ConnectionTroubles, 'note'>
+  readonly connectionFailures?: Pick<ConnectionFailures, 'note'>
 }
 
 export interface UdpTransport extends DatagramTransport, Service {
@@ -58,7 +58,7 @@ class EncryptedUdpTransport implements UdpTransport {
   readonly #log: ThrottledLog
   readonly #gate: ReceiveGate
   readonly #opener: DatagramOpener
-  readonly #sealer: DatagramSealer
+  readonly #datagramCipher: DatagramCipher
   /** The socket that last received from each address. Replies use it so that they have the expected source address. */
   readonly #routes = createLru<string, BoundSocket>(maxReplyRoutes)
   #sockets: BoundSocket[] = []
@@ -72,7 +72,7 @@ class EncryptedUdpTransport implements UdpTransport {
     const { identityPublicKey, identityPrivateKey, peerId } = credentials.current()
     const keyring = () => credentials.current().keyring
     const secrets = new PairSecrets(identityPrivateKey)
-    this.#sealer = new DatagramSealer({
+    this.#datagramCipher = new DatagramCipher({
       publicKey: identityPublicKey,
       privateKey: identityPrivateKey,
       keyring,
@@ -141,7 +141,7 @@ class EncryptedUdpTransport implements UdpTransport {
     const isPaired = recipient !== undefined && this.#options.readsPaired?.(recipient) === true
     try {
       bound.socket.send(
-        this.#sealer.seal(body, isPaired ? recipient : undefined),
+        this.#datagramCipher.seal(body, isPaired ? recipient : undefined),
         to.port,
         to.host,
         (error) => {
@@ -189,9 +189,9 @@ class EncryptedUdpTransport implements UdpTransport {
   #refused(reason: string, source: string): void {
     this.#options.metrics.count('starling_datagrams_refused_total', { reason })
     if (reason === 'unknown-key') {
-      const trouble = { address: source, direction: 'inbound', gate: 'psk', reason: 'wrong-key' } as const
-      this.#options.troubles?.note({
-        ...trouble,
+      const failure = { address: source, direction: 'inbound', gate: 'psk', reason: 'wrong-key' } as const
+      this.#options.connectionFailures?.note({
+        ...failure,
         detail: "the peer's datagrams are encrypted with a different PSK",
       })
     }

@@ -1,5 +1,5 @@
 import type { MemberRecord } from '../core/peer.ts'
-import { ownIdentity } from '../network/connection-trouble.ts'
+import { ownIdentity } from '../network/connection-failures.ts'
 import type { ClusterHost } from '../network/host.ts'
 import type { PeerAddresses } from '../network/peer-addresses.ts'
 import type { CopyGuard } from './copy-guard.ts'
@@ -8,7 +8,7 @@ const connectTimeoutMs = 10_000
 
 export interface CloneCheckParts {
   readonly copies: Pick<CopyGuard, 'isEarlier' | 'yieldTo'>
-  readonly host: Pick<ClusterHost, 'connect' | 'troubles'>
+  readonly host: Pick<ClusterHost, 'connect' | 'connectionFailures'>
   readonly addresses: Pick<PeerAddresses, 'isOwn'>
 }
 
@@ -20,7 +20,9 @@ export async function checkForClone(
   if (!copies.isEarlier(record)) return
   for (const endpoint of record.p2p.filter((one) => !addresses.isOwn(one))) {
     await host.connect(endpoint, connectTimeoutMs).catch(() => undefined)
-    const isCopy = host.troubles().some((one) => one.reason === ownIdentity && one.host === endpoint.host)
+    const isCopy = host
+      .connectionFailures()
+      .some((one) => one.reason === ownIdentity && one.host === endpoint.host)
     if (isCopy) copies.yieldTo(record)
   }
 }

@@ -1,7 +1,7 @@
 import type { Clock, Service } from '../core/ports.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { cpuCgroups, cpuLimit, throttledMs } from '../system/cpu-cgroups.ts'
-import { ownPlace } from '../system/own-place.ts'
+import { deploymentKind } from '../system/deployment-kind.ts'
 import { Poll } from '../system/poll.ts'
 
 const intervalMs = 5_000
@@ -65,6 +65,7 @@ export function createCpuWatch({ clock, procDir, usedMs = processCpuMs }: CpuWat
 }
 
 function messageOf(cpus: number): string {
-  const setting = ownPlace() === 'pod' ? 'resources.limits.cpu in the chart values' : "the service's CPUQuota"
+  const setting =
+    deploymentKind() === 'pod' ? 'resources.limits.cpu in the chart values' : "the service's CPUQuota"
   return `Starling is throttled at its CPU limit of ${Math.round(cpus * 1000)}m, which slows pulls through it: raise or remove ${setting}`
 }

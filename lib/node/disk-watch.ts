@@ -7,7 +7,7 @@ import { Poll } from '../system/poll.ts'
 const intervalMs = 15_000
 /** This much free space causes no warning, however large the disk is. */
 const enoughBytes = 20 * 2 ** 30
-const littleShare = 0.05
+const lowSpaceShare = 0.05
 const fullBytes = 2 ** 20
 
 export interface WatchedDisk {
@@ -27,18 +27,18 @@ export interface DiskSpace extends WatchedDisk {
 
 /** Polls the free space of the content and data directories. */
 export interface DiskWatch extends Service {
-  rooms(): readonly DiskSpace[]
+  diskSpaces(): readonly DiskSpace[]
 }
 
 /** @param disks called for each poll, because the store can change */
 export function createDiskWatch(disks: () => readonly WatchedDisk[]): DiskWatch {
-  let rooms: readonly DiskSpace[] = []
+  let diskSpaces: readonly DiskSpace[] = []
   const poll = new Poll(intervalMs, async () => {
     const found = await Promise.all(disks().map(diskSpaceOf))
-    rooms = found.flatMap((room) => room ?? [])
+    diskSpaces = found.flatMap((room) => room ?? [])
   })
   return {
-    rooms: () => rooms,
+    diskSpaces: () => diskSpaces,
     async start() {
       await poll.now()
       poll.start()
@@ -60,10 +60,10 @@ export async function diskSpaceOf(watched: WatchedDisk): Promise<DiskSpace | und
 }
 
 /** A problem for each disk that is full or will be soon. */
-export function diskProblems(rooms: readonly DiskSpace[]): Problem[] {
+export function diskProblems(diskSpaces: readonly DiskSpace[]): Problem[] {
   const problems = new Map<number, Problem | undefined>()
   // If both directories share a disk, the advice about images comes first.
-  for (const room of rooms.toSorted((a, b) => (a.disk < b.disk ? -1 : 1))) {
+  for (const room of diskSpaces.toSorted((a, b) => (a.disk < b.disk ? -1 : 1))) {
     if (!problems.has(room.device)) problems.set(room.device, problemOf(room))
   }
   return [...problems.values()].filter((found) => found !== undefined)
@@ -77,7 +77,7 @@ function problemOf({ disk, path, freeBytes, sizeBytes, freeFiles }: DiskSpace): 
   if (freeFiles !== undefined && freeFiles < 16)
     return problem('DISK_FULL', `the disk of ${path} has no free inodes (df -i), so ${harm}: ${remedy}`)
   if (freeBytes < fullBytes) return problem('DISK_FULL', `the disk of ${path} is full, so ${harm}: ${remedy}`)
-  if (freeBytes >= Math.min(enoughBytes, sizeBytes * littleShare)) return undefined
+  if (freeBytes >= Math.min(enoughBytes, sizeBytes * lowSpaceShare)) return undefined
   return problem(
     'DISK_LOW',
     `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${harm}: ${remedy}`,

@@ -7,7 +7,7 @@ import type { Digest } from '../core/digest.ts'
 import type { Clock, Logger, Subscribable } from '../core/ports.ts'
 import { formatReference, parseReference, type Reference } from '../core/reference.ts'
 import { hostPlatform } from '../import/platform.ts'
-import { Keeper } from '../spread/keeper.ts'
+import { CopyReconciler } from '../spread/copy-reconciler.ts'
 import type { KeptImage } from '../spread/plan/keep-copies.ts'
 import type { SpreadService } from '../spread/service.ts'
 import { imageParts } from './image-parts.ts'
@@ -18,7 +18,7 @@ const maxSizes = 50_000
 /** An image may not exist for the server's own architecture. */
 const architectures = [process.arch, 'x64', 'arm64']
 
-export interface NodeKeeperOptions {
+export interface NodeReconcilerOptions {
   readonly settings: Subscribable<NodeSettings>
   readonly network: () => PeerNetwork | undefined
   readonly spread: Pick<SpreadService, 'order'>
@@ -26,10 +26,16 @@ export interface NodeKeeperOptions {
   readonly log: Logger
 }
 
-/** Connects the `Keeper` to this server's catalog and membership. */
-export function createNodeKeeper({ settings, network, spread, clock, log }: NodeKeeperOptions): Keeper {
+/** Connects the `CopyReconciler` to this server's catalog and membership. */
+export function createCopyReconciler({
+  settings,
+  network,
+  spread,
+  clock,
+  log,
+}: NodeReconcilerOptions): CopyReconciler {
   const sizes = new LRUCache<Digest, number>({ max: maxSizes })
-  return new Keeper({
+  return new CopyReconciler({
     members: () => network()?.membership.members() ?? [],
     images: (rules) => keptImages(rules, settings.current(), network()),
     async sizeOf({ name, digest }) {
@@ -73,11 +79,11 @@ export function keptImages(
   const found = new Map<string, KeptImage>()
   for (const { images, copies } of rules) {
     for (const [registry, all] of held) {
-      const isMeant = namedPrivate([images], registry)
-      if (isMeant === undefined) continue
+      const isSelected = namedPrivate([images], registry)
+      if (isSelected === undefined) continue
       for (const { reference, digest } of all) {
         const name = formatReference(reference)
-        if (!isMeant(reference.repository) || found.has(name) || isPrivate(reference)) continue
+        if (!isSelected(reference.repository) || found.has(name) || isPrivate(reference)) continue
         found.set(name, { name, digest, copies, holders: new Set(holdersOf(catalog, registry, digest)) })
       }
     }

@@ -31,7 +31,7 @@ import { createCopyGuard } from './copy-guard.ts'
 import { createCpuWatch } from './cpu-watch.ts'
 import { createDiskWatch, type WatchedDisk } from './disk-watch.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
-import { createNodeKeeper } from './keep.ts'
+import { createCopyReconciler } from './keep.ts'
 import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
 import type { RunningNode, StartOptions } from './node-types.ts'
@@ -72,9 +72,9 @@ export async function startNode(
     )
     running.add({ stop: () => lock.release() })
     await withdrawIfBroken(config, log)
-    const { metrics, familiar, requested, moved, text } = createMetrics({
+    const { metrics, spegel, requested, moved, text } = createMetrics({
       log,
-      familiar: config.metrics?.spegelNames === false ? undefined : () => clock.wallMs(),
+      spegel: config.metrics?.spegelNames === false ? undefined : () => clock.wallMs(),
     })
     const common = { config, clock, rng, log, metrics }
     const server =
@@ -132,7 +132,7 @@ export async function startNode(
     const upstream = createUpstreamReach({
       ...common,
       client: registryClient,
-      presumesFallback: config.store.type === 'containerd',
+      isReachableByDefault: config.store.type === 'containerd',
     })
     const activity = createActivity({
       clock,
@@ -162,10 +162,10 @@ export async function startNode(
       limitDownloads: (rate) => mirror.limitDownloads(rate),
       serverCa: server?.serverCa,
     })
-    const keeper =
+    const reconciler =
       server === undefined
         ? undefined
-        : createNodeKeeper({ ...common, settings, network: () => network(), spread })
+        : createCopyReconciler({ ...common, settings, network: () => network(), spread })
     const lazyCopies = new LazyCopies({
       ...common,
       config: () => settings.current().config,
@@ -247,7 +247,7 @@ export async function startNode(
       cpu,
       cluster: agent,
       copies,
-      keeper,
+      reconciler,
       isSelfRevoked,
       clusterProblems: () => [
         ...problemsOf('SERVERS_UNREACHABLE', ...(agent?.problems() ?? [])),
@@ -255,7 +255,7 @@ export async function startNode(
         ...problemsOf('CERTIFICATE_RENEWAL_FAILED', ...(issued?.problems() ?? [])),
       ],
       metricsText() {
-        familiar?.advertised(network()?.catalog.summaries() ?? [])
+        spegel?.advertised(network()?.catalog.summaries() ?? [])
         return text()
       },
     })
@@ -283,12 +283,12 @@ export async function startNode(
       void server?.configure(next.config)
       void mirror.reconcile(next)
       void containerd.look()
-      keeper?.use(next.config.keep)
+      reconciler?.use(next.config.keep)
     })
     await running.start(mirror, hosts, containerd, disks, cpu, imports, spread, lazyCopies)
-    if (keeper !== undefined) {
-      running.add(keeper)
-      keeper.use(settings.current().config.keep)
+    if (reconciler !== undefined) {
+      running.add(reconciler)
+      reconciler.use(settings.current().config.keep)
     }
     await agent?.start()
     log.info({ name: config.node.name, role, peerId: credentials.current().peerId }, 'node started')
@@ -352,6 +352,6 @@ function watchedDisks({ dataDir }: NodeConfig, network: PeerNetwork | undefined)
 function presenceIn(network: PeerNetwork | undefined) {
   const members = network?.membership.members() ?? []
   return members.map(({ record: { name, peerId }, state }) => {
-    return { name, peerId, isThere: isReachable(state) || state === 'stalled' }
+    return { name, peerId, isPresent: isReachable(state) || state === 'stalled' }
   })
 }

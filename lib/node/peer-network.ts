@@ -17,7 +17,7 @@ import { flightsVersion } from '../flights/planner/messages.ts'
 import { hostPlatform } from '../import/platform.ts'
 import type { RunningMembership } from '../membership/options.ts'
 import { othersIn } from '../network/addresses.ts'
-import { ConnectionTroubles } from '../network/connection-trouble.ts'
+import { ConnectionFailures } from '../network/connection-failures.ts'
 import { createHost } from '../network/host.ts'
 import { LinkWatch } from '../network/link-watch.ts'
 import { PeerAddresses } from '../network/peer-addresses.ts'
@@ -37,7 +37,7 @@ import { AttestationStore } from '../trust/attestation-store.ts'
 import { certificateKeyHashOf } from '../trust/certificate-chain.ts'
 import { createExpulsion } from '../trust/expulsion.ts'
 import { createRevocationGossip } from '../trust/revocation-gossip.ts'
-import { createOpenness } from '../upstream/service.ts'
+import { createImageAccess } from '../upstream/service.ts'
 import { GoneMembers } from './gone-members.ts'
 import { createNodeMembership, refreshAddresses } from './node-membership.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
@@ -57,8 +57,8 @@ const maxListingMs = 10_000
 export async function createPeerNetwork(options: PeerNetworkOptions): Promise<PeerNetwork> {
   const { config, credentials, settings, registry, clock, rng, log, metrics } = options
   const set = credentials.current()
-  const troubles = new ConnectionTroubles(clock)
-  const common = { clock, metrics, rng, credentials, troubles, listen: config.p2p.listen }
+  const connectionFailures = new ConnectionFailures(clock)
+  const common = { clock, metrics, rng, credentials, connectionFailures, listen: config.p2p.listen }
   const certificate = new X509Certificate(set.serving.certPem)
   const addresses = new PeerAddresses({
     ...config.p2p,
@@ -145,7 +145,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     metrics,
     lengthMs: () => transfer.quarantineMs,
     nameOf: (peerId) => membership.get(peerId)?.record.name ?? peerId,
-    doubt: (digest) => integrity.doubt(digest),
+    reverify: (digest) => integrity.reverify(digest),
     changed(peerId, state) {
       // A peer that leaves quarantine starts without its earlier penalties.
       if (state === 'out') judge.sources.peers.forget(peerId)
@@ -193,7 +193,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     clock,
     probe: ({ registry, repository, tag }) => options.registryClient.probeAccess(registry, repository, tag),
   })
-  const openness = createOpenness({
+  const imageAccess = createImageAccess({
     config,
     rpc,
     membership,
@@ -216,7 +216,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     membership,
     mirrors: () => settings.current().mirrors,
     tagRules: (registry) => settings.current().tagRules?.(registry) ?? { resolve: true, disputed: 'refuse' },
-    openness: openness.images,
+    imageAccess: imageAccess.images,
     privateRule: (registry) => settings.current().privateRule?.(registry),
     machineTags,
     tagSource,
@@ -272,7 +272,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   catalog.onRegistriesChanged((registries) => membership.setRegistries(registries))
 
   async function onStoreChange(change: StoreChange): Promise<void> {
-    openness.storeChanged(change)
+    imageAccess.storeChanged(change)
     await catalog.applyStoreChange(change)
     integrity.storeChanged(change)
     sources.storeChanged(change)
@@ -306,7 +306,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     integrity,
     quarantine,
     flights,
-    openness,
+    imageAccess,
     control,
     heard,
     manifests,
@@ -315,7 +315,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       transfer = next.config.transfer ?? normaliseTransfer()
       stallTimeoutMs = next.config.registry.stallTimeoutMs
       catalog.setMirrors(next.mirrors)
-      openness.applySettings(next.config)
+      imageAccess.applySettings(next.config)
       membership.setFacts({ privateHash: hashPrivate(next.config.private, next.config.public) })
     },
     order: (members) => judge.order(members),
@@ -324,7 +324,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     hasInventory: () => hasInventory,
     async start() {
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)
-      await services.start(openness, sources.rates, flights, readAhead.spools, portRecheck, {
+      await services.start(imageAccess, sources.rates, flights, readAhead.spools, portRecheck, {
         start: () => store.start(onStoreChange),
         stop: () => store.stop(),
       })

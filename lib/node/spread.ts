@@ -147,11 +147,11 @@ function createSpreadUpstream({
 
 /** The live nodes that hold the complete image, according to the local catalog. */
 export function holdersOf(
-  catalog: Pick<CatalogService, 'wholeHolders' | 'findHolders'>,
+  catalog: Pick<CatalogService, 'completeHolders' | 'findHolders'>,
   registry: string,
   digest: Digest,
 ): readonly PeerId[] {
-  return catalog.wholeHolders(registry, digest) ?? catalog.findHolders(registry, digest, maxHolders).peers
+  return catalog.completeHolders(registry, digest) ?? catalog.findHolders(registry, digest, maxHolders).peers
 }
 
 /** Returns a predicate for the images that require `--private`. */

@@ -2,9 +2,9 @@ import { Counter, Gauge, Histogram, Registry } from 'prom-client'
 import type { RequestReport } from '../core/lookup.ts'
 import type { Logger, MetricName, Metrics } from '../core/ports.ts'
 import { EventLoopDelay } from './event-loop-delay.ts'
-import { createSpegelMetrics, type SpegelMetrics } from './familiar-metrics.ts'
 import { type MetricSpec, metricTable } from './metric-table.ts'
 import { registerProcessMetrics } from './process-metrics.ts'
+import { createSpegelMetrics, type SpegelMetrics } from './spegel-metrics.ts'
 import { createTrafficMetrics, type TrafficMetrics } from './traffic-metrics.ts'
 
 type Labels = Readonly<Record<string, string>>
@@ -18,7 +18,7 @@ export interface MetricsOptions {
   /** Throws on misuse instead of logging. Intended for tests. */
   readonly strict?: boolean
   /** Enables the Spegel-compatible metrics. The function returns the Unix time in milliseconds. */
-  readonly familiar?: (() => number) | undefined
+  readonly spegel?: (() => number) | undefined
   readonly table?: Readonly<Record<string, MetricSpec>>
 }
 
@@ -26,7 +26,7 @@ export interface MetricsOptions {
 export interface NodeMetrics {
   readonly metrics: Metrics
   /** The Spegel-compatible metrics, or undefined if they are disabled. */
-  readonly familiar: SpegelMetrics | undefined
+  readonly spegel: SpegelMetrics | undefined
   /** Records a finished registry API request. */
   requested(report: RequestReport): void
   readonly moved: TrafficMetrics['moved']
@@ -57,7 +57,7 @@ function createEntry(name: string, spec: MetricSpec, registry: Registry): Entry 
 export function createMetrics(options: MetricsOptions = {}): NodeMetrics {
   const registry = new Registry()
   const entries = new Map<string, Entry>()
-  const complained = new Set<string>()
+  const warned = new Set<string>()
   for (const [name, spec] of Object.entries(options.table ?? metricTable)) {
     entries.set(name, createEntry(name, spec, registry))
   }
@@ -65,8 +65,8 @@ export function createMetrics(options: MetricsOptions = {}): NodeMetrics {
 
   function misuse(name: string, problem: string): void {
     if (options.strict === true) throw new Error(`metric ${name}: ${problem}`)
-    if (complained.has(name) || complained.size > maxSeries) return
-    complained.add(name)
+    if (warned.has(name) || warned.size > maxSeries) return
+    warned.add(name)
     options.log?.error({ metric: name, problem }, 'dropped an invalid metric update')
   }
 
@@ -84,15 +84,15 @@ export function createMetrics(options: MetricsOptions = {}): NodeMetrics {
     set: (name, value, labels = {}) => record(name, 'gauge', value, labels),
   }
   const eventLoopDelay = entries.has('starling_event_loop_delay_seconds') ? new EventLoopDelay() : undefined
-  const familiar =
-    options.familiar === undefined ? undefined : createSpegelMetrics(metrics, registry, options.familiar)
+  const spegel =
+    options.spegel === undefined ? undefined : createSpegelMetrics(metrics, registry, options.spegel)
   const traffic = entries.has('starling_pulled_total') ? createTrafficMetrics(metrics) : undefined
   return {
-    metrics: familiar?.metrics ?? metrics,
-    familiar,
+    metrics: spegel?.metrics ?? metrics,
+    spegel,
     requested(report) {
       traffic?.requested(report)
-      familiar?.requested(report)
+      spegel?.requested(report)
     },
     moved: (kind, bytes) => traffic?.moved(kind, bytes),
     text() {

@@ -1,4 +1,4 @@
-import { isMirrorHost, readAskedHosts, registryUrl } from '../config/hosts/asked-hosts.ts'
+import { isMirrorHost, readConfiguredHosts, registryUrl } from '../config/hosts/configured-hosts.ts'
 import { withoutPassword } from '../core/secret-text.ts'
 
 /** The hosts that containerd tries for a registry. */
@@ -11,7 +11,7 @@ export interface HostsOrder {
 
 /** Reads the host order from `certsDir`. An invalid hosts.toml is ignored entirely. */
 export async function hostsOrder(certsDir: string, registry: string, mirrorUrl: string): Promise<HostsOrder> {
-  const { hosts, server } = await readAskedHosts(certsDir, registry)
+  const { hosts, server } = await readConfiguredHosts(certsDir, registry)
   const all = [...hosts, server].map(({ url }) => url ?? registryUrl(registry))
   const at = all.findIndex((url) => isMirrorHost({ url }, mirrorUrl))
   const next = all.slice(at + 1).filter((url) => !isMirrorHost({ url }, mirrorUrl))

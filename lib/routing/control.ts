@@ -8,7 +8,7 @@ import { createLookups, type LookupOptions } from './lookups.ts'
 import type { QuarantineService } from './quarantine/service.ts'
 
 export interface RegistryControlOptions extends LookupOptions {
-  readonly quarantine: Pick<QuarantineService, 'condemn'>
+  readonly quarantine: Pick<QuarantineService, 'markCorrupt'>
   readonly flights: Pick<
     FlightsService,
     'holdersFor' | 'nodeCount' | 'note' | 'serves' | 'watch' | 'sendHeadersEarly'
@@ -77,7 +77,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
         const name = membership.get(report.peerId)?.record.name
         const fields = { peer: name, peerId: report.peerId, ...report.wrong }
         log.error(fields, 'a peer sent bytes that do not match their digest')
-        if (report.wrong !== undefined) quarantine.condemn(report.peerId, report.wrong)
+        if (report.wrong !== undefined) quarantine.markCorrupt(report.peerId, report.wrong)
       }
     },
     requested(report) {

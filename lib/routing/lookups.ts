@@ -34,7 +34,7 @@ export interface LookupOptions {
   readonly tagRules: (registry: string) => TagRules
   /** Returns undefined if all of the registry's images are public. */
   readonly privateRule: (registry: string) => PrivateRule | undefined
-  readonly openness: ImageAccess
+  readonly imageAccess: ImageAccess
   /** Used by `resolveTags: fresh`. */
   readonly upstream: Pick<UpstreamReach, 'decidesTag'>
   readonly machineTags: Pick<MachineTags, 'find'>
@@ -60,7 +60,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     catalog,
     ruleOf: options.privateRule,
     originalsOf,
-    openness: options.openness,
+    imageAccess: options.imageAccess,
   })
 
   async function lookup(query: LookupQuery): Promise<LookupAnswer> {

@@ -127,7 +127,7 @@ export class MachineTags {
       const images = this.#known.get(digest)
       const own = hasNative ? bestFor(images ?? [], platform) : images?.find(isPortable)
       if (own === undefined) {
-        others.push(`${this.#holdersOf(registry, digest)} ${forWhom(images)}`)
+        others.push(`${this.#holdersOf(registry, digest)} ${describePlatforms(images)}`)
         continue
       }
       const same = meanings.get(own.digest)
@@ -222,7 +222,7 @@ function configPlatform(bytes: Uint8Array): Platform | undefined {
     : { ...platform, variant: undefined }
 }
 
-function forWhom(images: readonly MachineImage[] | undefined): string {
+function describePlatforms(images: readonly MachineImage[] | undefined): string {
   if (images === undefined) return 'did not serve its manifest in time'
   const names = images.flatMap(({ platform }) => (platform === undefined ? [] : [formatPlatform(platform)]))
   return `has it only for ${someOf([...new Set(names)], 3)}`

@@ -45,7 +45,7 @@ export class PeerRanking {
 
   /** Sorts members as holders: see `orderCandidates`. */
   order(members: readonly Member[]): readonly Member[] {
-    const standings = members.map((member) => {
+    const ranks = members.map((member) => {
       const { peerId } = member.record
       const { running = 0, penalty } = this.sources.peers.find(peerId) ?? {}
       return {
@@ -56,7 +56,7 @@ export class PeerRanking {
         avoidedUntilMs: this.penaltyOf(peerId) && Math.max(0, penalty?.untilMs ?? 0),
       }
     })
-    return orderCandidates(standings, this.#options.rng).map(({ member }) => member)
+    return orderCandidates(ranks, this.#options.rng).map(({ member }) => member)
   }
 
   /** The usable holders of a blob, best first. Only the first one, or the healthy ones of this zone, are not reserves. */

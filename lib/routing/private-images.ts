@@ -16,7 +16,7 @@ export interface PrivateImagesOptions {
   readonly ruleOf: (registry: string) => PrivateRule | undefined
   /** The original repositories that a rewritten name may stand for. */
   readonly originalsOf: (registry: string, asked: string) => readonly string[]
-  readonly openness: ImageAccess
+  readonly imageAccess: ImageAccess
 }
 
 /**
@@ -49,14 +49,14 @@ export class PrivateImages {
   }
 
   async #isOpen(registry: string, { target, anonymous = false }: LookupQuery): Promise<boolean> {
-    const { openness, ruleOf, originalsOf } = this.#options
+    const { imageAccess, ruleOf, originalsOf } = this.#options
     const rule = ruleOf(registry)
     const isOpen = async (repository: string) => {
       if (rule !== 'ask' && rule?.(repository) !== true) return true
       const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
-      if (!anonymous) return openness.isOpen(name)
+      if (!anonymous) return imageAccess.isOpen(name)
       // `public.duringOutage` does not extend to clients without a certificate.
-      return rule === 'ask' && openness.isOpenToAnyClient(name)
+      return rule === 'ask' && imageAccess.isOpenToAnyClient(name)
     }
     const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))
     return results.length > 0 && results.every(Boolean)
@@ -67,7 +67,7 @@ export class PrivateImages {
    * may know digests of another. Content that a public image shares is served under any name.
    */
   canServe(registry: string, asked: string, digest: Digest): boolean {
-    const { openness, ruleOf, originalsOf, catalog } = this.#options
+    const { imageAccess, ruleOf, originalsOf, catalog } = this.#options
     const rule = ruleOf(registry)
     if (rule === undefined) return true
     const names = [asked, ...originalsOf(registry, asked)]
@@ -76,8 +76,8 @@ export class PrivateImages {
     if (rule !== 'ask') return owners.some((owner) => !rule(owner))
     // The layers of an import may be labelled for another repository.
     return (
-      openness.isOpenImport(registry, digest) ||
-      owners.some((repository) => openness.isKnownOpen({ registry, repository, digest }))
+      imageAccess.isOpenImport(registry, digest) ||
+      owners.some((repository) => imageAccess.isKnownOpen({ registry, repository, digest }))
     )
   }
 
@@ -91,6 +91,6 @@ export class PrivateImages {
   #isPrivate(registry: string, repository: string): boolean {
     const rule = this.#options.ruleOf(registry)
     if (rule !== 'ask') return rule?.(repository) === true
-    return !this.#options.openness.isOpenRepository(registry, repository)
+    return !this.#options.imageAccess.isOpenRepository(registry, repository)
   }
 }

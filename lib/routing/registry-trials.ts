@@ -181,7 +181,7 @@ export class RegistryTrials {
     if (!(await fallback.mayTry(blob, holder))) return
     const first = await plan()
     if (first === undefined) return
-    if (first.isGamble && holder !== undefined) {
+    if (first.isSpeculative && holder !== undefined) {
       const { downloadRate = Number.POSITIVE_INFINITY } = await fallback.originOf(
         { ...blob, digest: first.digest },
         holder,
@@ -191,7 +191,7 @@ export class RegistryTrials {
     if (!(await rates.beginTrial(registry, suspect, first.isCheap))) return
     // The coordinator's rates may have changed the plan.
     let chosen = await plan()
-    if (chosen !== undefined && (!chosen.isCheap || chosen.isGamble))
+    if (chosen !== undefined && (!chosen.isCheap || chosen.isSpeculative))
       chosen = (await this.#isRefuted({ ...blob, digest: chosen.digest }, given, chosen.overheadMs))
         ? undefined
         : await plan()

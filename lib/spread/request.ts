@@ -7,7 +7,7 @@ import { maxItems, maxPinMs, minBytesPerSecond } from './order.ts'
 const defaultMaxDiskPercent = 80
 const defaultPinMs = 3_600_000
 /** This many nodes can follow one shared download without queueing. */
-const defaultAtOnce = 64
+const defaultConcurrency = 64
 const maxNames = 10_000
 
 /** A validated request, with defaults applied and references parsed. */
@@ -49,7 +49,7 @@ export function readRequest(body: unknown): ParsedRequest {
     zones: texts(given.zones, 'zones'),
     except: texts(given.except, 'except') ?? [],
     copies: within(given.copies, 'copies', 1, maxNames),
-    atOnce: within(given.atOnce, 'atOnce', 1, maxNames) ?? defaultAtOnce,
+    atOnce: within(given.atOnce, 'atOnce', 1, maxNames) ?? defaultConcurrency,
     bytesPerSecond: within(
       given.bytesPerSecond,
       'bytesPerSecond',

@@ -6,7 +6,7 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
 import type { SpreadItem, SpreadOrder, SpreadReport, SpreadView } from '../core/spread.ts'
 import { orderLifeMs, signOrder } from './order.ts'
-import { Conductor, type ConductorOptions, type SpreadMember } from './plan/conductor.ts'
+import { type SpreadMember, SpreadScheduler, type SpreadSchedulerOptions } from './plan/scheduler.ts'
 
 const stepMs = 250
 /** The polling interval after the first `fastPollingMs` of an order. */
@@ -22,7 +22,7 @@ export type SpreadAnswer =
   /** The node rejected the order for this reason. */
   | { readonly refused: string }
 
-export interface SpreadRunOptions extends ConductorOptions {
+export interface SpreadRunOptions extends SpreadSchedulerOptions {
   readonly terms: Omit<SpreadOrder, 'id' | 'untilMs' | 'items'>
   readonly serverCa: Pick<KeyPair, 'keyPem'>
   /** The target nodes, in order of preference. */
@@ -34,11 +34,11 @@ export interface SpreadRunOptions extends ConductorOptions {
   readonly clock: Clock
 }
 
-/** Runs one order on the coordinating node: polls the target nodes and passes their reports to the `Conductor`. */
+/** Runs one order on the coordinating node: polls the target nodes and passes their reports to the `SpreadScheduler`. */
 export class SpreadRun {
   readonly id: string = randomUUID()
   readonly #options: SpreadRunOptions
-  readonly #conductor: Conductor
+  readonly #scheduler: SpreadScheduler
   readonly #startedMs: number
   readonly #stopping = new AbortController()
   /** The monotonic time of each node's last poll; infinite while a poll is in flight. */
@@ -49,7 +49,7 @@ export class SpreadRun {
 
   constructor(options: SpreadRunOptions) {
     this.#options = options
-    this.#conductor = new Conductor(options)
+    this.#scheduler = new SpreadScheduler(options)
     this.#startedMs = options.clock.wallMs()
     this.#beganMs = options.clock.monotonicMs()
     this.#watchedMs = this.#beganMs
@@ -60,9 +60,9 @@ export class SpreadRun {
     const { clock } = this.#options
     const { signal } = this.#stopping
     while (!signal.aborted) {
-      this.#pollNodes(this.#conductor.step(this.#options.members()))
+      this.#pollNodes(this.#scheduler.step(this.#options.members()))
       await delay(stepMs, undefined, { signal }).catch(() => {})
-      if (this.#conductor.state() !== 'running') break
+      if (this.#scheduler.state() !== 'running') break
       if (clock.monotonicMs() - this.#watchedMs > clientTimeoutMs) this.#stopping.abort()
     }
     this.#last = this.view()
@@ -78,7 +78,7 @@ export class SpreadRun {
 
   view(): SpreadView {
     if (this.#last !== undefined) return this.#last
-    const { state, images, nodes } = this.#conductor.view()
+    const { state, images, nodes } = this.#scheduler.view()
     const { skipped } = this.#options
     const isStopped = state === 'running' && this.#stopping.signal.aborted
     return {
@@ -113,8 +113,8 @@ export class SpreadRun {
   async #poll(peerId: PeerId, frame: Uint8Array): Promise<void> {
     const { ask, clock } = this.#options
     const answer = await ask(peerId, frame).catch((error) => ({ refused: describeError(error) }))
-    if (answer !== undefined && 'refused' in answer) this.#conductor.recordRefusal(peerId, answer.refused)
-    else if (answer !== undefined) this.#conductor.recordReports(peerId, answer.reports, clock.monotonicMs())
+    if (answer !== undefined && 'refused' in answer) this.#scheduler.recordRefusal(peerId, answer.refused)
+    else if (answer !== undefined) this.#scheduler.recordReports(peerId, answer.reports, clock.monotonicMs())
     this.#polledMs.set(peerId, clock.monotonicMs())
   }
 

@@ -1,5 +1,5 @@
 /**
- * Pre-pulling. The node that runs `starling spread` coordinates an order (run.ts, plan/conductor.ts): it signs a list of images
+ * Pre-pulling. The node that runs `starling spread` coordinates an order (run.ts, plan/scheduler.ts): it signs a list of images
  * (order.ts) and keeps sending it to the target nodes. Each of them pulls the images (worker.ts) and responds with its progress.
  */
 import type { MembershipService } from '../core/cluster.ts'
@@ -13,8 +13,8 @@ import type { Service } from '../core/ports.ts'
 import type { Reference } from '../core/reference.ts'
 import type { SpreadReport, SpreadRequest, SpreadsView, SpreadView } from '../core/spread.ts'
 import { readOrder } from './order.ts'
-import type { SpreadMember } from './plan/conductor.ts'
-import { spreadOut } from './plan/spread-out.ts'
+import type { SpreadMember } from './plan/scheduler.ts'
+import { orderAcrossZones } from './plan/zone-order.ts'
 import { type ParsedRequest, readRequest } from './request.ts'
 import { type SpreadAnswer, SpreadRun } from './run.ts'
 import { SpreadWorker, type SpreadWorkerOptions } from './worker.ts'
@@ -113,7 +113,7 @@ export function createSpreadService(options: SpreadOptions): SpreadService {
     const holders = wanted.copies === undefined ? undefined : holdersOfAll([...wanted.images.values()])
     const members = (): SpreadMember[] => {
       const all = selectMembers(peerNetwork.membership.members(), wanted)
-      return holders === undefined ? all : spreadOut(all, holders)
+      return holders === undefined ? all : orderAcrossZones(all, holders)
     }
     if (members().length === 0) {
       throw new StarlingError('NOT_FOUND', 'no node matches the selection', {

@@ -76,7 +76,7 @@ export interface ServerJoinRequest {
   readonly urls: readonly string[]
 }
 
-/** The cluster state, encrypted with the join token (lib/trust/sealed-state.ts). All fields are base64. */
+/** The cluster state, encrypted with the join token (lib/trust/state-encryption.ts). All fields are base64. */
 export interface SealedAnswer {
   readonly salt: string
   readonly nonce: string

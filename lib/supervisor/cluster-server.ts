@@ -111,7 +111,8 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
     clock,
     log,
   })
-  const isThere = (peerId: string) => presence().some((member) => member.isThere && member.peerId === peerId)
+  const isPresent = (peerId: string) =>
+    presence().some((member) => member.isPresent && member.peerId === peerId)
   const enrollment = new Enrollment({
     store,
     lifetimeMs,
@@ -120,7 +121,7 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
     metrics,
     isGone: ({ peerId }) => {
       const { keepNamesMs = 86_400_000 } = supervisorOf(config)
-      return service.silentMs(peerId) >= keepNamesMs && !isThere(peerId)
+      return service.silentMs(peerId) >= keepNamesMs && !isPresent(peerId)
     },
   })
   const service = createSupervisorService({

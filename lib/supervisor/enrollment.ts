@@ -7,8 +7,8 @@ import { type ClusterState, isClosedName, isRevoked, type NodeEntry } from '../t
 import { JoinRefusedError } from '../trust/join-refusal.ts'
 import { readTokenSecret, type TokenUsage } from '../trust/join-token.ts'
 import { type Bearer, earliestNotBeforeMs, isRevokedBearer } from '../trust/revocation-list.ts'
-import { sealForToken, sealNonceSizeBytes, sealSaltSizeBytes } from '../trust/sealed-state.ts'
 import { hashSecret, type SecretHash, saltSizeBytes, verifySecret } from '../trust/secret-hash.ts'
+import { encryptWithToken, stateNonceSizeBytes, stateSaltSizeBytes } from '../trust/state-encryption.ts'
 import {
   certificateAddresses,
   comparableHost,
@@ -28,8 +28,8 @@ import type {
 import type { ClusterStore } from './cluster-store.ts'
 import { FailureLimits } from './failure-limits.ts'
 import { issueForNode, provedPeerId } from './issuer.ts'
+import { JoinQueue } from './join-queue.ts'
 import { withReleasedName } from './revoke.ts'
-import { JoinQueue } from './turns.ts'
 
 const maxWaiting = 256
 
@@ -138,8 +138,8 @@ export class Enrollment {
           const facts = { urls, peerId: identity }
           return withServer(withNode(before, name, node, store.name), name, facts, store.name)
         })
-        const at = { salt: randomBytes(sealSaltSizeBytes), nonce: randomBytes(sealNonceSizeBytes) }
-        const sealed = sealForToken(request.token, Buffer.from(JSON.stringify(state)), at)
+        const at = { salt: randomBytes(stateSaltSizeBytes), nonce: randomBytes(stateNonceSizeBytes) }
+        const sealed = encryptWithToken(request.token, Buffer.from(JSON.stringify(state)), at)
         const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString('base64')
         const result = { salt: base64(at.salt), nonce: base64(at.nonce), sealed: base64(sealed) }
         return { result, fields: { tokenId } }

@@ -26,7 +26,7 @@ const settleMs = 30_000
 export interface PresentMember {
   readonly name: string
   readonly peerId: PeerId
-  readonly isThere: boolean
+  readonly isPresent: boolean
 }
 
 /** Returns the members known to this server's own node. The list is empty while mirroring is disabled. */
@@ -58,9 +58,9 @@ export function createRotationController(options: RotationControllerOptions): Ro
     const members = presence()
     const joinedAs = new Map(Object.entries(state.nodes).map(([name, { peerId }]) => [peerId, name]))
     // Use the enrolled name, so that a member that advertises a different name cannot block a rotation.
-    const namesOf = (isThere: boolean) =>
+    const namesOf = (isPresent: boolean) =>
       members
-        .filter((member) => member.isThere === isThere)
+        .filter((member) => member.isPresent === isPresent)
         .map(({ name, peerId }) =>
           state.nodes[name]?.peerId === peerId ? name : (joinedAs.get(peerId) ?? name),
         )

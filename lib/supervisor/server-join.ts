@@ -5,7 +5,7 @@ import type { Logger, Rng } from '../core/ports.ts'
 import type { FolderContent } from '../trust/folder.ts'
 import type { Identity } from '../trust/identity.ts'
 import { tokenSecret } from '../trust/join-token.ts'
-import { openWithToken } from '../trust/sealed-state.ts'
+import { decryptWithToken } from '../trust/state-encryption.ts'
 import type { SealedAnswer } from './api.ts'
 import { createSupervisorClient } from './client.ts'
 import { formatState, parseState, stateFile } from './cluster-store.ts'
@@ -46,7 +46,7 @@ export async function fetchServerFolder(
     const answer = await client.call<SealedAnswer>('POST', '/v1/servers/join', { body, signal })
     const bytes = (text: unknown) => Buffer.from(String(text), 'base64')
     const at = { salt: bytes(answer.salt), nonce: bytes(answer.nonce) }
-    const plain = openWithToken(secret, bytes(answer.sealed), at)
+    const plain = decryptWithToken(secret, bytes(answer.sealed), at)
     const state = parseState(Buffer.from(plain).toString('utf8'), `the response from ${join.server}`)
     return { [stateFile]: { text: formatState(state), secret: true } }
   } finally {

@@ -116,7 +116,7 @@ export function findChainFault(
     return { reason: 'usage', message: `lacks the extended key usage ${wanted}`, certificate: leaf }
   }
   const search = new ChainSearch([...anchors, ...intermediates], new Set(anchors.map(idOf)), options)
-  return search.climb(leaf, 0)
+  return search.verifyIssuers(leaf, 0)
 }
 
 class ChainSearch {
@@ -135,7 +135,7 @@ class ChainSearch {
     this.#options = options
   }
 
-  climb(certificate: X509Certificate, depth: number): ChainFault | undefined {
+  verifyIssuers(certificate: X509Certificate, depth: number): ChainFault | undefined {
     this.#visited.add(idOf(certificate))
     const own = this.#faultOf(certificate)
     if (own !== undefined) return own
@@ -146,7 +146,7 @@ class ChainSearch {
         if (this.#visited.has(idOf(issuer)) || !issuer.ca || !isIssuedBy(certificate, issuer)) continue
         const limit = extensionsOf(issuer).pathLength
         if (limit !== undefined && depth > limit) continue
-        const fault = this.climb(issuer, depth + 1)
+        const fault = this.verifyIssuers(issuer, depth + 1)
         if (fault === undefined) return undefined
         if (nearest === undefined || nearest.reason === 'untrusted') nearest = fault
       }

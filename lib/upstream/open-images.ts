@@ -37,13 +37,13 @@ export interface OpenImagesOptions extends SharedEvidenceOptions {
 }
 
 /** Why any pod may pull an image while its registry is down, or why not. */
-export type AccessStanding =
-  | (typeof openStandings)[number]
+export type AccessStatus =
+  | (typeof openStatuses)[number]
   | 'private'
   | 'import-not-shared'
   | 'unverified'
   | 'hosts-unknown'
-const openStandings = [
+const openStatuses = [
   'public-repository',
   'public-import',
   'public',
@@ -51,8 +51,8 @@ const openStandings = [
   'public-during-outage',
 ] as const
 
-export function isOpenStanding(standing: AccessStanding): boolean {
-  return openStandings.some((open) => open === standing)
+export function allowsAnyPod(accessStatus: AccessStatus): boolean {
+  return openStatuses.some((open) => open === accessStatus)
 }
 
 /** Waits for a promise, but no longer than the timeout. */
@@ -108,7 +108,7 @@ export class OpenImages {
   }
 
   /** Judges an image by the settings and this node's evidence. Never waits. */
-  standingOf(image: HeldImage): AccessStanding {
+  accessStatusOf(image: HeldImage): AccessStatus {
     const { evidence, settings } = this.#options
     const { private: setting, public: exceptions } = settings()
     const isAuto = setting === 'auto'
@@ -130,8 +130,8 @@ export class OpenImages {
   }
 
   /** The standing of each digest that the cluster holds for a name. */
-  standingsOf(name: ManifestName): AccessStanding[] {
-    return this.#held(this.peers.imageOf(name)).map((image) => this.standingOf(image))
+  accessStatusesOf(name: ManifestName): AccessStatus[] {
+    return this.#held(this.peers.imageOf(name)).map((image) => this.accessStatusOf(image))
   }
 
   /** Is the digest part of an image of this repository that needs no authorization? Never waits. */
@@ -154,12 +154,12 @@ export class OpenImages {
   /** Is the digest part of an import that any pod may pull? Never waits. */
   isOpenImport(registry: string, digest: Digest): boolean {
     // No verdict and no prefix has the empty repository, so only the import can count.
-    const standings = this.#options.catalog
+    const accessStatuses = this.#options.catalog
       .localAncestors(digest)
-      .map((image) => this.standingOf(byDigest({ registry, repository: '' }, image)))
+      .map((image) => this.accessStatusOf(byDigest({ registry, repository: '' }, image)))
     return (
-      standings.includes('public-import') ||
-      (standings.includes('air-gapped') && this.absent().includes(registry))
+      accessStatuses.includes('public-import') ||
+      (accessStatuses.includes('air-gapped') && this.absent().includes(registry))
     )
   }
 
@@ -204,9 +204,9 @@ export class OpenImages {
     const endMs = performance.now() + decisionMs
     // Evidence arrives and tags move during the waits, so every test reads the current state.
     const images = () => this.#held(this.peers.imageOf(asked))
-    const all = (test: (standing: AccessStanding) => boolean) =>
-      images().length > 0 && this.standingsOf(asked).every(test)
-    const isSharedImport = () => all((standing) => standing === 'public-import')
+    const all = (test: (accessStatus: AccessStatus) => boolean) =>
+      images().length > 0 && this.accessStatusesOf(asked).every(test)
+    const isSharedImport = () => all((accessStatus) => accessStatus === 'public-import')
     const unknown = images().filter((image) => !this.#isKnownOpen(image))
     const learning = this.#learn(unknown, 'holders')
     const importReports = upTo(importWaitMs, learning)
@@ -218,7 +218,7 @@ export class OpenImages {
     const probing = this.#probes.probe(this.peers.imageOf(asked), { held, learning, needsCurrent })
     const early = await upTo(registryHeadStartMs, probing)
     let isUpForPeer = false
-    const purpose = needsCurrent && !all((standing) => standing === 'public') ? 'recheck' : 'outage'
+    const purpose = needsCurrent && !all((accessStatus) => accessStatus === 'public') ? 'recheck' : 'outage'
     const queried = early === undefined || early.result === 'unknown' ? images() : []
     const consulting = this.#learn(queried, 'cluster', purpose, ({ isRegistryUp = false }) => {
       isUpForPeer ||= isRegistryUp
@@ -227,7 +227,7 @@ export class OpenImages {
     const probe = await probing
     if (probe.result === 'unknown') {
       await objections
-      if (!all(isOpenStanding)) await upTo(endMs - performance.now(), consulting)
+      if (!all(allowsAnyPod)) await upTo(endMs - performance.now(), consulting)
       return this.#decideOffline(images(), probe, isUpForPeer)
     }
     if (setting !== 'auto') return 'closed'
@@ -240,7 +240,7 @@ export class OpenImages {
   /** Queries the registry about a local image, and reports the registry if the image remains without a verdict. */
   async verify(image: HeldImage): Promise<ImageProbe> {
     const probe = await this.#probes.verify(image, { held: [image.digest] })
-    const isAffected = probe.cause === 'obstructed' || this.standingOf(image) === 'unverified'
+    const isAffected = probe.cause === 'obstructed' || this.accessStatusOf(image) === 'unverified'
     if (probe.result === 'unknown' && isAffected) this.unverified.add(image, probe.problem)
     return probe
   }
@@ -262,7 +262,11 @@ export class OpenImages {
   async report(query: EvidenceQuery): Promise<EvidenceReport> {
     const { registry, digest, purpose } = query
     // The peer has failed to reach the registry, and is about to request the layers.
-    if (purpose !== 'read' && digest !== undefined && this.standingOf({ ...query, digest }) === 'air-gapped')
+    if (
+      purpose !== 'read' &&
+      digest !== undefined &&
+      this.accessStatusOf({ ...query, digest }) === 'air-gapped'
+    )
       this.#noteAirGap(registry)
     const held = purpose === 'recheck' ? this.#heldDigests(query) : []
     if (held.length === 0) return this.peers.report(query)
@@ -274,24 +278,24 @@ export class OpenImages {
   #decideOffline(images: readonly HeldImage[], { cause, problem }: ImageProbe, isUpForPeer: boolean) {
     const [first] = images
     if (first === undefined) return 'no-verdict'
-    const standings = images.map((image) => this.standingOf(image))
-    if (standings.includes('unverified') || isUpForPeer) this.unverified.add(first, problem)
-    if (!standings.every(isOpenStanding)) return 'no-verdict'
-    if (standings.includes('public-during-outage'))
+    const accessStatuses = images.map((image) => this.accessStatusOf(image))
+    if (accessStatuses.includes('unverified') || isUpForPeer) this.unverified.add(first, problem)
+    if (!accessStatuses.every(allowsAnyPod)) return 'no-verdict'
+    if (accessStatuses.includes('public-during-outage'))
       return cause === 'down' && !isUpForPeer ? 'open-during-outage' : 'no-verdict'
     // A pod can provoke a rate limit, so it must not bring the unverified verdict of an earlier release into effect.
     if (cause === 'rate-limit' && !images.every((image) => this.#isKnownOpen(image))) return 'no-verdict'
-    if (standings.includes('air-gapped')) this.#noteAirGap(first.registry)
+    if (accessStatuses.includes('air-gapped')) this.#noteAirGap(first.registry)
     return 'open'
   }
 
   /** Whether the evidence opens an image regardless of an outage. */
   #isKnownOpen(image: HeldImage): boolean {
-    const standing = this.standingOf(image)
-    if (standing === 'public') return this.#options.evidence.verdictOfImage(image)?.isVerified === true
+    const accessStatus = this.accessStatusOf(image)
+    if (accessStatus === 'public') return this.#options.evidence.verdictOfImage(image)?.isVerified === true
     // Only a failed request shows that a registry which has never responded is out of reach.
-    if (standing === 'air-gapped') return this.absent().includes(image.registry)
-    return standing === 'public-repository' || standing === 'public-import'
+    if (accessStatus === 'air-gapped') return this.absent().includes(image.registry)
+    return accessStatus === 'public-repository' || accessStatus === 'public-import'
   }
 
   #isDeclared({ registry, repository }: Omit<ManifestName, 'reference'>): boolean {
@@ -318,7 +322,7 @@ export class OpenImages {
     this.#rechecking.add(key)
     for (const image of this.#tagged(registry, repository).slice(0, maxRecheckedTags)) {
       await this.peers.learn(image, 'holders')
-      if (this.standingOf(image) !== 'public') continue
+      if (this.accessStatusOf(image) !== 'public') continue
       if (!isDecisive(await this.#probes.verify(image, { held: [image.digest] }))) break
     }
     this.#rechecking.delete(key)

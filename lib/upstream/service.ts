@@ -30,7 +30,7 @@ const listedProbeIntervalMs = 60_000
 
 type AccessSettings = Pick<NodeConfig, 'private' | 'public'>
 
-export interface OpennessOptions extends Pick<OpenImagesOptions, 'client' | 'clock' | 'log'> {
+export interface ImageAccessOptions extends Pick<OpenImagesOptions, 'client' | 'clock' | 'log'> {
   readonly upstream: Pick<UpstreamReach, 'responds'>
   readonly rpc: PeerRpc
   readonly membership: Pick<MembershipService, 'members'>
@@ -40,7 +40,7 @@ export interface OpennessOptions extends Pick<OpenImagesOptions, 'client' | 'clo
   readonly rng: Rng
 }
 
-export interface Openness extends Service {
+export interface ImageAccessService extends Service {
   readonly images: OpenImages
   /** Registries that count as air-gapped, sorted. */
   absent(): readonly string[]
@@ -52,7 +52,7 @@ export interface Openness extends Service {
 }
 
 /** Connects `OpenImages` to the disk, the store and the peers, and probes the registries in the `private` list. */
-export function createOpenness(options: OpennessOptions): Openness {
+export function createImageAccess(options: ImageAccessOptions): ImageAccessService {
   let settings: AccessSettings = options.config
   let timer: NodeJS.Timeout | undefined
   const evidence = new Evidence(options.config.dataDir, options.log)
@@ -140,7 +140,7 @@ export function createOpenness(options: OpennessOptions): Openness {
 function recipients(
   { registry, digest }: HeldImage,
   audience: Audience,
-  { membership, catalog, rng }: OpennessOptions,
+  { membership, catalog, rng }: ImageAccessOptions,
 ): readonly PeerId[] {
   const holders = (limit: number) => catalog.findHolders(registry, digest, limit).peers
   if (audience === 'holders') return holders(maxHoldersPerPull)

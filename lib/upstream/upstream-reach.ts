@@ -40,7 +40,7 @@ export interface UpstreamReach {
 export interface UpstreamReachOptions {
   readonly client: Pick<RegistryClient, 'probeRegistry' | 'probeTag'>
   /** Whether a registry with unknown hosts counts as reachable. Containerd has a fallback unless it is configured otherwise. */
-  readonly presumesFallback: boolean
+  readonly isReachableByDefault: boolean
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
@@ -145,7 +145,7 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
 
   return {
     responds,
-    isReachable: async (registry) => (await responds(registry)) ?? options.presumesFallback,
+    isReachable: async (registry) => (await responds(registry)) ?? options.isReachableByDefault,
     async decidesTag(registry, repository, tag) {
       const probe = (onResponse: () => void) => client.probeTag(registry, repository, tag, onResponse)
       const { state } = await shared(registry, 'tag', `${registry}/${repository}:${tag}`, probe)

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import type { Digest } from '../../lib/core/digest.ts'
-import { type LocalMap, LocalMapMaker, validPrefixLength } from '../../lib/registry/integrity/local-map.ts'
+import { type LocalMap, LocalMapBuilder, validPrefixLength } from '../../lib/registry/integrity/local-map.ts'
 import { PieceCheck } from '../../lib/registry/integrity/piece-check.ts'
 import { startDigestCheck } from '../../lib/registry/transfer/transfer-check.ts'
 import type { Benchmark } from './benchmark.ts'
@@ -21,7 +21,7 @@ export const checks: Benchmark = {
       for (let at = 0; at < sizeBytes; at += size) take(blob.subarray(at, at + size))
     }
     const makeMap = (): LocalMap => {
-      const maker = new LocalMapMaker(digest, '')
+      const maker = new LocalMapBuilder(digest, '')
       chunks(chunkSizeBytes, (chunk) => maker.update(chunk))
       const made = maker.finish()
       if (made === undefined) throw new Error('the chunk map could not be built')

@@ -59,7 +59,7 @@ function timeDeltas(state: ReplicaState, rounds: number, rng: Rng): Float64Array
       digests: changeIds(state.digests.table, entry.sets.digests, ids, new Set()),
     }
     const setHash = setHashOf(hashBuckets(state, sets, allBuckets))
-    for (const id of ids) state.digests.freeUnheld(id)
+    for (const id of ids) state.digests.freeUnreferenced(id)
     const known = entry.checkpoint!
     const next = { ...known, sequence: known.sequence + 1, setHash, count: known.count + 50 }
     const none = new Uint8Array(0)

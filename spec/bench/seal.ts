@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { DatagramOpener, DatagramSealer } from '../../lib/trust/datagram-seal.ts'
+import { DatagramCipher, DatagramOpener } from '../../lib/trust/datagram-cipher.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { makePsk } from '../../lib/trust/keyring.ts'
 import { PairSecrets } from '../../lib/trust/pair-secrets.ts'
@@ -19,7 +19,7 @@ export const seal: Benchmark = {
     const self = readIdentity(makeIdentityPem())
     const keyring = [makePsk(randomBytes(32))] as const
     const sealerOf = ({ publicKey, privateKey }: typeof identity) =>
-      new DatagramSealer({
+      new DatagramCipher({
         publicKey,
         privateKey,
         keyring: () => keyring,
@@ -33,24 +33,24 @@ export const seal: Benchmark = {
       isAttested: (peerId) => peerId === identity.peerId,
     })
     const body = randomBytes(bodySizeBytes)
-    const sealer = sealerOf(identity)
+    const datagramCipher = sealerOf(identity)
     const expect = (datagram: Uint8Array, ok: boolean): void => {
       if (opener.open(datagram).ok !== ok) throw new Error('a datagram was wrongly accepted or rejected')
     }
     const fromStranger = sealerOf(stranger).seal(body)
-    const seen = sealer.seal(body)
+    const seen = datagramCipher.seal(body)
     expect(seen, true)
-    const forged = Buffer.from(sealer.seal(body))
+    const forged = Buffer.from(datagramCipher.seal(body))
     forged.set(randomBytes(16), forged.length - 16)
     forged.writeUInt32BE(2 ** 31, 57)
     const forgedBoot = Buffer.from(forged)
     forgedBoot.set(randomBytes(16), 37)
 
     const cases: [string, () => void][] = [
-      ['paired: seal', () => void sealer.seal(body, self.peerId)],
-      ['paired: seal and open', () => expect(sealer.seal(body, self.peerId), true)],
-      ['seal and sign', () => void sealer.seal(body)],
-      ['seal and sign, open and verify', () => expect(sealer.seal(body), true)],
+      ['paired: seal', () => void datagramCipher.seal(body, self.peerId)],
+      ['paired: seal and open', () => expect(datagramCipher.seal(body, self.peerId), true)],
+      ['seal and sign', () => void datagramCipher.seal(body)],
+      ['seal and sign, open and verify', () => expect(datagramCipher.seal(body), true)],
       ['drop: sender is not attested', () => expect(fromStranger, false)],
       ['drop: replayed', () => expect(seen, false)],
       ['drop: not encrypted with the PSK, known boot salt', () => expect(forged, false)],

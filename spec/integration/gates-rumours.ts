@@ -5,7 +5,7 @@ import type { PeerView } from '../../lib/core/ops-view.ts'
 import type { Endpoint, MemberState } from '../../lib/core/peer.ts'
 import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../lib/core/peer-id.ts'
 import { encodeMessage, messageType } from '../../lib/membership/machine/messages.ts'
-import { DatagramSealer } from '../../lib/trust/datagram-seal.ts'
+import { DatagramCipher } from '../../lib/trust/datagram-cipher.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 
 /** Sends membership updates in datagrams that are encrypted with the PSK and signed, as a node does. */
@@ -19,7 +19,7 @@ export interface RumourSender {
 export function rumourSender(options: { keyring: Keyring; identityPem?: string }): RumourSender {
   const { publicKey, privateKey } = readIdentity(options.identityPem ?? makeIdentityPem())
   const keyring = () => options.keyring
-  const sealer = new DatagramSealer({ publicKey, privateKey, keyring, bootSalt: randomBytes(16) })
+  const datagramCipher = new DatagramCipher({ publicKey, privateKey, keyring, bootSalt: randomBytes(16) })
   const socket = createSocket('udp4')
   socket.on('error', () => {})
   return {
@@ -37,7 +37,7 @@ export function rumourSender(options: { keyring: Keyring; identityPem?: string }
         hash: '00'.repeat(16),
         updates,
       })
-      socket.send(sealer.seal(body), to.port, to.host, () => {})
+      socket.send(datagramCipher.seal(body), to.port, to.host, () => {})
     },
     close: () => void socket.close(),
   }

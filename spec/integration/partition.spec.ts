@@ -27,7 +27,7 @@ const killedWithinMs = 15_000
 /** Changes are published immediately, and the comparison every 30 s repairs a lost message. */
 const toldWithinMs = 45_000
 /** Allows one suspicion, seen by all nodes, from CPU starvation. Without indirect probes there would be a dozen. */
-const maxDoubts = 6
+const maxLossReports = 6
 const leftWithinMs = 10_000
 const shutdownGraceMs = 5_000
 const largeBlobSizeBytes = 96 * 2 ** 20
@@ -135,7 +135,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     assert.equal(await changesTo(all, 'dead'), deaths)
     const doubted = (await changesTo(all, 'suspect')) - doubts
     t.diagnostic(`${doubted} suspicions`)
-    assert.ok(doubted <= maxDoubts, `${doubted} suspicions: the indirect probes did not help`)
+    assert.ok(doubted <= maxLossReports, `${doubted} suspicions: the indirect probes did not help`)
     for (const [viewer, other] of [pick(0, 1), pick(1, 0)]) {
       assert.ok(viewer && other)
       const view = await viewOf(viewer, other)

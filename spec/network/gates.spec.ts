@@ -161,7 +161,7 @@ test('a certificate from another CA is rejected and the peer is notified', async
   const labels = { gate: 'certificate', reason: 'untrusted' }
   await eventually(() => good.recorder.counted('starling_p2p_refused_total', labels) === 1)
   assert.ok(good.recorder.warned(/certificate.*"remote":"127\./))
-  assert.ok(foreign.host.troubles().some(({ peerReason }) => peerReason === 'untrusted'))
+  assert.ok(foreign.host.connectionFailures().some(({ peerReason }) => peerReason === 'untrusted'))
   assert.equal(good.host.connections().length, 0)
   await assert.rejects(good.host.connect(foreign.endpoint, 5_000), { code: 'ATTESTATION_REFUSED' })
 })

@@ -11,8 +11,8 @@ import {
   type UdpTransport,
   type UdpTransportOptions,
 } from '../../lib/network/udp-transport.ts'
+import { DatagramCipher } from '../../lib/trust/datagram-cipher.ts'
 import { headerSizeBytes } from '../../lib/trust/datagram-format.ts'
-import { DatagramSealer } from '../../lib/trust/datagram-seal.ts'
 import { eventually } from '../support/eventually.ts'
 import {
   makeTestAuthority,
@@ -80,8 +80,8 @@ function sendRaw(t: TestContext, to: Endpoint): (bytes: Uint8Array) => Promise<v
   return (bytes) => new Promise((resolve) => socket.send(bytes, to.port, to.host, () => resolve()))
 }
 
-function sealerOf(set: CredentialSet, keyring = set.keyring): DatagramSealer {
-  return new DatagramSealer({
+function sealerOf(set: CredentialSet, keyring = set.keyring): DatagramCipher {
+  return new DatagramCipher({
     publicKey: set.identityPublicKey,
     privateKey: set.identityPrivateKey,
     keyring: () => keyring,
@@ -148,8 +148,8 @@ test('a sender with the PSK but no certificate is rejected and logged once', asy
   const [, b] = await pair(t)
   const stranger = await makeTestCredentials('stranger', { authority })
   const send = sendRaw(t, b.endpoint)
-  const sealer = sealerOf(stranger)
-  for (let count = 0; count < 10; count++) await send(sealer.seal(Buffer.from('let me in')))
+  const datagramCipher = sealerOf(stranger)
+  for (let count = 0; count < 10; count++) await send(datagramCipher.seal(Buffer.from('let me in')))
   await eventually(() => refused(b, 'unattested') === 10)
   assert.equal(b.heard.length, 0)
   const lines = b.recorder.lines.filter(({ level }) => level === 'warn')

@@ -16,33 +16,36 @@ function room(changes: Partial<DiskSpace>): DiskSpace {
   }
 }
 
-const rows: readonly (readonly [title: string, rooms: readonly DiskSpace[], expected: readonly string[]])[] =
+const rows: readonly (readonly [
+  title: string,
+  diskSpaces: readonly DiskSpace[],
+  expected: readonly string[],
+])[] = [
+  ['are absent with enough free space', [room({})], []],
   [
-    ['are absent with enough free space', [room({})], []],
+    'are absent for a large, almost full disk that still has space for images',
+    [room({ freeBytes: 21 * gib, sizeBytes: 10_000 * gib })],
+    [],
+  ],
+  ['report little remaining space', [room({ freeBytes: 4 * gib })], ['DISK_LOW /c']],
+  ['report a full disk', [room({ freeBytes: 4096 })], ['DISK_FULL /c']],
+  ['report exhausted inodes', [room({ freeFiles: 0 })], ['DISK_FULL /c']],
+  ['ignore inodes if they are unlimited', [room({ freeFiles: undefined })], []],
+  [
+    'appear once per device',
     [
-      'are absent for a large, almost full disk that still has space for images',
-      [room({ freeBytes: 21 * gib, sizeBytes: 10_000 * gib })],
-      [],
+      room({ disk: 'data', path: '/d', freeBytes: 0 }),
+      room({ freeBytes: 0 }),
+      room({ disk: 'data', path: '/e', freeBytes: 0, device: 2 }),
     ],
-    ['report little remaining space', [room({ freeBytes: 4 * gib })], ['DISK_LOW /c']],
-    ['report a full disk', [room({ freeBytes: 4096 })], ['DISK_FULL /c']],
-    ['report exhausted inodes', [room({ freeFiles: 0 })], ['DISK_FULL /c']],
-    ['ignore inodes if they are unlimited', [room({ freeFiles: undefined })], []],
-    [
-      'appear once per device',
-      [
-        room({ disk: 'data', path: '/d', freeBytes: 0 }),
-        room({ freeBytes: 0 }),
-        room({ disk: 'data', path: '/e', freeBytes: 0, device: 2 }),
-      ],
-      ['DISK_FULL /c', 'DISK_FULL /e'],
-    ],
-  ]
+    ['DISK_FULL /c', 'DISK_FULL /e'],
+  ],
+]
 
 describe('disk warnings', () => {
-  for (const [title, rooms, expected] of rows) {
+  for (const [title, diskSpaces, expected] of rows) {
     it(title, () => {
-      const found = diskProblems(rooms).map(({ code, message }) => `${code} ${/\/\w/.exec(message)}`)
+      const found = diskProblems(diskSpaces).map(({ code, message }) => `${code} ${/\/\w/.exec(message)}`)
       assert.deepEqual(found, expected)
     })
   }

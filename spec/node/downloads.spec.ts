@@ -84,7 +84,7 @@ test('a vanished download with a digest mismatch is corrupt, and hashing does no
   download.readable = promise
   const looks = [downloads.look(key), downloads.look(key)]
   await new Promise(setImmediate)
-  assert.equal(await downloads.glance(key), undefined)
+  assert.equal(await downloads.peek(key), undefined)
   resolve()
   for (const look of looks) assert.equal((await look)?.state ?? 'gone', 'wrong')
   assert.equal(await downloads.look(key), undefined)

@@ -29,7 +29,7 @@ describe('docs/metrics.md', () => {
   })
 
   it('lists the Spegel and process metrics', async () => {
-    const text = await createMetrics({ familiar: () => 0 }).text()
+    const text = await createMetrics({ spegel: () => 0 }).text()
     const others = [...text.matchAll(/^# HELP (\S+) (.+)$/gm)]
       .filter(([, name = '']) => !name.startsWith('starling_'))
       .map(([, name = '', help = '']) => row(name, [], help))
@@ -40,7 +40,7 @@ describe('docs/metrics.md', () => {
   })
 
   it('states a naming convention that matches every metric type', async () => {
-    const text = await createMetrics({ familiar: () => 0 }).text()
+    const text = await createMetrics({ spegel: () => 0 }).text()
     for (const [, name = '', type] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm))
       assert.equal(typeOf(name), type, name)
     for (const [name, { type }] of Object.entries(metricTable)) assert.equal(typeOf(name), type, name)

@@ -1,6 +1,6 @@
 import { type ChunkMap, decodeChunkMap, encodeChunkMap } from '../../lib/core/chunk-map.ts'
 import { decodeLocalMap, encodeLocalMap, validPrefixLength } from '../../lib/registry/integrity/local-map.ts'
-import { chunkMapQuery, chunkMapType } from '../../lib/registry/integrity/map-question.ts'
+import { chunkMapQuery, chunkMapType } from '../../lib/registry/integrity/map-requests.ts'
 import { readWithheld } from '../../lib/registry/integrity/withheld-file.ts'
 import { quarantineFile } from '../../lib/routing/quarantine/file.ts'
 import { decodeNotice, encodeNotice } from '../../lib/routing/quarantine/notice.ts'

@@ -76,7 +76,7 @@ test('after the only holder sends corrupt data, a retry gets 404 without contact
         quarantine: { has: (peerId) => list.has(peerId, Date.now()) },
       }),
       quarantine: {
-        condemn: (peerId, wrong) => void list.add({ peerId, name: 'liar' }, wrong, Date.now(), 600_000),
+        markCorrupt: (peerId, wrong) => void list.add({ peerId, name: 'liar' }, wrong, Date.now(), 600_000),
       },
       log,
     }),

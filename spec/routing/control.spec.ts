@@ -60,7 +60,7 @@ function setUp(
     ...(isReachable === undefined ? {} : { upstream: { decidesTag: isReachable } }),
     judge: testJudge({ catalog, membership, quarantine: { has: (peerId) => inQuarantine.includes(peerId) } }),
     quarantine: {
-      condemn: (peerId, { evidence }) => void condemned.push(`${peerId} ${evidence}`),
+      markCorrupt: (peerId, { evidence }) => void condemned.push(`${peerId} ${evidence}`),
     },
     log,
     metrics,

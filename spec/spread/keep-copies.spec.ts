@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { PeerId } from '../../lib/core/peer-id.ts'
-import { keeperOf, planCopies } from '../../lib/spread/plan/keep-copies.ts'
+import { planCopies, reconcilerOf } from '../../lib/spread/plan/keep-copies.ts'
 import { fakeDigest, fakeMember } from '../support/fake-cluster.ts'
 
 const image = (name: string, copies: number, holders: string, content = name) => ({
@@ -84,8 +84,8 @@ it('the live server with the smallest peer ID is responsible for replication', (
   const [first, second] = members
     .filter(({ record }) => record.role === 'server')
     .toSorted((a, b) => (a.record.peerId < b.record.peerId ? -1 : 1))
-  assert.equal(keeperOf(members), first)
+  assert.equal(reconcilerOf(members), first)
   const without = members.map((member) => (member === first ? { ...member, state: 'dead' as const } : member))
-  assert.equal(keeperOf(without), second)
-  assert.equal(keeperOf(members.slice(0, 1)), undefined)
+  assert.equal(reconcilerOf(without), second)
+  assert.equal(reconcilerOf(members.slice(0, 1)), undefined)
 })

@@ -25,7 +25,7 @@ const password = { salt: '', hash: '' }
 const someLooksMs = 1_300
 
 const memberOf = (name: string, change: Partial<PresentMember> = {}): PresentMember => {
-  return { name, peerId: `id of ${name}` as PeerId, isThere: true, ...change }
+  return { name, peerId: `id of ${name}` as PeerId, isPresent: true, ...change }
 }
 
 describe('the rotation coordinator', () => {
@@ -97,7 +97,7 @@ describe('the rotation coordinator', () => {
 
   it('waits 30 seconds for absent nodes, but not for nodes known to be dead', async () => {
     const state = startPskRotation(await clusterOf([me, 'a', 'dead'], [me]), 'bb', begunLongAgo)
-    const run = await conduct(state, [memberOf(me), memberOf('dead', { isThere: false })])
+    const run = await conduct(state, [memberOf(me), memberOf('dead', { isPresent: false })])
     run.acknowledge(me)
     await run.assertStays('spread')
     assert.deepEqual(run.late(), ['a'])
@@ -108,7 +108,7 @@ describe('the rotation coordinator', () => {
 
   it('identifies members by PeerId rather than by their advertised name', async () => {
     const state = startPskRotation(await clusterOf([me, 'a', 'b'], [me]), 'bb', begunLongAgo)
-    const liars = [memberOf('a', { name: 'nobody' }), memberOf('b', { name: 'a', isThere: false })]
+    const liars = [memberOf('a', { name: 'nobody' }), memberOf('b', { name: 'a', isPresent: false })]
     const run = await conduct(state, [memberOf(me), ...liars])
     run.clock.move(31_000)
     run.acknowledge(me)
@@ -121,7 +121,7 @@ describe('the rotation coordinator', () => {
     const { serverCa, clientCa } = await makeTestAuthority()
     const before = await clusterOf([me, 'server-2'], [me, 'server-2'])
     const state = startCaRotation(before, { serverCa, clientCa, crossSignedPem: '' }, begunLongAgo)
-    const presence = [memberOf(me), memberOf('server-2', { isThere: false })]
+    const presence = [memberOf(me), memberOf('server-2', { isPresent: false })]
     const run = await conduct(state, presence)
     run.clock.move(31_000)
     run.acknowledge(me)

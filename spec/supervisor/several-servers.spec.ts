@@ -7,7 +7,7 @@ import { createSupervisorClient, type SupervisorTarget } from '../../lib/supervi
 import { issueClientCertificate } from '../../lib/trust/certificates.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { JoinRefusedError } from '../../lib/trust/join-refusal.ts'
-import { openWithToken } from '../../lib/trust/sealed-state.ts'
+import { decryptWithToken } from '../../lib/trust/state-encryption.ts'
 import { eventually } from '../support/eventually.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { joinRequest, joinTestNode, startTestServer, type TestServer } from '../support/test-supervisor.ts'
@@ -86,9 +86,9 @@ describe('several servers', () => {
     const { sealed, salt, nonce } = await join1({})
     const bytes = (text: string) => Buffer.from(text, 'base64')
     const at = { salt: bytes(salt), nonce: bytes(nonce) }
-    assert.match(Buffer.from(openWithToken(asked.token, bytes(sealed), at)).toString(), /PRIVATE KEY/)
+    assert.match(Buffer.from(decryptWithToken(asked.token, bytes(sealed), at)).toString(), /PRIVATE KEY/)
     assert.equal(bytes(sealed).includes('PRIVATE KEY'), false)
-    assert.throws(() => openWithToken(`${asked.token}0`, bytes(sealed), at))
+    assert.throws(() => decryptWithToken(`${asked.token}0`, bytes(sealed), at))
     stranger.close()
   })
 

@@ -129,7 +129,7 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
         disputedTags: 0,
       })),
     digestCountOf: () => 0,
-    wholeHolders: () => undefined,
+    completeHolders: () => undefined,
     soleDigests: () => [],
   }
 }

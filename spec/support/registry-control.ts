@@ -36,7 +36,7 @@ export function testControl(options: TestControlOptions): RegistryControl {
   return createRegistryControl({
     tagRules: () => ({ resolve: true, disputed: 'refuse' }),
     privateRule: () => undefined,
-    openness: {
+    imageAccess: {
       isOpen: async () => false,
       isOpenToAnyClient: async () => false,
       isOpenRepository: () => false,
@@ -56,7 +56,7 @@ export function testControl(options: TestControlOptions): RegistryControl {
     filter: new OfferFilter(),
     judge: options.judge ?? testJudge({ catalog, membership }),
     flights: noFlights,
-    quarantine: { condemn: ignore },
+    quarantine: { markCorrupt: ignore },
     isListing: () => false,
     isOffline: () => false,
     clock,

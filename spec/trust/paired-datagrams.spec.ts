@@ -6,8 +6,8 @@ import type { Keyring } from '../../lib/core/credentials.ts'
 import { maxDatagramBodySizeBytes } from '../../lib/core/messaging.ts'
 import { type Member, memberFeatures, readsPairedDatagrams } from '../../lib/core/peer.ts'
 import { peerIdFromPublicKey } from '../../lib/core/peer-id.ts'
+import { DatagramCipher, DatagramOpener } from '../../lib/trust/datagram-cipher.ts'
 import { datagramFormats } from '../../lib/trust/datagram-format.ts'
-import { DatagramOpener, DatagramSealer } from '../../lib/trust/datagram-seal.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { makePsk } from '../../lib/trust/keyring.ts'
 import { PairSecrets } from '../../lib/trust/pair-secrets.ts'
@@ -18,10 +18,10 @@ const ring: Keyring = [makePsk(randomBytes(32))]
 const body = Buffer.from('ping')
 const unsealed = { ok: false, reason: 'unsealed' }
 
-function sealer({ publicKey, privateKey } = sender, options = {}) {
+function datagramCipher({ publicKey, privateKey } = sender, options = {}) {
   const secrets = new PairSecrets(privateKey)
   const bootSalt = randomBytes(16)
-  return new DatagramSealer({ publicKey, privateKey, secrets, bootSalt, keyring: () => ring, ...options })
+  return new DatagramCipher({ publicKey, privateKey, secrets, bootSalt, keyring: () => ring, ...options })
 }
 
 function opener({ peerId, privateKey } = recipient, options = {}) {
@@ -53,14 +53,14 @@ describe('the secret of two nodes', () => {
     for (const publicKey of [Buffer.alloc(32), Buffer.concat([Buffer.of(1), Buffer.alloc(31)]), minusOne]) {
       const peerId = peerIdFromPublicKey(publicKey)
       assert.equal(new PairSecrets(sender.privateKey).with(peerId), undefined)
-      assert.equal(sealer().seal(body, peerId)[0], datagramFormats.signed)
+      assert.equal(datagramCipher().seal(body, peerId)[0], datagramFormats.signed)
     }
   })
 })
 
 describe('a paired datagram', () => {
   test('names its sender, and is accepted once, also among signed ones', () => {
-    const [from, to] = [sealer(), opener()]
+    const [from, to] = [datagramCipher(), opener()]
     for (const size of [0, 1, 300, maxDatagramBodySizeBytes]) {
       const sent = randomBytes(size)
       for (const datagram of [from.seal(sent, recipient.peerId), from.seal(sent)]) {
@@ -72,7 +72,7 @@ describe('a paired datagram', () => {
 
   test('has a fixed format', () => {
     const salt = Buffer.alloc(16, 7)
-    const datagram = Buffer.from(sealer(sender, { bootSalt: salt }).seal(body, recipient.peerId))
+    const datagram = Buffer.from(datagramCipher(sender, { bootSalt: salt }).seal(body, recipient.peerId))
     const keyId = Buffer.from(ring[0].id, 'hex')
     const header = Buffer.concat([Buffer.of(2), keyId, sender.publicKey, salt, Buffer.alloc(8)])
     assert.deepEqual(datagram.subarray(0, 61), header)
@@ -85,19 +85,19 @@ describe('a paired datagram', () => {
   })
 
   test('cannot be opened or forged by another member', () => {
-    assert.deepEqual(opener(third).open(sealer().seal(body, recipient.peerId)), unsealed)
-    const forger = sealer({ ...third, publicKey: sender.publicKey })
+    assert.deepEqual(opener(third).open(datagramCipher().seal(body, recipient.peerId)), unsealed)
+    const forger = datagramCipher({ ...third, publicKey: sender.publicKey })
     assert.deepEqual(opener().open(forger.seal(body, recipient.peerId)), unsealed)
   })
 
   test('cannot be returned to its sender in the name of the recipient', () => {
-    const datagram = Buffer.from(sealer().seal(body, recipient.peerId))
+    const datagram = Buffer.from(datagramCipher().seal(body, recipient.peerId))
     datagram.set(recipient.publicKey, 5)
     assert.deepEqual(opener(sender).open(datagram), unsealed)
   })
 
   test('needs an attested sender and the PSK', () => {
-    const datagram = sealer().seal(body, recipient.peerId)
+    const datagram = datagramCipher().seal(body, recipient.peerId)
     const strict = opener(recipient, { isAttested: () => false })
     assert.deepEqual(strict.open(datagram), { ok: false, reason: 'unattested' })
     const sameId = [{ id: ring[0].id, key: randomBytes(32) }]
@@ -107,7 +107,7 @@ describe('a paired datagram', () => {
   test('follows a rotation of the PSK and of the salt', () => {
     const next = makePsk(randomBytes(32))
     let keyring: Keyring = ring
-    const from = sealer(sender, { keyring: () => keyring, maxCounter: 3 })
+    const from = datagramCipher(sender, { keyring: () => keyring, maxCounter: 3 })
     const to = opener(recipient, { keyring: () => keyring })
     for (keyring of [ring, [next, ...ring], [next]] as const)
       for (let count = 0; count < 4; count++) assert.ok(to.open(from.seal(body, recipient.peerId)).ok)
@@ -115,7 +115,7 @@ describe('a paired datagram', () => {
 
   test("is rejected after any change, which does not alter the recipient's state", () => {
     const to = opener()
-    const datagram = sealer().seal(randomBytes(100), recipient.peerId)
+    const datagram = datagramCipher().seal(randomBytes(100), recipient.peerId)
     for (let at = 0; at < datagram.length; at++) {
       assert.equal(to.open(datagram.subarray(0, at)).ok, false)
       for (const by of [1, 3, 0x80])

@@ -5,7 +5,7 @@ import { isServerCertificate } from '../../lib/trust/certificate-role.ts'
 import { issueClientCertificate } from '../../lib/trust/certificates.ts'
 import { rootHashOf } from '../../lib/trust/join-token.ts'
 import { anchorsOf, rootsOf } from '../../lib/trust/pinned-root.ts'
-import { openWithToken, sealForToken } from '../../lib/trust/sealed-state.ts'
+import { decryptWithToken, encryptWithToken } from '../../lib/trust/state-encryption.ts'
 import { makeTestAuthority, testTerms } from '../support/test-trust.ts'
 
 describe('a pinned root', () => {
@@ -45,14 +45,14 @@ describe('the state sent to a joining server', () => {
   const plain = Buffer.from('the keys of the CA')
 
   it('can be decrypted only with the token', () => {
-    const sealed = sealForToken('abcdef.secret', plain, at)
-    assert.deepEqual(openWithToken('abcdef.secret', sealed, at), plain)
+    const sealed = encryptWithToken('abcdef.secret', plain, at)
+    assert.deepEqual(decryptWithToken('abcdef.secret', sealed, at), plain)
     assert.equal(Buffer.from(sealed).includes('keys'), false)
     for (const bad of [
-      () => openWithToken('abcdef.secreT', sealed, at),
-      () => openWithToken('abcdef.secret', sealed.subarray(1), at),
-      () => openWithToken('abcdef.secret', Buffer.alloc(3), at),
-      () => openWithToken('abcdef.secret', sealed, { ...at, salt: randomBytes(32) }),
+      () => decryptWithToken('abcdef.secreT', sealed, at),
+      () => decryptWithToken('abcdef.secret', sealed.subarray(1), at),
+      () => decryptWithToken('abcdef.secret', Buffer.alloc(3), at),
+      () => decryptWithToken('abcdef.secret', sealed, { ...at, salt: randomBytes(32) }),
     ]) {
       assert.throws(bad, { code: 'JOIN_REFUSED' })
     }

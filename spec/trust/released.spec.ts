@@ -3,7 +3,7 @@ import { encodeFrame, FrameDecoder } from '../../lib/network/frames.ts'
 import { decodeAttestationList, encodeAttestationList } from '../../lib/trust/attestation-list.ts'
 import { certifyClient } from '../../lib/trust/certificates.ts'
 import { type ChannelRole, signChannelProof } from '../../lib/trust/channel-proof.ts'
-import { DatagramOpener, DatagramSealer } from '../../lib/trust/datagram-seal.ts'
+import { DatagramCipher, DatagramOpener } from '../../lib/trust/datagram-cipher.ts'
 import { type ProvedRequests, proveRequests } from '../../lib/trust/key-proof.ts'
 import { makePsk } from '../../lib/trust/keyring.ts'
 import { PairSecrets } from '../../lib/trust/pair-secrets.ts'
@@ -63,8 +63,8 @@ function datagramFormat(recipient?: typeof identity): Format<Datagrams> {
     },
     write({ bootSalt, bodies }) {
       const secrets = new PairSecrets(identity.privateKey)
-      const sealer = new DatagramSealer({ ...identity, secrets, keyring: () => [psk], bootSalt })
-      return Buffer.concat(bodies.map((body) => encodeFrame(sealer.seal(body, recipient?.peerId))))
+      const datagramCipher = new DatagramCipher({ ...identity, secrets, keyring: () => [psk], bootSalt })
+      return Buffer.concat(bodies.map((body) => encodeFrame(datagramCipher.seal(body, recipient?.peerId))))
     },
   }
 }

@@ -28,7 +28,7 @@ describe('upstream reachability', () => {
         probeTag: (registry, repository, tag) => probe(`${registry}/${repository}:${tag}`),
         ...client,
       },
-      presumesFallback: true,
+      isReachableByDefault: true,
       clock: { monotonicMs: () => nowMs, wallMs: () => nowMs },
       log: recordingLog(),
       metrics: recordingMetrics(),

@@ -3,11 +3,11 @@ import type { Rng } from '../../core/ports.ts'
 /** Delay that lets related changes share one announcement. */
 const batchMs = 25
 /** Minimum interval between announcements for one registry. */
-const calmGapMs = 100
+const baseGapMs = 100
 /** A longer delay is pointless: by then, periodic comparisons have run. */
 const maxGapMs = 30_000
 /** Incoming message rate above which announcements are throttled. This rate costs about a tenth of a CPU core. */
-const calmPerSecond = 100
+const basePerSecond = 100
 const windowMs = 2_000
 
 /**
@@ -41,13 +41,13 @@ export class AnnouncementPace {
 
   /** Whether the incoming rate is high enough to skip reminders and rely on comparisons. */
   isBusy(nowMs: number): boolean {
-    return this.perSecond(nowMs) > calmPerSecond
+    return this.perSecond(nowMs) > basePerSecond
   }
 
   /** The current interval between two announcements for a registry. */
   gapMs(nowMs: number): number {
-    const load = Math.max(1, this.perSecond(nowMs) / calmPerSecond)
-    return Math.min(maxGapMs, calmGapMs * load ** 3)
+    const load = Math.max(1, this.perSecond(nowMs) / basePerSecond)
+    return Math.min(maxGapMs, baseGapMs * load ** 3)
   }
 
   /**
@@ -57,7 +57,7 @@ export class AnnouncementPace {
    */
   waitMs(nowMs: number, sentMs: number, rng: Rng): number {
     const gapMs = this.gapMs(nowMs)
-    return gapMs > calmGapMs ? gapMs * (0.5 + rng.next()) : Math.max(batchMs, gapMs - (nowMs - sentMs))
+    return gapMs > baseGapMs ? gapMs * (0.5 + rng.next()) : Math.max(batchMs, gapMs - (nowMs - sentMs))
   }
 
   #advance(nowMs: number): void {

@@ -20,11 +20,11 @@ export class ElementIndex {
   /** Removes an origin from an element's holders, and frees the element if no holder remains. */
   drop(id: number, origin: number): void {
     this.postings.remove(id, origin)
-    this.freeUnheld(id)
+    this.freeUnreferenced(id)
   }
 
   /** Frees an element if it has no holder. */
-  freeUnheld(id: number): void {
+  freeUnreferenced(id: number): void {
     if (this.postings.count(id) > 0) return
     this.beforeRelease(id)
     this.table.release(id)

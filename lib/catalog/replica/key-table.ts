@@ -67,7 +67,7 @@ export class KeyTable {
     const row = this.#row(id)
     chunk.set(scratch, row)
     chunk.fill(0, row + keyWords, row + this.#rowWords)
-    place(this.#makeRoom(hash >>> 24), hash, id + 1)
+    place(this.#ensureCapacity(hash >>> 24), hash, id + 1)
     this.#shardUsed[hash >>> 24]! += 1
     this.#size += 1
     return id
@@ -182,7 +182,7 @@ export class KeyTable {
     return this.#rows - 1
   }
 
-  #makeRoom(index: number): Uint32Array {
+  #ensureCapacity(index: number): Uint32Array {
     const shard = this.#shards[index] ?? new Uint32Array(2 * firstSlots)
     const slots = shard.length / 2
     if (this.#shardUsed[index]! + 1 <= slots * maxLoad(index)) {

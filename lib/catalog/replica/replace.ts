@@ -44,7 +44,7 @@ export function replace(state: ReplicaState, origin: OriginEntry, next: Inventor
   const buckets = hashBuckets(state, sets, known === undefined ? allBuckets : new Set(touched), known)
   const checkpoint = prove(setHashOf(buckets), countOf(sets))
   if (checkpoint === undefined) {
-    for (const { elements, gained } of changes) for (const id of gained) elements.freeUnheld(id)
+    for (const { elements, gained } of changes) for (const id of gained) elements.freeUnreferenced(id)
     return false
   }
   for (const { elements, gained, lost } of changes) {

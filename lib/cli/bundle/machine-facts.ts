@@ -5,7 +5,7 @@ import { promisify } from 'node:util'
 import type { NodeConfig } from '../../core/config.ts'
 import { withoutPassword } from '../../core/secret-text.ts'
 import { formatSize } from '../../core/units.ts'
-import { ownPlace } from '../../system/own-place.ts'
+import { deploymentKind } from '../../system/deployment-kind.ts'
 import { version } from '../../system/version.ts'
 import { formatAge, formatFacts } from '../output.ts'
 import { lastLines } from './collect.ts'
@@ -78,7 +78,7 @@ async function serviceFacts(signal: AbortSignal): Promise<string[]> {
 
 /** Returns the tail of the service's journal. @throws Error if the journal is unavailable or empty */
 export async function journalText(signal: AbortSignal): Promise<string> {
-  if (ownPlace() === 'pod')
+  if (deploymentKind() === 'pod')
     throw new Error('a pod cannot read its own log; use kubectl starling support-bundle')
   const args = ['--unit', 'starling', '--output', 'cat', '--no-pager', '--lines', String(maxLogLines)]
   const options = { signal, maxBuffer: 64 * 1024 * 1024 }

@@ -16,7 +16,7 @@ import { fetchImagePages } from '../lists.ts'
 import { formatTable } from '../output.ts'
 import { type BundleFile, type BundlePart, jsonList } from './collect.ts'
 import { journalText, logFileText, machineFacts } from './machine-facts.ts'
-import { redactContainerdConfig } from './shown-containerd.ts'
+import { redactContainerdConfig } from './redact-containerd.ts'
 
 const maxHostsFiles = 500
 /** Maximum number of nodes or images in a list. */

@@ -118,7 +118,7 @@ function problemLines({ problems, problemDetails }: StatusView): readonly string
   )
 }
 
-const tagWords = {
+const tagLabels = {
   true: 'resolved by the cluster',
   false: 'resolved by the registry',
   fresh: 'resolved by the registry, or by the cluster while the registry is unreachable',
@@ -127,7 +127,7 @@ const tagWords = {
 function tagFacts(rules: StatusView['resolveTags'] = {}): readonly (readonly [string, readonly string[]])[] {
   const rest = Object.keys(rules).length > 1 ? 'all others' : 'all registries'
   const lines = Object.entries(rules).map(
-    ([registry, rule]) => `${registry === '*' ? rest : registry}: ${tagWords[`${rule}`]}`,
+    ([registry, rule]) => `${registry === '*' ? rest : registry}: ${tagLabels[`${rule}`]}`,
   )
   return lines.length === 0 ? [] : [['tags', lines]]
 }

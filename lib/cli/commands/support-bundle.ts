@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { StarlingError, systemErrorCode } from '../../core/errors.ts'
 import { formatSize } from '../../core/units.ts'
-import { ownPlace } from '../../system/own-place.ts'
+import { deploymentKind } from '../../system/deployment-kind.ts'
 import type { CollectedPart } from '../bundle/collect.ts'
 import { containerdConfigOption } from '../containerd-settings.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
@@ -103,7 +103,7 @@ async function save(path: string, bytes: Uint8Array): Promise<void> {
   } catch (cause) {
     throw new StarlingError('USAGE', `cannot write the file (${systemErrorCode(cause) ?? String(cause)})`, {
       hint:
-        ownPlace() === 'pod'
+        deploymentKind() === 'pod'
           ? 'run kubectl starling support-bundle on your workstation, or use --output -'
           : 'choose another path with --output',
       position: { file: path },

@@ -27,7 +27,7 @@ export function addUninstallCommand(program: Command, context: CliContext): void
       const { hasSystemd, mustBeRoot, removeService, systemctl } = await import('../../install/machine.ts')
       const { dataDir, readRecord, removeRecorded } = await import('../../install/record.ts')
       const { cleanupHosts } = await import('../../config/hosts/configure.ts')
-      const { refusedPulls } = await import('../../config/hosts/hosts-sight.ts')
+      const { refusedPulls } = await import('../../config/hosts/hosts-coverage.ts')
       const { emptyRegistries } = await import('../../config/registries-file.ts')
       const { rm } = await import('node:fs/promises')
       mustBeRoot()

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { isAbsolute, join } from 'node:path'
-import { ownPlace } from '../../system/own-place.ts'
+import { deploymentKind } from '../../system/deployment-kind.ts'
 import { caProblem, clientProblem } from '../pem-files.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
 import type { ClientFiles, HostEntry, RegistryHosts } from './host-entry.ts'
@@ -70,7 +70,7 @@ export async function visiblePaths(
   certsDir: string,
   plan: RegistriesPlan,
 ): Promise<(path: string) => boolean> {
-  if (ownPlace() === 'machine' && !(await isMounted(certsDir))) return () => true
+  if (deploymentKind() === 'machine' && !(await isMounted(certsDir))) return () => true
   const named = new Set(Object.values(plan.hosts).flatMap(({ tls }) => Object.values(filesOf(plan, tls))))
   return (path) => path.startsWith(`${certsDir}/`) || named.has(path)
 }

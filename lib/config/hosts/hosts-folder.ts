@@ -16,10 +16,10 @@ const scratchPrefix = '.starling-'
 const keptName = 'hosts.toml.kept-by-starling'
 const changedName = 'hosts.toml.changed-by-hand'
 /** Marks a `certs.d` that Starling created. */
-const madeName = '.made-by-starling'
+const createdMarkerName = '.made-by-starling'
 /** Copies of the TLS files with which containerd connects to the mirror. */
 export const mirrorFileNames = { ca: '.starling.ca.pem', client: '.starling.client.pem' } as const
-const ownFileNames = [madeName, ...Object.values(mirrorFileNames)]
+const ownFileNames = [createdMarkerName, ...Object.values(mirrorFileNames)]
 const maxHostsSizeBytes = 1024 * 1024
 
 /**
@@ -92,7 +92,7 @@ function ignoreMissing(error: unknown): undefined {
  */
 export async function clearScratch(certsDir: string, disk: HostsDisk): Promise<void> {
   try {
-    await disk.removeTree(scratchBeside(certsDir))
+    await disk.removeTree(temporarySibling(certsDir))
     for (const entry of await readdir(certsDir, { withFileTypes: true })) {
       const path = join(certsDir, entry.name)
       if (entry.name.startsWith(scratchPrefix)) {
@@ -200,12 +200,12 @@ export async function removeFromCertsDir(certsDir: string, name: string, disk: H
  */
 export async function removeEmptyCertsDir(certsDir: string, disk: HostsDisk): Promise<void> {
   try {
-    const scratch = scratchBeside(certsDir)
+    const scratch = temporarySibling(certsDir)
     const names = await readdir(certsDir)
-    if (names.length !== 1 || names[0] !== madeName) return
+    if (names.length !== 1 || names[0] !== createdMarkerName) return
     // Rename first, so that a crash cannot leave the directory without its marker.
     await disk.rename(certsDir, scratch)
-    await disk.removeFile(join(scratch, madeName))
+    await disk.removeFile(join(scratch, createdMarkerName))
     await disk.removeEmpty(scratch)
   } catch (error) {
     if (systemErrorCode(error) !== 'ENOENT') throw diskError(error, certsDir)
@@ -215,16 +215,17 @@ export async function removeEmptyCertsDir(certsDir: string, disk: HostsDisk): Pr
 type Write = Extract<HostsOperation, { type: 'write' }>
 type Remove = Extract<HostsOperation, { type: 'remove' }>
 
-const scratchBeside = (certsDir: string) => join(dirname(certsDir), `${scratchPrefix}${basename(certsDir)}`)
+const temporarySibling = (certsDir: string) =>
+  join(dirname(certsDir), `${scratchPrefix}${basename(certsDir)}`)
 const scratchIn = (folder: string) => join(folder, `${scratchPrefix}${process.pid}-${randomUUID()}`)
 
 /** Creates the directory and its marker atomically. */
 async function makeCertsDir(certsDir: string, disk: HostsDisk): Promise<void> {
   if ((await statOf(certsDir)) !== undefined) return
-  const scratch = scratchBeside(certsDir)
+  const scratch = temporarySibling(certsDir)
   await disk.removeTree(scratch)
   await disk.makeFolder(scratch)
-  await disk.writeNew(join(scratch, madeName), '', 0o600)
+  await disk.writeNew(join(scratch, createdMarkerName), '', 0o600)
   await disk.rename(scratch, certsDir)
 }
 

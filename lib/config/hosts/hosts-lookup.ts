@@ -2,7 +2,7 @@ import { isAbsolute, join } from 'node:path'
 import { isRegistryHost } from '../../core/reference.ts'
 import type { HostEntry } from './host-entry.ts'
 import {
-  type AskedHosts,
+  type ConfiguredHosts,
   type InvalidHosts,
   readCertificates,
   readHostsToml,
@@ -32,7 +32,7 @@ export interface FoundFolder {
 }
 
 /** The configuration that containerd would use for a registry without Starling. */
-export interface PreviousHosts extends AskedHosts {
+export interface PreviousHosts extends ConfiguredHosts {
   /** The directory in which to write the registry's hosts.toml. */
   readonly folder: string
   /** The directory that this configuration came from, absolute or relative to `certs.d`. */
@@ -114,7 +114,7 @@ function firstFolder(host: string, found: FoundFolders): FoundFolder | undefined
 }
 
 /** The hosts that containerd currently tries according to this directory. */
-export function effectiveHosts({ hosts, files = [], isK3s }: FoundFolder): AskedHosts {
+export function effectiveHosts({ hosts, files = [], isK3s }: FoundFolder): ConfiguredHosts {
   const read = typeof hosts === 'object' && hosts.text !== '' ? readHostsToml(hosts.text, isK3s) : undefined
   return read === undefined || 'problem' in read ? readCertificates(files) : read
 }
@@ -143,7 +143,7 @@ function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from
 }
 
 /** Prefixes relative TLS paths with `folder`, so that they stay valid in another directory. */
-function rebasePaths<T extends AskedHosts>(folder: string, asked: T): T {
+function rebasePaths<T extends ConfiguredHosts>(folder: string, asked: T): T {
   const moved = (path: string) => (isAbsolute(path) ? path : `${folder}/${path}`)
   const entry = (host: HostEntry): HostEntry => ({
     ...host,

@@ -4,7 +4,7 @@ import type { Capability, ClientFiles, HostEntry } from './host-entry.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
 /** The parsed configuration of one directory. Containerd tries `hosts` in order, then `server`. */
-export interface AskedHosts {
+export interface ConfiguredHosts {
   readonly hosts: readonly HostEntry[]
   /** An undefined URL means the registry's default endpoint. */
   readonly server: HostEntry
@@ -22,7 +22,7 @@ export interface InvalidHosts {
 }
 
 /** Containerd's behaviour without any configuration. */
-export const registryOnly: AskedHosts = { hosts: [], server: { url: undefined } }
+export const registryOnly: ConfiguredHosts = { hosts: [], server: { url: undefined } }
 
 type Table = Readonly<Record<string, unknown>>
 
@@ -37,7 +37,7 @@ const goDuration = /^[+-]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|[uµμ]s|ms|s|m|h
  * Parses a hosts.toml as containerd does (containerd, docs/hosts.md). Containerd ignores a file that has any error; the result then
  * gives the reason. The rules of the K3s fork apply if `isK3s` is set, or if K3s or RKE2 generated the file.
  */
-export function readHostsToml(text: string, isK3s = false): AskedHosts | InvalidHosts {
+export function readHostsToml(text: string, isK3s = false): ConfiguredHosts | InvalidHosts {
   try {
     const { server, host, ...settings } = parse(text.replace(/^\ufeff/, '')) as Table
     if (server !== undefined && typeof server !== 'string')
@@ -62,7 +62,7 @@ export function readHostsToml(text: string, isK3s = false): AskedHosts | Invalid
 }
 
 /** Interprets Docker-style certificate file names, as containerd does in a directory without hosts.toml. */
-export function readCertificates(names: readonly string[]): AskedHosts {
+export function readCertificates(names: readonly string[]): ConfiguredHosts {
   const sorted = names.toSorted()
   const ca = sorted.filter((name) => name.endsWith('.crt'))
   const client = sorted
@@ -99,8 +99,9 @@ function entryOf(url: string | undefined, table: Table): HostEntry {
 function capabilitiesOf(value: unknown): Capability[] | undefined {
   if (value === undefined) return undefined
   const names = stringsOf(value, 'capabilities').map((name) => name.toLowerCase())
-  const strange = names.find((name) => !capabilityNames.includes(name))
-  if (strange !== undefined) throw new InvalidHostsError(`${JSON.stringify(strange)} is not a capability`)
+  const unknownName = names.find((name) => !capabilityNames.includes(name))
+  if (unknownName !== undefined)
+    throw new InvalidHostsError(`${JSON.stringify(unknownName)} is not a capability`)
   return names.length === 0 ? undefined : (names as Capability[])
 }
 

@@ -12,7 +12,7 @@ import {
   hasBrokenMirrorEntry,
   planHostsChange,
 } from './configure.ts'
-import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-sight.ts'
+import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-coverage.ts'
 
 /** Limits how long the mirror is missing after K3s or RKE2 regenerates `certs.d`. */
 const pollIntervalMs = 2_000

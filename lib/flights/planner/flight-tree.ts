@@ -29,7 +29,7 @@ export interface Participant {
   /** When it last became the child of each of its parents. */
   readonly followedMs: Map<PeerId, number>
   /** Children that reported it lost since its last message. */
-  doubts: number
+  lossReports: number
   /** Parents that it has lost. */
   readonly lost: Set<PeerId>
 }
@@ -70,7 +70,7 @@ export class FlightTree {
       decidedMs: Number.NEGATIVE_INFINITY,
       claimId: undefined,
       followedMs: new Map(),
-      doubts: 0,
+      lossReports: 0,
       lost: new Set(),
     }
     this.#participants.set(peerId, participant)

@@ -9,9 +9,9 @@ import {
   type FollowerVerdict,
   isUnresponsive,
   parentLoss,
+  parentToRestore,
   parentView,
   unknownParent,
-  wayBack,
 } from './role-health.ts'
 import { noteSource, noteStatus, type OwnRole, recordTransferCheck } from './roles.ts'
 import type { FlightSettings } from './settings.ts'
@@ -56,7 +56,7 @@ export class ParentMonitor {
     const hasBacklog = recordTransferCheck(role, { offset, isWaiting, uploadRate }, nowMs)
     const isBusy = bytes > 0 || (isWaiting && !(isParent && hasBacklog))
     const isMoved = role.nextParent !== undefined
-    if (!isParent) return { verdict: { backTo: wayBack(role), isMoved }, isBusy }
+    if (!isParent) return { verdict: { backTo: parentToRestore(role), isMoved }, isBusy }
     if (isUnresponsive(role, conditions, settings)) sources.unresponsive(peerId)
     role.isAhead ||= progress.isAhead === true
     const blocksLead = waits.hasQueuedLead() && waits.isIdle(role, nowMs)

@@ -16,7 +16,7 @@ import {
 import type { FlightSettings } from './settings.ts'
 
 /** A leader that is busy with other transfers gets this many timeouts to start its download. */
-const queuedPatiences = 3
+const queuedTimeouts = 3
 
 /** The state of this node at the time of a decision. */
 export interface Conditions {
@@ -177,7 +177,7 @@ function leaderRate({ parentStatus, waitsSinceMs }: OwnRole, { nowMs, patienceMs
   const { state, leaderRate, registryRate = 0, activeMs = nowMs - waitsSinceMs } = parentStatus ?? {}
   // Its download may be queued behind requests to peers.
   const isQueued = state === 'absent' && registryRate === 0
-  if (activeMs < (isQueued ? queuedPatiences : 1) * patienceMs) return Number.POSITIVE_INFINITY
+  if (activeMs < (isQueued ? queuedTimeouts : 1) * patienceMs) return Number.POSITIVE_INFINITY
   // The rate of a leader's other downloads does not count for a queued one: they may belong to another image.
   const seenRate = state === 'absent' ? 0 : registryRate
   return leaderRate ?? seenRate + (downloadSlots * ingestStepBytes * 1000) / activeMs
@@ -202,7 +202,7 @@ export type FollowerVerdict =
  * A follower cannot tell whether its parent's link is slow or that of the parent's source, so it tries the source. If that
  * uploads less than twice as much to both, its link is the slow one, and the blob should cross it only once.
  */
-export function wayBack({ bypassed, sourceRate }: OwnRole): PeerId | undefined {
+export function parentToRestore({ bypassed, sourceRate }: OwnRole): PeerId | undefined {
   const isNoFaster =
     bypassed !== undefined && sourceRate !== undefined && sourceRate < 2 * bypassed.sourceRate
   return isNoFaster ? bypassed.parent : undefined

@@ -1,10 +1,10 @@
 import type { PeerId } from '../../core/peer-id.ts'
-import { type Crowd, chooseChainEnd, chooseNewLeader, chooseParent } from './choose-parent.ts'
+import { chooseChainEnd, chooseNewLeader, chooseParent, type FlightPopulation } from './choose-parent.ts'
+import { CorruptFlights } from './corrupt-downloads.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
 import { FlightTree, type Participant } from './flight-tree.ts'
 import type { FlightMessage } from './messages.ts'
 import { type FlightSettings, silenceMs } from './settings.ts'
-import { CorruptFlights } from './wrong-bytes.ts'
 
 export type StewardEvent =
   | {
@@ -35,7 +35,7 @@ export interface FlightSummary extends FlightKey {
 }
 
 /** A parent that this many children reported lost gets no more, even if its own reports arrive. */
-const maxDoubts = 3
+const maxLossReports = 3
 /** For this long after a verdict, the parent in a progress report is ignored: the report may have been sent before. */
 const settledMs = 1000
 
@@ -52,7 +52,7 @@ const hasData = (one: Participant): boolean => isComplete(one) || one.progress.o
 /** Any message shows that its sender is alive, so that it may have children again. */
 function heardFrom(sender: Participant, zone: string, nowMs: number): void {
   Object.assign(sender, { zone, heardMs: nowMs, silent: false })
-  if (sender.doubts < maxDoubts) sender.doubts = 0
+  if (sender.lossReports < maxLossReports) sender.lossReports = 0
 }
 
 type Of<T extends FlightMessage['type']> = Extract<FlightMessage, { type: T }>
@@ -65,8 +65,8 @@ type Of<T extends FlightMessage['type']> = Extract<FlightMessage, { type: T }>
 export class Steward {
   readonly #settings: FlightSettings
   readonly #flights: Map<string, Flight>
-  readonly #spoiled: CorruptFlights
-  readonly #crowdOf: (registry: string) => Crowd
+  readonly #corruptFlights: CorruptFlights
+  readonly #populationOf: (registry: string) => FlightPopulation
   readonly #zoneOf: (holder: PeerId) => string
 
   /**
@@ -77,16 +77,16 @@ export class Steward {
     settings: FlightSettings,
     zoneOf: (holder: PeerId) => string = () => '',
     flights = new Map<string, Flight>(),
-    crowdOf: (registry: string) => Crowd = () => ({
+    populationOf: (registry: string) => FlightPopulation = () => ({
       nodes: Number.POSITIVE_INFINITY,
       roundTripMs: 0,
     }),
   ) {
-    this.#crowdOf = crowdOf
+    this.#populationOf = populationOf
     this.#flights = flights
     this.#zoneOf = zoneOf
     this.#settings = settings
-    this.#spoiled = new CorruptFlights(settings)
+    this.#corruptFlights = new CorruptFlights(settings)
   }
 
   get size(): number {
@@ -138,12 +138,12 @@ export class Steward {
       return [{ type: 'send', to: from, message: isReplacement ? { ...message, isReplacement } : message }]
     }
     const text = keyText(claim)
-    if (this.#spoiled.isSpoiled(text, from)) {
+    if (this.#corruptFlights.isCorrupt(text, from)) {
       // A corrupt download will fail its digest check, so it gets no followers.
       if (claim.offset > 0) return verdict('none')
-      this.#spoiled.renew(text, from)
+      this.#corruptFlights.renew(text, from)
     }
-    const mayServe = claim.slots > 0 && !this.#spoiled.isBarred(from, nowMs)
+    const mayServe = claim.slots > 0 && !this.#corruptFlights.isBarred(from, nowMs)
     const mayLead = mayServe && claim.cannotLead !== true
     const flight = this.#flightFor(claim, mayLead || claim.holders.length > 0 || claim.leader !== undefined)
     if (flight === undefined) return verdict('none')
@@ -167,7 +167,7 @@ export class Steward {
     if (me.root && claim.lost.length === 0) return verdict('lead')
     if (me.parent !== undefined) return verdict('follow', me.parent.peerId)
     const parent =
-      chooseParent(tree, me, this.#settings, this.#crowdOf(claim.registry)) ??
+      chooseParent(tree, me, this.#settings, this.#populationOf(claim.registry)) ??
       (claim.lost.length > 0 ? chooseNewLeader(tree, me, nowMs, this.#settings) : undefined)
     if (parent !== undefined && claim.cannotWait && !hasData(tree.rootOf(parent))) {
       this.#remove(text, me)
@@ -231,7 +231,7 @@ export class Steward {
     const isNews = !child.lost.has(peer)
     child.lost.add(peer)
     if (lost === undefined) return
-    if (isNews) lost.doubts++
+    if (isNews) lost.lossReports++
     if (isAwaited(lost) || nowMs - lost.heardMs > this.#settings.patienceMs) tree.remove(lost)
   }
 
@@ -245,8 +245,8 @@ export class Steward {
       this.#remove(text, me)
       return []
     }
-    const isBarred = this.#spoiled.isBarred(from, nowMs)
-    if (this.#spoiled.isSpoiled(text, from) || (isBarred && told.role === 'lead')) return []
+    const isBarred = this.#corruptFlights.isBarred(from, nowMs)
+    if (this.#corruptFlights.isCorrupt(text, from) || (isBarred && told.role === 'lead')) return []
     const flight = this.#flightFor(told, true)
     if (flight === undefined) return []
     const { tree } = flight
@@ -261,7 +261,7 @@ export class Steward {
     me.progress = { state: told.state, offset: told.offset, sizeBytes: told.sizeBytes }
     const end =
       nowMs - me.decidedMs >= settledMs
-        ? chooseChainEnd(tree, me, this.#settings, this.#crowdOf(told.registry))
+        ? chooseChainEnd(tree, me, this.#settings, this.#populationOf(told.registry))
         : undefined
     if (end === undefined || !tree.attach(me, end)) return []
     Object.assign(me, { moves: me.moves + 1, decidedMs: nowMs })
@@ -283,15 +283,15 @@ export class Steward {
   #wrong(text: string, tree: FlightTree, reporter: Participant, nowMs: number): StewardEffect[] {
     const key = this.#flights.get(text)?.key
     const root = tree.rootOf(reporter)
-    const spoiled = [...tree.all()].filter((one) => !one.silent && tree.isBelow(one, root))
-    this.#spoiled.spoil(
+    const corruptFlights = [...tree.all()].filter((one) => !one.silent && tree.isBelow(one, root))
+    this.#corruptFlights.markCorrupt(
       text,
-      spoiled.map(({ peerId }) => peerId),
+      corruptFlights.map(({ peerId }) => peerId),
       nowMs,
     )
-    for (const participant of spoiled) this.#remove(text, participant)
+    for (const participant of corruptFlights) this.#remove(text, participant)
     if (key === undefined || root.silent || !root.root) return []
-    this.#spoiled.bar(root.peerId, nowMs)
+    this.#corruptFlights.bar(root.peerId, nowMs)
     const barred = { type: 'barred', peerId: root.peerId, key } as const
     if (root === reporter) return [barred]
     const { offset, sizeBytes } = root.progress
@@ -305,7 +305,7 @@ export class Steward {
   }
 
   #expire(nowMs: number): void {
-    this.#spoiled.expire(nowMs)
+    this.#corruptFlights.expire(nowMs)
     for (const [text, { tree }] of this.#flights) {
       const limitMs = silenceMs(this.#settings, this.#intervalMs(tree.size))
       for (const participant of [...tree.all()]) {

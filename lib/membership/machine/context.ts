@@ -82,7 +82,7 @@ export class MachineContext {
     return Math.max(0, Math.floor(this.nowMs + this.#clockOffsetMs))
   }
 
-  hearClock(readingMs: number): void {
+  observeClock(readingMs: number): void {
     this.#clockOffsetMs = Math.max(this.#clockOffsetMs, readingMs - this.nowMs)
   }
 

@@ -189,7 +189,7 @@ export class MembershipMachine {
       this.#context.observe('malformed')
       return
     }
-    if (message.clockMs !== undefined) this.#context.hearClock(message.clockMs)
+    if (message.clockMs !== undefined) this.#context.observeClock(message.clockMs)
     const sender = table.findPeer(event.from)
     const shortId = sender?.signed.shortId ?? shortIdOf(publicKeyFromPeerId(event.from))
     if (shortId === own.shortId) return
@@ -216,8 +216,8 @@ export class MembershipMachine {
       if (!this.#indirectPings.acknowledged(sequence, sender)) this.#prober.acknowledged(sequence, sender)
     } else if (type === messageType.nack) this.#prober.nackReceived(sequence, sender)
     else if (type !== messageType.gossip) this.#context.observe('unknown-type')
-    const isDoubted = sender !== undefined && sender.state !== 'alive' && sender.state !== 'left'
-    if (isDoubted && type !== messageType.ping)
+    const needsRefutation = sender !== undefined && sender.state !== 'alive' && sender.state !== 'left'
+    if (needsRefutation && type !== messageType.ping)
       this.#packets.send(from, replyTo, this.#packets.encodeWithGossip(messageType.gossip, 0, sender))
   }
 

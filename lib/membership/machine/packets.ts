@@ -32,17 +32,17 @@ export class Packets {
   ): Uint8Array {
     const { table, self, own, settings } = this.#context
     const updates: MemberUpdate[] = []
-    let roomBytes = maxDatagramBodySizeBytes - maxHeadSizeBytes
+    let capacityBytes = maxDatagramBodySizeBytes - maxHeadSizeBytes
     const add = (one: MemberRow): boolean => {
       const update = this.#context.updateOf(one)
-      roomBytes -= maxUpdateSizeBytes(update.accusers?.length ?? 0)
-      if (roomBytes < 0 || updates.length >= settings.maxUpdatesPerPacket) return false
+      capacityBytes -= maxUpdateSizeBytes(update.accusers?.length ?? 0)
+      if (capacityBytes < 0 || updates.length >= settings.maxUpdatesPerPacket) return false
       updates.push(update)
       return true
     }
-    const isDoubted = member !== undefined && member.state !== 'alive'
+    const needsRefutation = member !== undefined && member.state !== 'alive'
     const first: MemberRow[] = []
-    if (isDoubted) first.push(member)
+    if (needsRefutation) first.push(member)
     if (this.#context.leaving) first.push(self)
     for (const one of first) add(one)
     this.#context.gossipQueue.take(

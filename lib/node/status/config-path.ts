@@ -1,4 +1,4 @@
-import { registryUrl } from '../../config/hosts/asked-hosts.ts'
+import { registryUrl } from '../../config/hosts/configured-hosts.ts'
 import type { ContainerdWatch } from '../../containerd-config/containerd-watch.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
 
@@ -10,12 +10,12 @@ export async function adjustForConfigPath(
 ): Promise<ExplainedHosts> {
   if (!explained.asksMirror) return explained
   await containerd.look()
-  const doubts = containerd.lines().filter(({ cost }) => cost === 'passed-by')
-  const doubt = doubts.find(({ verdict }) => verdict === 'wrong') ?? doubts[0]
-  if (doubt === undefined) return explained
+  const bypassLines = containerd.lines().filter(({ cost }) => cost === 'passed-by')
+  const bypassLine = bypassLines.find(({ verdict }) => verdict === 'wrong') ?? bypassLines[0]
+  if (bypassLine === undefined) return explained
   const { step } = explained
-  const text = doubt.detail
-  return doubt.verdict === 'wrong'
+  const text = bypassLine.detail
+  return bypassLine.verdict === 'wrong'
     ? {
         step: { ...step, state: 'bad', code: 'config-path', text },
         next: [registryUrl(registry)],

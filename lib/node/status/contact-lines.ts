@@ -2,17 +2,17 @@ import { isMissing } from '../../activity/cluster-health.ts'
 import { isReachable, type Member } from '../../core/peer.ts'
 import { type Problem, type ProblemCode, problem, problemsOf } from '../../core/problems.ts'
 import { someOf } from '../../core/some-of.ts'
-import { type ConnectionTrouble, ownIdentity } from '../../network/connection-trouble.ts'
+import { type ConnectionFailure, ownIdentity } from '../../network/connection-failures.ts'
 
 /** A single failure can come from any client, but a misconfigured node keeps retrying. */
-const minKnocks = 3
+const minInboundFailures = 3
 /** A PSK mismatch this recent is reported even if older connections keep the member alive. */
 const stillMs = 20_000
 const maxLines = 4
 
 export interface Contacts {
   readonly members: readonly Member[]
-  readonly troubles: readonly ConnectionTrouble[]
+  readonly connectionFailures: readonly ConnectionFailure[]
   /** Bootstrap addresses as they are configured. */
   readonly asked: readonly string[]
   /** Milliseconds since the last message from a member, if there was one. */
@@ -26,13 +26,15 @@ export interface Contacts {
 
 /** Describes missing and rejected peers, with the likely cause and the fix. The number of lines is limited. */
 export function contactLines(contacts: Contacts): Problem[] {
-  const { members, troubles, asked, isJoined, isRevoked, nowMs } = contacts
+  const { members, connectionFailures, asked, isJoined, isRevoked, nowMs } = contacts
   const others = members.filter((member) => !member.self && !isRevoked(member))
   const live = new Set(others.filter(({ state }) => isReachable(state)).flatMap(hostsOf))
   const known = new Set(others.flatMap(hostsOf))
   const out = new Set(members.filter(isRevoked).flatMap(hostsOf)).difference(known)
   const hosts = Map.groupBy(
-    troubles.filter((trouble) => !out.has(trouble.host) && (!live.has(trouble.host) || isSplit(trouble))),
+    connectionFailures.filter(
+      (failure) => !out.has(failure.host) && (!live.has(failure.host) || isSplit(failure)),
+    ),
     ({ host }) => host,
   )
   const refusals = new Map<string, Problem>()
@@ -40,7 +42,7 @@ export function contactLines(contacts: Contacts): Problem[] {
     const member = others.find((other) => hostsOf(other).includes(host))
     const who = member === undefined ? host : `${member.record.name} (${host})`
     // A local rejection has a precise reason, so it ranks above a connection that the peer closed.
-    const lines = all.flatMap((trouble) => refusalLine(who, trouble, member !== undefined, isJoined) ?? [])
+    const lines = all.flatMap((failure) => refusalLine(who, failure, member !== undefined, isJoined) ?? [])
     const [line] = lines.sort((a, b) => a.rank - b.rank)
     if (line !== undefined) refusals.set(host, problem(line.code, line.text))
   }
@@ -54,24 +56,32 @@ export function contactLines(contacts: Contacts): Problem[] {
   if (live.size > 0 || lines.length > 0) return lines
   // Without `bootstrap`, a node dials cached peers, some of which may have left on purpose.
   const left = new Set(others.filter(({ state }) => state === 'left').flatMap(hostsOf))
-  const vain = troubles.filter((trouble) => isVain(trouble) && (asked.length > 0 || !left.has(trouble.host)))
-  return asked.length > 0 || vain.length > 0 ? problemsOf('NO_PEERS', ...aloneLines(vain, asked)) : []
+  const connectFailures = connectionFailures.filter(
+    (failure) => isConnectFailure(failure) && (asked.length > 0 || !left.has(failure.host)),
+  )
+  return asked.length > 0 || connectFailures.length > 0
+    ? problemsOf('NO_PEERS', ...aloneLines(connectFailures, asked))
+    : []
 }
 
 /** Whether an outbound TCP connection failed to open. */
-function isVain({ gate, direction }: ConnectionTrouble): boolean {
+function isConnectFailure({ gate, direction }: ConnectionFailure): boolean {
   return gate === 'connect' && direction === 'outbound'
 }
 
 /** Whether connections keep failing to a member that UDP may still show as alive. */
-function isSplit(trouble: ConnectionTrouble): boolean {
-  const { gate, reason, times, agoMs } = trouble
-  if (times < minKnocks) return false
-  return (gate === 'psk' && reason === 'wrong-key' && agoMs < stillMs) || isChoked(trouble)
+function isSplit(failure: ConnectionFailure): boolean {
+  const { gate, reason, times, agoMs } = failure
+  if (times < minInboundFailures) return false
+  return (gate === 'psk' && reason === 'wrong-key' && agoMs < stillMs) || suggestsMtuProblem(failure)
 }
 
 /** Detects an MTU problem: the small PSK handshake succeeded, but the larger TLS handshake timed out. */
-function isChoked({ gate, reason, detail }: Pick<ConnectionTrouble, 'gate' | 'reason' | 'detail'>): boolean {
+function suggestsMtuProblem({
+  gate,
+  reason,
+  detail,
+}: Pick<ConnectionFailure, 'gate' | 'reason' | 'detail'>): boolean {
   return gate === 'tls' && (reason === 'silent' || detail.includes('ETIMEDOUT'))
 }
 
@@ -95,7 +105,7 @@ interface Ranked {
 /** Returns undefined for a failure that is not a rejection or not worth reporting. */
 function refusalLine(
   who: string,
-  { gate, reason, peerReason = 'unknown', detail, direction, times }: ConnectionTrouble,
+  { gate, reason, peerReason = 'unknown', detail, direction, times }: ConnectionFailure,
   isMember: boolean,
   isJoined: boolean,
 ): Ranked | undefined {
@@ -105,7 +115,7 @@ function refusalLine(
       code: 'NODE_CLONED',
       text: `${who} has a copy of the keys of this node: set a unique node.name`,
     }
-  const isKnown = isMember || direction === 'outbound' || times >= minKnocks
+  const isKnown = isMember || direction === 'outbound' || times >= minInboundFailures
   if (!isKnown || reason === 'revoked' || peerReason === 'revoked') return undefined
   if (gate === 'psk' && reason === 'wrong-key') {
     const remedy = isJoined
@@ -131,7 +141,7 @@ function refusalLine(
       text: `${who} accepts connections but does not respond: check whether another program uses its p2p port`,
     }
   }
-  if (isChoked({ gate, reason, detail })) {
+  if (suggestsMtuProblem({ gate, reason, detail })) {
     const text = `${who} responds, but large packets are lost: set the interfaces of both machines to the MTU of the network between them`
     return { rank: 2, code: 'PEER_MTU_MISMATCH', text }
   }
@@ -164,13 +174,16 @@ function remedyOf(reason: string, whose: string): string {
   }
 }
 
-function missingLines(missing: readonly Member[], { troubles, lastSeenAgoMs, nowMs }: Contacts): string[] {
+function missingLines(
+  missing: readonly Member[],
+  { connectionFailures, lastSeenAgoMs, nowMs }: Contacts,
+): string[] {
   const sorted = missing
     .map((member) => ({ member, sinceMs: Math.min(member.sinceMs, nowMs - (lastSeenAgoMs(member) ?? 0)) }))
     .sort((a, b) => b.sinceMs - a.sinceMs)
   const lines = sorted.slice(0, maxLines).map(({ member, sinceMs }) => {
     const hosts = hostsOf(member)
-    const isRefused = troubles.some(
+    const isRefused = connectionFailures.some(
       ({ host, gate, reason }) => gate === 'connect' && reason === 'ECONNREFUSED' && hosts.includes(host),
     )
     const what =
@@ -194,7 +207,7 @@ function timeText(atMs: number, nowMs: number): string {
 }
 
 /** Describes the failed connections of a node that has found no peer. */
-function aloneLines(failed: readonly ConnectionTrouble[], asked: readonly string[]): string[] {
+function aloneLines(failed: readonly ConnectionFailure[], asked: readonly string[]): string[] {
   if (failed.length === 0) {
     const isNamed = asked.every((address) => /[g-z]/i.test(address))
     const hint = isNamed ? ': check that these names resolve to other nodes' : ''

@@ -100,7 +100,8 @@ function imagesOnlyOn(peerId: string, { catalog }: ViewSources): CatalogTag[] {
   return catalog
     .allTags()
     .filter(
-      ({ registry, digest, holders }) => isAlone(holders) || isAlone(catalog.wholeHolders(registry, digest)),
+      ({ registry, digest, holders }) =>
+        isAlone(holders) || isAlone(catalog.completeHolders(registry, digest)),
     )
 }
 

@@ -1,8 +1,8 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ownMirror, registryUrl } from '../../config/hosts/asked-hosts.ts'
+import { ownMirror, registryUrl } from '../../config/hosts/configured-hosts.ts'
 import { foldersOf } from '../../config/hosts/hosts-lookup.ts'
-import { type AskedHosts, readHostsToml } from '../../config/hosts/hosts-read.ts'
+import { type ConfiguredHosts, readHostsToml } from '../../config/hosts/hosts-read.ts'
 import { isK3sCertsDir } from '../../config/hosts/k3s-rules.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
 import type { NodeConfig } from '../../core/config.ts'
@@ -60,7 +60,7 @@ async function firstFolder(certsDir: string, registry: string): Promise<string |
 }
 
 function inOrder(
-  { hosts, server }: AskedHosts,
+  { hosts, server }: ConfiguredHosts,
   found: { config: NodeConfig; registry: string; file: string; isDefault: boolean },
 ): ExplainedHosts {
   const { registry, file, isDefault } = found

@@ -1,7 +1,7 @@
 import type { ExplainView } from '../../core/activity-view.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { type Reference, tryParseReference } from '../../core/reference.ts'
-import { isOpenStanding } from '../../upstream/open-images.ts'
+import { allowsAnyPod } from '../../upstream/open-images.ts'
 import { outlookDetails } from './outage-outlook.ts'
 import type { StatusSources } from './status-sources.ts'
 
@@ -13,16 +13,20 @@ export function withAuthorization(
   { settings, mirror }: Pick<StatusSources, 'settings' | 'mirror'>,
 ): WhereView {
   const reference = tryParseReference(found.query)
-  const openness = mirror.network()?.openness
-  if (reference === undefined || openness === undefined || found.holders.length === 0) return found
+  const imageAccess = mirror.network()?.imageAccess
+  if (reference === undefined || imageAccess === undefined || found.holders.length === 0) return found
   const { registry, repository, tag = 'latest', digest } = reference
   const rule = settings.current().privateRule?.(registry)
-  const standings = openness.images.standingsOf({ registry, repository, reference: digest ?? tag })
+  const accessStatuses = imageAccess.images.accessStatusesOf({
+    registry,
+    repository,
+    reference: digest ?? tag,
+  })
   const isPrivate =
     rule === 'ask'
       ? !(
-          standings.length > 0 &&
-          standings.every((one) => isOpenStanding(one) && one !== 'public-during-outage')
+          accessStatuses.length > 0 &&
+          accessStatuses.every((one) => allowsAnyPod(one) && one !== 'public-during-outage')
         )
       : rule?.(repository) === true
   if (!isPrivate) return found
@@ -43,23 +47,23 @@ export async function explainPrivate(
   { settings, mirror, upstream }: Pick<StatusSources, 'settings' | 'mirror' | 'upstream'>,
 ): Promise<Step | undefined> {
   const rule = settings.current().privateRule?.(registry)
-  const openness = mirror.network()?.openness
-  if (rule === undefined || openness === undefined) return undefined
+  const imageAccess = mirror.network()?.imageAccess
+  if (rule === undefined || imageAccess === undefined) return undefined
   const told = (state: Step['state'], text: string): Step => ({ step: 'rule', state, code: 'private', text })
   if (rule !== 'ask' && !rule(repository)) return undefined
   const name = { registry, repository, reference: digest ?? tag }
-  const decision = await openness.images.decide(name)
-  const standings = openness.images.standingsOf(name)
+  const decision = await imageAccess.images.decide(name)
+  const accessStatuses = imageAccess.images.accessStatusesOf(name)
   if (decision === 'open-during-outage') {
     const text = `any pod can pull it: ${registry} is down, and public.duringOutage is set`
     return { step: 'rule', state: 'warning', code: 'mirrored', text }
   }
   if (decision === 'open') {
-    if (!standings.includes('air-gapped')) return undefined
+    if (!accessStatuses.includes('air-gapped')) return undefined
     const text = `any pod can pull it: private is auto, and ${registry} counts as air-gapped`
     return { step: 'rule', state: 'warning', code: 'air-gapped', text }
   }
-  const closed = standings.find((standing) => !isOpenStanding(standing))
+  const closed = accessStatuses.find((accessStatus) => !allowsAnyPod(accessStatus))
   const evidence = closed === undefined ? 'it is not known to be public' : outlookDetails[closed]
   const why = rule === 'ask' ? evidence : 'it matches the private setting'
   const who = `${registry} authorizes each pull using the pod's credentials: ${why}`

@@ -40,7 +40,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   add('NODE_CLONED', sources.copies.problem())
   add('CONFIG_REJECTED', settings.problem())
   add('CONFIG_INEFFECTIVE', ...settings.warnings().slice(0, maxFileWarnings))
-  problems.push(...diskProblems(sources.disks.rooms()), ...costProblems(findings.containerd))
+  problems.push(...diskProblems(sources.disks.diskSpaces()), ...costProblems(findings.containerd))
   for (const { registry, problem: reason } of sources.upstream.unreachable()) {
     add(
       'REGISTRY_UNREACHABLE',
@@ -53,7 +53,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   )
   add('HOSTS_BROKEN', sources.hosts.problem())
   problems.push(...sources.clusterProblems())
-  add('COPIES_MISSING', ...(sources.keeper?.problems() ?? []))
+  add('COPIES_MISSING', ...(sources.reconciler?.problems() ?? []))
   if (config.keep !== undefined && !isJoined) {
     add(
       'CONFIG_INEFFECTIVE',
@@ -136,7 +136,7 @@ export function contactsOf(sources: StatusSources): Problem[] {
   const revoked = new Set(credentials.current().revocations?.map(({ peerId }) => peerId))
   return contactLines({
     members: network.membership.members(),
-    troubles: network.host.troubles(),
+    connectionFailures: network.host.connectionFailures(),
     asked: settings.current().config.bootstrap.map(formatEndpoint),
     lastSeenAgoMs: ({ record }) => network.heard.agoMs(record.peerId),
     isJoined: cluster !== undefined,

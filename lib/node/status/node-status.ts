@@ -21,7 +21,7 @@ export function statusView(sources: StatusSources): StatusView {
   const network = sources.mirror.network()
   const certificates = certificatesOf(credentials.current())
   const containerd = containerdView(sources)
-  const keep = sources.keeper?.view()
+  const keep = sources.reconciler?.view()
   const misconfigured = privateProblems(settings.current(), network)
   const imports = sources.imports.view()
   const contacts = contactsOf(sources)
@@ -84,7 +84,7 @@ function privateOf({ settings, mirror }: StatusSources): Pick<StatusView, 'priva
   const network = mirror.network()
   const unasked = (network?.catalog.registries() ?? []).filter((name) => privateRule?.(name) === undefined)
   return {
-    private: { images, open: [...new Set([...unasked, ...(network?.openness.absent() ?? [])])].sort() },
+    private: { images, open: [...new Set([...unasked, ...(network?.imageAccess.absent() ?? [])])].sort() },
   }
 }
 

@@ -54,12 +54,12 @@ export function peerViewer(sources: ViewSources): (member: Member) => PeerView {
   return (member) => {
     const quarantine = kept.get(member.record.peerId)
     const avoided = quarantine === undefined ? sources.avoidedOf?.(member.record.peerId) : undefined
-    const flying = flights.get(member.record.name)
+    const inFlight = flights.get(member.record.name)
     return {
       ...peerView(member, sources, connected),
       ...(quarantine === undefined ? {} : { quarantine }),
       ...(avoided === undefined ? {} : { avoided }),
-      ...(flying === undefined ? {} : { flights: flying }),
+      ...(inFlight === undefined ? {} : { flights: inFlight }),
     }
   }
 }
@@ -97,7 +97,7 @@ export function imageView(
   maxNames?: number,
 ): ImageView {
   const { registry, repository, tag, digest, holders } = entry
-  const whole = catalog.wholeHolders(registry, digest)
+  const whole = catalog.completeHolders(registry, digest)
   return {
     reference: nameOfImage(entry),
     registry,
@@ -117,7 +117,7 @@ function namesOf(peers: readonly PeerId[], membership: MembershipService): strin
 }
 
 function wholeNames(registry: string, target: Digest, { catalog, membership }: ViewSources): string[] | null {
-  const peers = catalog.wholeHolders(registry, target)
+  const peers = catalog.completeHolders(registry, target)
   return peers === undefined ? null : namesOf(peers, membership)
 }
 

@@ -5,7 +5,7 @@ import { createLru } from '../../core/lru.ts'
 import type { ImageView, NodeView } from '../../core/ops-view.ts'
 import { majorityDigest } from '../../routing/majority.ts'
 import { within } from '../../system/within.ts'
-import { isOpenStanding } from '../../upstream/open-images.ts'
+import { allowsAnyPod } from '../../upstream/open-images.ts'
 import { type HeldImage, keyOf } from '../../upstream/verdict.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import type { StatusSources } from './status-sources.ts'
@@ -43,13 +43,13 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
   const { mirror, settings, clock } = sources
   const learnedMs = createLru<string, number>(maxTracked)
 
-  async function learn(items: readonly ImageView[], { openness: { images } }: PeerNetwork): Promise<void> {
+  async function learn(items: readonly ImageView[], { imageAccess: { images } }: PeerNetwork): Promise<void> {
     const endMs = clock.monotonicMs() + learnMs
     const guarded = items.filter((item) => isGuarded(item, sources)).map(heldImageOf)
     await forEachBounded(guarded, concurrentQueries, async (image) => {
       const key = `${keyOf(image)} ${image.digest}`
       const nowMs = clock.monotonicMs()
-      const forMs = images.standingOf(image) === 'unverified' ? validMs.unverified : validMs.settled
+      const forMs = images.accessStatusOf(image) === 'unverified' ? validMs.unverified : validMs.settled
       if (nowMs > endMs || nowMs - (learnedMs.get(key) ?? Number.NEGATIVE_INFINITY) < forMs) return
       learnedMs.set(key, nowMs)
       await images.peers.learn(image, 'holders')
@@ -60,12 +60,12 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
     const network = mirror.network()
     if (network === undefined) return items
     return items.map((item) => {
-      const standing = isGuarded(item, sources)
-        ? network.openness.images.standingOf(heldImageOf(item))
+      const accessStatus = isGuarded(item, sources)
+        ? network.imageAccess.images.accessStatusOf(heldImageOf(item))
         : undefined
-      const isOpen = standing === undefined || isOpenStanding(standing)
-      const obstacle = isOpen ? obstacleOf(item, network, sources) : standing
-      const reason = obstacle ?? standing ?? 'unrestricted'
+      const isOpen = accessStatus === undefined || allowsAnyPod(accessStatus)
+      const obstacle = isOpen ? obstacleOf(item, network, sources) : accessStatus
+      const reason = obstacle ?? accessStatus ?? 'unrestricted'
       return {
         ...item,
         withoutRegistry: { pullable: obstacle === undefined, reason, detail: outlookDetails[reason] },

@@ -5,7 +5,7 @@ import { isReachable, type Member } from '../../core/peer.ts'
 import type { PrivateProblem } from '../../core/private-problem.ts'
 import { someOf } from '../../core/some-of.ts'
 import { ignoredProxyProblem } from '../../upstream/proxy-for.ts'
-import type { Openness } from '../../upstream/service.ts'
+import type { ImageAccessService } from '../../upstream/service.ts'
 
 interface Settings {
   readonly config: Pick<NodeConfig, 'private' | 'public'>
@@ -15,7 +15,7 @@ interface Settings {
 interface Network {
   readonly membership: { members(): readonly Member[] }
   readonly catalog: Pick<CatalogService, 'registries' | 'repositories'>
-  readonly openness: Pick<Openness, 'unverified' | 'neverResponded'>
+  readonly imageAccess: Pick<ImageAccessService, 'unverified' | 'neverResponded'>
 }
 
 /** Lists the misconfigurations that expose private images or keep Starling from classifying images. */
@@ -33,11 +33,11 @@ export function privateProblems(
   const entries = setting === 'auto' ? [] : setting
   for (const entry of entries) add('unmatched-entry', entryProblem(entry, entries, mirrors, network))
   if (setting === 'auto' || config.public?.duringOutage)
-    add('unverified-registry', unverifiedProblem(network.openness.unverified()))
+    add('unverified-registry', unverifiedProblem(network.imageAccess.unverified()))
   return problems
 }
 
-function unverifiedProblem(unverified: ReturnType<Openness['unverified']>): string | undefined {
+function unverifiedProblem(unverified: ReturnType<ImageAccessService['unverified']>): string | undefined {
   const example = unverified.find(({ isUpForContainerd }) => isUpForContainerd) ?? unverified[0]
   if (example === undefined) return undefined
   const names = someOf(unverified.map(({ registry }) => registry))
@@ -73,7 +73,7 @@ function entryProblem(
   entry: string,
   entries: readonly string[],
   mirrors: MirrorSet,
-  { catalog, openness }: Network,
+  { catalog, imageAccess }: Network,
 ): string | undefined {
   const [registry = ''] = entry.split('/')
   const imagesOf = (name: string) => catalog.repositories(name).map((repository) => `${name}/${repository}`)
@@ -84,6 +84,6 @@ function entryProblem(
   if (meant !== undefined) return `${subject} matches no image in the cluster; did you mean ${meant}?`
   if (!isMirrored(mirrors, registry))
     return `${subject} names a registry that is not mirrored; correct or remove it`
-  if (own.length > 0 || !openness.neverResponded(registry)) return undefined
+  if (own.length > 0 || !imageAccess.neverResponded(registry)) return undefined
   return `${subject} names a registry that has never responded; check its spelling and port, and Starling's proxy settings`
 }

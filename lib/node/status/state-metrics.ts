@@ -45,7 +45,7 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources, export
   }
   for (const cost of containerd === undefined ? [] : costs)
     metrics.set('starling_pulls_impaired', containerd?.some((line) => line.cost === cost) ? 1 : 0, { cost })
-  for (const { disk, freeBytes } of sources.disks.rooms())
+  for (const { disk, freeBytes } of sources.disks.diskSpaces())
     metrics.set('starling_disk_free_bytes', freeBytes, { disk })
   for (const { name: certificate, notAfter } of certificates) {
     metrics.set('starling_certificate_expiry_timestamp_seconds', Date.parse(notAfter) / 1000, { certificate })

@@ -2,7 +2,7 @@ import type { HostsTomlSync } from '../../config/hosts/hosts-toml-sync.ts'
 import type { SettingsWatcher } from '../../config/settings-watcher.ts'
 import type { Problem } from '../../core/problems.ts'
 import type { ImagesFolder } from '../../import/images-folder.ts'
-import type { Keeper } from '../../spread/keeper.ts'
+import type { CopyReconciler } from '../../spread/copy-reconciler.ts'
 import type { ClusterAgent } from '../../supervisor/cluster-agent.ts'
 import type { RegistryClient } from '../../upstream/registry-client.ts'
 import type { UpstreamReach } from '../../upstream/upstream-reach.ts'
@@ -28,10 +28,10 @@ export interface StatusSources extends ContainerdSources {
   /** Reports whether this node is a clone of another one. */
   readonly copies: Pick<CopyGuard, 'problem'>
   /** Present on a server. */
-  readonly keeper: Pick<Keeper, 'view' | 'problems'> | undefined
+  readonly reconciler: Pick<CopyReconciler, 'view' | 'problems'> | undefined
   /** Whether a server or the revocation list reports this node as revoked. */
   readonly isSelfRevoked: () => boolean
-  readonly disks: Pick<DiskWatch, 'rooms'>
+  readonly disks: Pick<DiskWatch, 'diskSpaces'>
   readonly cpu: Pick<CpuWatch, 'problem'>
   readonly upstream: Pick<UpstreamReach, 'unreachable'>
   readonly registryClient: Pick<RegistryClient, 'requestManifest' | 'registriesWithUnknownHosts'>

@@ -8,7 +8,7 @@ const tagsPerLook = 256
 /** The maximum fraction of time spent on rebuilding the list. */
 const maxShare = 0.05
 
-interface Made {
+interface BuiltList {
   readonly tags: readonly CatalogTag[]
   /** Lower-case names, computed on the first search. */
   names?: readonly string[]
@@ -23,8 +23,8 @@ interface Made {
 export class TagList {
   readonly #catalog: CatalogService
   readonly #clock: Clock
-  #made: Made | undefined
-  #making: Promise<Made> | undefined
+  #made: BuiltList | undefined
+  #making: Promise<BuiltList> | undefined
 
   constructor(catalog: CatalogService, clock: Clock) {
     this.#catalog = catalog
@@ -41,7 +41,7 @@ export class TagList {
     return made.tags.filter(({ digest }, index) => names[index]?.includes(wanted) || digest.includes(wanted))
   }
 
-  #current(): Promise<Made> {
+  #current(): Promise<BuiltList> {
     if (this.#made !== undefined && this.#clock.monotonicMs() < this.#made.untilMs) {
       return Promise.resolve(this.#made)
     }
@@ -52,12 +52,12 @@ export class TagList {
   }
 
   /** Resolves with the previous list after one turn of the event loop, in case rebuilding takes longer. */
-  async #former(made: Made): Promise<Made> {
+  async #former(made: BuiltList): Promise<BuiltList> {
     await turn()
     return made
   }
 
-  async #make(): Promise<Made> {
+  async #make(): Promise<BuiltList> {
     const pace = { clock: this.#clock, perLook: tagsPerLook }
     const { made: tags, busyMs } = await inSlices(this.#catalog.eachTag(), (tag) => tag, pace)
     this.#made = { tags, untilMs: this.#clock.monotonicMs() + busyMs / maxShare }

@@ -108,8 +108,8 @@ async function sendSlabs(
       damaged = right < slab.length
       end = Math.min(end, from + right)
     } else if (guard?.kind === 'summing') {
-      guard.maker.update(slab)
-      const made = end > range.end ? guard.maker.finish() : undefined
+      guard.builder.update(slab)
+      const made = end > range.end ? guard.builder.finish() : undefined
       if (made !== undefined) integrity?.keep(made)
       else if (end > range.end) {
         damaged = true

@@ -1,6 +1,6 @@
 import { encodeChunkMap } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
-import { chunkMapType } from '../integrity/map-question.ts'
+import { chunkMapType } from '../integrity/map-requests.ts'
 import type { Exchange } from './exchange.ts'
 import type { Needs } from './services.ts'
 import { openLocal } from './sources.ts'

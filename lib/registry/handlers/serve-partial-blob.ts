@@ -79,7 +79,7 @@ async function send(
     })
     const { sizeBytes } = growth
     if (!ready || sizeBytes === undefined) {
-      notHere(exchange, found, 'its download has not started, was cancelled, or has stalled')
+      respondNotFound(exchange, found, 'its download has not started, was cancelled, or has stalled')
       return
     }
     const asked = parseRangeHeader(header, sizeBytes)
@@ -114,7 +114,7 @@ async function stream(
   while (offset <= range.end && !out.signal.aborted) {
     const from = offset
     let reached = from
-    const isThere = await growth.until(
+    const isPresent = await growth.until(
       out.signal,
       () => from,
       () => {
@@ -122,7 +122,7 @@ async function stream(
         return reached > from
       },
     )
-    if (!isThere) break
+    if (!isPresent) break
     const buffer = slabs.take()
     const room = Math.min(buffer.length, range.end + 1 - from, reached - from)
     // A timed-out read may still write to the buffer, so it is not recycled.
@@ -144,7 +144,7 @@ async function stream(
   await writing
 }
 
-function notHere(exchange: Exchange, { digest, registry }: Found, why: string): void {
+function respondNotFound(exchange: Exchange, { digest, registry }: Found, why: string): void {
   exchange.fail({
     status: 404,
     code: 'BLOB_UNKNOWN',

@@ -6,10 +6,10 @@ import type { PeerClient } from '../peers/peer-client.ts'
 import { voteOnMaps } from '../transfer/plan/map-vote.ts'
 import type { CheckJob } from '../transfer/transfer-check.ts'
 import type { DisputedClaim, Disputes } from './dispute.ts'
-import { askForMap, questionDelayMs } from './map-question.ts'
+import { askForMap, questionDelayMs } from './map-requests.ts'
 
 export type MapAgreement =
-  | { readonly type: 'agreed'; readonly map: ChunkMap; readonly backers: readonly CandidatePeer[] }
+  | { readonly type: 'agreed'; readonly map: ChunkMap; readonly voters: readonly CandidatePeer[] }
   | { readonly type: 'tied' }
   | { readonly type: 'too-few' }
 
@@ -72,8 +72,8 @@ export class AgreedMaps {
     const verdict = voteOnMaps(claims)
     if (verdict.type !== 'too-few' && maps.size > 1) this.#deps.disputes.settle(digest, path, claims)
     if (verdict.type !== 'agreed') return verdict
-    const { backers } = verdict
-    const agreed = { type: 'agreed', map: maps.get(verdict.key) as ChunkMap, backers } as const
+    const { voters } = verdict
+    const agreed = { type: 'agreed', map: maps.get(verdict.key) as ChunkMap, voters } as const
     if (maps.size === 1) this.#kept.set(digest, agreed)
     return agreed
   }

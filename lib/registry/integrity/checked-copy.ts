@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import { type ChunkMap, ChunkMapMaker } from '../../core/chunk-map.ts'
+import { type ChunkMap, ChunkMapBuilder } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { CandidatePeer } from '../../core/lookup.ts'
 import { createUnlinkedFile } from '../../system/unlinked-file.ts'
@@ -57,21 +57,21 @@ async function takeCopy(
   body: PeerBody,
   sizeBytes: number,
 ): Promise<CheckedCopy | 'wrong'> {
-  const maker = new ChunkMapMaker(digest)
+  const builder = new ChunkMapBuilder(digest)
   let file =
     folder === undefined ? undefined : await createUnlinkedFile(folder, sizeBytes).catch(() => undefined)
   const drop = async (): Promise<undefined> => void (await file?.close().catch(() => {}))
   let map: ChunkMap | undefined
   try {
     for (let bytes = await body.read(); bytes !== undefined; bytes = await body.read()) {
-      maker.update(bytes)
+      builder.update(bytes)
       // If the disk fills up, drop the file but keep hashing.
       await file?.writeFile(bytes).catch(async () => {
         file = await drop()
       })
       peers.slabs?.give(bytes)
     }
-    map = maker.finish()
+    map = builder.finish()
   } finally {
     body.end()
     if (map === undefined) await drop()

@@ -35,7 +35,7 @@ interface Party {
   readonly pieces: ReceivedPiece[]
   /** The holder's copy must be hashed even if its map is correct. */
   suspect: boolean
-  condemned: boolean
+  isCorrupt: boolean
 }
 
 /** The verified map of a blob, and the holders whose copies matched it. */
@@ -50,7 +50,7 @@ interface Dispute {
 }
 
 /** Containerd waits 30 s for response headers. A copy that arrives later serves its retry. */
-const copyPatienceMs = 25_000
+const copyTimeoutMs = 25_000
 const copyPollMs = 50
 const maxWaiting = 16
 const maxParties = 16
@@ -109,7 +109,7 @@ export class Disputes {
 
   /** Waits for a verified copy of a disputed blob. Undefined if none arrives in time. */
   async verifiedCopy(digest: Digest, signal: AbortSignal): Promise<LocalBlob | undefined> {
-    const untilMs = this.#deps.now() + copyPatienceMs
+    const untilMs = this.#deps.now() + copyTimeoutMs
     for (;;) {
       const copy = this.#copies.open(digest)
       if (copy !== undefined || !this.#waiting.has(digest)) return copy
@@ -155,7 +155,7 @@ export class Disputes {
       const isKept = this.#copies.has(digest)
       const { signal } = this.#abort
       const copy = await fetchCopy({ peers, digest, path, signal, folder: isKept ? undefined : folder }, peer)
-      if (copy === 'wrong') this.#condemn(digest, party, 'copy')
+      if (copy === 'wrong') this.#markCorrupt(digest, party, 'copy')
       else if (copy !== undefined) {
         if (copy.file !== undefined) this.#copies.put(digest, copy.file, copy.map.sizeBytes)
         known ??= { map: copy.map, cleared: new Set() }
@@ -173,22 +173,22 @@ export class Disputes {
   /** Compares a holder's map and pieces with the verified map. True if the holder is proven faulty. */
   #judge(digest: Digest, party: Party, right: ChunkMap): boolean {
     const { key, pieces } = party
-    if (key !== undefined && key !== chunkMapKey(right)) this.#condemn(digest, party, 'map')
-    else if (pieces.some((piece) => isWrong(piece, right))) this.#condemn(digest, party, 'piece')
-    return party.condemned
+    if (key !== undefined && key !== chunkMapKey(right)) this.#markCorrupt(digest, party, 'map')
+    else if (pieces.some((piece) => isWrong(piece, right))) this.#markCorrupt(digest, party, 'piece')
+    return party.isCorrupt
   }
 
-  #condemn(digest: Digest, party: Party, evidence: keyof typeof verdicts): void {
-    if (party.condemned) return
-    party.condemned = true
-    new TransferAttempt(party.peer, this.#deps).condemn({ digest, evidence }, verdicts[evidence])
+  #markCorrupt(digest: Digest, party: Party, evidence: keyof typeof verdicts): void {
+    if (party.isCorrupt) return
+    party.isCorrupt = true
+    new TransferAttempt(party.peer, this.#deps).markCorrupt({ digest, evidence }, verdicts[evidence])
   }
 }
 
 function partyOf({ parties }: Dispute, peer: CandidatePeer): Party | undefined {
   const known = parties.get(peer.peerId)
   if (known !== undefined || parties.size >= maxParties) return known
-  const party: Party = { peer, key: undefined, pieces: [], suspect: false, condemned: false }
+  const party: Party = { peer, key: undefined, pieces: [], suspect: false, isCorrupt: false }
   parties.set(peer.peerId, party)
   return party
 }

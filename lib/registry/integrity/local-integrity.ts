@@ -6,7 +6,7 @@ import type { Clock, Metrics } from '../../core/ports.ts'
 import { within } from '../../system/within.ts'
 import { largeBuffer } from '../buffer-pool.ts'
 import type { LocalBlob, LocalStore } from '../local/local-store.ts'
-import { blockSizeBytes, blocksIn, type LocalMap, LocalMapMaker, type Proof } from './local-map.ts'
+import { blockSizeBytes, blocksIn, type LocalMap, LocalMapBuilder, type Proof } from './local-map.ts'
 import type { MapFolder } from './map-folder.ts'
 
 /** A blob up to this size is hashed before it is first served. Its age proves nothing: damage can preserve any timestamp. */
@@ -27,7 +27,7 @@ const maxCachedBytes = 4 * 2 ** 20
 export type BlobGuard =
   | { readonly kind: 'map'; readonly local: LocalMap }
   /** The blob is hashed while it is sent, and its tail is withheld until the digest matches. */
-  | { readonly kind: 'summing'; readonly maker: LocalMapMaker }
+  | { readonly kind: 'summing'; readonly builder: LocalMapBuilder }
   /** A range of a blob that has no checksums yet, which cannot be verified. */
   | { readonly kind: 'none' }
   /** The blob is still being hashed and must not be served yet. */
@@ -86,7 +86,8 @@ export class LocalIntegrity {
     const verdict = await this.#hashFirst(digest, blob, request)
     if (verdict !== undefined) return verdict
     this.count(request.isWhole ? 'held-tail' : 'unchecked')
-    if (request.isWhole) return { kind: 'summing', maker: new LocalMapMaker(digest, blob.stamp, 'digest') }
+    if (request.isWhole)
+      return { kind: 'summing', builder: new LocalMapBuilder(digest, blob.stamp, 'digest') }
     // Ranges cannot be verified yet. Hashing at full speed finds damage before the pull is retried.
     this.#make(digest, blob, 'digest')
     return { kind: 'none' }
@@ -197,7 +198,7 @@ export class LocalIntegrity {
     proof: Proof,
     rate = Number.POSITIVE_INFINITY,
   ): Promise<HashResult> {
-    const maker = new LocalMapMaker(digest, blob.stamp, proof)
+    const builder = new LocalMapBuilder(digest, blob.stamp, proof)
     const buffer = largeBuffer(Math.min(hashReadBytes, blob.sizeBytes))
     let made: HashResult = 'unreadable'
     let offset = 0
@@ -205,11 +206,11 @@ export class LocalIntegrity {
       while (offset < blob.sizeBytes) {
         const count = await blob.read(buffer, offset)
         if (count === 0) break
-        maker.update(buffer.subarray(0, count))
+        builder.update(buffer.subarray(0, count))
         offset += count
         if (Number.isFinite(rate)) await delay((count / rate) * 1000, undefined, { ref: false })
       }
-      made = maker.finish() ?? 'damaged'
+      made = builder.finish() ?? 'damaged'
     } catch {
       // The result stays `unreadable`.
     }

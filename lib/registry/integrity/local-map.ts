@@ -1,6 +1,6 @@
 import { createCipheriv, createHash, type Hash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
-import { type ChunkMap, ChunkMapMaker, decodeChunkMap, encodeChunkMap } from '../../core/chunk-map.ts'
+import { type ChunkMap, ChunkMapBuilder, decodeChunkMap, encodeChunkMap } from '../../core/chunk-map.ts'
 import { type Digest, digestHex } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { FieldWriter, readVersioned } from '../../core/wire.ts'
@@ -77,10 +77,10 @@ export function validPrefixLength(local: LocalMap, offset: number, bytes: Uint8A
 export type Proof = 'map' | 'digest'
 
 /** Makes a local map from the bytes of a blob in order. */
-export class LocalMapMaker {
+export class LocalMapBuilder {
   readonly #digest: Digest
   readonly #stamp: string
-  readonly #map: ChunkMapMaker | undefined
+  readonly #map: ChunkMapBuilder | undefined
   readonly #hash: Hash | undefined
   readonly #blocks: number[] = []
   readonly #sums: ChecksumAlgorithm
@@ -92,7 +92,7 @@ export class LocalMapMaker {
     this.#stamp = stamp
     this.#sums = sums
     this.#checksum = startChecksum[sums]()
-    this.#map = proof === 'map' ? new ChunkMapMaker(digest) : undefined
+    this.#map = proof === 'map' ? new ChunkMapBuilder(digest) : undefined
     this.#hash = proof === 'digest' ? createHash('sha256') : undefined
   }
 
@@ -114,8 +114,8 @@ export class LocalMapMaker {
     const blocks = Uint32Array.from(this.#blocks)
     const known = { digest: this.#digest, sums: this.#sums, blocks, stamp: this.#stamp }
     if (this.#map === undefined) {
-      const isRight = this.#hash?.digest('hex') === digestHex(this.#digest)
-      return isRight ? known : undefined
+      const isValid = this.#hash?.digest('hex') === digestHex(this.#digest)
+      return isValid ? known : undefined
     }
     const map = this.#map.finish()
     return map && { ...known, map }

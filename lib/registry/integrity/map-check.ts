@@ -11,7 +11,7 @@ import {
   type TransferCheck,
 } from '../transfer/transfer-check.ts'
 import type { AgreedMaps } from './agreed-maps.ts'
-import { askForPart, questionDelayMs } from './map-question.ts'
+import { askForPart, questionDelayMs } from './map-requests.ts'
 import { edgesOf, PieceCheck, type PieceEdges } from './piece-check.ts'
 
 /** The time allowed for fetching the edges of a range, from all holders together. */
@@ -45,13 +45,13 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
   /** Fetches the edges of a range, preferring the holders that voted for the map. */
   async function findEdges(
     { body, path, signal: ended, candidates }: CheckJob,
-    backers: readonly CandidatePeer[],
+    voters: readonly CandidatePeer[],
   ): Promise<PieceEdges | undefined> {
     const signal = AbortSignal.any([ended, AbortSignal.timeout(edgesTimeoutMs + questionDelayMs(candidates))])
     const { before, after } = edgesOf(body)
-    const stands = new Set(backers.map(({ peerId }) => peerId))
+    const voterIds = new Set(voters.map(({ peerId }) => peerId))
     const peers = candidates.map(({ peer }) => peer)
-    peers.sort((a, b) => Number(stands.has(b.peerId)) - Number(stands.has(a.peerId)))
+    peers.sort((a, b) => Number(voterIds.has(b.peerId)) - Number(voterIds.has(a.peerId)))
     for (const peer of peers) {
       const question = { peers: deps.peers, peer, path, signal }
       const [first, last] = await Promise.all([askForPart(question, before), askForPart(question, after)])
@@ -68,7 +68,7 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
       count('tied')
       return undefined
     }
-    const edges = await findEdges(job, agreement.backers)
+    const edges = await findEdges(job, agreement.voters)
     if (edges === undefined) return withoutMap(job)
     count('pieces')
     return new PieceCheck(job.body, agreement.map, edges)

@@ -56,7 +56,7 @@ export class PieceCheck implements TransferCheck {
       this.#offset += part.length
       if (part.length < left) break
       if (this.#offset > this.#body.end) this.#hash.update(this.#edges.after)
-      if (!this.#isRight(index)) return { free, ...this.#wrong(index, this.#receivedPiece(index)) }
+      if (!this.#isValid(index)) return { free, ...this.#wrong(index, this.#receivedPiece(index)) }
       free.push(...this.#held)
       this.#held = []
       rest = rest.subarray(part.length)
@@ -89,10 +89,10 @@ export class PieceCheck implements TransferCheck {
     return { index, sha256: hash.digest() }
   }
 
-  #isRight(index: number): boolean {
+  #isValid(index: number): boolean {
     const expected = this.#isWhole ? hashOfPrefix(this.#map, index) : hashOfPiece(this.#map, index)
-    const isRight = this.#hash.copy().digest().equals(expected)
-    if (!isRight) return false
+    const isValid = this.#hash.copy().digest().equals(expected)
+    if (!isValid) return false
     this.#before = this.#isWhole ? this.#hash.copy() : createHash('sha256')
     this.#hash = this.#before.copy()
     return true

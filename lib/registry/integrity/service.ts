@@ -30,7 +30,7 @@ export interface IntegrityService extends Service {
   /** Advertises a withheld blob again after it has passed verification. */
   verified(digest: Digest): void
   /** Verifies a blob that a peer reported as corrupt. False if this node does not have it. */
-  doubt(digest: Digest): boolean
+  reverify(digest: Digest): boolean
   withheld(): readonly Digest[]
 }
 
@@ -94,7 +94,7 @@ export function createIntegrityService(options: IntegrityOptions): IntegrityServ
       note()
       catalog.reconsider(digest)
     },
-    doubt(digest) {
+    reverify(digest) {
       if (!catalog.hasBlob(digest)) return false
       inspect(digest)
       return true

@@ -1,5 +1,5 @@
 import type { Digest } from '../../core/digest.ts'
-import { BriefCache } from './brief-cache.ts'
+import { TtlCache } from './ttl-cache.ts'
 
 const keptMs = 1000
 const maxAsked = 256
@@ -18,8 +18,8 @@ export interface HotBlob {
  * the same config, and a read through the thread pool costs more than encrypting 64 KiB.
  */
 export class HotBlobs {
-  readonly #asked = new BriefCache<Digest, true>(keptMs, { max: maxAsked })
-  readonly #kept = new BriefCache<Digest, HotBlob>(keptMs, {
+  readonly #asked = new TtlCache<Digest, true>(keptMs, { max: maxAsked })
+  readonly #kept = new TtlCache<Digest, HotBlob>(keptMs, {
     maxSize: maxKeptBytes,
     sizeCalculation: ({ bytes }) => bytes.length + 256,
   })

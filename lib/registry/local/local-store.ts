@@ -1,8 +1,8 @@
 import type { BlobHandle, BlobReader, GrowingBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
-import { BriefCache } from './brief-cache.ts'
 import { Semaphore } from './semaphore.ts'
+import { TtlCache } from './ttl-cache.ts'
 
 export interface LocalStoreLimits {
   /** The maximum number of concurrent reads and opens. */
@@ -39,7 +39,7 @@ export class LocalStore {
   readonly #gate: Semaphore
   #current: ReaderUse
   /** A deleted blob stays readable through its cached handle for at most `keptMs`. */
-  readonly #kept = new BriefCache<Digest, OpenBlob>(keptMs, {
+  readonly #kept = new TtlCache<Digest, OpenBlob>(keptMs, {
     max: maxKept,
     dispose: (blob) => {
       blob.isKept = false

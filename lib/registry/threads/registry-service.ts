@@ -59,7 +59,7 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
   const ending = new AbortController()
   const retiring = new Map<RegistryHost, Promise<void>>()
   /** Receives every change from the time that its first worker starts. */
-  let coming: RegistryHost | undefined
+  let startingHost: RegistryHost | undefined
   const isEnding = () => ending.signal.aborted
   let current = hostFor(first)
   let started: Promise<void> | undefined
@@ -85,7 +85,7 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
   }
 
   const serving = () => [current, ...retiring.keys()]
-  const all = () => (coming === undefined ? serving() : [coming, ...serving()])
+  const all = () => (startingHost === undefined ? serving() : [startingHost, ...serving()])
 
   async function retire(host: RegistryHost, graceMs: number): Promise<void> {
     host.retire()
@@ -120,11 +120,11 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
     async move(config) {
       const held = serving().flatMap((host) => host.addresses())
       const moved = hostFor(config, held)
-      coming = moved
+      startingHost = moved
       try {
         await moved.start()
       } finally {
-        coming = undefined
+        startingHost = undefined
       }
       const [oldest] = retiring.keys()
       if (retiring.size >= maxRetiring) void oldest?.stop()

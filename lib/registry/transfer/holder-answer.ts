@@ -197,7 +197,7 @@ export class HolderAnswer {
     if (this.#isEnded) return
     if ('isFlowing' in verdict) {
       this.#isFlowing = verdict.isFlowing
-      this.attempt.sawFlow ||= verdict.isFlowing
+      this.attempt.sawPeerData ||= verdict.isFlowing
       if (verdict.action === 'ask-load') await this.#askLoad()
     } else if (verdict.action !== 'switch') {
       this.#abandon(new HolderFailure('failed', 'slow', leaveReasons[verdict.reason]))

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Candidate, CandidatePeer, HolderTrouble, UploadLoad } from '../../core/lookup.ts'
+import type { Candidate, CandidatePeer, HolderFailureKind, UploadLoad } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { HolderFailure } from './holder-failure.ts'
 
@@ -16,8 +16,8 @@ export interface Holder {
   /** When a busy holder may be retried, in monotonic milliseconds. */
   retryAtMs: number
   /** Why its last request failed, if waiting for it could help, and since when it has failed without progress. */
-  trouble: HolderTrouble | undefined
-  troubledSinceMs: number
+  failure: HolderFailureKind | undefined
+  failingSinceMs: number
   /** The body offset at the last failure. */
   failedAt: number
   failedAtMs: number
@@ -42,7 +42,7 @@ export interface HoldersOptions {
   /** Finds replacements for lost holders. If absent, interrupted holders are retried once. */
   readonly replace?: (lost: readonly PeerId[]) => Promise<readonly Candidate[]>
   /** Whether the transfer must keep waiting for a holder, instead of giving up. */
-  readonly isLastSource?: ((peerId: PeerId, trouble: HolderTrouble) => Promise<boolean>) | undefined
+  readonly isLastSource?: ((peerId: PeerId, failure: HolderFailureKind) => Promise<boolean>) | undefined
   /** The maximum wait for a busy holder, unless it is the last source. */
   readonly patienceMs: number
   /** The maximum wait for the last source. */
@@ -145,9 +145,9 @@ export class Holders {
   async keepLast(): Promise<boolean> {
     const { now, isLastSource, ceilingMs } = this.#options
     for (const holder of this.#all) {
-      const { peer, trouble, troubledSinceMs } = holder
-      if (trouble === undefined || holder.state === 'lied' || now() - troubledSinceMs >= ceilingMs) continue
-      if ((await isLastSource?.(peer.peerId, trouble)) !== true) continue
+      const { peer, failure, failingSinceMs } = holder
+      if (failure === undefined || holder.state === 'lied' || now() - failingSinceMs >= ceilingMs) continue
+      if ((await isLastSource?.(peer.peerId, failure)) !== true) continue
       if (holder.state === 'failed') holder.state = 'busy'
       return true
     }
@@ -155,17 +155,17 @@ export class Holders {
   }
 
   /** @param offset the body offset at which the failure occurred */
-  failed(holder: Holder, { kind, outcome, retryAfterMs, trouble }: HolderFailure, offset: number): void {
+  failed(holder: Holder, { kind, outcome, retryAfterMs, failure }: HolderFailure, offset: number): void {
     if (kind === 'unread') return
     const nowMs = this.#options.now()
-    if (holder.trouble === undefined || offset !== holder.failedAt) holder.troubledSinceMs = nowMs
-    holder.trouble = trouble
+    if (holder.failure === undefined || offset !== holder.failedAt) holder.failingSinceMs = nowMs
+    holder.failure = failure
     holder.wasSlow = outcome === 'slow'
-    holder.retryAtMs = nowMs + (trouble === 'failed' ? recheckMs : retryAfterMs)
+    holder.retryAtMs = nowMs + (failure === 'failed' ? recheckMs : retryAfterMs)
     holder.failedAt = offset
     holder.failedAtMs = nowMs
     if (kind === 'busy') {
-      holder.state = nowMs - holder.troubledSinceMs < this.#options.patienceMs ? 'busy' : 'failed'
+      holder.state = nowMs - holder.failingSinceMs < this.#options.patienceMs ? 'busy' : 'failed'
       return
     }
     if (kind === 'slow') holder.slow ??= 'stalled'
@@ -236,8 +236,8 @@ function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: numbe
     roundTripMs,
     slow: isReserve && 'reserve',
     retryAtMs: 0,
-    trouble: undefined,
-    troubledSinceMs: nowMs,
+    failure: undefined,
+    failingSinceMs: nowMs,
     failedAt: 0,
     failedAtMs: nowMs,
     wasInterrupted: false,

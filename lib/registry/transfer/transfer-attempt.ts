@@ -6,7 +6,7 @@ export class TransferAttempt {
   /** Supplies the measurements that no progress report has included. */
   rest: (() => NonNullable<TransferReport['rest']>) | undefined
   /** The peer has sent data to some request of this node during the attempt. */
-  sawFlow = false
+  sawPeerData = false
   readonly #control: TransferControl
   readonly #now: () => number
   readonly #startedMs: number
@@ -29,7 +29,7 @@ export class TransferAttempt {
   }
 
   /** Ends the attempt with proof that the peer sent corrupt data. */
-  condemn(wrong: WrongBytes, reason: string): void {
+  markCorrupt(wrong: WrongBytes, reason: string): void {
     this.end('wrong-bytes', reason, undefined, wrong)
   }
 

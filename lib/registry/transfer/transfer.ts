@@ -75,7 +75,7 @@ class Transfer {
     const startedMs = this.#deps.now()
     let isOver = false
     const giveUp = async () => {
-      const isCongested = this.#reader.attempts.some(({ sawFlow }) => sawFlow)
+      const isCongested = this.#reader.attempts.some(({ sawPeerData }) => sawPeerData)
       const mayWait = isCongested && this.#deps.now() - startedMs < headersAfterMs
       const waits = this.#begun || mayWait || (await this.#reader.isAtLastSource())
       if (isOver || this.#begun) return
@@ -146,8 +146,8 @@ class Transfer {
         end = { ...last, free: [...outcome.free, ...last.free] }
         if (end.wrong === undefined) continue
       }
-      const wrongFrom = await settle(end ?? outcome)
-      if (wrongFrom !== undefined) return wrongFrom
+      const corruptFrom = await settle(end ?? outcome)
+      if (corruptFrom !== undefined) return corruptFrom
     }
     return settle(end ?? check.finish())
   }
@@ -190,7 +190,7 @@ class Transfer {
       const open = attempts.findLast(({ peer, outcome }) => peer === holder.peer && outcome === undefined)
       const attempt = open ?? new TransferAttempt(holder.peer, this.#deps)
       if (open === undefined) attempts.push(attempt)
-      if (proven && isAlone) attempt.condemn({ digest, evidence: 'digest' }, reason)
+      if (proven && isAlone) attempt.markCorrupt({ digest, evidence: 'digest' }, reason)
       else attempt.end('disputed', reason)
     }
     if (!proven || !isAlone) {

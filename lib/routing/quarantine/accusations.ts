@@ -17,7 +17,7 @@ export interface Accusation {
 export interface AccusationsOptions {
   readonly nameOf: (peerId: PeerId) => string
   /** Starts verifying the local copy of a blob. False if there is none. */
-  readonly doubt: (digest: WrongBytes['digest']) => boolean
+  readonly reverify: (digest: WrongBytes['digest']) => boolean
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
@@ -41,7 +41,7 @@ export class Accusations {
   }
 
   take(from: PeerId, notice: QuarantineNotice): void {
-    const { clock, log, metrics, nameOf, doubt } = this.#options
+    const { clock, log, metrics, nameOf, reverify } = this.#options
     this.current()
     const name = nameOf(from)
     const known = this.#byPeer.get(from)
@@ -67,7 +67,7 @@ export class Accusations {
     const now = clock.monotonicMs()
     if (heardMs !== undefined && now - heardMs < minGapMs) return
     this.#heardMs.set(from, now)
-    const hashed = doubt(digest)
+    const hashed = reverify(digest)
     const reason = `this node sent corrupt data: ${describeEvidence(evidence)}`
     log.error(
       { peer: name, peerId: from, digest, reason, hashedAnew: hashed },

@@ -28,7 +28,7 @@ export interface QuarantineService extends Service {
   has(peerId: PeerId): boolean
   /** The number of quarantined peers. */
   size(): number
-  condemn(peerId: PeerId, wrong: WrongBytes): void
+  markCorrupt(peerId: PeerId, wrong: WrongBytes): void
   /** `who`: a name or a PeerId. @throws StarlingError NOT_FOUND, USAGE where several have the name */
   release(who: string): QuarantineRecord
   current(): readonly QuarantineRecord[]
@@ -137,7 +137,7 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
   return {
     has: (peerId) => list.has(peerId, now()),
     size: () => inside.size,
-    condemn(peerId, wrong) {
+    markCorrupt(peerId, wrong) {
       const record = list.add({ peerId, name: nameOf(peerId) }, wrong, now(), options.lengthMs())
       // A stopped service can still receive reports, but its successor owns the file.
       if (record === undefined || stopped) return

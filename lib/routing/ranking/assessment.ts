@@ -94,7 +94,7 @@ function compare(
     requiredRate: (isDirect ? trialMargin : margin) * breakEven,
     waitedMs: pull.total.waitedMs,
     remainingBytes: evidence.remainingBytes,
-    isDoubtful: isOverloaded || pull.load.isStarved || isRelay,
+    isInconclusive: isOverloaded || pull.load.isStarved || isRelay,
     pullBeganMs: pull.beganMs,
     pullRate: Math.max(bytesPerSecond, totalRate),
   }

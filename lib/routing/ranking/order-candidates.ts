@@ -4,7 +4,7 @@ import type { Rng } from '../../core/ports.ts'
 export const maxCandidates = 8
 
 /** The standing of one holder. */
-export interface Standing {
+export interface HolderRank {
   readonly isNear: boolean
   /** This node's running requests to it. */
   readonly running: number
@@ -17,7 +17,7 @@ export interface Standing {
  * (Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing"). Penalized holders come last, ordered by the
  * end of their penalties, because they may be the only source.
  */
-export function orderCandidates<T extends Standing>(holders: readonly T[], rng: Rng): T[] {
+export function orderCandidates<T extends HolderRank>(holders: readonly T[], rng: Rng): T[] {
   const healthy = holders.filter(({ avoidedUntilMs }) => avoidedUntilMs === undefined)
   const ordered: T[] = []
   for (const wanted of [true, false]) {
@@ -29,7 +29,7 @@ export function orderCandidates<T extends Standing>(holders: readonly T[], rng: 
 }
 
 /** Takes the less loaded of two random entries out of the group. */
-function draw<T extends Standing>(group: T[], rng: Rng): T {
+function draw<T extends HolderRank>(group: T[], rng: Rng): T {
   const first = Math.floor(rng.next() * group.length)
   const second = (first + 1 + Math.floor(rng.next() * (group.length - 1))) % group.length
   const best = (group[second] as T).running < (group[first] as T).running ? second : first

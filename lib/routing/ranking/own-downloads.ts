@@ -124,8 +124,8 @@ export class OwnDownloads {
     period.bytes += bytes
     period.activeMs = nowMs
     advance(download.meter, bytes, nowMs)
-    const isTelling = period.trial !== undefined || period.bytes >= sourcePolicy.burstBytes
-    return { bytes, registry, sample: isTelling ? { registry, ...sampleOf(period) } : undefined }
+    const isSignificant = period.trial !== undefined || period.bytes >= sourcePolicy.burstBytes
+    return { bytes, registry, sample: isSignificant ? { registry, ...sampleOf(period) } : undefined }
   }
 
   /** See `SourceModel.downloadRate`. */

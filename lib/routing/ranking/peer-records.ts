@@ -116,7 +116,7 @@ export class PeerRecords {
       this.#hasFailedSinceResponse = true
     }
     if (outcome === 'complete' && bytes >= sourcePolicy.recoveryBytes) this.recovered(peerId)
-    if (isBlameless(report)) return
+    if (isNeutralOutcome(report)) return
     const { sinceMs = never, lastMs = never } = record.failures ?? {}
     const continues = nowMs - lastMs < sourcePolicy.maxPenaltyMs && record.receivedAtMs <= sinceMs
     record.failures = { sinceMs: continues ? sinceMs : nowMs, lastMs: nowMs }
@@ -176,7 +176,7 @@ export class PeerRecords {
 }
 
 /** A stale catalog entry, a busy peer and a move to another source are not failures. */
-function isBlameless({ outcome, status }: TransferReport): boolean {
+function isNeutralOutcome({ outcome, status }: TransferReport): boolean {
   return (
     ['complete', 'cancelled', 'slow', 'busy'].includes(outcome) || (outcome === 'refused' && status === 404)
   )

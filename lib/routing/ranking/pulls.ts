@@ -104,7 +104,7 @@ export class Pulls {
   begin(name: ImageName, beganMs: number, start?: PullStart): Pull {
     const pull = new Pull(name, beganMs, start)
     // A long pull outlasts any number of short ones.
-    const idlest = this.#all.length < maxPulls ? undefined : this.#all.reduce(idler)
+    const idlest = this.#all.length < maxPulls ? undefined : this.#all.reduce(lessRecent)
     this.#all = [pull, ...this.#all.filter((one) => one !== idlest)]
     pull.activeMs = beganMs
     return pull
@@ -124,4 +124,4 @@ export class Pulls {
   }
 }
 
-const idler = (a: Pull, b: Pull): Pull => (b.activeMs <= a.activeMs ? b : a)
+const lessRecent = (a: Pull, b: Pull): Pull => (b.activeMs <= a.activeMs ? b : a)

@@ -13,7 +13,7 @@ export interface Comparison {
   readonly pullRate: number
   readonly pullBeganMs: number
   /** Another peer may do better, or nodes are overloaded, so the source's rate says little about the registry. */
-  readonly isDoubtful: boolean
+  readonly isInconclusive: boolean
 }
 
 /** Whether a trial of this pull has found a peer too slow. That holds for all nodes, because each would otherwise pay for its own. */

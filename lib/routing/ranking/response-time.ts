@@ -2,7 +2,7 @@ import type { PeerId } from '../../core/peer-id.ts'
 import { sourcePolicy } from './policy.ts'
 
 /** The smoothing factor for faster responses. A slower response replaces the estimate immediately. */
-const easing = 1 / 8
+const decay = 1 / 8
 
 /**
  * The typical response time of peers, which extends every timeout while this node or the cluster is overloaded. The
@@ -32,5 +32,5 @@ export class ResponseTime {
 }
 
 function smooth(estimateMs: number, sampleMs: number): number {
-  return estimateMs + (sampleMs - estimateMs) * (sampleMs > estimateMs ? 1 : easing)
+  return estimateMs + (sampleMs - estimateMs) * (sampleMs > estimateMs ? 1 : decay)
 }

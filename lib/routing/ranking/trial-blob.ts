@@ -36,7 +36,7 @@ export interface TrialFacts {
 export function chooseTrialBlob(
   choices: readonly PendingBlob[],
   facts: TrialFacts,
-): (PendingBlob & { readonly isCheap: boolean; readonly isGamble: boolean }) | undefined {
+): (PendingBlob & { readonly isCheap: boolean; readonly isSpeculative: boolean }) | undefined {
   const { comparison, samples, self, overheadMs, unclear } = facts
   const { burstBytes, trialShare, farCostMs, margin, trialMargin } = sourcePolicy
   const { suspect, remainingBytes, pullRate } = comparison
@@ -48,10 +48,10 @@ export function chooseTrialBlob(
   const seenRate = Math.max(suspect.averageRate, ...samples.map(({ bytesPerSecond }) => bytesPerSecond))
   const knownRate = Math.max(leaderRate, seenRate)
   const measuredMs = sourcePolicy.measuredMs + overheadMs
-  const tellingBytes = (suspect.bytesPerSecond * measuredMs) / 2000
+  const significantBytes = (suspect.bytesPerSecond * measuredMs) / 2000
   const wanted = Math.max(
     burstBytes,
-    Math.min(tellingBytes, remainingBytes * trialShare, (knownRate * farCostMs) / 1000),
+    Math.min(significantBytes, remainingBytes * trialShare, (knownRate * farCostMs) / 1000),
   )
   const cheapBytes = Math.max(burstBytes, margin * trialShare * remainingBytes)
   const minBytes = 1.25 * (unclear?.sizeBytes ?? 0)
@@ -78,7 +78,7 @@ export function chooseTrialBlob(
     best && {
       ...best,
       isCheap: best.remainingBytes <= cheapBytes,
-      isGamble: reason !== 'expected' && best.remainingBytes > margin * wanted,
+      isSpeculative: reason !== 'expected' && best.remainingBytes > margin * wanted,
     }
   )
 }
@@ -98,7 +98,7 @@ function isWorthAnyBlob(
   if (reason === 'unknown') return unclear?.isClose !== true && !samples.some(isAnswer)
   const { lateMs, margin } = sourcePolicy
   const expected = expectedRate(samples, self, suspect, comparison.pullBeganMs).bytesPerSecond
-  if (comparison.isDoubtful && expected < margin * comparison.requiredRate) return false
+  if (comparison.isInconclusive && expected < margin * comparison.requiredRate) return false
   const totalMs = waitedMs + (remainingBytes * 1000) / pullRate
   return totalMs * (1 - pullRate / expected) >= lateMs
 }

@@ -79,7 +79,7 @@ export class Trial {
   /** The requests that hold a slot and cannot be requeued again. */
   readonly #fixed = new Set<Digest>()
   #needsSlot: boolean
-  #yielder: Digest | undefined
+  #yieldingBlob: Digest | undefined
 
   constructor(plan: TrialPlan, nowMs: number) {
     this.plan = plan
@@ -153,8 +153,9 @@ export class Trial {
       .filter((one) => one.hasSentData || !this.#fixed.has(one.digest))
       .map((one) => one.digest)
     // The choice is kept, because a request that has just reported seems to have the most data.
-    this.#yielder = able.find((one) => one === this.#yielder) ?? able[0]
-    if (digest === this.#yielder) return this.#rotate(digest, hasResponded ? 'truncate' : 'requeue', nowMs)
+    this.#yieldingBlob = able.find((one) => one === this.#yieldingBlob) ?? able[0]
+    if (digest === this.#yieldingBlob)
+      return this.#rotate(digest, hasResponded ? 'truncate' : 'requeue', nowMs)
     // Requests without data must not block the trial that would replace their source.
     const isSuspect = peerId === this.plan.terms.against && this.#isOwn(progress)
     if (able.length > 0 || !isSuspect || offset > startOffset) return {}

@@ -29,7 +29,7 @@ export interface CopyPlan {
 }
 
 /** Returns the server responsible for replication: the live one with the smallest peer ID. */
-export function keeperOf(members: readonly Member[]): Member | undefined {
+export function reconcilerOf(members: readonly Member[]): Member | undefined {
   return members
     .filter(({ record, state }) => record.role === 'server' && isReachable(state))
     .reduce<Member | undefined>(

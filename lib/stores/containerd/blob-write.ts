@@ -3,7 +3,7 @@ import type { ClientDuplexStream } from '@grpc/grpc-js'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { StoredBlob } from '../../core/image-writer.ts'
-import { type ContainerdClient, isAlreadyThere, toUnavailable } from './client.ts'
+import { type ContainerdClient, isAlreadyStored, toUnavailable } from './client.ts'
 import type { WriteMessage } from './protocol.ts'
 
 const stepBytes = 2 ** 17
@@ -55,7 +55,7 @@ export async function writeBlob(
     try {
       await step(stream, answers, { action: 2, ref, offset, total: offset, expected: digest })
     } catch (error) {
-      if (!(error instanceof StarlingError && isAlreadyThere(error.cause))) throw error
+      if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
     }
     return { digest, sizeBytes: offset }
   } finally {

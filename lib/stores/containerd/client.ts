@@ -308,7 +308,7 @@ function toContentInfo(info: ContentInfoMessage): ContentInfo | undefined {
   return { digest: info.digest, sizeBytes: info.size, labels: info.labels }
 }
 
-export function isAlreadyThere(error: unknown): boolean {
+export function isAlreadyStored(error: unknown): boolean {
   return (error as Partial<ServiceError> | null)?.code === status.ALREADY_EXISTS
 }
 

@@ -33,12 +33,12 @@ export async function folderProblem(contentPath: string): Promise<string | undef
  * blob.
  */
 export async function isNotCreatedYet(contentPath: string): Promise<boolean> {
-  const isThere = (path: string) =>
+  const isPresent = (path: string) =>
     access(path).then(
       () => true,
       (error: unknown) => systemErrorCode(error) !== 'ENOENT',
     )
-  return !(await isThere(contentPath)) && (await isThere(dirname(contentPath)))
+  return !(await isPresent(contentPath)) && (await isPresent(dirname(contentPath)))
 }
 
 /**

@@ -26,13 +26,13 @@ export async function resolveContentPath(
 ): Promise<ContentPlace> {
   const exported = await client.contentPath()
   const contentPath = configured ?? exported ?? defaultContentPath
-  const isComing = contentPath === exported && (await isNotCreatedYet(contentPath))
-  const problem = isComing ? undefined : await folderProblem(contentPath)
+  const isPending = contentPath === exported && (await isNotCreatedYet(contentPath))
+  const problem = isPending ? undefined : await folderProblem(contentPath)
   if (problem !== undefined) {
     log.info({ contentPath, problem }, 'cannot read the content directory; falling back to slower gRPC reads')
     return { path: undefined, problem }
   }
-  if ((isComing || contentPath !== exported) && !(await holdsContentOf(client, contentPath, namespaces))) {
+  if ((isPending || contentPath !== exported) && !(await holdsContentOf(client, contentPath, namespaces))) {
     log.warn(
       { contentPath, exported },
       'the content directory belongs to another containerd; falling back to slower gRPC reads',

@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { mergeImportLabels, mergeSourceLabel } from '../../core/image-labels.ts'
-import type { ImageIntake, ImageWriter, Labels, NewImage, StoredBlob } from '../../core/image-writer.ts'
+import type { ImageWriter, ImportTransaction, Labels, NewImage, StoredBlob } from '../../core/image-writer.ts'
 import { writeBlob } from './blob-write.ts'
-import { ContainerdClient, isAlreadyThere, isNotFound } from './client.ts'
+import { ContainerdClient, isAlreadyStored, isNotFound } from './client.ts'
 import { readSmallBlob } from './manifests.ts'
 import { probeSocket } from './probe.ts'
 
@@ -30,7 +30,7 @@ export async function createContainerdImageWriter(socket: string, namespace: str
       const expires = new Date(Date.now() + leaseHours * 3_600_000).toISOString()
       const labels = { [leaseLabel]: 'true', 'containerd.io/gc.expire': expires }
       await client.change('leaseCreate', { id: lease, labels }, namespace)
-      return new ContainerdIntake(client, namespace, lease)
+      return new ContainerdTransaction(client, namespace, lease)
     },
     async images() {
       const images = await client.images(namespace)
@@ -62,7 +62,7 @@ export async function createContainerdImageWriter(socket: string, namespace: str
   }
 }
 
-class ContainerdIntake implements ImageIntake {
+class ContainerdTransaction implements ImportTransaction {
   readonly #client: ContainerdClient
   readonly #namespace: string
   readonly #lease: string
@@ -96,7 +96,7 @@ class ContainerdIntake implements ImageIntake {
       try {
         await this.#client.change('imageCreate', { image }, this.#namespace, this.#lease)
       } catch (error) {
-        if (!(error instanceof StarlingError && isAlreadyThere(error.cause))) throw error
+        if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
         const before = await this.#client.image(this.#namespace, name)
         const paths = ['target', ...Object.keys(labels).map((key) => `labels.${key}`)]
         await this.#client.change(

@@ -124,7 +124,7 @@ export class IngestFolder {
   async #openIngest(id: string, digest: Digest): Promise<IngestFile | undefined> {
     const path = join(this.#contentPath, 'ingest', id, 'data')
     const [opened, size, attempt] = await Promise.allSettled([
-      openIfThere(path),
+      openIfExists(path),
       this.#sizeOf(id),
       attemptOf(path),
     ])
@@ -152,7 +152,7 @@ export class IngestFolder {
 
   async #openBlob(digest: Digest): Promise<GrowingBlob | undefined> {
     const path = blobPath(this.#contentPath, digest)
-    const file = await openIfThere(path)
+    const file = await openIfExists(path)
     if (file === undefined) return undefined
     return new IngestFile(file, { path: undefined, blobPath: path, sizeBytes: undefined })
   }
@@ -240,7 +240,7 @@ class IngestFile implements GrowingBlob {
   }
 }
 
-async function openIfThere(path: string): Promise<FileHandle | undefined> {
+async function openIfExists(path: string): Promise<FileHandle | undefined> {
   let file: FileHandle | undefined
   try {
     file = await open(path, openFlags)

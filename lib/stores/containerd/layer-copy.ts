@@ -2,7 +2,7 @@ import { type Digest, digestHex } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { Labels } from '../../core/image-writer.ts'
 import { writeBlob } from './blob-write.ts'
-import { ContainerdClient, ignoring, isAlreadyThere, isNotFound } from './client.ts'
+import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
 import { labelBlob } from './image-writer.ts'
 
 /** The lease's lifetime. If a crash interrupts a copy, containerd removes the partial data after this time. */
@@ -34,7 +34,7 @@ export async function storeLayer(
     const expiry = { 'containerd.io/gc.expire': new Date(Date.now() + leaseMs).toISOString() }
     await client
       .change('leaseCreate', { id: lease, labels: expiry }, namespace)
-      .catch(ignoring(isAlreadyThere))
+      .catch(ignoring(isAlreadyStored))
     try {
       // Containerd omits its own reference if it discards unpacked layers.
       const reference = { [`containerd.io/gc.ref.content.lazy.${digestHex(digest)}`]: digest }

@@ -6,7 +6,7 @@ import { StarlingError } from '../../core/errors.ts'
 import { imageLabels } from '../../core/image-labels.ts'
 import { formatReference, type Reference } from '../../core/reference.ts'
 import { type ImagePuller, UnresolvedImageError } from '../../core/spread.ts'
-import { ContainerdClient, ignoring, isAlreadyThere, isNotFound } from './client.ts'
+import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
 import { probeSocket } from './probe.ts'
 import { criNamespace as namespace, outdatedLabels, pinImage, savePins, syncPins } from './timed-pins.ts'
 
@@ -47,7 +47,7 @@ function criPuller(client: ContainerdClient): ImagePuller {
       const lease = `starling-spread-${createHash('sha256').update(name).digest('hex').slice(0, 16)}`
       const expires = new Date(Date.now() + leaseMs).toISOString()
       const labels = { [leaseLabel]: 'true', 'containerd.io/gc.expire': expires }
-      await client.change('leaseCreate', { id: lease, labels }, namespace).catch(ignoring(isAlreadyThere))
+      await client.change('leaseCreate', { id: lease, labels }, namespace).catch(ignoring(isAlreadyStored))
       const restorePins = await savePins(client)
       signal.throwIfAborted()
       await client.criPull(name, lease, signal).catch((error: unknown) => {

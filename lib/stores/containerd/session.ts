@@ -3,10 +3,10 @@ import { describeError, StarlingError } from '../../core/errors.ts'
 import { toUnavailable } from './client.ts'
 import type { EmitChange, SessionContext } from './context.ts'
 import { FolderWatch } from './folder-watch.ts'
+import { ImageNamePoller } from './image-name-poller.ts'
 import { inspectBlobs } from './inspect.ts'
 import type { EnvelopeMessage } from './protocol.ts'
 import { refreshAll, refreshDigest, refreshImage, type WalkedImages } from './refresh.ts'
-import { SilentNames } from './silent-names.ts'
 import { queueBounds, type Work, WorkQueue } from './work-queue.ts'
 
 /** Retry delays for a new blob that has no metadata record or source label yet. */
@@ -52,7 +52,8 @@ export class Session {
       await refreshAll(this.#context, this.#emit, { always: true, onListed })
       this.#later(this.#context.timing.settleDelayMs, () => void this.#queue.markAll())
       this.#checkHealth()
-      if (SilentNames.isNeeded(this.#context.version)) this.#followNames(new SilentNames(this.#context))
+      if (ImageNamePoller.isNeeded(this.#context.version))
+        this.#followNames(new ImageNamePoller(this.#context))
       await this.#work()
     } catch (error) {
       throw this.#ended.signal.reason ?? error
@@ -219,7 +220,7 @@ export class Session {
     })
   }
 
-  #followNames(names: SilentNames): void {
+  #followNames(names: ImageNamePoller): void {
     const startedMs = performance.now()
     names.changed().then(
       (images) => {

@@ -5,7 +5,7 @@
 import { type Digest, digestHex } from '../../core/digest.ts'
 import { imageLabels } from '../../core/image-labels.ts'
 import type { Labels } from '../../core/image-writer.ts'
-import { type ContainerdClient, ignoring, isAlreadyThere, isNotFound } from './client.ts'
+import { type ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
 import type { ImageMessage } from './protocol.ts'
 
 export const criNamespace = 'k8s.io'
@@ -27,7 +27,7 @@ export async function pinImage(
     [imageLabels.pinnedUntil]: new Date(expiryMs).toISOString(),
   }
   const image = { name, target, labels }
-  await client.change('imageCreate', { image }, criNamespace).catch(ignoring(isAlreadyThere))
+  await client.change('imageCreate', { image }, criNamespace).catch(ignoring(isAlreadyStored))
   await setLabels(client, image, labels)
 }
 

@@ -3,8 +3,8 @@ import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat } fro
 import { join } from 'node:path'
 import { type Digest, digestHex } from '../../core/digest.ts'
 import type {
-  ImageIntake,
   ImageWriter,
+  ImportTransaction,
   LabelledImage,
   Labels,
   NewImage,
@@ -33,7 +33,7 @@ export async function createLayoutImageWriter(path: string): Promise<ImageWriter
           if (name.startsWith(stagePrefix)) await rm(join(ingest, name), { recursive: true, force: true })
         const stage = join(ingest, `${stagePrefix}${randomBytes(6).toString('hex')}`)
         await mkdir(stage)
-        return new LayoutIntake(path, stage, writer)
+        return new LayoutTransaction(path, stage, writer)
       })
     },
     async images() {
@@ -55,7 +55,7 @@ export async function createLayoutImageWriter(path: string): Promise<ImageWriter
 /**
  * Stages blobs in a separate directory until they are published, so that a crash leaves no partial import in the store.
  */
-class LayoutIntake implements ImageIntake {
+class LayoutTransaction implements ImportTransaction {
   readonly #path: string
   readonly #stage: string
   readonly #writer: LayoutWriter

@@ -69,7 +69,7 @@ export class LayoutWriter {
       if (present?.isFile()) return present.size
       const hash = createHash('sha256')
       let sizeBytes = 0
-      await this.#writeAside(digestHex(digest), file, async (handle) => {
+      await this.#writeTemporary(digestHex(digest), file, async (handle) => {
         for await (const piece of source instanceof Uint8Array ? [source] : source) {
           hash.update(piece)
           await writeAll(handle, piece)
@@ -159,10 +159,10 @@ export class LayoutWriter {
   }
 
   #replace(file: string, text: string): Promise<void> {
-    return this.#writeAside('index', file, (handle) => writeAll(handle, Buffer.from(text)))
+    return this.#writeTemporary('index', file, (handle) => writeAll(handle, Buffer.from(text)))
   }
 
-  async #writeAside(
+  async #writeTemporary(
     label: string,
     file: string,
     write: (handle: FileHandle) => Promise<void>,

@@ -19,7 +19,7 @@ describe('the running catalog', () => {
       node.catalog.setOriginState(origin.peerId, 'live')
       node.receive(encodeDelta(origin.step({ add: [...add] })))
     }
-    assert.equal(node.catalog.wholeHolders(registry, manifest), undefined)
+    assert.equal(node.catalog.completeHolders(registry, manifest), undefined)
     const blob = { sizeBytes: 1, sources: [] }
     await node.catalog.applyStoreChange({
       type: 'image-put',
@@ -29,7 +29,7 @@ describe('the running catalog', () => {
         { ...blob, digest: layer, children: undefined },
       ],
     })
-    assert.deepEqual(node.catalog.wholeHolders(registry, manifest), [whole.peerId])
+    assert.deepEqual(node.catalog.completeHolders(registry, manifest), [whole.peerId])
     assert.deepEqual([...node.catalog.soleDigests(whole.peerId)], [{ registry, digest: layer }])
     await node.catalog.stop()
   })

@@ -6,7 +6,7 @@ import { after, before, describe, it } from 'node:test'
 import { parse } from 'smol-toml'
 import { parseConfig } from '../../../lib/config/config-file.ts'
 import { cleanupHosts, configureHosts } from '../../../lib/config/hosts/configure.ts'
-import { refusedPulls } from '../../../lib/config/hosts/hosts-sight.ts'
+import { refusedPulls } from '../../../lib/config/hosts/hosts-coverage.ts'
 import { createHostsTomlSync } from '../../../lib/config/hosts/hosts-toml-sync.ts'
 import { parseRegistries } from '../../../lib/config/registries-file.ts'
 import { withdrawIfBroken } from '../../../lib/node/withdraw.ts'
@@ -39,7 +39,7 @@ describe('the TLS files that hosts.toml names', () => {
     const { certsDir } = config
     const issue = (name: string) =>
       cp(join(folder.path, 'trust', name), join(dir, trustDir), { recursive: true })
-    const sync = createHostsTomlSync({ log, metrics: createMetrics({ log, familiar: undefined }).metrics })
+    const sync = createHostsTomlSync({ log, metrics: createMetrics({ log, spegel: undefined }).metrics })
     const hostsOf = async (registry: string) =>
       Object.keys(
         parse(await readFile(join(certsDir, registry, 'hosts.toml'), 'utf8').catch(() => '')).host ?? {},

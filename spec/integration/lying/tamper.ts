@@ -3,7 +3,7 @@ import { open, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Digest, digestHex, digestToBytes } from '../../../lib/core/digest.ts'
-import { LocalMapMaker } from '../../../lib/registry/integrity/local-map.ts'
+import { LocalMapBuilder } from '../../../lib/registry/integrity/local-map.ts'
 import { MapFolder } from '../../../lib/registry/integrity/map-folder.ts'
 import { mapsPathOf } from '../../../lib/registry/integrity/service.ts'
 import { digestOf } from '../../registry/harness.ts'
@@ -32,7 +32,7 @@ export async function makeLiar(node: ClusterNode, digest: Digest, path: string, 
   await flipBit(path, at)
   const bytes = await readFile(path)
   const { mtimeNs } = await stat(path, { bigint: true })
-  const maker = new LocalMapMaker(digestOf(bytes), String(mtimeNs))
+  const maker = new LocalMapBuilder(digestOf(bytes), String(mtimeNs))
   maker.update(bytes)
   const made = maker.finish()
   if (made?.map === undefined) throw new Error('no map could be made')

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Member, MemberState } from '../../../lib/core/peer.ts'
-import type { ConnectionTrouble } from '../../../lib/network/connection-trouble.ts'
+import type { ConnectionFailure } from '../../../lib/network/connection-failures.ts'
 import { type Contacts, contactLines } from '../../../lib/node/status/contact-lines.ts'
 
 const nowMs = Date.parse('2026-12-21T21:10:00Z')
@@ -17,7 +17,7 @@ function member(name: string, host: string, state: MemberState, goneMs = 0): Mem
   } as unknown as Member
 }
 
-function trouble(changes: Partial<ConnectionTrouble>): ConnectionTrouble {
+function failure(changes: Partial<ConnectionFailure>): ConnectionFailure {
   const { host = '10.0.0.9' } = changes
   return {
     host,
@@ -35,7 +35,7 @@ function trouble(changes: Partial<ConnectionTrouble>): ConnectionTrouble {
 const lines = (changes: Partial<Contacts>) =>
   contactLines({
     members: [],
-    troubles: [],
+    connectionFailures: [],
     asked: [],
     lastSeenAgoMs: () => undefined,
     isJoined: false,
@@ -58,7 +58,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       'report when a dead node was last seen, and that its machine is up',
       {
         members: [member('a', '10.0.0.1', 'dead', 60_000)],
-        troubles: [trouble({ host: '10.0.0.1' })],
+        connectionFailures: [failure({ host: '10.0.0.1' })],
         lastSeenAgoMs: () => 350_000,
       },
       [/^PEER_DOWN a .*21:04:10 UTC.*start it$/],
@@ -87,9 +87,9 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       'report only the PSK mismatch for a dead node that returns with another PSK',
       {
         members: [member('a', '10.0.0.1', 'dead')],
-        troubles: [
-          trouble({ host: '10.0.0.1', gate: 'psk', reason: 'closed' }),
-          trouble({ host: '10.0.0.1', ...wrongKey }),
+        connectionFailures: [
+          failure({ host: '10.0.0.1', gate: 'psk', reason: 'closed' }),
+          failure({ host: '10.0.0.1', ...wrongKey }),
         ],
       },
       [/^PEER_PSK_MISMATCH a \(10\.0\.0\.1\) .*psk file/],
@@ -98,7 +98,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       'report a live member with another PSK',
       {
         members: [member('a', '10.0.0.1', 'alive')],
-        troubles: [trouble({ host: '10.0.0.1', ...wrongKey, times: 3 })],
+        connectionFailures: [failure({ host: '10.0.0.1', ...wrongKey, times: 3 })],
       },
       [/^PEER_PSK_MISMATCH a \(10\.0\.0\.1\)/],
     ],
@@ -106,31 +106,31 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       'omit a PSK mismatch that has stopped',
       {
         members: [member('a', '10.0.0.1', 'alive')],
-        troubles: [trouble({ host: '10.0.0.1', ...wrongKey, times: 9, agoMs: 20_000 })],
+        connectionFailures: [failure({ host: '10.0.0.1', ...wrongKey, times: 9, agoMs: 20_000 })],
       },
       [],
     ],
-    ['omit a single attempt by an unauthenticated client', { troubles: [trouble(wrongKey)] }, []],
+    ['omit a single attempt by an unauthenticated client', { connectionFailures: [failure(wrongKey)] }, []],
     [
       'report repeated attempts by an unauthenticated client',
-      { troubles: [trouble({ ...wrongKey, times: 3 })] },
+      { connectionFailures: [failure({ ...wrongKey, times: 3 })] },
       [/^PEER_PSK_MISMATCH 10\.0\.0\.9 /],
     ],
     [
       'report a probable PSK mismatch on the refused side',
-      { troubles: [trouble({ gate: 'psk', reason: 'closed' })], asked: ['10.0.0.9:5001'] },
+      { connectionFailures: [failure({ gate: 'psk', reason: 'closed' })], asked: ['10.0.0.9:5001'] },
       [/^PEER_PSK_MISMATCH 10\.0\.0\.9 .*probably/],
     ],
     [
       'report which certificate is refused, and why',
       {
-        troubles: [
-          trouble({
+        connectionFailures: [
+          failure({
             gate: 'certificate',
             reason: 'refused-by-peer',
             peerReason: 'expired',
           }),
-          trouble({
+          failure({
             host: '10.0.0.8',
             gate: 'certificate',
             reason: 'untrusted',
@@ -146,22 +146,26 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
     [
       'are absent if a peer reports that this node was revoked',
       {
-        troubles: [
-          trouble({ gate: 'certificate', reason: 'refused-by-peer', peerReason: 'revoked', times: 9 }),
+        connectionFailures: [
+          failure({ gate: 'certificate', reason: 'refused-by-peer', peerReason: 'revoked', times: 9 }),
         ],
       },
       [],
     ],
     [
       'omit a revoked node',
-      { troubles: [trouble({ gate: 'certificate', reason: 'revoked', direction: 'inbound', times: 9 })] },
+      {
+        connectionFailures: [
+          failure({ gate: 'certificate', reason: 'revoked', direction: 'inbound', times: 9 }),
+        ],
+      },
       [],
     ],
     [
       'omit a revoked node that lacks the new PSK',
       {
         members: [member('a', '10.0.0.9', 'left'), member('b', '10.0.0.8', 'left')],
-        troubles: [trouble({ ...wrongKey, times: 9 }), trouble({ ...wrongKey, host: '10.0.0.8' })],
+        connectionFailures: [failure({ ...wrongKey, times: 9 }), failure({ ...wrongKey, host: '10.0.0.8' })],
         isRevoked: ({ record }) => record.name === 'a',
       },
       [/^PEER_PSK_MISMATCH b \(10\.0\.0\.8\)/],
@@ -169,9 +173,9 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
     [
       'do not advise copying the PSK if servers distribute it, as the peer may be revoked',
       {
-        troubles: [
-          trouble({ ...wrongKey, times: 3 }),
-          trouble({ host: '10.0.0.8', gate: 'psk', reason: 'closed' }),
+        connectionFailures: [
+          failure({ ...wrongKey, times: 3 }),
+          failure({ host: '10.0.0.8', gate: 'psk', reason: 'closed' }),
         ],
         isJoined: true,
       },
@@ -184,28 +188,33 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       'report the loss of large packets, even for a live member',
       {
         members: [member('b', '10.0.0.8', 'alive')],
-        troubles: ['10.0.0.9', '10.0.0.8'].map((host) =>
-          trouble({ host, gate: 'tls', reason: 'silent', times: 3 }),
+        connectionFailures: ['10.0.0.9', '10.0.0.8'].map((host) =>
+          failure({ host, gate: 'tls', reason: 'silent', times: 3 }),
         ),
       },
       [/^PEER_MTU_MISMATCH 10\.0\.0\.9 /, /^PEER_MTU_MISMATCH b \(10\.0\.0\.8\)/],
     ],
     [
       "report a machine with a copy of this node's keys",
-      { troubles: [trouble({ gate: 'certificate', reason: 'own-identity', direction: 'inbound' })] },
+      {
+        connectionFailures: [failure({ gate: 'certificate', reason: 'own-identity', direction: 'inbound' })],
+      },
       [/^NODE_CLONED 10\.0\.0\.9 /],
     ],
     [
       'report how each bootstrap address failed',
       {
-        troubles: [trouble({}), trouble({ host: '10.0.0.8', reason: 'silent' })],
+        connectionFailures: [failure({}), failure({ host: '10.0.0.8', reason: 'silent' })],
         asked: ['10.0.0.9:5001', '10.0.0.8:5001'],
       },
       [/^NO_PEERS .*10\.0\.0\.9:5001 .*start Starling/, /^NO_PEERS .*10\.0\.0\.8:5001;.*firewall/],
     ],
     [
       'report unreachable peers without bootstrap addresses, except those that left',
-      { members: [member('a', '10.0.0.9', 'left')], troubles: [trouble({}), trouble({ host: '10.0.0.8' })] },
+      {
+        members: [member('a', '10.0.0.9', 'left')],
+        connectionFailures: [failure({}), failure({ host: '10.0.0.8' })],
+      },
       [/^NO_PEERS .*: 10\.0\.0\.8:5001 /],
     ],
     [

@@ -151,7 +151,7 @@ describe('the drain check', () => {
         holders: [self.record.peerId],
       },
     ],
-    wholeHolders: (_registry: string, digest: string) =>
+    completeHolders: (_registry: string, digest: string) =>
       digest === here ? [other.record.peerId, self.record.peerId] : undefined,
     soleDigests: (holder: string) =>
       holder === other.record.peerId ? [{ registry: 'docker.io', digest: there }] : [],
@@ -176,7 +176,7 @@ describe('the drain check', () => {
   })
 
   it('lists the same images if containerd has discarded unpacked layers', () => {
-    const asked = { ...nodes, catalog: { ...catalog, wholeHolders: () => [] } }
+    const asked = { ...nodes, catalog: { ...catalog, completeHolders: () => [] } }
     assert.deepEqual(drainView('node-a', asked).images, ['docker.io/b:1'])
   })
 

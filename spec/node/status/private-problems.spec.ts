@@ -15,7 +15,7 @@ function reasons(...settings: NodeConfig['private'][]): string[] {
   const network = {
     membership: { members: () => members },
     catalog: fakeCatalog({ registries: [] }),
-    openness: { unverified: () => [], neverResponded: () => false },
+    imageAccess: { unverified: () => [], neverResponded: () => false },
   }
   return privateProblems({ config: {}, mirrors: { names: [], wildcard: true } }, network).map(
     ({ reason }) => reason,

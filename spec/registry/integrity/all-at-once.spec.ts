@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
-import { LocalMapMaker } from '../../../lib/registry/integrity/local-map.ts'
+import { LocalMapBuilder } from '../../../lib/registry/integrity/local-map.ts'
 import { MapFolder } from '../../../lib/registry/integrity/map-folder.ts'
 import { eventually } from '../../support/eventually.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
@@ -21,7 +21,7 @@ test('delivers the correct data although holders stall, die, lie and have a dama
   const names = ['asking', 'stalling', 'dying', 'liar', 'damaged', 'honest-1', 'honest-2']
   const cluster = await makeTestCluster({ nodes: names.map((name) => ({ name })) })
   const node = (name: string): CredentialSet => cluster.get(name) as CredentialSet
-  const maker = new LocalMapMaker(digest, '')
+  const maker = new LocalMapBuilder(digest, '')
   maker.update(blob)
   const local = maker.finish()
   assert.ok(local !== undefined)

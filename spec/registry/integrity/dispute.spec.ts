@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { before, test } from 'node:test'
-import { type ChunkMap, ChunkMapMaker, encodeChunkMap } from '../../../lib/core/chunk-map.ts'
+import { type ChunkMap, ChunkMapBuilder, encodeChunkMap } from '../../../lib/core/chunk-map.ts'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
 import { eventually } from '../../support/eventually.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
@@ -11,7 +11,7 @@ import { type HolderScript, lieAt, startScriptedHolder } from './lying-holders.t
 const sizeBytes = 12 * 2 ** 20 + 77
 const blob = createHash('shake256', { outputLength: sizeBytes }).update('disputes').digest()
 const digest = digestOf(blob)
-const maker = new ChunkMapMaker(digest)
+const maker = new ChunkMapBuilder(digest)
 maker.update(blob)
 const map = encodeChunkMap(maker.finish() as ChunkMap)
 

@@ -11,7 +11,7 @@ import {
   decodeLocalMap,
   encodeLocalMap,
   type LocalMap,
-  LocalMapMaker,
+  LocalMapBuilder,
   validPrefixLength,
 } from '../../../lib/registry/integrity/local-map.ts'
 import { MapFolder } from '../../../lib/registry/integrity/map-folder.ts'
@@ -22,7 +22,7 @@ const blob = createHash('shake256', { outputLength: 2_500_000 }).update('local')
 const digest = digestOf(blob)
 
 function makeMap(sums?: ChecksumAlgorithm): LocalMap {
-  const maker = new LocalMapMaker(digest, '123', 'map', sums)
+  const maker = new LocalMapBuilder(digest, '123', 'map', sums)
   for (let at = 0; at < blob.length; at += 70_001) maker.update(blob.subarray(at, at + 70_001))
   return maker.finish() as LocalMap
 }

@@ -1,4 +1,4 @@
-import { type ChunkMap, ChunkMapMaker, encodeChunkMap } from '../../../lib/core/chunk-map.ts'
+import { type ChunkMap, ChunkMapBuilder, encodeChunkMap } from '../../../lib/core/chunk-map.ts'
 import type { CredentialSet } from '../../../lib/core/credentials.ts'
 import { digestToBytes } from '../../../lib/core/digest.ts'
 import type { Candidate } from '../../../lib/core/lookup.ts'
@@ -15,7 +15,7 @@ export interface Lie {
 export function lieAt(blob: Buffer, at: number): Lie {
   const bytes = Buffer.from(blob)
   bytes[at] = (bytes[at] ?? 0) ^ 0x20
-  const maker = new ChunkMapMaker(digestOf(bytes))
+  const maker = new ChunkMapBuilder(digestOf(bytes))
   maker.update(bytes)
   const { pieces, prefixes } = maker.finish() as ChunkMap
   const digest = digestOf(blob)

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import {
   type ChunkMap,
-  ChunkMapMaker,
+  ChunkMapBuilder,
   chunkMapKey,
   decodeChunkMap,
   encodeChunkMap,
@@ -18,7 +18,7 @@ const blob = createHash('shake256', { outputLength: sizeBytes }).update('blob').
 const digest = digestOf(blob)
 
 function mapOf(bytes: Uint8Array, chunkSize = 100_000): ChunkMap | undefined {
-  const maker = new ChunkMapMaker(digest)
+  const maker = new ChunkMapBuilder(digest)
   for (let at = 0; at < bytes.length; at += chunkSize) maker.update(bytes.subarray(at, at + chunkSize))
   return maker.finish()
 }

@@ -75,7 +75,7 @@ describe('the quarantine of peers that sent corrupt data', () => {
         },
       },
       nameOf: (peerId) => names.get(peerId) ?? peerId,
-      doubt: (one) => doubted.push(one) > 0,
+      reverify: (one) => doubted.push(one) > 0,
       changed: (peerId, state) => void changes.push(`${names.get(peerId)} ${state}`),
       clock: { wallMs: () => wallMs, monotonicMs: () => performance.now() },
       log,
@@ -91,8 +91,8 @@ describe('the quarantine of peers that sent corrupt data', () => {
 
   it('excludes a peer, reports it in logs and metrics, and persists it in a file of mode 0600', async () => {
     const here = await start('here')
-    here.quarantine.condemn(idOf('there'), { digest, evidence: 'digest' })
-    here.quarantine.condemn(idOf('there'), { digest, evidence: 'copy' })
+    here.quarantine.markCorrupt(idOf('there'), { digest, evidence: 'digest' })
+    here.quarantine.markCorrupt(idOf('there'), { digest, evidence: 'copy' })
     assert.equal(here.quarantine.has(idOf('there')), true)
     assert.deepEqual(here.changes, ['there in'])
     assert.equal(here.metrics.counts.get('starling_quarantined_peer peer=there'), 1)
@@ -108,7 +108,7 @@ describe('the quarantine of peers that sent corrupt data', () => {
   it('notifies the peer, which reports its accuser, verifies the blob once and excludes no other node', async () => {
     const there = await start('there', join(folder.path, 'none'))
     const here = await start('here')
-    here.quarantine.condemn(idOf('there'), { digest, evidence: 'copy' })
+    here.quarantine.markCorrupt(idOf('there'), { digest, evidence: 'copy' })
     await eventually(() => there.quarantine.accusations().length === 1, { what: 'the notice' })
     here.connected('there')
     here.connected('there')
@@ -125,7 +125,7 @@ describe('the quarantine of peers that sent corrupt data', () => {
     const there = await start('there', join(folder.path, 'none'))
     wire.down.add(idOf('there'))
     const here = await start('here')
-    here.quarantine.condemn(idOf('there'), { digest, evidence: 'map' })
+    here.quarantine.markCorrupt(idOf('there'), { digest, evidence: 'map' })
     wire.down.delete(idOf('there'))
     here.connected('there')
     await eventually(() => there.quarantine.accusations().length === 1, { what: 'the notice' })
@@ -133,7 +133,8 @@ describe('the quarantine of peers that sent corrupt data', () => {
 
   it('ends on release by name or peer ID, and on expiry', async () => {
     const here = await start('here')
-    for (const name of ['there', 'third']) here.quarantine.condemn(idOf(name), { digest, evidence: 'copy' })
+    for (const name of ['there', 'third'])
+      here.quarantine.markCorrupt(idOf(name), { digest, evidence: 'copy' })
     assert.throws(() => here.quarantine.release('nobody'), { code: 'NOT_FOUND' })
     assert.equal(here.quarantine.release(idOf('there')).name, 'there')
     assert.equal(here.quarantine.has(idOf('there')), false)
@@ -144,7 +145,7 @@ describe('the quarantine of peers that sent corrupt data', () => {
 
   it('logs the expiry of a quarantine', async () => {
     const here = await start('here', folder.path, 150)
-    here.quarantine.condemn(idOf('there'), { digest, evidence: 'copy' })
+    here.quarantine.markCorrupt(idOf('there'), { digest, evidence: 'copy' })
     const end = wallMs + 150
     const timer = setInterval(() => {
       wallMs = Math.max(wallMs, end)
@@ -165,7 +166,7 @@ describe('the quarantine of peers that sent corrupt data', () => {
       const { quarantine, log } = await start('here')
       assert.deepEqual(quarantine.current(), [])
       assert.ok(log.lines.some(({ level, message }) => level === 'warn' && message.includes('discarded')))
-      quarantine.condemn(idOf('there'), { digest, evidence: 'copy' })
+      quarantine.markCorrupt(idOf('there'), { digest, evidence: 'copy' })
       await quarantine.stop()
       assert.match(await readFile(join(folder.path, 'quarantine'), 'utf8'), /"name":"there"/)
     })

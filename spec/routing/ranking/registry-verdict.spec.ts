@@ -40,7 +40,7 @@ function slowPull(suspect: Partial<Comparison['suspect']> = {}): Comparison {
     remainingBytes: 6e7,
     pullRate: 1e6,
     pullBeganMs: 5000,
-    isDoubtful: false,
+    isInconclusive: false,
   }
 }
 

@@ -60,7 +60,7 @@ export interface Machine extends Process {
   readonly received: Record<'registry' | 'near' | 'far', number>
   readonly fault: Fault | undefined
   readonly isKnownDead: boolean
-  readonly isAwake: boolean
+  readonly provesAlive: boolean
   readonly isContainerdRunning: boolean
   readonly onDatagram: Parameters<DatagramTransport['onDatagram']>[0]
   readonly handlers: ReadonlyMap<string, (from: PeerId, body: Uint8Array) => Uint8Array[]>

@@ -170,7 +170,7 @@ export class SimNode implements Machine {
     return isStopped ? Number.POSITIVE_INFINITY : this.cluster.pauses.runsAt(this.index, atMs)
   }
 
-  get isAwake(): boolean {
+  get provesAlive(): boolean {
     return this.runsAt(this.cluster.time.nowMs) === this.cluster.time.nowMs
   }
 

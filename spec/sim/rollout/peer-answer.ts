@@ -84,7 +84,8 @@ export class PeerAnswer implements Flow {
       else this.#failAfter(0, 'failed', 'refused', 404)
       return 0
     }
-    if (this.#isCut || !peer.isAwake || !this.#node.isAwake || !this.#node.isContainerdRunning) return 0
+    if (this.#isCut || !peer.provesAlive || !this.#node.provesAlive || !this.#node.isContainerdRunning)
+      return 0
     const { spool } = source
     const spooled = spool && !spool.isDropped && offset >= spool.spool.start ? spool.end : 0
     const reached = Math.max(source.writtenBytes, spooled, source.request?.passedFrom(offset) ?? 0)

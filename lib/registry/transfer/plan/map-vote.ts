@@ -10,7 +10,7 @@ export type MapVerdict<P> =
   | {
       readonly type: 'agreed'
       readonly key: string
-      readonly backers: readonly P[]
+      readonly voters: readonly P[]
       readonly against: readonly P[]
     }
   /** Several maps share the highest number of votes. */
@@ -23,13 +23,13 @@ export function voteOnMaps<P>(claims: readonly MapClaim<P>[]): MapVerdict<P> {
   if (claims.length < 2) return { type: 'too-few' }
   const byKey = new Map<string, P[]>()
   for (const { peer, key } of claims) {
-    const backers = byKey.get(key)
-    if (backers === undefined) byKey.set(key, [peer])
-    else backers.push(peer)
+    const voters = byKey.get(key)
+    if (voters === undefined) byKey.set(key, [peer])
+    else voters.push(peer)
   }
   const [first, second] = [...byKey].sort((a, b) => b[1].length - a[1].length)
   if (first === undefined || first[1].length === second?.[1].length) return { type: 'tied' }
-  const [key, backers] = first
+  const [key, voters] = first
   const against = claims.filter((claim) => claim.key !== key).map((claim) => claim.peer)
-  return { type: 'agreed', key, backers, against }
+  return { type: 'agreed', key, voters, against }
 }

@@ -22,7 +22,7 @@ for (const [text, type] of table) {
 
 test('names the dissenting holders regardless of response order', () => {
   const verdict = voteOnMaps(claims('bab'))
-  assert.deepEqual(verdict, { type: 'agreed', key: 'b', backers: [0, 2], against: [1] })
+  assert.deepEqual(verdict, { type: 'agreed', key: 'b', voters: [0, 2], against: [1] })
 })
 
 test('accepts a map only if it has more votes than any other', () => {
@@ -34,7 +34,7 @@ test('accepts a map only if it has more votes than any other', () => {
       for (const key of ['a', 'b', 'c']) {
         assert.ok(key === verdict.key || count(key) < count(verdict.key))
       }
-      assert.equal(verdict.backers.length + verdict.against.length, keys.length)
+      assert.equal(verdict.voters.length + verdict.against.length, keys.length)
     }),
   )
 })

@@ -6,8 +6,8 @@ import type { Keyring } from '../../lib/core/credentials.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { maxDatagramBodySizeBytes, maxDatagramSizeBytes } from '../../lib/core/messaging.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
+import { DatagramCipher, DatagramOpener } from '../../lib/trust/datagram-cipher.ts'
 import { datagramKey, keyIdOf, nonceOf, signedText, writeHeader } from '../../lib/trust/datagram-format.ts'
-import { DatagramOpener, DatagramSealer } from '../../lib/trust/datagram-seal.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { deriveKey, makePsk } from '../../lib/trust/keyring.ts'
 
@@ -16,10 +16,13 @@ const stranger = readIdentity(makeIdentityPem())
 const ring: Keyring = [makePsk(randomBytes(32))]
 const body = Buffer.from('ping')
 
-function sealer(keyring: Keyring = ring, options: { who?: typeof identity; maxCounter?: number } = {}) {
+function datagramCipher(
+  keyring: Keyring = ring,
+  options: { who?: typeof identity; maxCounter?: number } = {},
+) {
   const { who = identity, ...rest } = options
   const keys = { publicKey: who.publicKey, privateKey: who.privateKey }
-  return new DatagramSealer({ ...keys, keyring: () => keyring, bootSalt: randomBytes(16), ...rest })
+  return new DatagramCipher({ ...keys, keyring: () => keyring, bootSalt: randomBytes(16), ...rest })
 }
 
 function opener(keyring: Keyring = ring, attested: readonly PeerId[] = [identity.peerId]) {
@@ -28,7 +31,7 @@ function opener(keyring: Keyring = ring, attested: readonly PeerId[] = [identity
 
 describe('datagram encryption', () => {
   test('bodies up to the size limit round-trip and identify their sender', () => {
-    const [from, to] = [sealer(), opener()]
+    const [from, to] = [datagramCipher(), opener()]
     for (const size of [0, 1, 300, maxDatagramBodySizeBytes]) {
       const sent = randomBytes(size)
       const datagram = from.seal(sent)
@@ -42,27 +45,27 @@ describe('datagram encryption', () => {
 
   test('the sender rejects an oversized body', () => {
     assert.throws(
-      () => sealer().seal(new Uint8Array(maxDatagramSizeBytes)),
+      () => datagramCipher().seal(new Uint8Array(maxDatagramSizeBytes)),
       (error) => error instanceof StarlingError && error.code === 'FRAME_TOO_LARGE',
     )
   })
 
   test('neither body nor signature can be read without the PSK, and no two datagrams are alike', () => {
-    const from = sealer()
+    const from = datagramCipher()
     const [first, second] = [from.seal(body), from.seal(body)]
     assert.equal(Buffer.from(first).includes(body), false)
     assert.notDeepEqual(Buffer.from(first).subarray(61), Buffer.from(second).subarray(61))
   })
 
   test('an unattested sender is rejected even with the PSK', () => {
-    assert.deepEqual(opener().open(sealer(ring, { who: stranger }).seal(body)), {
+    assert.deepEqual(opener().open(datagramCipher(ring, { who: stranger }).seal(body)), {
       ok: false,
       reason: 'unattested',
     })
   })
 
   test('the PSK is not enough to impersonate an attested PeerId', () => {
-    const forger = new DatagramSealer({
+    const forger = new DatagramCipher({
       publicKey: identity.publicKey,
       privateKey: stranger.privateKey,
       keyring: () => ring,
@@ -72,14 +75,14 @@ describe('datagram encryption', () => {
   })
 
   test('each datagram is accepted once, in any order within the replay window', () => {
-    const [from, to] = [sealer(), opener()]
+    const [from, to] = [datagramCipher(), opener()]
     const sent = Array.from({ length: 40 }, () => from.seal(body)).reverse()
     for (const datagram of sent) assert.equal(to.open(datagram).ok, true)
     for (const datagram of sent) assert.deepEqual(to.open(datagram), { ok: false, reason: 'replayed' })
   })
 
   test('datagrams older than the window count as replays', () => {
-    const [from, to] = [sealer(), opener()]
+    const [from, to] = [datagramCipher(), opener()]
     const old = from.seal(body)
     for (let sent = 0; sent < 600; sent += 1) assert.equal(to.open(from.seal(body)).ok, true)
     assert.deepEqual(to.open(old), { ok: false, reason: 'replayed' })
@@ -87,16 +90,16 @@ describe('datagram encryption', () => {
 
   test('a restarted sender is accepted immediately and its earlier datagrams cannot be replayed', () => {
     const to = opener()
-    const before = sealer().seal(body)
+    const before = datagramCipher().seal(body)
     assert.equal(to.open(before).ok, true)
-    for (let boot = 0; boot < 3; boot += 1) assert.equal(to.open(sealer().seal(body)).ok, true)
+    for (let boot = 0; boot < 3; boot += 1) assert.equal(to.open(datagramCipher().seal(body)).ok, true)
     assert.deepEqual(to.open(before), { ok: false, reason: 'replayed' })
   })
 
   test('replays from earlier runs do not block the current run of a sender', () => {
     const to = opener()
-    const recorded = Array.from({ length: 10 }, () => sealer().seal(body))
-    const today = sealer()
+    const recorded = Array.from({ length: 10 }, () => datagramCipher().seal(body))
+    const today = datagramCipher()
     assert.equal(to.open(today.seal(body)).ok, true)
     for (const datagram of recorded) to.open(datagram)
     assert.equal(to.open(today.seal(body)).ok, true)
@@ -104,11 +107,11 @@ describe('datagram encryption', () => {
 
   test('a node rejects its own reflected datagrams', () => {
     const to = new DatagramOpener({ keyring: () => ring, isAttested: () => true, self: identity.peerId })
-    assert.deepEqual(to.open(sealer().seal(body)), { ok: false, reason: 'replayed' })
+    assert.deepEqual(to.open(datagramCipher().seal(body)), { ok: false, reason: 'replayed' })
   })
 
   test('the salt changes before the counter runs out', () => {
-    const [from, to] = [sealer(ring, { maxCounter: 3 }), opener()]
+    const [from, to] = [datagramCipher(ring, { maxCounter: 3 }), opener()]
     const salts = new Set<string>()
     for (let sent = 0; sent < 9; sent += 1) {
       const datagram = from.seal(body)
@@ -123,7 +126,7 @@ describe('datagram encryption', () => {
     let sending: Keyring = ring
     let accepting: Keyring = [...ring, next]
     const keys = { publicKey: identity.publicKey, privateKey: identity.privateKey }
-    const from = new DatagramSealer({ ...keys, keyring: () => sending, bootSalt: randomBytes(16) })
+    const from = new DatagramCipher({ ...keys, keyring: () => sending, bootSalt: randomBytes(16) })
     const to = new DatagramOpener({ keyring: () => accepting, isAttested: () => true })
     assert.equal(to.open(from.seal(body)).ok, true)
     sending = [next, ...ring]
@@ -136,14 +139,14 @@ describe('datagram encryption', () => {
 
   test('a different PSK with the same ID fails to decrypt', () => {
     const same: Keyring = [{ id: ring[0].id, key: randomBytes(32) }]
-    assert.deepEqual(opener(same).open(sealer().seal(body)), { ok: false, reason: 'unsealed' })
+    assert.deepEqual(opener(same).open(datagramCipher().seal(body)), { ok: false, reason: 'unsealed' })
   })
 
   test('the wire format matches the documentation', () => {
     const salt = Buffer.alloc(16, 7)
     const keys = { publicKey: identity.publicKey, privateKey: identity.privateKey }
     const datagram = Buffer.from(
-      new DatagramSealer({ ...keys, keyring: () => ring, bootSalt: salt }).seal(body),
+      new DatagramCipher({ ...keys, keyring: () => ring, bootSalt: salt }).seal(body),
     )
     const header = Buffer.concat([
       Buffer.from([1]),
@@ -161,7 +164,7 @@ describe('datagram encryption', () => {
   })
 
   test("a change to any byte is detected and does not alter the receiver's state", () => {
-    const [from, to] = [sealer(), opener()]
+    const [from, to] = [datagramCipher(), opener()]
     const datagram = from.seal(randomBytes(100))
     for (let at = 0; at < datagram.length; at += 1) {
       for (const by of [1, 0x80, 0xff]) {
@@ -174,7 +177,7 @@ describe('datagram encryption', () => {
   })
 
   test('truncated, oversized and random bytes are dropped with their reason', () => {
-    const [from, to] = [sealer(), opener()]
+    const [from, to] = [datagramCipher(), opener()]
     const datagram = from.seal(randomBytes(50))
     for (let length = 0; length < datagram.length; length += 1) {
       const opened = to.open(datagram.subarray(0, length))
@@ -209,7 +212,7 @@ describe('datagram encryption', () => {
 
   test('unauthenticated senders cannot evict the state of members', () => {
     const to = new DatagramOpener({ keyring: () => ring, isAttested: () => true, maxSenders: 2 })
-    const datagram = sealer().seal(body)
+    const datagram = datagramCipher().seal(body)
     assert.equal(to.open(datagram).ok, true)
     for (let sent = 0; sent < 50; sent += 1) {
       const forged = Buffer.from(datagram)

@@ -2,10 +2,15 @@
 export type Place = 'machine' | 'pod'
 
 /** Detects a pod by an environment variable that Kubernetes sets in every container. */
-export const ownPlace = (): Place => (process.env.KUBERNETES_SERVICE_HOST === undefined ? 'machine' : 'pod')
+export const deploymentKind = (): Place =>
+  process.env.KUBERNETES_SERVICE_HOST === undefined ? 'machine' : 'pod'
 
 /** Describes, for use in a hint, where the user edits a section of registries.yaml. */
-export function sectionToChange(section: 'mirrors' | 'configs', file: string, place = ownPlace()): string {
+export function sectionToChange(
+  section: 'mirrors' | 'configs',
+  file: string,
+  place = deploymentKind(),
+): string {
   if (place === 'machine') return `${section} in ${file}`
   return `${section === 'mirrors' ? 'mirrors' : 'registryConfigs'} in the chart values`
 }

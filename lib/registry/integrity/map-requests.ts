@@ -61,8 +61,8 @@ async function askForBytes(
   const answer = await peers.open({ peer, method: 'GET', path, range, signal })
   if (!answer.ok) return undefined
   const { head, body } = answer
-  const isRight = range !== undefined || head.headers['content-type'] === chunkMapType
-  const isWanted = head.status === (range === undefined ? 200 : 206) && isRight
+  const isValid = range !== undefined || head.headers['content-type'] === chunkMapType
+  const isWanted = head.status === (range === undefined ? 200 : 206) && isValid
   try {
     return isWanted && head.lengthBytes <= maxSizeBytes ? await readWhole(body) : undefined
   } catch {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { StarlingError } from '../../lib/core/errors.ts'
-import { Keeper } from '../../lib/spread/keeper.ts'
+import { CopyReconciler } from '../../lib/spread/copy-reconciler.ts'
 import { recordingLog } from '../support/fake-cluster.ts'
 import { makeTestAuthority, type TestAuthority } from '../support/test-trust.ts'
 import { digest, type FakeNode, fakeNodes, setState } from './fake-nodes.ts'
@@ -25,7 +25,7 @@ describe('a server with keep', () => {
     const holders = () =>
       nodes.filter(({ images, member }) => images.get(name) === digest && member.state === 'alive')
     let nowMs = 0
-    const keeper = new Keeper({
+    const reconciler = new CopyReconciler({
       members: () => nodes.map((node) => ({ ...node.member, self: node === first })),
       images: () => [
         { name, digest, copies, holders: new Set(holders().map(({ member }) => member.record.peerId)) },
@@ -35,18 +35,18 @@ describe('a server with keep', () => {
       clock: { monotonicMs: () => nowMs, wallMs: () => nowMs },
       log: recordingLog(),
     })
-    keeper.use({ rules: [], budgetBytes: 10_000 })
+    reconciler.use({ rules: [], budgetBytes: 10_000 })
     return {
       nodes,
-      keeper,
+      reconciler,
       names: () => holders().map((node) => node.name),
       /** Advances the clock, runs a check and returns whether it started an order. */
       after(minutes: number) {
         nowMs += minutes * minute
-        return keeper.check()
+        return reconciler.check()
       },
       async stop() {
-        await keeper.stop()
+        await reconciler.stop()
         await Promise.all(nodes.map(({ service }) => service.stop()))
       },
     }
@@ -56,13 +56,13 @@ describe('a server with keep', () => {
   }
 
   it('replicates after the grace period, and again when a holder leaves', async () => {
-    const { nodes, keeper, names, after, stop } = start(6, 2)
+    const { nodes, reconciler, names, after, stop } = start(6, 2)
     assert.deepEqual([await after(0), await after(4)], [false, false])
-    assert.deepEqual(keeper.view(), { by: 'node-1', short: 1 })
+    assert.deepEqual(reconciler.view(), { by: 'node-1', short: 1 })
     assert.equal(await after(1), true)
     assert.deepEqual(names(), ['node-2', 'node-3'])
     assert.equal(await after(60), false)
-    assert.deepEqual(keeper.view(), { by: 'node-1', short: 0 })
+    assert.deepEqual(reconciler.view(), { by: 'node-1', short: 0 })
     setState(nodes[1] as FakeNode, 'dead')
     assert.deepEqual([await after(0), await after(5)], [false, true])
     assert.deepEqual(names(), ['node-3', 'node-4'])
@@ -76,7 +76,7 @@ describe('a server with keep', () => {
   })
 
   it('backs off and reports the reason when no node can pull the image', async () => {
-    const { nodes, keeper, names, after, stop } = start(3, 2)
+    const { nodes, reconciler, names, after, stop } = start(3, 2)
     for (const node of nodes.filter(({ images }) => images.size === 0)) {
       node.onPull = async () => {
         throw new StarlingError('NOT_FOUND', 'no such platform')
@@ -85,28 +85,31 @@ describe('a server with keep', () => {
     const ordered = []
     for (const minutes of [0, 5, 9, 1, 19]) ordered.push(await after(minutes))
     assert.deepEqual(ordered, [false, true, false, true, false])
-    assert.match(keeper.problems().join('\n'), new RegExp(`^${tagged} .*1 of the 2 .*: no such platform$`))
+    assert.match(
+      reconciler.problems().join('\n'),
+      new RegExp(`^${tagged} .*1 of the 2 .*: no such platform$`),
+    )
     for (const node of nodes) node.onPull = async () => {}
     await after(1)
     assert.equal(names().length, 2)
     await after(1)
-    assert.deepEqual(keeper.problems(), [])
+    assert.deepEqual(reconciler.problems(), [])
     await stop()
   })
 
   it('defers to the server with a smaller peer ID and reports its name', async () => {
-    const { nodes, keeper, names, after, stop } = start(6, 2)
+    const { nodes, reconciler, names, after, stop } = start(6, 2)
     const [first, ...others] = nodes as [FakeNode, ...FakeNode[]]
     const other = others.find(({ member }) => member.record.peerId < first.member.record.peerId)
     assert(other)
     makeServer(other)
     assert.deepEqual([await after(0), await after(60)], [false, false])
-    assert.deepEqual([keeper.view(), names()], [{ by: other.name }, ['node-3']])
+    assert.deepEqual([reconciler.view(), names()], [{ by: other.name }, ['node-3']])
     await stop()
   })
 
   it('cancels the running order when keep is removed from the configuration', async () => {
-    const { nodes, keeper, after, stop } = start(4, 2)
+    const { nodes, reconciler, after, stop } = start(4, 2)
     const begun = Promise.withResolvers<void>()
     for (const node of nodes) {
       node.onPull = async (_name, signal) => {
@@ -117,13 +120,13 @@ describe('a server with keep', () => {
     await after(0)
     const ordered = after(5)
     await begun.promise
-    keeper.use(undefined)
+    reconciler.use(undefined)
     assert.equal(await ordered, true)
     assert.deepEqual(
       nodes.flatMap(({ service }) => service.view().fetching),
       [],
     )
-    assert.deepEqual([keeper.view(), keeper.problems()], [undefined, []])
+    assert.deepEqual([reconciler.view(), reconciler.problems()], [undefined, []])
     await stop()
   })
 })

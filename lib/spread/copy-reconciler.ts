@@ -6,7 +6,7 @@ import type { KeepView } from '../core/ops-view.ts'
 import { isReachable, type Member } from '../core/peer.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import type { SpreadView } from '../core/spread.ts'
-import { type CopyOrder, type KeptImage, keeperOf, planCopies } from './plan/keep-copies.ts'
+import { type CopyOrder, type KeptImage, planCopies, reconcilerOf } from './plan/keep-copies.ts'
 import type { SpreadService } from './service.ts'
 import { unpackedFactor } from './worker.ts'
 
@@ -21,7 +21,7 @@ const backoff = { firstMs: 300_000, maxMs: 3_600_000 }
 const maxOrderMs = 3 * 3_600_000
 const maxListed = 5
 
-export interface KeeperOptions {
+export interface CopyReconcilerOptions {
   readonly members: () => readonly Member[]
   /** The images that match the rules and are not private. */
   readonly images: (rules: KeepConfig['rules']) => readonly KeptImage[]
@@ -43,15 +43,15 @@ interface Shortfall {
 }
 
 /** Maintains the number of copies that `keep` specifies, using the same orders as `starling spread --copies`. */
-export class Keeper {
-  readonly #options: KeeperOptions
+export class CopyReconciler {
+  readonly #options: CopyReconcilerOptions
   #keep: KeepConfig | undefined
   #shortfalls: ReadonlyMap<string, Shortfall> = new Map()
   #stopping = new AbortController()
   #checking: Promise<boolean> | undefined
   #timer: NodeJS.Timeout | undefined
 
-  constructor(options: KeeperOptions) {
+  constructor(options: CopyReconcilerOptions) {
     this.#options = options
   }
 
@@ -86,7 +86,7 @@ export class Keeper {
     const { members, images, clock } = this.#options
     const keep = this.#keep
     const { signal } = this.#stopping
-    if (keep === undefined || keeperOf(members())?.self !== true) {
+    if (keep === undefined || reconcilerOf(members())?.self !== true) {
       this.#shortfalls = new Map()
       return false
     }
@@ -112,8 +112,11 @@ export class Keeper {
   /** Returns undefined if `keep` is not configured. */
   view(): KeepView | undefined {
     if (this.#keep === undefined) return undefined
-    const keeper = keeperOf(this.#options.members())
-    return { by: keeper?.record.name ?? null, ...(keeper?.self === true && { short: this.#shortfalls.size }) }
+    const reconciler = reconcilerOf(this.#options.members())
+    return {
+      by: reconciler?.record.name ?? null,
+      ...(reconciler?.self === true && { short: this.#shortfalls.size }),
+    }
   }
 
   /** One status line for each image that could not be replicated. */

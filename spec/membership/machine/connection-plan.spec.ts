@@ -2,27 +2,27 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import {
-  defaultNeighbourBounds,
-  type NeighbourCandidate,
-  planNeighbours,
-  urgentNeighbourBounds,
-} from '../../../lib/membership/machine/neighbours.ts'
+  type ConnectionCandidate,
+  defaultPeerCountLimits,
+  planConnections,
+  urgentPeerCountLimits,
+} from '../../../lib/membership/machine/connection-plan.ts'
 import { seededRng } from '../../sim/random.ts'
 
 const peer = (index: number) => `peer-${index}` as PeerId
 const flock = (count: number, registries: (index: number) => string[] | undefined = () => ['docker.io']) =>
   Array.from(
     { length: count },
-    (_, index): NeighbourCandidate => ({ peerId: peer(index), registries: registries(index) }),
+    (_, index): ConnectionCandidate => ({ peerId: peer(index), registries: registries(index) }),
   )
 const first = (count: number) => new Set(Array.from({ length: count }, (_, index) => peer(index)))
 const plan = (
-  candidates: readonly NeighbourCandidate[],
+  candidates: readonly ConnectionCandidate[],
   connected: ReadonlySet<PeerId>,
   registries = ['docker.io'],
 ) =>
-  planNeighbours(candidates, connected, registries, seededRng(5), {
-    ...defaultNeighbourBounds,
+  planConnections(candidates, connected, registries, seededRng(5), {
+    ...defaultPeerCountLimits,
     maxDials: 100,
   })
 
@@ -52,7 +52,7 @@ test('connects five mirrors of a rare registry among 1,000 nodes even with enoug
 test('mirrors of a registry that are needed are never dropped', () => {
   const candidates = flock(60, (index) => (index < 4 ? ['rare.io'] : ['docker.io']))
   for (let seed = 0; seed < 20; seed++) {
-    const { drop } = planNeighbours(candidates, first(60), ['docker.io', 'rare.io'], seededRng(seed))
+    const { drop } = planConnections(candidates, first(60), ['docker.io', 'rare.io'], seededRng(seed))
     assert.equal(drop.length, 36)
     assert.ok(drop.every((peerId) => ![0, 1, 2, 3].map(peer).includes(peerId)))
   }
@@ -71,15 +71,15 @@ test('successive plans dial a few peers each until the target is reached', () =>
   const connected = new Set<PeerId>()
   const rng = seededRng(9)
   for (let round = 0; round < 6; round++) {
-    const { dial } = planNeighbours(candidates, connected, ['docker.io'], rng)
+    const { dial } = planConnections(candidates, connected, ['docker.io'], rng)
     assert.equal(dial.length, 2)
     for (const peerId of dial) connected.add(peerId)
   }
-  assert.deepEqual(planNeighbours(candidates, connected, ['docker.io'], rng), { dial: [], drop: [] })
+  assert.deepEqual(planConnections(candidates, connected, ['docker.io'], rng), { dial: [], drop: [] })
 })
 
 test('the urgent target is six connections', () => {
-  const { dial } = planNeighbours(flock(50), first(4), [], seededRng(1), urgentNeighbourBounds)
+  const { dial } = planConnections(flock(50), first(4), [], seededRng(1), urgentPeerCountLimits)
   assert.equal(dial.length, 2)
-  assert.deepEqual(planNeighbours(flock(50), first(6), [], seededRng(1), urgentNeighbourBounds).dial, [])
+  assert.deepEqual(planConnections(flock(50), first(6), [], seededRng(1), urgentPeerCountLimits).dial, [])
 })

@@ -5,7 +5,7 @@ import { effectiveHosts, type FoundFolder, foldersOf, hostOfFolder } from './hos
 import { ownerOf } from './hosts-toml.ts'
 
 /** One warning for each registry whose configuration in `folders` is lost when `config_path` becomes `certsDir`. */
-export async function leftBehind(folders: readonly string[], certsDir: string): Promise<string[]> {
+export async function lostHostsWarnings(folders: readonly string[], certsDir: string): Promise<string[]> {
   const here = new Set((await readHosts(certsDir)).map(({ folder }) => folder))
   const lines: string[] = []
   for (const dir of folders.filter((folder) => folder !== certsDir)) {
@@ -16,9 +16,9 @@ export async function leftBehind(folders: readonly string[], certsDir: string): 
       const { hosts, server } = effectiveHosts(state)
       const [ca] = server.ca ?? []
       if (typeof state.hosts === 'object') {
-        const whom = hosts.length === 0 ? 'its settings' : 'its hosts'
+        const subject = hosts.length === 0 ? 'its settings' : 'its hosts'
         lines.push(
-          `containerd no longer reads ${place} or ${whom}: move it to ${certsDir}, or set certsDir to ${dir}`,
+          `containerd no longer reads ${place} or ${subject}: move it to ${certsDir}, or set certsDir to ${dir}`,
         )
       } else if (ca !== undefined) {
         const settings = `configs: {"${host}": {tls: {ca_file: ${join(place, ca)}}}}`
@@ -32,7 +32,7 @@ export async function leftBehind(folders: readonly string[], certsDir: string): 
 /**
  * Warns about existing hosts.toml files that take effect once `config_path` is set. They may list obsolete endpoints.
  */
-export async function newlyRead(certsDir: string): Promise<string | undefined> {
+export async function activatedHostsWarning(certsDir: string): Promise<string | undefined> {
   const hosts = (await readHosts(certsDir)).flatMap((state) => {
     const theirs = state.kept ?? (isForeign(state) ? state.hosts : 'absent')
     const { hosts, server } = effectiveHosts({ ...state, hosts: theirs, files: [] })

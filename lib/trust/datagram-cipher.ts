@@ -34,7 +34,7 @@ const maxPeers = 20_000
 /** Maximum number of boot salts, one per process start, tracked for each sender. */
 const maxSaltsPerSender = 4
 
-export interface DatagramSealerOptions {
+export interface DatagramCipherOptions {
   /** Raw 32 bytes of the Ed25519 public key. */
   readonly publicKey: Uint8Array
   readonly privateKey: KeyObject
@@ -48,8 +48,8 @@ export interface DatagramSealerOptions {
 }
 
 /** Authenticates and encrypts outgoing datagrams synchronously. */
-export class DatagramSealer {
-  readonly #options: DatagramSealerOptions
+export class DatagramCipher {
+  readonly #options: DatagramCipherOptions
   readonly #maxCounter: number
   readonly #self: PeerId
   #salt: Uint8Array
@@ -59,7 +59,7 @@ export class DatagramSealer {
   readonly #pairedKeys = createLru<PeerId, Buffer>(maxPeers)
 
   /** @throws RangeError if the salt is not 16 bytes long */
-  constructor(options: DatagramSealerOptions) {
+  constructor(options: DatagramCipherOptions) {
     if (options.bootSalt.length !== bootSaltSizeBytes) {
       throw new RangeError(
         `the boot salt must be ${bootSaltSizeBytes} bytes long, not ${options.bootSalt.length}`,

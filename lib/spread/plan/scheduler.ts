@@ -20,7 +20,7 @@ export interface WantedImage {
   readonly digest?: Digest
 }
 
-export interface ConductorOptions {
+export interface SpreadSchedulerOptions {
   readonly images: readonly WantedImage[]
   /** Maximum number of nodes that pull concurrently. */
   readonly atOnce: number
@@ -60,15 +60,15 @@ type NodeView = SpreadView['nodes'][number]
  * Assigns images to nodes so that all get the same digests. One node, the lead, resolves a tag by pulling it. The others pull
  * by digest as soon as it is known. The class is pure: its caller polls the nodes and passes in their reports.
  */
-export class Conductor {
-  readonly #options: ConductorOptions
+export class SpreadScheduler {
+  readonly #options: SpreadSchedulerOptions
   /** By name. */
   readonly #images: ReadonlyMap<string, ImageState>
   readonly #nodes = new Map<PeerId, NodeState>()
   /** Incremented whenever an image changes, to invalidate the cached node states. */
   #version = 0
 
-  constructor(options: ConductorOptions) {
+  constructor(options: SpreadSchedulerOptions) {
     this.#options = options
     this.#images = new Map(options.images.map((image) => [image.name, newImage(image)]))
   }

@@ -4,7 +4,7 @@ import { LRUCache } from 'lru-cache'
  * An LRU cache whose entries expire after `ttlMs`, and are released within twice that time. One timer serves all entries,
  * because a timer for each would wake the thread once more for every request.
  */
-export class BriefCache<K extends {}, V extends {}> extends LRUCache<K, V> {
+export class TtlCache<K extends {}, V extends {}> extends LRUCache<K, V> {
   #sweep: NodeJS.Timeout | undefined
 
   constructor(

@@ -1,8 +1,8 @@
 import { createCipheriv, createDecipheriv, hkdfSync } from 'node:crypto'
 import { StarlingError } from '../core/errors.ts'
 
-export const sealSaltSizeBytes = 32
-export const sealNonceSizeBytes = 12
+export const stateSaltSizeBytes = 32
+export const stateNonceSizeBytes = 12
 const tagSizeBytes = 16
 const info = 'starling/1/server-join'
 
@@ -12,7 +12,7 @@ const info = 'starling/1/server-join'
  * @param salt 32 fresh random bytes
  * @param nonce 12 fresh random bytes
  */
-export function sealForToken(
+export function encryptWithToken(
   secret: string,
   plain: Uint8Array,
   { salt, nonce }: { salt: Uint8Array; nonce: Uint8Array },
@@ -22,10 +22,10 @@ export function sealForToken(
 }
 
 /**
- * Decrypts the result of `sealForToken`.
+ * Decrypts the result of `encryptWithToken`.
  * @throws StarlingError JOIN_REFUSED if the token is wrong or the data was modified
  */
-export function openWithToken(
+export function decryptWithToken(
   secret: string,
   sealed: Uint8Array,
   { salt, nonce }: { salt: Uint8Array; nonce: Uint8Array },

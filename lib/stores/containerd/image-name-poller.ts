@@ -11,7 +11,7 @@ const clockTickMs = 100
  * Polls for image changes made by containerd 1.7's transfer service (used by nerdctl and optionally `ctr`), which emits
  * no image events. The listing is skipped while the metadata database's mtime is unchanged.
  */
-export class SilentNames {
+export class ImageNamePoller {
   readonly #context: SessionContext
   #seenMs: number | undefined
 

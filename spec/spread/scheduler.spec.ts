@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import type { SpreadReport } from '../../lib/core/spread.ts'
-import { Conductor, type SpreadMember } from '../../lib/spread/plan/conductor.ts'
+import { type SpreadMember, SpreadScheduler } from '../../lib/spread/plan/scheduler.ts'
 
 const digest = `sha256:${'a'.repeat(64)}` as Digest
 const other = `sha256:${'b'.repeat(64)}` as Digest
@@ -19,12 +19,12 @@ function members(count: number, down: readonly number[] = []): SpreadMember[] {
 const response = (state: SpreadReport['state'], more: Partial<SpreadReport> = {}): SpreadReport[] => [
   { name, state, bytes: 0, ...more },
 ]
-const assignments = (order: Conductor, nodes: SpreadMember[]) =>
+const assignments = (order: SpreadScheduler, nodes: SpreadMember[]) =>
   Object.fromEntries([...order.step(nodes)].map(([id, items]) => [id, items[0]]))
-const states = (order: Conductor) => order.view().nodes.map(({ state }) => state)
+const states = (order: SpreadScheduler) => order.view().nodes.map(({ state }) => state)
 
 test('one node resolves the tag, and the others pull by digest and tag it once it is confirmed', () => {
-  const order = new Conductor({ images: [{ name }], atOnce: 64 })
+  const order = new SpreadScheduler({ images: [{ name }], atOnce: 64 })
   assert.deepEqual(assignments(order, members(3)), {
     'node-0': { name, named: true },
     'node-1': undefined,
@@ -42,7 +42,7 @@ test('one node resolves the tag, and the others pull by digest and tag it once i
 })
 
 test('never tags a provisional digest that turns out to be wrong', () => {
-  const order = new Conductor({ images: [{ name }], atOnce: 64 })
+  const order = new SpreadScheduler({ images: [{ name }], atOnce: 64 })
   order.step(members(2))
   order.recordReports(peer(0), response('pulling', { digest: other }), 1)
   order.step(members(2))
@@ -52,7 +52,7 @@ test('never tags a provisional digest that turns out to be wrong', () => {
 })
 
 test('another node resolves the tag after a failure, and the first then pulls by digest', () => {
-  const order = new Conductor({ images: [{ name }], atOnce: 1 })
+  const order = new SpreadScheduler({ images: [{ name }], atOnce: 1 })
   order.step(members(2))
   order.recordReports(peer(0), response('failed', { reason: 'not permitted' }), 1)
   order.step(members(2))
@@ -63,7 +63,7 @@ test('another node resolves the tag after a failure, and the first then pulls by
 })
 
 test('fails on every node, with the reason, if no node can resolve the tag', () => {
-  const order = new Conductor({ images: [{ name }], atOnce: 64 })
+  const order = new SpreadScheduler({ images: [{ name }], atOnce: 64 })
   for (let index = 0; index < 3; index++) {
     order.step(members(3))
     order.recordReports(peer(index), response('failed', { reason: 'not found' }), index + 1)
@@ -75,7 +75,7 @@ test('fails on every node, with the reason, if no node can resolve the tag', () 
 })
 
 test('respects the concurrency limit and includes nodes that join', () => {
-  const order = new Conductor({ images: [{ name, digest }], atOnce: 2 })
+  const order = new SpreadScheduler({ images: [{ name, digest }], atOnce: 2 })
   assert.deepEqual(Object.keys(assignments(order, members(3))), ['node-0', 'node-1'])
   order.recordReports(peer(0), response('done', { digest }), 1)
   assert.ok('node-2' in assignments(order, members(4)))
@@ -83,7 +83,7 @@ test('respects the concurrency limit and includes nodes that join', () => {
 })
 
 test('replaces a lead that dies, and lists it as down without failing the order', () => {
-  const order = new Conductor({ images: [{ name }], atOnce: 64 })
+  const order = new SpreadScheduler({ images: [{ name }], atOnce: 64 })
   order.step(members(2))
   assert.deepEqual(assignments(order, members(2, [0])), { 'node-1': { name, named: true } })
   order.recordReports(peer(1), response('done', { digest }), 1)
@@ -91,7 +91,7 @@ test('replaces a lead that dies, and lists it as down without failing the order'
 })
 
 test('reaches the requested copies by replacing a node that lacks disk space', () => {
-  const order = new Conductor({ images: [{ name, digest }], atOnce: 64, copies: 2 })
+  const order = new SpreadScheduler({ images: [{ name, digest }], atOnce: 64, copies: 2 })
   assert.deepEqual(Object.keys(assignments(order, members(5))), ['node-0', 'node-1'])
   order.recordReports(peer(0), response('failed', { digest, reason: 'no room' }), 1)
   assert.ok('node-2' in assignments(order, members(5)))
@@ -102,7 +102,7 @@ test('reaches the requested copies by replacing a node that lacks disk space', (
 })
 
 test('reports a node that rejects the order and continues with the others', () => {
-  const order = new Conductor({ images: [{ name }], atOnce: 64 })
+  const order = new SpreadScheduler({ images: [{ name }], atOnce: 64 })
   order.step(members(2))
   order.recordRefusal(peer(0), 'spread is false')
   assert.deepEqual(assignments(order, members(2)), { 'node-1': { name, named: true } })
@@ -112,7 +112,7 @@ test('reports a node that rejects the order and continues with the others', () =
 })
 
 test('incomplete copies do not count, and do not spread the image to the whole cluster', () => {
-  const order = new Conductor({ images: [{ name, digest }], atOnce: 64, copies: 1 })
+  const order = new SpreadScheduler({ images: [{ name, digest }], atOnce: 64, copies: 1 })
   for (let round = 1; round <= 20; round++) {
     for (const peerId of order.step(members(20)).keys())
       order.recordReports(peerId, response('done', { digest, bytes: 10, sizeBytes: 400 }), round)

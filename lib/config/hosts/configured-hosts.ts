@@ -4,7 +4,7 @@ import type { NodeConfig } from '../../core/config.ts'
 import { formatEndpoint } from '../../core/peer.ts'
 import { addressOf, type HostEntry } from './host-entry.ts'
 import { foldersOf } from './hosts-lookup.ts'
-import { type AskedHosts, readHostsToml, registryOnly } from './hosts-read.ts'
+import { type ConfiguredHosts, readHostsToml, registryOnly } from './hosts-read.ts'
 import { mirrorUrl } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
 
@@ -12,7 +12,7 @@ import { isK3sCertsDir } from './k3s-rules.ts'
  * The hosts that containerd tries for a registry, according to the first matching directory (containerd,
  * docs/hosts.md). If its hosts.toml is missing or invalid, containerd contacts only the registry.
  */
-export async function readAskedHosts(certsDir: string, registry: string): Promise<AskedHosts> {
+export async function readConfiguredHosts(certsDir: string, registry: string): Promise<ConfiguredHosts> {
   return (await findHostsToml(certsDir, registry)) ?? registryOnly
 }
 
@@ -20,7 +20,7 @@ export async function readAskedHosts(certsDir: string, registry: string): Promis
 export async function findHostsToml(
   certsDir: string,
   registry: string,
-): Promise<(AskedHosts & { readonly dir: string }) | undefined> {
+): Promise<(ConfiguredHosts & { readonly dir: string }) | undefined> {
   for (const folder of foldersOf(registry)) {
     const dir = join(certsDir, folder)
     if ((await stat(dir).catch(() => undefined)) === undefined) continue

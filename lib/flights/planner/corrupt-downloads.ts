@@ -36,7 +36,7 @@ export class OwnCorruptDownloads {
    * Whether the store still holds the corrupt download rather than a fresh one. If no offset was seen, any download
    * counts as corrupt for a short time.
    */
-  isSpoiled(key: FlightKey, seen: Progress | undefined, nowMs: number): boolean {
+  isCorrupt(key: FlightKey, seen: Progress | undefined, nowMs: number): boolean {
     const known = this.#downloads.get(keyText(key))
     if (known === undefined) return false
     const { patienceMs, barMs } = this.#settings
@@ -66,7 +66,7 @@ export class CorruptFlights {
     return (this.#leaders.get(peerId) ?? 0) > nowMs
   }
 
-  spoil(flight: string, peers: Iterable<PeerId>, nowMs: number): void {
+  markCorrupt(flight: string, peers: Iterable<PeerId>, nowMs: number): void {
     const known = this.#downloads.get(flight)
     if (known === undefined && this.#downloads.size >= this.#settings.maxFlights) return
     const untilMs = nowMs + this.#settings.barMs
@@ -76,7 +76,7 @@ export class CorruptFlights {
     this.#downloads.set(flight, entry)
   }
 
-  isSpoiled(flight: string, peerId: PeerId): boolean {
+  isCorrupt(flight: string, peerId: PeerId): boolean {
     return this.#downloads.get(flight)?.peers.has(peerId) === true
   }
 

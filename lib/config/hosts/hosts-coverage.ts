@@ -7,7 +7,7 @@ import { someOf } from '../../core/some-of.ts'
 import { readRegistries } from '../config-files.ts'
 import { rancherFiles, wildcardGapWarning } from '../rancher-registries.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
-import { ownMirror, readAskedHosts } from './asked-hosts.ts'
+import { ownMirror, readConfiguredHosts } from './configured-hosts.ts'
 import { visiblePaths, withoutBadFiles } from './hosts-files.ts'
 import { readHosts } from './hosts-folder.ts'
 import { effectiveHosts, type FoundFolder, hostOfFolder } from './hosts-lookup.ts'
@@ -116,7 +116,7 @@ export async function missingMirrorEntries(
   const all = [...names, ...(wildcard ? ['*'] : [])].slice(0, maxCheckedRegistries)
   const unasked: string[] = []
   for (const name of all) {
-    const { hosts, server } = await readAskedHosts(certsDir, name)
+    const { hosts, server } = await readConfiguredHosts(certsDir, name)
     if (![...hosts, server].some(isOwn)) unasked.push(name === '*' ? 'all other registries' : name)
   }
   if (unasked.length === 0) return undefined

@@ -22,7 +22,7 @@ const report: RequestReport = {
 }
 
 async function linesOf(use: (node: ReturnType<typeof createMetrics>) => void): Promise<string[]> {
-  const node = createMetrics({ strict: true, familiar: () => 1_700_000_000_500 })
+  const node = createMetrics({ strict: true, spegel: () => 1_700_000_000_500 })
   use(node)
   return (await node.text()).split('\n')
 }
@@ -30,26 +30,26 @@ async function linesOf(use: (node: ReturnType<typeof createMetrics>) => void): P
 describe('Spegel-compatible metrics', () => {
   it('count client requests for non-local content, as hits if a peer served it', async () => {
     const manifest = '/v2/library/alpine/manifests/3?ns=docker.io'
-    const lines = await linesOf(({ familiar }) => {
-      familiar?.requested(report)
-      familiar?.requested({ ...report, method: 'HEAD', path: manifest, source: 'memory' })
-      familiar?.requested({ ...report, path: manifest, status: 404, source: 'none' })
-      familiar?.requested({ ...report, status: 503, source: 'none' })
+    const lines = await linesOf(({ spegel }) => {
+      spegel?.requested(report)
+      spegel?.requested({ ...report, method: 'HEAD', path: manifest, source: 'memory' })
+      spegel?.requested({ ...report, path: manifest, status: 404, source: 'none' })
+      spegel?.requested({ ...report, status: 503, source: 'none' })
       // The local copy was deleted, so a peer served it.
-      familiar?.requested({ ...report, local: true })
+      spegel?.requested({ ...report, local: true })
       // Not mirror requests: local content, peer requests, the API root, and requests without a lookup.
-      familiar?.requested({ ...report, local: true, source: 'local' })
-      familiar?.requested({ ...report, local: true, source: 'memory' })
-      familiar?.requested({ ...report, fromPeer: true, source: 'local' })
-      familiar?.requested({
+      spegel?.requested({ ...report, local: true, source: 'local' })
+      spegel?.requested({ ...report, local: true, source: 'memory' })
+      spegel?.requested({ ...report, fromPeer: true, source: 'local' })
+      spegel?.requested({
         ...report,
         path: '/v2/',
         registry: undefined,
         local: undefined,
         source: 'memory',
       })
-      familiar?.requested({ ...report, status: 400, local: undefined, source: 'none' })
-      familiar?.requested({ ...report, method: 'POST', status: 405, local: undefined, source: 'none' })
+      spegel?.requested({ ...report, status: 400, local: undefined, source: 'none' })
+      spegel?.requested({ ...report, method: 'POST', status: 405, local: undefined, source: 'none' })
     })
     const counted = lines.filter((line) => line.startsWith('spegel_mirror_requests_total{'))
     assert.deepEqual(counted.sort(), [
@@ -73,9 +73,9 @@ describe('Spegel-compatible metrics', () => {
       tags: 3,
       disputedTags: 0,
     }
-    const lines = await linesOf(({ familiar }) => {
-      familiar?.advertised([{ ...summary, registry: 'quay.io' }])
-      familiar?.advertised([summary])
+    const lines = await linesOf(({ spegel }) => {
+      spegel?.advertised([{ ...summary, registry: 'quay.io' }])
+      spegel?.advertised([summary])
     })
     assert(lines.includes('spegel_advertised_image_tags{registry="docker.io"} 3'))
     assert(lines.includes('spegel_advertised_image_digests{registry="docker.io"} 2'))
@@ -103,7 +103,7 @@ describe('Spegel-compatible metrics', () => {
   it('are absent when disabled', async () => {
     const node = createMetrics({ strict: true })
     node.metrics.observe('starling_lookup_duration_seconds', 1)
-    assert.equal(node.familiar, undefined)
+    assert.equal(node.spegel, undefined)
     assert(!/^(spegel|http)_/m.test(await node.text()))
   })
 })

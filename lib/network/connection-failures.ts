@@ -11,7 +11,7 @@ const cloneValidMs = 900_000
 const maxKept = 128
 
 /** A recent failure to establish a connection to or from a remote address. */
-export interface ConnectionTrouble {
+export interface ConnectionFailure {
   /** IP address of the other end. */
   readonly host: string
   /** Dialed address for outbound connections, source address for inbound ones. */
@@ -30,40 +30,40 @@ export interface ConnectionTrouble {
 }
 
 /** Records recent connection failures by address, direction and reason. Evicts the oldest entry when full. */
-export class ConnectionTroubles {
+export class ConnectionFailures {
   readonly #clock: Clock
-  readonly #all = new Map<string, Omit<ConnectionTrouble, 'agoMs'> & { readonly lastMs: number }>()
+  readonly #all = new Map<string, Omit<ConnectionFailure, 'agoMs'> & { readonly lastMs: number }>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  note(trouble: Omit<ConnectionTrouble, 'times' | 'agoMs' | 'host'>): void {
-    const host = hostOf(trouble.address)
-    const { direction, gate, reason } = trouble
+  note(failure: Omit<ConnectionFailure, 'times' | 'agoMs' | 'host'>): void {
+    const host = hostOf(failure.address)
+    const { direction, gate, reason } = failure
     // Inbound failures are keyed by host, because the source port changes with each connection.
-    const key = [direction === 'inbound' ? host : trouble.address, direction, gate, reason].join(' ')
+    const key = [direction === 'inbound' ? host : failure.address, direction, gate, reason].join(' ')
     // The TCP connect succeeded, so earlier connect failures for this address are obsolete.
     if (direction === 'outbound' && gate !== 'connect')
       for (const [old, { address, gate: before }] of this.#all)
-        if (before === 'connect' && address === trouble.address) this.#all.delete(old)
+        if (before === 'connect' && address === failure.address) this.#all.delete(old)
     const times = (this.#all.get(key)?.times ?? 0) + 1
     this.#all.delete(key)
-    this.#all.set(key, { ...trouble, host, times, lastMs: this.#clock.monotonicMs() })
+    this.#all.set(key, { ...failure, host, times, lastMs: this.#clock.monotonicMs() })
     evictOldest(this.#all, maxKept)
   }
 
   /** Clears a host's failures after a successful connection. */
   met(host: string): void {
-    for (const [key, trouble] of this.#all) if (trouble.host === host) this.#all.delete(key)
+    for (const [key, failure] of this.#all) if (failure.host === host) this.#all.delete(key)
   }
 
   /** Returns the unexpired failures, oldest first. */
-  current(): readonly ConnectionTrouble[] {
+  current(): readonly ConnectionFailure[] {
     const nowMs = this.#clock.monotonicMs()
     for (const [key, { lastMs, reason }] of this.#all)
       if (nowMs - lastMs >= (reason === ownIdentity ? cloneValidMs : validMs)) this.#all.delete(key)
-    return [...this.#all.values()].map(({ lastMs, ...trouble }) => ({ ...trouble, agoMs: nowMs - lastMs }))
+    return [...this.#all.values()].map(({ lastMs, ...failure }) => ({ ...failure, agoMs: nowMs - lastMs }))
   }
 }
 

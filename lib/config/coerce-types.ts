@@ -16,7 +16,7 @@ const switches: ReadonlyMap<string, boolean> = new Map(
  * Coerces values to their schema types as K3s does: `012345` stays a string where one is expected, and `yes` or `on`
  * become booleans. Other values are unchanged.
  */
-export function fitTypes(source: YamlSource, schema: Schema): unknown {
+export function coerceTypes(source: YamlSource, schema: Schema): unknown {
   const fit = (value: unknown, part: Schema, pointer: string): unknown => {
     if (Array.isArray(value)) {
       const items = part.items as Schema | undefined

@@ -3,13 +3,13 @@ import type { Rng } from '../../core/ports.ts'
 import { shuffled } from '../../core/shuffled.ts'
 
 /** A live member to which this node could keep a connection. */
-export interface NeighbourCandidate {
+export interface ConnectionCandidate {
   readonly peerId: PeerId
   /** The registries that the member mirrors, if known. */
   readonly registries: readonly string[] | undefined
 }
 
-export interface NeighbourBounds {
+export interface PeerCountLimits {
   readonly minimum: number
   readonly maximum: number
   /** Target number of connected peers for each mirrored registry. */
@@ -19,7 +19,7 @@ export interface NeighbourBounds {
 }
 
 /** 12 to 24 connections, six for each registry. */
-export const defaultNeighbourBounds: NeighbourBounds = Object.freeze({
+export const defaultPeerCountLimits: PeerCountLimits = Object.freeze({
   minimum: 12,
   maximum: 24,
   perRegistry: 6,
@@ -27,9 +27,9 @@ export const defaultNeighbourBounds: NeighbourBounds = Object.freeze({
 })
 
 /** The connections to open without delay. When nodes start together, inbound connections supply the other half. */
-export const urgentNeighbourBounds: NeighbourBounds = Object.freeze({ ...defaultNeighbourBounds, minimum: 6 })
+export const urgentPeerCountLimits: PeerCountLimits = Object.freeze({ ...defaultPeerCountLimits, minimum: 6 })
 
-export interface NeighbourPlan {
+export interface ConnectionPlan {
   readonly dial: readonly PeerId[]
   readonly drop: readonly PeerId[]
 }
@@ -40,18 +40,18 @@ export interface NeighbourPlan {
  * each other's choices.
  * @param connected connected peers; those that are not candidates are ignored
  */
-export function planNeighbours(
-  candidates: readonly NeighbourCandidate[],
+export function planConnections(
+  candidates: readonly ConnectionCandidate[],
   connected: ReadonlySet<PeerId>,
   registries: readonly string[],
   rng: Rng,
-  bounds: NeighbourBounds = defaultNeighbourBounds,
-): NeighbourPlan {
+  bounds: PeerCountLimits = defaultPeerCountLimits,
+): ConnectionPlan {
   const order = shuffled(candidates, rng)
   const kept = new Set(order.filter(({ peerId }) => connected.has(peerId)).map(({ peerId }) => peerId))
   const dial = new Set<PeerId>()
   const needed = new Set<PeerId>()
-  const addUpTo = (count: number, among: readonly NeighbourCandidate[]): void => {
+  const addUpTo = (count: number, among: readonly ConnectionCandidate[]): void => {
     let has = among.filter(({ peerId }) => kept.has(peerId) || dial.has(peerId)).length
     for (const { peerId } of among) {
       if (has >= count || dial.size >= bounds.maxDials) return
