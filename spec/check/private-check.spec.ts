@@ -7,10 +7,11 @@ import { privateLines } from '../../lib/check/private-check.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
+import { reserveAddress } from '../support/cluster/network.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
 import { codedLine } from '../support/problems.ts'
 
-const address = `127.${10 + (process.pid % 200)}.246.1`
+const address = reserveAddress()
 
 describe('starling check for private images', () => {
   const digest = fakeDigest('image')

@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream/promises'
 import { type Digest, digestHex } from '../../lib/core/digest.ts'
 import { systemErrorCode } from '../../lib/core/errors.ts'
 import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
-import type { ClusterNetwork } from '../support/cluster/network.ts'
+import { type ClusterNetwork, reserveAddress } from '../support/cluster/network.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, type ClusterOptions, createCluster } from '../support/cluster.ts'
 import { type ConnectProxy, startConnectProxy } from '../support/connect-proxy.ts'
@@ -134,7 +134,7 @@ export async function startLab(
   await using undo = new AsyncDisposableStack()
   const dir = undo.use(await tempFolder('lab')).path
   const { network } = options
-  const address = network?.hostAddress ?? `127.${10 + (process.pid % 200)}.251.1`
+  const address = network?.hostAddress ?? reserveAddress()
   const { upstream, caFile, refuser } = await startUpstream(dir, address, options.registryKind)
   undo.use(upstream)
   const { bytesPerSecond = Number.POSITIVE_INFINITY, ...clusterOptions } = options

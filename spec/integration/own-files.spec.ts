@@ -4,7 +4,7 @@ import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/core/ops-view.ts'
-import { type ClusterNetwork, loopbackNetwork } from '../support/cluster/network.ts'
+import { type ClusterNetwork, loopbackNetwork, reserveAddress } from '../support/cluster/network.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
@@ -52,7 +52,7 @@ describe("pulls on a node with the chart's settings", { skip: skipLab }, () => {
   before(async () => {
     const network: ClusterNetwork = {
       ...loopbackNetwork(),
-      hostAddress: `127.${10 + (process.pid % 200)}.251.1`,
+      hostAddress: reserveAddress(),
       commandFor: (_, file, args) =>
         isDiskFull ? ['unshare', '--mount', 'sh', '-c', fillDisk, 'sh', file, ...args] : [file, ...args],
     }

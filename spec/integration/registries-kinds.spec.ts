@@ -6,6 +6,7 @@ import { parseConfig } from '../../lib/config/config-file.ts'
 import { configureHosts } from '../../lib/config/hosts/configure.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { initTrust } from '../../lib/trust/init.ts'
+import { reserveAddress } from '../support/cluster/network.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { writeOciLayout } from '../support/oci-files.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
@@ -14,7 +15,7 @@ import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
 import { htpasswd, startUpstreamRegistry, type UpstreamRegistry } from '../support/upstream-registry.ts'
 import { skipLab, wrongBlobs } from './containerd-lab.ts'
 
-const address = `127.${10 + (process.pid % 200)}.249.1`
+const address = reserveAddress()
 
 /**
  * A real containerd pulls from Debian's docker-registry through each kind of endpoint. The local mirror is listed first

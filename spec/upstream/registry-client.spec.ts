@@ -8,9 +8,10 @@ import { type Digest, parseDigest } from '../../lib/core/digest.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
 import type { UpstreamHost } from '../../lib/core/upstream-host.ts'
 import { RegistryClient } from '../../lib/upstream/registry-client.ts'
+import { reserveAddress } from '../support/cluster/network.ts'
 import { eventually } from '../support/eventually.ts'
 
-const address = `127.${10 + (process.pid % 200)}.247.1`
+const address = reserveAddress()
 const down = `http://${address}:9`
 const manifestOf = (name: string) =>
   JSON.stringify({ schemaVersion: 2, manifests: [], annotations: { name } })

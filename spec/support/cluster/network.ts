@@ -1,3 +1,5 @@
+import { createServer } from 'node:net'
+
 /** The network of a test cluster. */
 export interface ClusterNetwork extends AsyncDisposable {
   /** The IP address at which the test reaches a node. */
@@ -34,19 +36,33 @@ export interface CuttableNetwork extends ClusterNetwork {
   setLink(index: number, up: boolean): Promise<void>
 }
 
-let counter = 0
+const subnetCount = 190 * 250
+/** Processes start at different subnets, so that a subnet is rarely reused while its old connections are closing. */
+let nextSubnet = process.pid * 31
 
 /**
- * Gives each node its own address in 127/8. The addresses depend on the process ID, so that concurrent test files do
- * not collide. `addresses` overrides them.
+ * Reserves a /24 in 127/8 until this process ends, and returns its first three octets. The lock is an abstract Unix
+ * socket, which Linux binds atomically and releases even after SIGKILL.
  */
+function reserveSubnet(): string {
+  for (let tries = 0; tries < 1000; tries += 1) {
+    const number = nextSubnet++ % subnetCount
+    const prefix = `127.${10 + Math.floor(number / 250)}.${number % 250}`
+    const lock = createServer().on('error', () => {})
+    if (lock.listen(`\0starling-test-${prefix}`).unref().listening) return prefix
+  }
+  throw new Error('no free network in 127/8')
+}
+
+/** A loopback address that no other test uses, so that all of its ports are free. */
+export const reserveAddress = (): string => `${reserveSubnet()}.1`
+
+/** Gives each node a loopback address that no other test uses. `addresses` overrides them. */
 export function loopbackNetwork(addresses?: readonly string[]): ClusterNetwork {
-  counter += 1
-  const second = 10 + (process.pid % 200)
-  const third = (Math.floor(process.pid / 200) * 7 + counter) % 250
+  const prefix = reserveSubnet()
   return {
     hostAddress: '127.0.0.1',
-    addressOf: (index) => addresses?.[index] ?? `127.${second}.${third}.${index + 1}`,
+    addressOf: (index) => addresses?.[index] ?? `${prefix}.${index + 1}`,
     commandFor: (_index, file, args) => [file, ...args],
     [Symbol.asyncDispose]: async () => {},
   }
