@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { ClusterLoad } from '../../lib/activity/cluster-load.ts'
 import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../lib/activity/load.ts'
 import { type DatagramTransport, maxDatagramBodySizeBytes, type PeerRpc } from '../../lib/core/messaging.ts'
@@ -9,6 +8,7 @@ import type { PeerId } from '../../lib/core/peer-id.ts'
 import { problemCodes } from '../../lib/core/problems.ts'
 import { fakeMember, fakeMembership } from '../support/fake-cluster.ts'
 import { fakeLoad } from '../support/fake-health.ts'
+import { fc } from '../support/fast-check.ts'
 
 const loadOf = (uploaded: number): NodeLoad => ({
   lastHour: { local: 1, peers: 2, registry: 3, uploaded },

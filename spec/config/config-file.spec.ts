@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
+import { threadCpuMs } from '../support/cpu-time.ts'
 
 const options = { hostname: 'host-1' }
 
@@ -248,12 +249,12 @@ describe('an invalid configuration file', () => {
           .join(', ')}]`,
       )
     }
-    const started = performance.now()
+    const started = threadCpuMs()
     assert.throws(() => parseConfig(lines.join('\n'), 'c.yaml', options), {
       code: 'CONFIG_INVALID',
       reason: 'too-many',
     })
-    assert(performance.now() - started < 5000)
+    assert(threadCpuMs() - started < 5000)
   })
 
   for (const [what, text] of [
@@ -268,9 +269,9 @@ describe('an invalid configuration file', () => {
 
   it('is rejected quickly when it has ten thousand keys', () => {
     const text = Array.from({ length: 10_000 }, (_, index) => `key${index}: 1`).join('\n')
-    const started = performance.now()
+    const started = threadCpuMs()
     assert.equal(linesOf(text).length, 21)
-    assert(performance.now() - started < 10_000)
+    assert(threadCpuMs() - started < 10_000)
   })
 
   it('reports a host name that is not a valid node name', () => {

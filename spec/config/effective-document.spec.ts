@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Ajv2020 } from 'ajv/dist/2020.js'
-import fc from 'fast-check'
 import { configJsonSchema, parseConfigFile } from '../../lib/config/config-file.ts'
 import type { ConfigDocument } from '../../lib/config/config-schema.ts'
 import { shownDocument, shownYaml } from '../../lib/config/effective-document.ts'
+import { fc } from '../support/fast-check.ts'
 
 const name = fc.stringMatching(/^[A-Za-z0-9]([A-Za-z0-9._-]{0,10}[A-Za-z0-9])?$/)
 const path = fc

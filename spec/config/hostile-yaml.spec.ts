@@ -5,6 +5,7 @@ import { hostsWarnings } from '../../lib/config/hosts/registries-limits.ts'
 import { desiredHosts } from '../../lib/config/hosts/registry-hosts.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
+import { threadCpuMs } from '../support/cpu-time.ts'
 import { assertError, type ExpectedError } from '../support/errors.ts'
 
 const readers = {
@@ -77,7 +78,7 @@ describe('malformed and hostile YAML', () => {
   for (const [name, read] of Object.entries(readers)) {
     for (const [what, [content, expected]] of Object.entries(bad)) {
       it(`${name}: ${what} is rejected quickly, in one line with its position`, () => {
-        const startedMs = performance.now()
+        const startedMs = threadCpuMs()
         assert.throws(
           () => read(content),
           (error) => {
@@ -87,7 +88,7 @@ describe('malformed and hostile YAML', () => {
             return true
           },
         )
-        assert.ok(performance.now() - startedMs < 5000)
+        assert.ok(threadCpuMs() - startedMs < 5000)
       })
     }
   }
@@ -112,16 +113,16 @@ describe('malformed and hostile YAML', () => {
   })
 
   it('parses 250,000 empty documents quickly', () => {
-    const startedMs = performance.now()
+    const startedMs = threadCpuMs()
     assert.deepEqual(parseRegistries('---\n'.repeat(250_000), 'f.yaml').entries, [])
-    assert.ok(performance.now() - startedMs < 2000)
+    assert.ok(threadCpuMs() - startedMs < 2000)
   })
 
   it('parses 30,000 registries quickly', () => {
-    const startedMs = performance.now()
+    const startedMs = threadCpuMs()
     const text = `mirrors:\n${Array.from({ length: 30_000 }, (_, index) => `  r${index}.test: {}\n`).join('')}`
     assert.equal(parseRegistries(text, 'f.yaml').mirrors.names.length, 30_000)
-    assert.ok(performance.now() - startedMs < 10_000)
+    assert.ok(threadCpuMs() - startedMs < 10_000)
   })
 })
 
@@ -158,7 +159,7 @@ describe('invalid and hostile regular expressions', () => {
       `${'(a?)'.repeat(200)}${'a'.repeat(200)}`,
     ]
     const name = `${'a'.repeat(200)}!`
-    const startedMs = performance.now()
+    const startedMs = threadCpuMs()
     for (const pattern of patterns) {
       const text = `mirrors:\n  a.io:\n    endpoint: ["e/${'a'.repeat(100)}"]\n    rewrite: {${JSON.stringify(pattern)}: ${JSON.stringify(name)}}\n`
       const plan = parseRegistries(text, 'f.yaml')
@@ -169,7 +170,7 @@ describe('invalid and hostile regular expressions', () => {
         /^f\.yaml:4:\d+: the rewrite .* works only with/,
       )
     }
-    assert.ok(performance.now() - startedMs < 2000)
+    assert.ok(threadCpuMs() - startedMs < 2000)
   })
 
   for (const pattern of ['((ab){99}){99}', '(?=a)b', '(a)\\1', '(']) {

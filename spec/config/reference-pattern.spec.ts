@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { compileReferencePattern, referencePatternProblem } from '../../lib/config/reference-pattern.ts'
 import { offerFilter } from '../../lib/config/tag-policy.ts'
+import { fc } from '../support/fast-check.ts'
 
 describe('excludeReferences patterns', () => {
   for (const pattern of [

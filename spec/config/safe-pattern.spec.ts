@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { patternProblem } from '../../lib/config/safe-pattern.ts'
+import { threadCpuMs } from '../support/cpu-time.ts'
+import { fc } from '../support/fast-check.ts'
 
 describe('a reference pattern', () => {
   for (const good of [
@@ -58,9 +59,9 @@ describe('a reference pattern', () => {
         const pattern = pieces.join('')
         if (patternProblem(pattern) !== undefined) return
         const regex = new RegExp(pattern)
-        const started = performance.now()
+        const started = threadCpuMs()
         for (const subject of subjects) regex.test(subject)
-        assert(performance.now() - started < 1000, pattern)
+        assert(threadCpuMs() - started < 1000, pattern)
       }),
       { numRuns: 500 },
     )

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { editDistance, suggest } from '../../lib/config/suggest.ts'
+import { fc } from '../support/fast-check.ts'
 
 describe('a suggestion', () => {
   for (const [word, meant] of [

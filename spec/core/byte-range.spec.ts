@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it, test } from 'node:test'
-import fc from 'fast-check'
 import { contentRange, parseRange, parseRangeHeader, rangeLength } from '../../lib/core/byte-range.ts'
+import { fc } from '../support/fast-check.ts'
 
 describe('range header (RFC 9110 §14)', () => {
   const rows: readonly [string | undefined, number, ReturnType<typeof parseRangeHeader>][] = [

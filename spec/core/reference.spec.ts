@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import {
   canonicalRegistry,
@@ -11,6 +10,7 @@ import {
   parseStoredName,
   tryParseReference,
 } from '../../lib/core/reference.ts'
+import { fc } from '../support/fast-check.ts'
 
 const hex = 'a'.repeat(64)
 

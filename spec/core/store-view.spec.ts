@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import type { StoreBlob, StoreImage } from '../../lib/core/content-store.ts'
 import type { Digest } from '../../lib/core/digest.ts'
 import { StoreView, sameBlob } from '../../lib/core/store-view.ts'
+import { fc } from '../support/fast-check.ts'
 
 const digests = Array.from({ length: 6 }, (_, index) => `sha256:${String(index).repeat(64)}` as Digest)
 const digestArbitrary = fc.constantFrom(...digests)

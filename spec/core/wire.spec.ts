@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import protobuf from 'protobufjs/minimal.js'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { FieldWriter, readFields, readVersioned } from '../../lib/core/wire.ts'
+import { fc } from '../support/fast-check.ts'
 
 const isMalformed = (error: unknown) => error instanceof StarlingError && error.code === 'WIRE_MALFORMED'
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { maxDatagramBodySizeBytes } from '../../lib/core/messaging.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import { bundle, unbundle } from '../../lib/flights/bundle.ts'
 import { decodeFlightMessage, encodeFlightMessage } from '../../lib/flights/planner/messages.ts'
 import { FlightTransport } from '../../lib/flights/transport.ts'
 import { fakeDigest, fakeMember, recordingMetrics } from '../support/fake-cluster.ts'
+import { fc } from '../support/fast-check.ts'
 
 const peer = fakeMember('steward')
 const { peerId } = peer.record

@@ -79,7 +79,7 @@ describe('an import into containerd', { skip: containerdAvailable() ?? false }, 
   }
 
   it('that is killed at any point is completed by the next import, and leaves nothing behind', async (test) => {
-    const seed = simulationSeed(Date.now() % 1_000_000)
+    const seed = simulationSeed(1)
     test.diagnostic(`seed ${seed}`)
     const rng = seededRng(seed)
     const done: { name: string; image: PlatformImage }[] = []

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
-import { randomInt } from 'node:crypto'
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { ownerOf } from '../../lib/config/hosts/hosts-toml.ts'
 import { initTrust } from '../../lib/trust/init.ts'
+import { seededRng, simulationSeed } from '../sim/random.ts'
 import { createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { endBy, runOrFail, startOwned } from '../support/processes.ts'
@@ -12,6 +12,9 @@ import { starlingBin } from '../support/starling-program.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 
 const count = 150
+const rng = seededRng(simulationSeed(1))
+/** The number of complete files at which a process is killed. */
+const killPoint = () => 1 + Math.floor(rng.next() * (count - 1))
 const names = Array.from({ length: count }, (_, index) => `r${index}.test`)
 const registriesOf = (mirrors: readonly string[]) =>
   `mirrors:\n${mirrors.map((name) => `  ${name}:\n`).join('')}`
@@ -86,11 +89,11 @@ describe('SIGKILL during', () => {
     assert.equal(await done(certsDir), count)
     for (let round = 0; round < 3; round += 1) {
       await lay()
-      await killedAt('configure', randomInt(1, count))
+      await killedAt('configure', killPoint())
       await assertWhole(certsDir)
       await runOrFail(process.execPath, command('configure'))
       assert.deepEqual(await tree(certsDir), wanted)
-      await killedAt('cleanup', randomInt(1, count))
+      await killedAt('cleanup', killPoint())
       await assertWhole(certsDir)
       await runOrFail(process.execPath, command('cleanup'))
       assert.deepEqual(await tree(certsDir), original)
@@ -108,7 +111,7 @@ describe('SIGKILL during', () => {
       await writeFile(`${node.registriesFile}.new`, registriesOf(mirrors))
       await rename(`${node.registriesFile}.new`, node.registriesFile)
       process.kill(node.pid ?? 0, 'SIGHUP')
-      const middle = randomInt(1, count)
+      const middle = killPoint()
       await eventually(
         async () => (round % 2 === 0 ? (await done(dir)) >= middle : (await done(dir)) <= middle),
         { timeoutMs: 30_000, intervalMs: 1, what: 'the middle of a reload' },

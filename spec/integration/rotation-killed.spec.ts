@@ -1,4 +1,3 @@
-import { randomInt } from 'node:crypto'
 import { after, before, describe, it } from 'node:test'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import {
@@ -10,8 +9,8 @@ import {
   startForRounds,
 } from './rotation/killed-rounds.ts'
 
-/** STARLING_SEED repeats a run. `npm run soak -- rotation-killed` runs many rounds. */
-const seed = Number(process.env.STARLING_SEED ?? randomInt(2 ** 31))
+/** STARLING_SEED selects other rounds. `npm run soak -- rotation-killed` runs many rounds. */
+const seed = Number(process.env.STARLING_SEED ?? 1)
 
 describe('a rotation during which a node is offline or killed', () => {
   let cluster: RoundNodes

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { parseAllDocuments } from 'yaml'
 import { type AsPodsOptions, printPrePullPods } from '../../lib/cli/spread-pods.ts'
 import { parseManifests } from '../../lib/spread/manifest-files.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { assertMentions, errorWith } from '../support/errors.ts'
+import { fc } from '../support/fast-check.ts'
 
 const helperImage = 'registry.test/starling:1'
 const image = 'registry.test/app:2'

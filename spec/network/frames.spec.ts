@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { encodeEnd, encodeFrame, FrameDecoder } from '../../lib/network/frames.ts'
+import { fc } from '../support/fast-check.ts'
 
 const bodies = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 8 })
 

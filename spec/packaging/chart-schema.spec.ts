@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { Ajv } from 'ajv'
-import fc from 'fast-check'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { type TextFormatName, textFormats } from '../../lib/config/formats.ts'
 import { chartDefinitions, valuesSchemaFile } from '../../scripts/chart-schema.ts'
+import { fc } from '../support/fast-check.ts'
 
 const schema = JSON.parse(readFileSync(valuesSchemaFile, 'utf8'))
 const ajv = new Ajv({ strict: false, unicodeRegExp: false }).addSchema(schema, 'values')

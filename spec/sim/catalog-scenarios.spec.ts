@@ -1,5 +1,5 @@
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import { fc } from '../support/fast-check.ts'
 import { CatalogCluster } from './catalog-cluster.ts'
 import {
   assertConverges,

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { progressIntervalMs } from '../../lib/core/lookup.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import { decodeFlightMessage, encodeFlightMessage } from '../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../lib/flights/planner/settings.ts'
+import { fc } from '../support/fast-check.ts'
 import { simulationSeed } from './random.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, mib, network } from './rollout/network.ts'
@@ -70,7 +70,7 @@ test(`a cycle of waits ends within the patience when a node is killed and its pe
   await fc.assert(property, { seed, numRuns, endOnFailure: true })
 })
 
-test('the peers of a leader that is killed early share the layers that have used their requeues', async () => {
+test('the peers of a leader that is killed early download at most one copy, and all nodes 1.1 on average', async () => {
   const copies = []
   for (let run = 1; run <= 12; run++) {
     const links = { nodeMbit: 200, registryMbit: 1000, nodeRoundTripMs: 25, registryRoundTripMs: 25 }
@@ -78,6 +78,10 @@ test('the peers of a leader that is killed early share the layers that have used
     await cluster.start(image('a', 20, 20 * mib, run)).run(100 + 40 * run)
     cluster.inject(cluster.nodes.find(({ isLeading }) => isLeading) ?? cluster.node(0), 'killed', 700)
     copies.push((await finish(cluster)).registryCopies)
+    // The peers must share even the layers that have used their requeues. The leader's unsent data is lost with it.
+    const peers = cluster.nodes.filter(({ fault }) => fault === undefined)
+    const peerCopies = peers.reduce((sum, { received }) => sum + received.registry, 0) / (20 * mib)
+    assert.ok(Number(peerCopies.toFixed(2)) <= 1, `seed ${run}: ${peerCopies} copies`)
   }
   assert.ok(copies.reduce((sum, one) => sum + one) / copies.length <= 1.1, copies.join(', '))
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
+import { fc } from '../support/fast-check.ts'
 import { simulationSeed } from './random.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, mbit, mib, type Network, network } from './rollout/network.ts'
@@ -8,7 +8,7 @@ import { finishObserved } from './rollout/waits.ts'
 
 const seed = simulationSeed(20_301_102)
 
-/** Twenty nodes pull a layer of 3.1 MiB, which arrives in steps that are seconds apart. */
+/** Twenty nodes pull a layer of 3.1 MiB, which arrives in steps that are seconds apart. Returns the worst results. */
 async function smallBlob(more: Partial<Network>, runs: number) {
   const outcomes = []
   for (let run = 0; run < runs; run++) {
@@ -21,7 +21,7 @@ async function smallBlob(more: Partial<Network>, runs: number) {
     assert.deepEqual(outcome.errors, [])
     outcomes.push(outcome)
   }
-  const copies = outcomes.reduce((sum, { registryCopies }) => sum + registryCopies, 0) / runs
+  const copies = Math.max(...outcomes.map(({ registryCopies }) => registryCopies))
   return { copies, seconds: Math.max(...outcomes.map(({ seconds }) => seconds)) }
 }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
+import { fc } from '../support/fast-check.ts'
 import type { SimCluster } from './membership/cluster.ts'
 import { assertIncarnationsGrow, findDisagreement, findFalseDeath } from './membership/invariants.ts'
 import { play, scenarios, settledCluster } from './membership/scenario.ts'

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { stringify } from 'yaml'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { parseManifests } from '../../lib/spread/manifest-files.ts'
 import { manifestImages } from '../../lib/spread/manifest-images.ts'
+import { fc } from '../support/fast-check.ts'
 
 const pod = {
   containers: [{ name: 'app', image: 'registry.test/app:2' }],

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
-import fc from 'fast-check'
 import type { Digest } from '../../lib/core/digest.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import type { SpreadOrder } from '../../lib/core/spread.ts'
 import { orderLifeMs, readOrder, signOrder } from '../../lib/spread/order.ts'
 import { readRequest } from '../../lib/spread/request.ts'
+import { fc } from '../support/fast-check.ts'
 import { makeTestAuthority, type TestAuthority } from '../support/test-trust.ts'
 
 const digest = `sha256:${'a'.repeat(64)}` as Digest

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { detectHardwareAes } from '../../lib/system/cpu-features.ts'
+import { fc } from '../support/fast-check.ts'
 
 const x86 = (flags: string) => `processor\t: 0\nflags\t\t: fpu sse2 ${flags}\nvmx flags\t: ept\n`
 const arm = (features: string) => `processor\t: 0\nFeatures\t: fp asimd ${features}\nCPU part\t: 0xd08\n`

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { decodeText } from '../../lib/system/decode-text.ts'
 import { errorWith } from '../support/errors.ts'
+import { fc } from '../support/fast-check.ts'
 
 const decode = (bytes: Uint8Array) => decodeText(bytes, 'f', 'CONFIG_INVALID')
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { decodeAttestationList, encodeAttestationList } from '../../lib/trust/attestation-list.ts'
+import { fc } from '../support/fast-check.ts'
 
 const refused = (error: unknown) => error instanceof StarlingError && error.code === 'WIRE_MALFORMED'
 

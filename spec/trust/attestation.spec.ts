@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { before, describe, test } from 'node:test'
-import fc from 'fast-check'
 import type { CredentialSet, KeyPair } from '../../lib/core/credentials.ts'
 import {
   type AttestationRefusal,
@@ -11,6 +10,7 @@ import {
   maxAttestationSizeBytes,
 } from '../../lib/trust/attestation.ts'
 import { certificateKeyHashOf, clientAuthUsage, serverAuthUsage } from '../../lib/trust/certificate-chain.ts'
+import { fc } from '../support/fast-check.ts'
 import { makeTestAuthority, makeTestCredentials } from '../support/test-trust.ts'
 import { makeForeignCertificate, unknownCriticalExtension } from './foreign-pki.ts'
 

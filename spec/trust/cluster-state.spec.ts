@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import { makeRoot } from '../../lib/trust/certificates.ts'
 import {
@@ -20,6 +19,7 @@ import {
   stateHash,
 } from '../../lib/trust/cluster-state.ts'
 import { revisionOf, viewOf } from '../../lib/trust/cluster-view.ts'
+import { fc } from '../support/fast-check.ts'
 import { testTerms } from '../support/test-trust.ts'
 
 const pair = await makeRoot('test CA', testTerms())

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { before, describe, it } from 'node:test'
-import fc from 'fast-check'
 import { isNodeName } from '../../lib/config/formats.ts'
 import { maxNodeNameLength } from '../../lib/core/config.ts'
 import { makeAttestation } from '../../lib/trust/attestation.ts'
 import { bearerNameOf, commonNameOf } from '../../lib/trust/common-name.ts'
 import { bearerOf, closedSince, isRevokedBearer } from '../../lib/trust/revocation-list.ts'
+import { fc } from '../support/fast-check.ts'
 import { makeTestAuthority, makeTestCredentials, type TestAuthority } from '../support/test-trust.ts'
 
 const edge = 'ABCXYZabcxyz0189'.split('')

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { createCipheriv, randomBytes, sign } from 'node:crypto'
 import { describe, test } from 'node:test'
-import fc from 'fast-check'
 import type { Keyring } from '../../lib/core/credentials.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { maxDatagramBodySizeBytes, maxDatagramSizeBytes } from '../../lib/core/messaging.ts'
@@ -10,6 +9,7 @@ import { DatagramCipher, DatagramOpener } from '../../lib/trust/datagram-cipher.
 import { datagramKey, keyIdOf, nonceOf, signedText, writeHeader } from '../../lib/trust/datagram-format.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { deriveKey, makePsk } from '../../lib/trust/keyring.ts'
+import { fc } from '../support/fast-check.ts'
 
 const identity = readIdentity(makeIdentityPem())
 const stranger = readIdentity(makeIdentityPem())

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { formatJoinToken, parseJoinToken, readTokenSecret, tokenSecret } from '../../lib/trust/join-token.ts'
 import { hashSecret, verifySecret } from '../../lib/trust/secret-hash.ts'
+import { fc } from '../support/fast-check.ts'
 
 const hash = 'ab'.repeat(32)
 const key = 'c'.repeat(32)

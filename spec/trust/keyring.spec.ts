@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { describe, test } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { deriveKey, formatKeyring, makePsk, parseKeyring } from '../../lib/trust/keyring.ts'
 import { type ExpectedError, errorWith } from '../support/errors.ts'
+import { fc } from '../support/fast-check.ts'
 
 const hex = randomBytes(32).toString('hex')
 

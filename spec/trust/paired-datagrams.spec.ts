@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import { describe, test } from 'node:test'
-import fc from 'fast-check'
 import type { Keyring } from '../../lib/core/credentials.ts'
 import { maxDatagramBodySizeBytes } from '../../lib/core/messaging.ts'
 import { type Member, memberFeatures, readsPairedDatagrams } from '../../lib/core/peer.ts'
@@ -11,6 +10,7 @@ import { datagramFormats } from '../../lib/trust/datagram-format.ts'
 import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
 import { makePsk } from '../../lib/trust/keyring.ts'
 import { PairSecrets } from '../../lib/trust/pair-secrets.ts'
+import { fc } from '../support/fast-check.ts'
 
 const newIdentity = () => readIdentity(makeIdentityPem())
 const [sender, recipient, third] = [newIdentity(), newIdentity(), newIdentity()]

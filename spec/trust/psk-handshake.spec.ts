@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { describe, test } from 'node:test'
-import fc from 'fast-check'
 import { makePsk } from '../../lib/trust/keyring.ts'
 import {
   deriveChannelKey,
@@ -11,6 +10,7 @@ import {
   readDialerPreamble,
   readListenerPreamble,
 } from '../../lib/trust/psk-handshake.ts'
+import { fc } from '../support/fast-check.ts'
 
 const [first, second, foreign] = [32, 40, 32].map((size) => makePsk(randomBytes(size))) as [
   ReturnType<typeof makePsk>,

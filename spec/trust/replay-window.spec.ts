@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { ReplayWindow } from '../../lib/trust/replay-window.ts'
+import { fc } from '../support/fast-check.ts'
 
 test('the window agrees with a reference model based on a set', () => {
   const counters = fc.array(fc.nat(300), { maxLength: 200 })

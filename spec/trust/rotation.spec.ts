@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { crossSign, makeRoot } from '../../lib/trust/certificates.ts'
 import { type ClusterState, emptyState } from '../../lib/trust/cluster-state.ts'
 import { rootHashOf } from '../../lib/trust/join-token.ts'
@@ -16,6 +15,7 @@ import {
   takeOverRotation,
   tokenBundle,
 } from '../../lib/trust/rotation.ts'
+import { fc } from '../support/fast-check.ts'
 import { testTerms } from '../support/test-trust.ts'
 
 const pair = (name: string) => ({ certPem: `${name} cert\n`, keyPem: `${name} key\n` })

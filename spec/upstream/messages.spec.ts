@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { FieldWriter } from '../../lib/core/wire.ts'
 import { decodeQuery, decodeReport, encodeReport } from '../../lib/upstream/messages.ts'
+import { fc } from '../support/fast-check.ts'
 import { layerOf, startWorld } from './access-world.ts'
 
 describe('evidence messages', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { eventually } from '../support/eventually.ts'
+import { fc } from '../support/fast-check.ts'
 import { digestOf, layerOf, nameOf, type Reply, startWorld, storeImage } from './access-world.ts'
 
 const blobOf = (tag: string) => ({ registry: 'a.io', repository: 'app', digest: layerOf(tag) })

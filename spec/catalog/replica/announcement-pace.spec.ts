@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { AnnouncementPace } from '../../../lib/catalog/replica/announcement-pace.ts'
 import type { Rng } from '../../../lib/core/ports.ts'
 import { seededRng } from '../../sim/random.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const startMs = 1e6
 const middle: Rng = { next: () => 0.5 }

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { maxDepth } from '../../../lib/catalog/replica/local-inventory.ts'
 import type { StoreChange } from '../../../lib/core/content-store.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import { canonicalRegistry, OfferFilter, tryParseReference } from '../../../lib/core/reference.ts'
 import { StoreView } from '../../../lib/core/store-view.ts'
+import { fc } from '../../support/fast-check.ts'
 import { AnnouncedStore, blob, image } from './store-changes.ts'
 import { digestOf } from './support.ts'
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { completeSets, holdersOfImage, soleDigests } from '../../../lib/catalog/replica/image-holders.ts'
 import { createReplicaState } from '../../../lib/catalog/replica/replica-state.ts'
 import type { StoreBlob } from '../../../lib/core/content-store.ts'
 import { type Digest, digestToBytes } from '../../../lib/core/digest.ts'
+import { fc } from '../../support/fast-check.ts'
 import { digestOf, makeIdentity, registry } from './support.ts'
 
 const self = makeIdentity('self').peerId

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { deflateRawSync } from 'node:zlib'
-import fc from 'fast-check'
 import { verifyCheckpoint } from '../../../lib/catalog/replica/checkpoint.ts'
 import { comparisonFrames, hashOrigins } from '../../../lib/catalog/replica/comparison.ts'
 import { decodeDelta, encodeDelta } from '../../../lib/catalog/replica/delta.ts'
@@ -12,6 +11,7 @@ import { decodeRequest, encodeRequest } from '../../../lib/catalog/replica/sync-
 import { StarlingError } from '../../../lib/core/errors.ts'
 import { publicKeyObject } from '../../../lib/core/peer-id.ts'
 import { FieldWriter } from '../../../lib/core/wire.ts'
+import { fc } from '../../support/fast-check.ts'
 import { digestOf, makeIdentity, registry, TestOrigin, tagPair } from './support.ts'
 
 function sample(): { origin: TestOrigin; bytes: Uint8Array } {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { KeyTable } from '../../../lib/catalog/replica/key-table.ts'
 import { Postings, postingColumns } from '../../../lib/catalog/replica/postings.ts'
 import { sampleRanks } from '../../../lib/catalog/replica/sample.ts'
 import { digestToBytes } from '../../../lib/core/digest.ts'
 import { seededRng } from '../../sim/random.ts'
+import { fc } from '../../support/fast-check.ts'
 import { digestOf } from './support.ts'
 
 describe('a table of keys', () => {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { applyDelta } from '../../../lib/catalog/replica/apply-delta.ts'
 import type { Delta } from '../../../lib/catalog/replica/delta.ts'
 import { installInventory } from '../../../lib/catalog/replica/install.ts'
@@ -17,6 +16,7 @@ import { createReplicaState, type ReplicaState } from '../../../lib/catalog/repl
 import { serveFetch } from '../../../lib/catalog/replica/serve-fetch.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import { seededRng } from '../../sim/random.ts'
+import { fc } from '../../support/fast-check.ts'
 import { digestOf, makeIdentity, referenceSetHash, registry, TestOrigin, tagPair } from './support.ts'
 
 const rng = seededRng(3)

@@ -3,13 +3,13 @@ import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import fc from 'fast-check'
 import { parseConfig } from '../../../lib/config/config-file.ts'
 import { cleanupHosts, configureHosts } from '../../../lib/config/hosts/configure.ts'
 import type { HostsDisk } from '../../../lib/config/hosts/hosts-disk.ts'
 import { ownerOf } from '../../../lib/config/hosts/hosts-toml.ts'
 import { parseRegistries } from '../../../lib/config/registries-file.ts'
 import type { NodeConfig } from '../../../lib/core/config.ts'
+import { fc } from '../../support/fast-check.ts'
 import { dyingDisk } from './dying-disk.ts'
 
 const names = ['docker.io', 'quay.io', 'r.example.com:5000', '_default', 'ghcr.io'] as const

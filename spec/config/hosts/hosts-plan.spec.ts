@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import type { RegistryHosts } from '../../../lib/config/hosts/host-entry.ts'
 import { type FoundFolder, hostsFolder } from '../../../lib/config/hosts/hosts-lookup.ts'
 import { type HostsPlan, planHosts } from '../../../lib/config/hosts/hosts-plan.ts'
 import { ownerOf, renderHostsToml } from '../../../lib/config/hosts/hosts-toml.ts'
+import { fc } from '../../support/fast-check.ts'
 
 function entryOf(registry: string, mirrorUrl = 'https://127.0.0.1:6443'): RegistryHosts {
   const mirror = { url: mirrorUrl, ca: ['/ca'], client: [['/crt', '/key'] as const] }

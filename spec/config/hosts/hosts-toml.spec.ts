@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import { parse as parseToml } from 'smol-toml'
 import type { RegistryHosts } from '../../../lib/config/hosts/host-entry.ts'
 import { foldersOf, hostOfFolder } from '../../../lib/config/hosts/hosts-lookup.ts'
 import { beforeOf, mirrorUrl, ownerOf, renderHostsToml } from '../../../lib/config/hosts/hosts-toml.ts'
+import { fc } from '../../support/fast-check.ts'
 
 /** Tables without their null prototype. */
 const parse = (text: string) => structuredClone(parseToml(text))

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { maxDatagramBodySizeBytes } from '../../../lib/core/messaging.ts'
 import {
   decodeFlightMessage,
@@ -10,6 +9,7 @@ import {
   maxAncestors,
   maxNamedPeers,
 } from '../../../lib/flights/planner/messages.ts'
+import { fc } from '../../support/fast-check.ts'
 import { claim, digestOf, peer } from './support.ts'
 
 const count = fc.nat(2 ** 40)

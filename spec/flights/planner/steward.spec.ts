@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import type { FlightMessage } from '../../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../../lib/flights/planner/settings.ts'
 import { Steward } from '../../../lib/flights/planner/steward.ts'
+import { fc } from '../../support/fast-check.ts'
 import { ask, key, peer, tell } from './support.ts'
 
 const mib = 2 ** 20

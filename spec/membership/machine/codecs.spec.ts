@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { generateKeyPairSync } from 'node:crypto'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../../lib/core/errors.ts'
 import { maxDatagramBodySizeBytes } from '../../../lib/core/messaging.ts'
 import { FieldWriter, readVersioned } from '../../../lib/core/wire.ts'
@@ -31,6 +30,7 @@ import {
 } from '../../../lib/membership/machine/record.ts'
 import { decodeSnapshot, encodeSnapshot } from '../../../lib/membership/machine/snapshot.ts'
 import { memberStates } from '../../../lib/membership/machine/states.ts'
+import { fc } from '../../support/fast-check.ts'
 import { makeIdentity, makeRecord, makeSigned } from './fixtures.ts'
 
 const hex = (bytes: number) =>

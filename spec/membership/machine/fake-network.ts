@@ -17,6 +17,9 @@ import type { Logger, Metrics } from '../../../lib/core/ports.ts'
 import { defaultSettings } from '../../../lib/membership/machine/settings.ts'
 import type { OwnFacts, RunningMembership } from '../../../lib/membership/options.ts'
 import { createMembershipService } from '../../../lib/membership/service.ts'
+import { seededRng, simulationSeed } from '../../sim/random.ts'
+
+let nextSeed = simulationSeed(1)
 
 type RpcAnswer = Parameters<PeerRpc['handle']>[1]
 
@@ -240,7 +243,7 @@ export class FakeNetwork {
     const service = await createMembershipService({
       isSelfRevoked: () => false,
       clock: { monotonicMs: () => performance.now(), wallMs: () => Date.now() + host.clockAheadMs },
-      rng: { next: () => Math.random() },
+      rng: seededRng(nextSeed++),
       logger: host.logger(),
       metrics: host.metrics(),
       datagrams: host.datagrams(),

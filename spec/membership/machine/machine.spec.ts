@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import type { Timer } from '../../../lib/membership/machine/events.ts'
 import { encodeMessage, messageType } from '../../../lib/membership/machine/messages.ts'
+import { fc } from '../../support/fast-check.ts'
 import { Bench, makeIdentity, makeSigned, sent, timers } from './fixtures.ts'
 
 /** Starts the machine and lets rounds pass until it probes for the first time. */

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { LocalHealth } from '../../../lib/membership/machine/health.ts'
 import type { MemberRow } from '../../../lib/membership/machine/row.ts'
 import { defaultSettings } from '../../../lib/membership/machine/settings.ts'
@@ -8,6 +7,7 @@ import { isLive, memberStates, overrides } from '../../../lib/membership/machine
 import { dueStep, suspicionTimeoutMs } from '../../../lib/membership/machine/suspicions.ts'
 import { MemberTable } from '../../../lib/membership/machine/table.ts'
 import { seededRng } from '../../sim/random.ts'
+import { fc } from '../../support/fast-check.ts'
 import { makeSigned } from './fixtures.ts'
 
 test('a suspicion lasts six times its minimum without confirmation, and its minimum with three', () => {

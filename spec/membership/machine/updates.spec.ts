@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import type { MemberState } from '../../../lib/core/peer.ts'
 import { updatesMissingFrom } from '../../../lib/membership/machine/exchange.ts'
 import { MembershipMachine } from '../../../lib/membership/machine/machine.ts'
@@ -11,6 +10,7 @@ import {
   messageType,
 } from '../../../lib/membership/machine/messages.ts'
 import { seededRng } from '../../sim/random.ts'
+import { fc } from '../../support/fast-check.ts'
 import { makeIdentity, makeSigned } from './fixtures.ts'
 
 const identities = Array.from({ length: 7 }, makeIdentity)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { maxPageNames, pageOf } from '../../../lib/registry/http/list-page.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const names = ['a', 'b', 'c', 'd']
 const rows: readonly (readonly [

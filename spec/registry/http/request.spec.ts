@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { parseRequest, type RegistryRequest } from '../../../lib/registry/http/request.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const digest = `sha256:${'a'.repeat(64)}`
 const sha512 = `sha512:${'a'.repeat(128)}`

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import {
   type ChunkMap,
   ChunkMapBuilder,
@@ -11,6 +10,7 @@ import {
   pieceSizeBytes,
 } from '../../../lib/core/chunk-map.ts'
 import { edgesOf, PieceCheck } from '../../../lib/registry/integrity/piece-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { digestOf } from '../harness.ts'
 
 const sizeBytes = 3 * pieceSizeBytes + 4321

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { wholeBody } from '../../../lib/core/byte-range.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import type { Candidate, TransferReport } from '../../../lib/core/lookup.ts'
 import type { PeerAnswer, PeerBody, PeerRequest } from '../../../lib/registry/peers/peer-client.ts'
 import { runTransfer } from '../../../lib/registry/transfer/transfer.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const sizeBytes = 600_000
 const body = createHash('shake256', { outputLength: sizeBytes }).update('random holders').digest()

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import {
   createRecentBytesMemory,
   passedBodies,
   RecentBytes,
 } from '../../../lib/registry/transfer/recent-bytes.ts'
+import { fc } from '../../support/fast-check.ts'
 import { digestOf } from '../harness.ts'
 
 const ringBytes = 1000

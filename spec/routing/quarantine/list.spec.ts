@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import type { WrongBytes } from '../../../lib/core/lookup.ts'
 import { maxRecords, QuarantineList, quarantineLengthMs } from '../../../lib/routing/quarantine/list.ts'
 import { fakeDigest, fakeMember } from '../../support/fake-cluster.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const hourMs = 3_600_000
 const dayMs = 24 * hourMs

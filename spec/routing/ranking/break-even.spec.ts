@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { breakEvenRate } from '../../../lib/routing/ranking/break-even.ts'
 import { Meter } from '../../../lib/routing/ranking/meter.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const pulls = fc.record({
   /** The bytes of each report. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { orderCandidates } from '../../../lib/routing/ranking/order-candidates.ts'
+import { fc } from '../../support/fast-check.ts'
 import { idOf, pullingNode } from './pulling-node.ts'
 
 const numbered = (prefix: string, count: number) =>

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { StarlingError } from '../../../lib/core/errors.ts'
 import { maxSamples } from '../../../lib/routing/ranking/zone-rates.ts'
 import { decodeRates, encodeRates, maxMessageSizeBytes } from '../../../lib/routing/rates/messages.ts'
 import { digestOf, peer } from '../../flights/planner/support.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const peers = fc.nat(40).map(peer)
 const samples = fc.record({

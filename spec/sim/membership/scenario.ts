@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import { fc } from '../../support/fast-check.ts'
 import { calmNetwork, SimKernel } from '../kernel.ts'
 import { SimCluster } from './cluster.ts'
 import { assertQueuesBounded } from './invariants.ts'

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
 import type { StoreBlob, StoreImage } from '../../../lib/core/content-store.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import type { ParsedManifest } from '../../../lib/core/manifest.ts'
 import { StoreView } from '../../../lib/core/store-view.ts'
 import { differenceOf } from '../../../lib/stores/oci-layout/difference.ts'
 import type { Scan } from '../../../lib/stores/oci-layout/scan.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const manifestType = 'application/vnd.oci.image.manifest.v1+json'
 const digests = Array.from({ length: 8 }, (_, index) => `sha256:${String(index).repeat(64)}` as Digest)

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import {
   codeMaxAgeMs,
   growthBytes,
   ReleaseSchedule,
   tickMs,
 } from '../../../lib/system/memory/release-schedule.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const restBytes = 45 * 2 ** 20
 const grownBytes = restBytes + growthBytes

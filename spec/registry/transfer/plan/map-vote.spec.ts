@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { voteOnMaps } from '../../../../lib/registry/transfer/plan/map-vote.ts'
+import { fc } from '../../../support/fast-check.ts'
 
 const claims = (text: string) => [...text].map((key, peer) => ({ peer, key }))
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { chargeBytes, localCell } from '../../../../lib/registry/transfer/plan/rate-limit.ts'
 import { TransferLimiter } from '../../../../lib/registry/transfer/plan/transfer-limiter.ts'
+import { fc } from '../../../support/fast-check.ts'
 
 const free = {
   bytesPerSecond: Number.POSITIVE_INFINITY,

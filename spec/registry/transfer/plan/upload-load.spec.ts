@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
 import { formatUploadLoad, parseUploadLoad } from '../../../../lib/registry/transfer/plan/upload-load.ts'
+import { fc } from '../../../support/fast-check.ts'
 
 const unlimited = Number.POSITIVE_INFINITY
 const header = (peers: number, bytesPerSecond = unlimited, bytesPerSecondPerPeer = unlimited) =>
