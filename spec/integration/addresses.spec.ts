@@ -7,7 +7,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { waitHolders } from '../support/cluster/views.ts'
 import { type NodeConfigFile, type NodePlace, withCluster } from '../support/cluster.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
@@ -89,7 +89,7 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
         const peers = await node(2).ops<PeerView[]>('peers')
         return peers.every(({ self, avoided }) => self || avoided?.cause === 'unresponsive')
       }
-      await eventually(areUnresponsive, { timeoutMs: withinMs })
+      await repeatUntil(areUnresponsive, { timeoutMs: withinMs })
       const status = () => node(2).ops<StatusView>('status')
       assert.ok(hasProblem(await status(), 'PEER_PORT_BLOCKED', 'node-', 'open TCP 6443'))
 

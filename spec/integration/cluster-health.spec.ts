@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import type { RecentPull } from '../../lib/cli/recent-pulls.ts'
 import type { ClusterActivityView, ClusterHealthView, TransfersView } from '../../lib/core/activity-view.ts'
 import { runCli } from '../cli/run-cli.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { type Lab, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
@@ -90,7 +90,7 @@ describe('cluster health with containerd', { skip: skipLab }, () => {
     await lab.answerWith(node, 503)
     await assert.rejects(kubeletPull(node, name))
     assert.deepEqual(await eventually(async () => (await lastPulls())[0]), ['incomplete', true])
-    await eventually(
+    await repeatUntil(
       async () => {
         await assert.rejects(kubeletPull(node, name))
         const { recent } = await node.starling.ops<TransfersView>('transfers')

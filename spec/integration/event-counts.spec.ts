@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it, type TestContext } from 'node:test'
+import { median } from '../bench/support/statistics.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { type Lab, type LabNode, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
@@ -11,7 +12,7 @@ const kinds = ['requeues', 'datagrams', 'threadMessages', 'grpcCalls'] as const
 type Counts = Record<(typeof kinds)[number], number>
 
 const layerCount = 30
-const maxRounds = 6
+const rollouts = 5
 /** A node's events per second that do not depend on layers, so that a busy machine's longer pulls count the same. */
 const background: Counts = { requeues: 0, datagrams: 2, threadMessages: 3, grpcCalls: 0.25 }
 
@@ -74,25 +75,29 @@ describe('the events for each layer that a node pulls', { skip: skipLab }, () =>
     return counts
   }
 
-  /**
-   * One round within the limits is enough. A leader that a busy machine starves for a second loses its followers, which
-   * then rightly fall back to a claim per layer. A regression raises the counts of every round.
-   */
-  async function assertAtMost(context: TestContext, limits: Counts, run: (round: number) => Promise<Counts>) {
-    const results: Counts[] = []
-    const isWithin = (counts: Counts) => kinds.every((kind) => counts[kind] <= limits[kind])
-    while (results.length < maxRounds && !results.some(isWithin)) results.push(await run(results.length))
-    context.diagnostic(JSON.stringify(results))
-    assert.ok(results.some(isWithin), JSON.stringify({ limits, results }))
+  function assertAtMost(context: TestContext, limits: Counts, counts: Counts): void {
+    context.diagnostic(JSON.stringify(counts))
+    const exceeded = kinds.filter((kind) => counts[kind] > limits[kind])
+    assert.deepEqual(exceeded, [], JSON.stringify({ limits, counts }))
   }
 
-  it('are few in a rollout of small layers', (context) =>
-    assertAtMost(context, { requeues: 0, datagrams: 2, threadMessages: 7.5, grpcCalls: 0.6 }, (round) =>
-      pull(`rollout-${round}`, [], lab.nodes),
-    ))
+  // A leader that waits for a core can lose followers, which then claim each layer. Single rollouts therefore vary,
+  // and spec/sim/slow-nodes.spec.ts checks each one for requeues in virtual time.
+  it(`are few in the median of ${rollouts} rollouts of small layers`, async (context) => {
+    const results: Counts[] = []
+    for (let round = 0; round < rollouts; round++) results.push(await pull(`rollout-${round}`, [], lab.nodes))
+    const medians = Object.fromEntries(kinds.map((kind) => [kind, median(results.map((one) => one[kind]))]))
+    assertAtMost(
+      context,
+      { requeues: 0, datagrams: 2, threadMessages: 7.5, grpcCalls: 0.6 },
+      medians as Counts,
+    )
+  })
 
-  it('are few on the path from a holder', (context) =>
-    assertAtMost(context, { requeues: 0, datagrams: 0.5, threadMessages: 7, grpcCalls: 0.4 }, (round) =>
-      pull(`holder-${round}`, [lab.node(0)], [lab.node(1)]),
+  it('are few on the path from a holder', async (context) =>
+    assertAtMost(
+      context,
+      { requeues: 0, datagrams: 0.5, threadMessages: 7, grpcCalls: 0.4 },
+      await pull('holder', [lab.node(0)], [lab.node(1)]),
     ))
 })

@@ -128,7 +128,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
         if (how === 'ctr') lab.proxy.refuse(node.starling.name)
         else await lab.answerWith(node, 503)
         try {
-          await eventually(() => pull(node, how, name).then(() => true), { timeoutMs: 20_000 })
+          await pull(node, how, name)
           await has(node, name, expected)
         } finally {
           lab.proxy.admit(node.starling.name)
@@ -178,7 +178,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
       lab.proxy.refuse(node.starling.name)
     }
     for (const node of lab.nodes.slice(1)) {
-      await eventually(() => pull(node, 'ctr', down).then(() => true), { timeoutMs: 20_000 })
+      await pull(node, 'ctr', down)
       await has(node, down, kept)
     }
   })

@@ -13,7 +13,7 @@ import { putImage } from '../support/cluster/put-image.ts'
 import type { ClientTls } from '../support/cluster/registry-client.ts'
 import { clusterState, holdersOf, viewOf, waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import {
   makeTestAuthority,
@@ -232,7 +232,7 @@ describe('authentication in a running cluster', () => {
       const refused = () => node.metric('starling_registry_handshakes_refused_total', `reason="${reason}"`)
       const earlier = (await refused()) ?? 0
       const sinceMs = Date.now()
-      await eventually(
+      await repeatUntil(
         async () => {
           assert.equal(await bytesFor(node, tls), 0)
           return node

@@ -8,7 +8,7 @@ import { putImage } from '../support/cluster/put-image.ts'
 import type { Fetched } from '../support/cluster/registry-client.ts'
 import { waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildArtifact } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
 import { flipBit, makeLiar, mapOnce, mendLiar } from './lying/tamper.ts'
@@ -58,7 +58,7 @@ describe('holders that serve a corrupt byte', () => {
 
   /** Pulls repeatedly, verifying each result, until a condition holds. */
   async function pullUntil(digest: Digest, met: () => Promise<boolean>): Promise<void> {
-    await eventually(
+    await repeatUntil(
       async () => {
         // Concurrent pulls reach all holders, including one that was slow at first.
         for (const { status, end, digest: came } of await Promise.all([1, 2, 3].map(() => pull(digest)))) {

@@ -83,7 +83,7 @@ describe('recovery from a revocation', () => {
       const peers = await other.ops<PeerView[]>('peers')
       return peers.some(({ name, state }) => name === 'a1' && state === 'alive')
     }, waits)
-    assert.match((await other.cli('status')).stdout, /^revoked: +none$/m)
+    await eventually(async () => /^revoked: +none$/m.test((await other.cli('status')).stdout), waits)
   })
 
   it('a revoked server receives no new keys, even if its name was released and it has the old CA keys', async () => {
@@ -101,7 +101,10 @@ describe('recovery from a revocation', () => {
       () => second.logs().some(({ reason }) => /server-2|certificate/.test(String(reason))),
       waits,
     )
-    assert.ok(hasProblem(await second.ops<StatusView>('status'), 'SERVERS_DIVERGED', 'server-1'))
+    await eventually(
+      async () => hasProblem(await second.ops<StatusView>('status'), 'SERVERS_DIVERGED', 'server-1'),
+      waits,
+    )
     const { authority } = await stateOf(server)
     assert.notEqual(authority.serverCa.certPem, before.authority.serverCa.certPem)
     assert.deepEqual((await stateOf(second)).authority, before.authority)

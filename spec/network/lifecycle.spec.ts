@@ -130,7 +130,7 @@ test('the process exits once its hosts are stopped', async () => {
 })
 
 test('random bytes on many concurrent connections leak no resources', async (t) => {
-  const a = await startHost(t, await makeTestCredentials('a', { authority }), { pskTimeoutMs: 300 })
+  const a = await startHost(t, await makeTestCredentials('a', { authority }), { pskTimeoutMs: 1_500 })
   const b = await startHost(t, await makeTestCredentials('b', { authority }))
   await b.host.connect(a.endpoint, 5_000)
   let closed = 0

@@ -199,14 +199,15 @@ test('waits for a holder that is slow but never stalls', async () => {
   assert.ok(answer.body.equals(small))
 })
 
-test('skips a holder or an address immediately if it refuses connections', async () => {
-  await using asking = await startPlane(node('asking'), { limits })
+test('skips a holder or an address immediately if it refuses connections', { timeout: 20_000 }, async () => {
+  // Waiting for either limit would outlast the test.
+  await using asking = await startPlane(node('asking'), {
+    limits: { stallTimeoutMs: 600_000, openBudgetMs: 600_000 },
+  })
   const dead = candidateOf(node('hostile'), { host: '127.0.11.9', port: 21_999 })
   asking.control.candidates = [dead, candidateOf(node('honest'), honest.endpoint)]
   const path = blobPath(honest.control.local.put(small))
-  const startedMs = performance.now()
   assert.ok((await fetchFrom(asking.endpoint, node('asking'), path)).body.equals(small))
-  assert.ok(performance.now() - startedMs < 500, 'a refused connection costs no timeout')
   assert.equal(asking.control.transfers[0]?.outcome, 'unreachable')
   const { peer } = candidateOf(node('honest'), honest.endpoint)
   asking.control.candidates = [{ peer: { ...peer, addresses: ['127.0.11.9', ...peer.addresses] } }]

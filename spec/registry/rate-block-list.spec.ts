@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { connect } from 'node:tls'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
-import { eventually } from '../support/eventually.ts'
+import { repeatUntil } from '../support/eventually.ts'
 import { makeTestCluster } from '../support/test-trust.ts'
 import { fetchFrom, startPlane, type TestPlane } from './harness.ts'
 
@@ -32,7 +32,7 @@ const count = (part: string): number =>
 
 test('unauthenticated clients share a connection rate limit, which exempts authenticated ones', async () => {
   assert.equal((await fetchFrom(server.endpoint, credentials, '/v2/')).status, 200)
-  await eventually(async () => {
+  await repeatUntil(async () => {
     const knocks = Array.from({ length: 60 }, (_, index) => knock(`127.0.99.${index + 1}`))
     const asked = await Promise.all([
       fetchFrom(server.endpoint, credentials, '/v2/'),

@@ -30,3 +30,19 @@ export async function eventually<T>(
     await delay(Math.max(intervalMs, pauseMs))
   }
 }
+
+/**
+ * Repeats `round` until it returns true. Unlike with `eventually`, its assertions must hold in every round.
+ * @throws the first error of a round, or Error after `timeoutMs`
+ */
+export async function repeatUntil(
+  round: () => Promise<boolean>,
+  options?: Parameters<typeof eventually>[1],
+): Promise<void> {
+  let last: Promise<boolean> | undefined
+  await eventually(() => {
+    last = round()
+    return last.catch(() => true)
+  }, options)
+  await last
+}

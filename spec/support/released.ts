@@ -41,7 +41,9 @@ async function build(commit: string, builtDir: string): Promise<void> {
   await runOrFail(process.execPath, [script, built], { cwd: source.path })
   await mkdir(dirname(builtDir), { recursive: true })
   // Another test file may have been faster.
-  if (!existsSync(builtDir)) await rename(built, builtDir)
+  await rename(built, builtDir).catch((error: unknown) => {
+    if (!existsSync(builtDir)) throw error
+  })
 }
 
 /** Extracts the released sources, with their dependencies, into a directory that is removed on disposal. */

@@ -254,7 +254,8 @@ test('a truncated body ends with close_notify and FIN, even while the client is 
   const body = randomBytes(6_000_000)
   await using asking = await startPlane(node('server'), {
     host: '127.0.11.6',
-    limits: { stallTimeoutMs: 100 },
+    // This also limits the TLS handshake with the holder.
+    limits: { stallTimeoutMs: 600 },
   })
   for (const name of ['dies in the middle', 'stalls in the middle', 'sends a wrong last byte'] as const) {
     await using hostile = await startHostilePeer(node('hostile'), '127.0.11.5', body, misbehaviours[name])
@@ -271,7 +272,8 @@ test('a truncated body ends with close_notify and FIN, even while the client is 
     // The second request is still pending, so a careless close would reset the connection.
     const { received, end, code } = await raw(relay.endpoint, tls, get(blobPath(digest)) + get('/v2/'))
     assert.equal(end, 'fin', `${name}: ${code}`)
-    assert.ok(received.length > 0 && received.length < body.length)
+    assert.match(received.toString('latin1', 0, 20), /^HTTP\/1.1 200 /, name)
+    assert.ok(received.length < body.length)
     const records = recordTypes(Buffer.concat(relay.fromServer))
     assert.equal(records.at(-1), 21, 'the last record is an alert: close_notify')
     assert.deepEqual(relay.resets, [])
