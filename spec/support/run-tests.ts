@@ -28,7 +28,6 @@ import {
 import { installMissingPackages } from './test-run/packages.ts'
 import { type FileResult, runFile } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
-import { giveSecondTries, maxSecondTries, type Unsteady } from './test-run/second-try.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
 
 const print = (text: string) => process.stdout.write(`${text}\n`)
@@ -55,9 +54,6 @@ async function runChecks(): Promise<Part[]> {
   ]
 }
 
-const unsteady: Unsteady[] = []
-let secondTries = 0
-
 async function runAndTell(file: string, timeoutMs: number, selection: Selection): Promise<FileResult> {
   const result = await runFile(file, timeoutMs, nameFilterOf(file, selection))
   const failures = describeFailures(result)
@@ -71,13 +67,7 @@ async function runAndTell(file: string, timeoutMs: number, selection: Selection)
 async function runGroup(group: TestGroup, selection: Selection): Promise<Part[]> {
   const run = (file: string) => runAndTell(file, group.timeoutMs, selection)
   const files = await runConcurrently(group.files, group.concurrency, run)
-  const again = await giveSecondTries(files, maxSecondTries - secondTries, (file) => {
-    print(`↻ ${file}: retrying alone`)
-    return run(file)
-  })
-  secondTries += again.tries
-  unsteady.push(...again.unsteady)
-  return [...Map.groupBy(again.results, ({ file }) => folderOf(file))]
+  return [...Map.groupBy(files, ({ file }) => folderOf(file))]
     .map(([name, members]) => {
       const durationMs = members.reduce((sum, file) => sum + file.durationMs, 0)
       return { name, durationMs, files: members, problem: undefined }
@@ -118,12 +108,6 @@ async function main(): Promise<void> {
   ])
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
   for (const group of groupsOf(specs)) parts.push(...(await runGroup(group, selection)))
-  if (unsteady.length > 0) {
-    const names = unsteady.map(({ file }) => `  ${file}`)
-    print(
-      `\nFlaky: these files failed concurrently (see above) but passed alone, and need a fix:\n${names.join('\n')}`,
-    )
-  }
   if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
   const totals = printSummary(parts, print)
   if (totals.failed > 0 || (totals.passed === 0 && !values.changed)) process.exitCode = 1

@@ -55,14 +55,20 @@ const longestSpecs: readonly string[] = [
   'spec/integration/kubernetes-k3s.spec.ts',
 ]
 
-/** These files run alone. Most measure memory or throughput, which another file would distort. */
+/** These files run alone. Most measure memory, latency or throughput, which another file would distort. */
 const aloneSpecs: ReadonlySet<string> = new Set([
+  'spec/integration/committed-blobs.spec.ts',
+  // A leader that is starved of CPU loses its followers, which then claim each layer separately.
+  'spec/integration/event-counts.spec.ts',
   'spec/integration/flood.spec.ts',
   'spec/integration/integrity.spec.ts',
   'spec/integration/lying-holders.spec.ts',
   // Chromium aborts requests with ERR_NETWORK_CHANGED when another file adds or removes a network interface.
   'spec/integration/page.spec.ts',
+  'spec/integration/transfer-clients.spec.ts',
   'spec/robustness/robustness.spec.ts',
+  // Its real-time process takes a core away from all other files for seconds.
+  'spec/system/watchdog/watchdog.spec.ts',
 ])
 
 export type Selection = 'quick' | 'rest' | 'all'
@@ -96,7 +102,7 @@ export function findSpecs(selection: Selection): string[] {
  * a time or more while they leave the cores idle, and then those that must run alone.
  */
 export function groupsOf(files: readonly string[]): TestGroup[] {
-  const light = files.filter((file) => !startsNodes(file))
+  const light = files.filter((file) => !startsNodes(file) && !aloneSpecs.has(file))
   const together = files.filter((file) => startsNodes(file) && !aloneSpecs.has(file))
   const longestFirst = new Set([...longestSpecs.filter((file) => together.includes(file)), ...together])
   return [

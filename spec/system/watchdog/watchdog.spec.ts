@@ -54,6 +54,16 @@ describe('a process with the thread watchdog', { concurrency: true }, () => {
     await endBy(child, 'SIGKILL')
   })
 
+  it('keeps running while the Node inspector is open', async () => {
+    const child = await start(['env', 'NODE_OPTIONS=--inspect=127.0.0.1:0'], 'main', 'waits')
+    await sleep(longMs)
+    assert.ok(isRunning(child))
+    await endBy(child, 'SIGKILL')
+  })
+})
+
+// This runs after the tests above, whose processes it would starve too.
+describe('a process with the thread watchdog on an overloaded core', () => {
   it('keeps running while its main thread is CPU-starved', {
     skip: skipWithout('root', 'taskset', 'chrt'),
   }, async () => {
@@ -66,13 +76,6 @@ describe('a process with the thread watchdog', { concurrency: true }, () => {
     await runOrFail('taskset', ['--cpu-list', '--pid', core, String(child.pid)])
     await sleep(2 * longMs)
     await endBy(greedy, 'SIGKILL')
-    assert.ok(isRunning(child))
-    await endBy(child, 'SIGKILL')
-  })
-
-  it('keeps running while the Node inspector is open', async () => {
-    const child = await start(['env', 'NODE_OPTIONS=--inspect=127.0.0.1:0'], 'main', 'waits')
-    await sleep(longMs)
     assert.ok(isRunning(child))
     await endBy(child, 'SIGKILL')
   })
