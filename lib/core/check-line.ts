@@ -1,5 +1,5 @@
 import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
-import { type CodeOf, type ProblemCode, problemCatalog, problemCodes } from './problems.ts'
+import { type CodeOf, type ProblemCode, problem, problemCodes } from './problems.ts'
 
 /** How a finding affects pulls: containerd bypasses the mirror, images are not shared, or they are shared slowly. */
 export const costs = ['passed-by', 'not-shared', 'slower'] as const
@@ -32,8 +32,14 @@ export const ok = (detail: string): Verdict => ({ verdict: 'ok', detail })
 
 /** Reports a problem. The verdict follows from its severity. */
 export function finding(code: ProblemCode, detail: string, cost?: Cost): Verdict {
-  const { severity, fix } = problemCatalog[code]
-  return { verdict: severity === 'error' ? 'wrong' : 'warning', code, detail, fix, ...(cost && { cost }) }
+  const { severity, message, fix } = problem(code, detail)
+  return {
+    verdict: severity === 'error' ? 'wrong' : 'warning',
+    code,
+    detail: message,
+    fix,
+    ...(cost && { cost }),
+  }
 }
 
 export const warning: (code: CodeOf<'warning'>, detail: string, cost?: Cost) => Verdict = finding

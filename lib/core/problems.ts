@@ -114,9 +114,10 @@ export const problemSchema = object(
 /** One occurrence of a problem. */
 export interface Problem extends TypeOf<typeof problemSchema> {}
 
+/** Creates a problem. A message of several lines, such as a file's list of errors, is joined into one line. */
 export function problem(code: ProblemCode, message: string): Problem {
   const { severity, fix } = problemCatalog[code]
-  return { code, severity, message, fix }
+  return { code, severity, message: message.replaceAll('\n', '; '), fix }
 }
 
 /** Returns one problem for each message that is defined. */
