@@ -26,8 +26,10 @@ export function compileReferencePattern(pattern: string): RegExp {
   }
   const expanded = pattern.replace(token, expandCount)
   if (expanded.length > maxExpandedLength) throw new Error(tooLarge)
-  // This only makes the flag available. Other regular expressions are unaffected.
+  // This only makes the flag available. Other regular expressions are unaffected. It is independent of memory tuning,
+  // because without it a valid configuration would be rejected.
   setFlagsFromString('--enable-experimental-regexp-engine')
+  compile('', linearFlag, `this version of Node.js has no linear-time engine, and without it ${problem}`)
   return compile(expanded, linearFlag, tooLarge)
 }
 
