@@ -18,7 +18,7 @@ interface Kept {
   readonly report: RequestReport
   /** Size of a blob that containerd downloaded from the upstream registry, known once the blob is stored. */
   storedBytes?: number
-  /** What became of the request's pull. */
+  /** The outcome of the pull that the request belongs to. */
   outcome: Pick<TransferView, 'image' | 'registryProblem'>
 }
 

@@ -53,7 +53,7 @@ function hostPortProblem(text: string): string | undefined {
   return parsed.port === 0 ? 'port 0 cannot be reached' : undefined
 }
 
-/** `host`, `host:port`, an IPv6 address with or without brackets; undefined where the text is none of these. */
+/** `host`, `host:port`, an IPv6 address with or without brackets; undefined if the text is none of these. */
 export function splitHostPort(text: string, defaultPort: number): { host: string; port: number } | undefined {
   const full = parseHostPort(text)
   if (full !== undefined) return { host: canonicalIp(full.host) ?? full.host, port: full.port }

@@ -16,7 +16,7 @@ export interface HostSettings {
     readonly keyFile: string | undefined
     readonly skipVerify: boolean
   }
-  /** Value of an `Authorization` header (RFC 7617); undefined where there is no name and password. */
+  /** Value of an `Authorization` header (RFC 7617); undefined if there is no username and password. */
   readonly authorization: string | undefined
   /** The entry has an identity token, which a static header cannot express. */
   readonly hasIdentityToken: boolean

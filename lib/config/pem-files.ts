@@ -12,7 +12,7 @@ interface Problem {
   readonly problem: string
 }
 
-/** Why containerd could not use a file of CA certificates, with its path; undefined where it can. */
+/** Why containerd could not use a file of CA certificates, with its path; undefined if it can. */
 export async function caProblem(path: string): Promise<string | undefined> {
   const read = await readCa(path)
   return 'problem' in read ? read.problem : undefined

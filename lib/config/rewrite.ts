@@ -1,6 +1,6 @@
 import { isRepository } from '../core/reference.ts'
 
-/** A pattern over repository names and what replaces the match, in the syntax of Go's `regexp`. */
+/** A pattern for repository names and its replacement, in the syntax of Go's `regexp`. */
 export interface Rewrite {
   readonly pattern: string
   readonly replacement: string
@@ -33,7 +33,7 @@ export function prefixOf({ pattern, replacement }: Rewrite): string | undefined 
 }
 
 /**
- * Why containerd could not use a pattern; undefined where it can. The pattern is only read here, never run: Go's
+ * Why containerd could not use a pattern; undefined if it can. The pattern is only read here, never run: Go's
  * engine takes time linear in its subject (RE2), JavaScript's does not.
  */
 export function rewriteProblem({ pattern }: Rewrite): string | undefined {

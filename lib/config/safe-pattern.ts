@@ -36,7 +36,7 @@ function quantifierAt(pattern: string, at: number): { length: number; ways: numb
 }
 
 /**
- * Why a regular expression is refused; undefined where it may be used. A backtracking engine can take time exponential in
+ * Why a regular expression is refused; undefined if it may be used. A backtracking engine can take time exponential in
  * the subject, so only patterns pass whose number of ways to match is small: no repeated groups, no look-around, no
  * back-references, and few repetitions. `^` saves trying every start.
  */

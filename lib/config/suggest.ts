@@ -1,4 +1,4 @@
-/** Edits (insert, remove, replace, swap of neighbours) that turn one text into the other: Damerau–Levenshtein, restricted. */
+/** The restricted Damerau–Levenshtein distance, which counts insertions, deletions, substitutions and adjacent swaps. */
 export function editDistance(from: string, to: string): number {
   let beforeLast: number[] = []
   let last = Array.from({ length: to.length + 1 }, (_, index) => index)

@@ -14,7 +14,7 @@ export interface YamlPlace {
 
 /** A parsed YAML file with the position of each value. */
 export interface YamlSource {
-  /** Objects have no prototype; undefined where the file is empty or holds only comments. */
+  /** Objects have no prototype; undefined if the file is empty or holds only comments. */
   readonly value: unknown
   /** Place of the value, or the key, at a JSON pointer (RFC 6901). */
   placeOf(pointer: string, part: 'key' | 'value'): YamlPlace | undefined

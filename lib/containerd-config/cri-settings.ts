@@ -36,7 +36,7 @@ export interface CriSettings {
   readonly severalOnlyWith: string | undefined
   /** Layers are deleted after unpacking. */
   readonly discardsLayers: boolean
-  /** The snapshotter, where it is one that mounts images without downloading their layers (SOCI, stargz, Nydus, OverlayBD). */
+  /** The snapshotter's name, if it mounts images without downloading their layers (SOCI, stargz, Nydus, OverlayBD). */
   readonly lazySnapshotter: string | undefined
   readonly snapshotter: string
   /** CRI pulls through the transfer service. */

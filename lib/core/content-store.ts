@@ -8,7 +8,7 @@ export interface StoreBlob {
   readonly sizeBytes: number
   /** Registries that its `containerd.io/distribution.source.*` labels name (containerd drops the port there). */
   readonly sources: readonly string[]
-  /** The repositories that those labels name, as `registry/repository` without a port; absent: none. */
+  /** The repositories in the source labels, as `registry/repository` without a port. Absent if there are none. */
   readonly repositories?: readonly string[]
   /** Set where the blob is a manifest or an index: the digests that it names, present or not. */
   readonly children: readonly Digest[] | undefined

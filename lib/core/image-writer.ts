@@ -43,7 +43,7 @@ export interface ImageWriter {
   /** Adds labels to a blob; does nothing where it is absent, or the store has no labels. */
   labelBlob(digest: Digest, labels: Labels): Promise<void>
   sizeOf(digest: Digest): Promise<number | undefined>
-  /** A whole blob of at most 4 MiB; undefined where it is absent or larger. */
+  /** Reads a complete blob of at most 4 MiB; undefined if it is absent or larger. */
   readSmall(digest: Digest): Promise<Uint8Array | undefined>
   close(): Promise<void>
 }

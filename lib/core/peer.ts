@@ -46,7 +46,7 @@ export interface MemberRecord {
   /** Increases with each of the node's records. The higher one wins. */
   readonly sequence: number
   readonly name: string
-  /** Where other nodes reach it; datagrams and libp2p use the same addresses and port. */
+  /** The node's advertised endpoints. Datagrams and libp2p use the same addresses and port. */
   readonly p2p: readonly Endpoint[]
   /** Port of the registry API, on the addresses of `p2p`; 0 where it has none. */
   readonly registryPort: number

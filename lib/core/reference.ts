@@ -86,7 +86,7 @@ function parse(name: string, hasHost: (first: string) => boolean): Reference {
   return { registry, repository, tag, digest: digestText as Digest | undefined }
 }
 
-/** Like `parseReference`, but undefined where the name is not a reference. */
+/** Like `parseReference`, but undefined if the name is not a reference. */
 export function tryParseReference(name: string): Reference | undefined {
   try {
     return parseReference(name)

@@ -10,7 +10,7 @@ const sizeUnitsBytes = {
   TiB: 2 ** 40,
 } as const
 
-/** Milliseconds of `500ms`, `30s`, `1m30s`; undefined where the text is not a duration. */
+/** Parses `500ms`, `30s` or `1m30s` into milliseconds; undefined if the text is not a duration. */
 export function parseDurationMs(text: string): number | undefined {
   if (!/^(?:\d+(?:\.\d+)?(?:ms|s|m|h|d))+$/.test(text)) return undefined
   let total = 0
@@ -20,7 +20,7 @@ export function parseDurationMs(text: string): number | undefined {
   return total
 }
 
-/** Bytes of `64MiB`, `10GB`, `0B`; undefined where the text is not a size. */
+/** Parses `64MiB`, `10GB` or `0B` into bytes; undefined if the text is not a size. */
 export function parseSizeBytes(text: string): number | undefined {
   const match = /^(\d+(?:\.\d+)?)(B|KB|MB|GB|KiB|MiB|GiB|TiB)$/.exec(text)
   if (match === null) return undefined

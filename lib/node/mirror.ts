@@ -84,7 +84,7 @@ export class Mirror {
     return { ...config, transfer: { ...transfer, download: { ...download, bytesPerSecond: rate } } }
   }
 
-  /** Where the registry API listens now. */
+  /** The registry API's current listen addresses. */
   registryAddresses(): readonly Endpoint[] {
     return this.#registry?.addresses() ?? []
   }

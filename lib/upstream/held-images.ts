@@ -44,7 +44,7 @@ export class HeldImages {
   readonly #images = new Map<string, HeldImage>()
   /** By registry, or by manifest. */
   readonly #paused = createLru<string, { forMs: number; untilMs: number }>(maxTracked)
-  /** When each manifest was last left to its leader or requested in vain. These go last, so that they block no others. */
+  /** When each manifest was last left to its leader or requested without success. These are tried last, so that they block no others. */
   readonly #attemptedMs = createLru<string, number>(maxTracked)
   #round: HeldImage[] = []
   #nextRoundMs = Number.NEGATIVE_INFINITY

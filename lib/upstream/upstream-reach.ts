@@ -39,7 +39,10 @@ export interface UpstreamReach {
 
 export interface UpstreamReachOptions {
   readonly client: Pick<RegistryClient, 'probeRegistry' | 'probeTag'>
-  /** Whether a registry with unknown hosts counts as reachable. Containerd has a fallback unless it is configured otherwise. */
+  /**
+   * The result of `isReachable` for a registry that cannot be probed because its hosts are unknown. True with containerd,
+   * which by default tries the registry after the mirror.
+   */
   readonly isReachableByDefault: boolean
   readonly clock: Clock
   readonly log: Logger

@@ -60,7 +60,7 @@ export class BlockPool {
     return this.#pages[Math.floor(block / this.#perPage)]!
   }
 
-  /** Where the block begins in its page. */
+  /** The block's offset in its page. */
   offset(block: number): number {
     return (block % this.#perPage) * this.blockSize
   }

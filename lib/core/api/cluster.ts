@@ -98,7 +98,7 @@ export const where = object(
   {
     query: text,
     digest: nullable(text),
-    /** Where a pull would get it now, and why, in one line. */
+    /** One line with the source that a pull would use now, and the reason. */
     verdict: text,
     /** The machine-readable verdict. */
     code: whereCode,

@@ -95,7 +95,7 @@ function heldImageOf({ registry, repository, tag, digest }: ImageView): HeldImag
   return { registry, repository, reference: tag || digest, digest: digest as Digest }
 }
 
-/** What keeps peers from serving an image that needs no authorization. */
+/** The reason, other than authorization, why peers cannot serve an image. */
 function obstacleOf(
   { registry, repository, tag, digest, wholeCount }: ImageView,
   { catalog, machineTags }: PeerNetwork,

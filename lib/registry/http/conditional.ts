@@ -12,7 +12,7 @@ export function isUnchanged(ifNoneMatch: string | undefined, digest: Digest): bo
   return ifNoneMatch.split(',').some((tag) => tag.trim().replace(/^W\//, '') === etagOf(digest))
 }
 
-/** The `Range` header, unless `If-Range` says that it holds for other content only (RFC 9110 §13.1.5). */
+/** The `Range` header, unless `If-Range` names different content (RFC 9110 §13.1.5). */
 export function applicableRange(
   range: string | undefined,
   ifRange: string | undefined,

@@ -28,7 +28,7 @@ export type RegistryRoute =
 export interface RegistryRequest {
   readonly head: boolean
   readonly route: RegistryRoute
-  /** Canonical registry of `ns`; undefined where the request had none. */
+  /** Canonical registry of `ns`; undefined if the request had none. */
   readonly registry: string | undefined
   /** A peer sent or redirected the request, so only local content may be served. */
   readonly fromPeer: boolean

@@ -10,7 +10,7 @@ interface Kept {
   isKept: boolean
 }
 
-/** A client that was told to wait asks again within this time. */
+/** A client whose request was deferred retries within this time. */
 const keptMs = 60_000
 /** Each takes as much of the disk as its blob. */
 const maxCopies = 2

@@ -13,7 +13,7 @@ import type { MapFolder } from './map-folder.ts'
 export const maxHashedFirstSizeBytes = 2 ** 30
 /** Requests wait at most this long after hashing starts. Peers give up on a busy holder after 10 s. */
 const hashBudgetMs = 6000
-/** A peer is told to retry after this long, because it treats a second of silence as a stall. */
+/** After this wait, a peer gets a response that makes it retry, because it treats a second without data as a stall. */
 const peerWaitMs = 750
 /** A chunk map is computed on request for blobs up to this size. */
 const maxMappedSizeBytes = 64 * 2 ** 20

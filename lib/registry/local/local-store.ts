@@ -89,7 +89,7 @@ export class LocalStore {
     }
   }
 
-  /** A blob that is being written; undefined where there is none. @throws StarlingError STORE_UNAVAILABLE */
+  /** A blob that is being written; undefined if there is none. @throws StarlingError STORE_UNAVAILABLE */
   async openGrowing(digest: Digest): Promise<GrowingBlob | undefined> {
     const use = this.#current
     use.users++

@@ -1,4 +1,4 @@
-/** Lets a bounded number of tasks run at once; the others wait in order of arrival. */
+/** Limits the number of concurrent tasks. The others wait in order of arrival. */
 export class Semaphore {
   readonly #waiting: (() => void)[] = []
   #free: number

@@ -109,7 +109,7 @@ export class PeerIdentity {
     return this.#clock.wallMs() > validUntilMs ? 'its certificate is expired' : undefined
   }
 
-  /** The first address of a peer for which its certificate is valid; undefined where none was seen yet. */
+  /** The first address of a peer for which its certificate is valid; undefined if none was seen yet. */
   namedAddress(peer: CandidatePeer): string | undefined {
     const known = this.#valid(peer)
     return peer.addresses.find((address) => known?.addresses.includes(address))

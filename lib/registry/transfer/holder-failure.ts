@@ -1,4 +1,4 @@
-import type { HolderFailureKind, TransferReport } from '../../core/lookup.ts'
+import type { HolderUnavailability, TransferReport } from '../../core/lookup.ts'
 
 /** Ends a request to a holder. `kind` determines whether and when `Holders` selects that holder again. */
 export class HolderFailure extends Error {
@@ -7,7 +7,7 @@ export class HolderFailure extends Error {
   readonly status: number | undefined
   readonly retryAfterMs: number
   /** Undefined if waiting for the holder cannot help, as after a 404. */
-  readonly failure: HolderFailureKind | undefined
+  readonly unavailability: HolderUnavailability | undefined
 
   constructor(
     kind: HolderFailure['kind'],
@@ -24,9 +24,9 @@ export class HolderFailure extends Error {
     this.outcome = outcome
     this.status = more.status
     this.retryAfterMs = more.retryAfterMs ?? 0
-    if (kind === 'busy') this.failure = 'busy'
-    else if (more.isTimeout === true) this.failure = 'stalled'
+    if (kind === 'busy') this.unavailability = 'busy'
+    else if (more.isTimeout === true) this.unavailability = 'stalled'
     else if (outcome === 'stalled' || outcome === 'unreachable' || outcome === 'broken')
-      this.failure = 'failed'
+      this.unavailability = 'failed'
   }
 }

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Candidate, CandidatePeer, HolderFailureKind, UploadLoad } from '../../core/lookup.ts'
+import type { Candidate, CandidatePeer, HolderUnavailability, UploadLoad } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { HolderFailure } from './holder-failure.ts'
 
@@ -16,7 +16,7 @@ export interface Holder {
   /** When a busy holder may be retried, in monotonic milliseconds. */
   retryAtMs: number
   /** Why its last request failed, if waiting for it could help, and since when it has failed without progress. */
-  failure: HolderFailureKind | undefined
+  unavailability: HolderUnavailability | undefined
   failingSinceMs: number
   /** The body offset at the last failure. */
   failedAt: number
@@ -42,7 +42,9 @@ export interface HoldersOptions {
   /** Finds replacements for lost holders. If absent, interrupted holders are retried once. */
   readonly replace?: (lost: readonly PeerId[]) => Promise<readonly Candidate[]>
   /** Whether the transfer must keep waiting for a holder, instead of giving up. */
-  readonly isLastSource?: ((peerId: PeerId, failure: HolderFailureKind) => Promise<boolean>) | undefined
+  readonly isLastSource?:
+    | ((peerId: PeerId, unavailability: HolderUnavailability) => Promise<boolean>)
+    | undefined
   /** The maximum wait for a busy holder, unless it is the last source. */
   readonly patienceMs: number
   /** The maximum wait for the last source. */
@@ -145,9 +147,10 @@ export class Holders {
   async keepLast(): Promise<boolean> {
     const { now, isLastSource, ceilingMs } = this.#options
     for (const holder of this.#all) {
-      const { peer, failure, failingSinceMs } = holder
-      if (failure === undefined || holder.state === 'lied' || now() - failingSinceMs >= ceilingMs) continue
-      if ((await isLastSource?.(peer.peerId, failure)) !== true) continue
+      const { peer, unavailability, failingSinceMs } = holder
+      if (unavailability === undefined || holder.state === 'lied' || now() - failingSinceMs >= ceilingMs)
+        continue
+      if ((await isLastSource?.(peer.peerId, unavailability)) !== true) continue
       if (holder.state === 'failed') holder.state = 'busy'
       return true
     }
@@ -155,13 +158,17 @@ export class Holders {
   }
 
   /** @param offset the body offset at which the failure occurred */
-  failed(holder: Holder, { kind, outcome, retryAfterMs, failure }: HolderFailure, offset: number): void {
+  failed(
+    holder: Holder,
+    { kind, outcome, retryAfterMs, unavailability }: HolderFailure,
+    offset: number,
+  ): void {
     if (kind === 'unread') return
     const nowMs = this.#options.now()
-    if (holder.failure === undefined || offset !== holder.failedAt) holder.failingSinceMs = nowMs
-    holder.failure = failure
+    if (holder.unavailability === undefined || offset !== holder.failedAt) holder.failingSinceMs = nowMs
+    holder.unavailability = unavailability
     holder.wasSlow = outcome === 'slow'
-    holder.retryAtMs = nowMs + (failure === 'failed' ? recheckMs : retryAfterMs)
+    holder.retryAtMs = nowMs + (unavailability === 'failed' ? recheckMs : retryAfterMs)
     holder.failedAt = offset
     holder.failedAtMs = nowMs
     if (kind === 'busy') {
@@ -236,7 +243,7 @@ function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: numbe
     roundTripMs,
     slow: isReserve && 'reserve',
     retryAtMs: 0,
-    failure: undefined,
+    unavailability: undefined,
     failingSinceMs: nowMs,
     failedAt: 0,
     failedAtMs: nowMs,

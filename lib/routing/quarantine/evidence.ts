@@ -9,7 +9,7 @@ const sentences: Readonly<Record<WrongBytes['evidence'], string>> = {
 
 export const evidences = Object.keys(sentences) as readonly WrongBytes['evidence'][]
 
-/** Describes the evidence that a peer sent wrong bytes, as half a sentence. */
+/** Describes the evidence that a peer sent corrupt data, as a clause for use in a message. */
 export function describeEvidence(evidence: WrongBytes['evidence']): string {
   return sentences[evidence]
 }

@@ -32,7 +32,7 @@ export interface QuarantineService extends Service {
   /** `who`: a name or a PeerId. @throws StarlingError NOT_FOUND, USAGE where several have the name */
   release(who: string): QuarantineRecord
   current(): readonly QuarantineRecord[]
-  /** Peers that say they have put this node into quarantine. */
+  /** The peers that report having quarantined this node. */
   accusations(): readonly Accusation[]
 }
 

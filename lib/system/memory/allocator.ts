@@ -6,7 +6,7 @@ export function anonymousBytes(): number {
     const [, kib] = /^RssAnon:\s+(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? []
     if (kib !== undefined) return 1024 * Number(kib)
   } catch {
-    // See below.
+    // /proc is not mounted or not readable.
   }
   return process.memoryUsage.rss()
 }
