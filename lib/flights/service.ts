@@ -260,19 +260,19 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       key,
       { repository, lost, holders, hasNearHolder, sizeBytes, offset, canRequeue, isAhead },
     ) {
-      const needsNoTree = (size: number) => hasNearHolder && size < arrangedFromBytes
+      const nodes = stewards.count(key.registry)
+      const imageLeader = claimant.directLeader({ ...key, repository }, clock.monotonicMs())
+      // During a rollout, all nodes would read it from the leader, whose uplink feeds the other layers.
+      const needsNoTree = (size: number) =>
+        hasNearHolder && size < arrangedFromBytes && (imageLeader === undefined || isReadDirectly(size, nodes))
       // A size from the manifest avoids a file system lookup.
       const isKnownSmall = sizeBytes !== undefined && needsNoTree(sizeBytes)
       // After two lost parents, a complete copy is safer than another peer that may depend on the same source.
       const prefersHolders = lost.length > 1 && hasNearHolder
       if (!running || !isEnabled(key.registry) || isKnownSmall || prefersHolders) return holders
-      const nodes = stewards.count(key.registry)
       // All other nodes have the blob, so none could follow this one.
       if (hasNearHolder && holders.length >= nodes - 1) return holders
-      const leader =
-        holders.length + lost.length > 0
-          ? undefined
-          : claimant.directLeader({ ...key, repository }, clock.monotonicMs())
+      const leader = holders.length + lost.length > 0 ? undefined : imageLeader
       const claim = async (seen: Progress | undefined) => {
         if (needsNoTree(seen?.sizeBytes ?? 0)) return undefined
         const startedMs = clock.monotonicMs()

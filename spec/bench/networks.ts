@@ -2,7 +2,7 @@
  * Rollouts on a range of networks, through CRI and with default settings. There is no warm-up, so the first round after
  * the nodes start counts. If `STARLING_BASELINE` names the `bin/starling.js` of another build, that build is measured in
  * the same run. With `STARLING_KEEP_LOGS=1`, the nodes log at debug level, which costs CPU time, and their merged logs
- * are saved under `.tmp/networks`.
+ * are saved under `.tmp/networks`. `STARLING_CONGESTION_CONTROL` replaces the machine's TCP algorithm, for example with `cubic`.
  */
 import { type Lab, waitHolders } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
@@ -128,6 +128,11 @@ async function measure(name: string, part: Part, progress: Log, options: Benchma
       ...(keepsLogs && ({ logLevel: 'debug' } as const)),
     }
     await withLab(setup, async (lab, network) => {
+      const congestionControl = process.env.STARLING_CONGESTION_CONTROL
+      if (congestionControl !== undefined) {
+        await network.setHostCongestionControl(congestionControl)
+        await network.setNodeCongestionControl(congestionControl)
+      }
       try {
         summarize(build, rounds, await runRounds(lab, network, { part, rounds, sizeBytes, log }))
         // The control shows how much of the time is protocol overhead and unpacking.

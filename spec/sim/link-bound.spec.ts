@@ -34,6 +34,15 @@ for (const [nodes, holders, maxTime, maxCopies] of [
   })
 }
 
+test('12 nodes on slow links pass on layers of a few MiB in chains too', async () => {
+  const sizeBytes = 60 * mib
+  for (const seed of [1, 2, 3]) {
+    const cluster = new Cluster(network(12, { seed, nodeMbit: 20, registryMbit: 1000, registry: 'private' }))
+    const { seconds } = await cluster.start(unevenImage({ seed, sizeBytes }, 14)).finish()
+    assert.ok(seconds <= (1.18 * sizeBytes) / (20 * mbit), `seed ${seed}: ${seconds} s`)
+  }
+})
+
 test('without a read-ahead, the same rollout leaves links idle', async () => {
   const { time } = await rollOut(6, 0, 1, { readAheadBytes: 0 })
   assert.ok(time > 1.25 && time < 2.5, String(time))

@@ -62,6 +62,8 @@ export interface NamespaceNetwork extends CuttableNetwork {
   setSiteRate(rate: string): Promise<void>
   /** Sets the congestion control of the host's new connections in this network. Without a name, the default applies. */
   setHostCongestionControl(name?: string): Promise<void>
+  /** Sets the congestion control of the nodes' new connections. */
+  setNodeCongestionControl(name: string): Promise<void>
 }
 
 const tbf = (device: string, rate: string) =>
@@ -195,6 +197,10 @@ export async function namespaceNetwork(
     async setHostCongestionControl(name) {
       const route = [`${prefix}.0/24`, 'dev', bridge, 'src', `${prefix}.254`]
       await runOrFail('ip', ['route', 'replace', ...route, ...(name === undefined ? [] : ['congctl', name])])
+    },
+    async setNodeCongestionControl(name) {
+      const route = ['route', 'replace', `${prefix}.0/24`, 'dev', 'eth0', 'congctl', name]
+      for (const { namespace } of links) await runOrFail('ip', ['-n', namespace, ...route])
     },
     async cut(groups) {
       const groupOf = (index: number) => groups.find((members) => members.includes(index)) ?? [index]
