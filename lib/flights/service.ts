@@ -264,7 +264,9 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       const imageLeader = claimant.directLeader({ ...key, repository }, clock.monotonicMs())
       // During a rollout, all nodes would read it from the leader, whose uplink feeds the other layers.
       const needsNoTree = (size: number) =>
-        hasNearHolder && size < arrangedFromBytes && (imageLeader === undefined || isReadDirectly(size, nodes))
+        hasNearHolder &&
+        size < arrangedFromBytes &&
+        (imageLeader === undefined || isReadDirectly(size, nodes))
       // A size from the manifest avoids a file system lookup.
       const isKnownSmall = sizeBytes !== undefined && needsNoTree(sizeBytes)
       // After two lost parents, a complete copy is safer than another peer that may depend on the same source.

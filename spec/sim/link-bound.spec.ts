@@ -6,16 +6,13 @@ import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { firstRollout, linkBoundCase } from './rollout/link-bound.ts'
 import { Download } from './rollout/machine.ts'
-import { image, imageName, mbit, mib, type Network, network } from './rollout/network.ts'
+import { image, imageName, layersOf, mbit, mib, type Network, network } from './rollout/network.ts'
 
 async function rollOut(nodes: number, holders: number, seed: number, more: Partial<Network> = {}) {
   const one = linkBoundCase(nodes, holders, seed)
   const { seconds, registryCopies } = await firstRollout({ ...one, network: { ...one.network, ...more } })
   return { time: seconds / one.limitSeconds, registryCopies }
 }
-
-const layersOf = (name: string, ...sizesMib: number[]) =>
-  sizesMib.map((size, index) => ({ digest: digestOf(`${name} ${index}`), sizeBytes: Math.round(size * mib) }))
 
 for (const [nodes, holders, maxTime, maxCopies] of [
   [6, 0, 1.25, 1.1],

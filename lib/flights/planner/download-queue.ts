@@ -17,7 +17,7 @@
  * - A requeued request has no role, so no peer waits for it, unless a spool receives its blob without a slot.
  * - Two kinds of request wait although they may break the order: one that cannot be requeued again, and one that has lost its
  *   parent. If no download of its node advances within the patience, and none of its leaders is known to be downloading, it
- *   is requeued or falls back to the registry. So do further requests until the node's own downloads have started.
+ *   is requeued or falls back to the registry.
  */
 import type { PeerId } from '../../core/peer-id.ts'
 import { type FlightKey, keyText } from './flight-key.ts'

@@ -44,14 +44,13 @@ export class ParentMonitor {
     const { nowMs } = conditions
     const isWaiting = waitedMs >= progressIntervalMs / 2
     if (bytes > 0) waits.progressMs = nowMs
-    if (role?.role === 'follow')
-      noteSource(role, (progress.isStripe && role.parent) || peerId, isParent, nowMs)
-    if (role?.role !== 'follow' || (isParent && role.parent !== peerId))
+    if (role?.role !== 'follow')
       // A request to a holder has its own timeout.
       return {
         verdict: isParent ? { parent: unknownParent } : undefined,
         isBusy: bytes > 0 || (isWaiting && !isParent),
       }
+    noteSource(role, (progress.isStripe && !isParent && role.parent) || peerId, isParent, nowMs)
     leaders.continues(progress, nowMs)
     const hasBacklog = recordTransferCheck(role, { offset, isWaiting, uploadRate }, nowMs)
     const isBusy = bytes > 0 || (isWaiting && !(isParent && hasBacklog))

@@ -165,6 +165,8 @@ export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Condi
     bytesPerSecond: sourceRate ?? 0,
     // A parent that waits for this blob's source may be fed quickly with other blobs.
     upstreamRate: Math.max(registryRate, waitsFor === 'source' ? 0 : feedRate),
+    laggingRate:
+      waitsFor === 'source' || role.parentStatus?.isSlowReader ? role.parentStatus?.feedRate : undefined,
     averageRate,
     leaderRate: leaderRate(role, conditions),
     isReplacement,

@@ -218,11 +218,11 @@ export function moveToNextParent(role: OwnRole, nowMs: number): void {
 
 const holderStatus = { state: 'done', offset: 0, quietMs: 0 } as const
 
-/** Records the peer from which a follower's transfer reads. It can move to a holder and back without a claim. */
+/** Records the peer from which a follower's transfer reads. It can move to a holder or an earlier parent without a claim. */
 export function noteSource(role: OwnRole, peerId: PeerId, isParent: boolean, nowMs: number): void {
   const { parent, parentStatus } = role
   const isAtHolder = parentStatus === holderStatus
-  if (isParent && !isAtHolder) return
+  if (isParent && !isAtHolder && parent === peerId) return
   const { sourceRate, ancestors } = parentStatus ?? {}
   if (parent !== peerId)
     role.bypassed = parent && sourceRate && ancestors?.includes(peerId) ? { parent, sourceRate } : undefined

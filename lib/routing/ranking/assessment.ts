@@ -1,7 +1,8 @@
-import { ingestStepBytes } from '../../core/lookup.ts'
+import { downloadSlots, ingestStepBytes } from '../../core/lookup.ts'
 import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
 import { fasterHolder, isSlowRelay } from './faster-holder.ts'
 import { sourcePolicy } from './policy.ts'
+import type { Pull } from './pulls.ts'
 import type { Comparison } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
 import type { Suspect } from './zone-rates.ts'
@@ -60,9 +61,19 @@ function evidenceOf(
     if (rate === undefined) return undefined
     return { ...common, meter, minBytesPerSecond: rate, unseenBytes: 0, sharers, kind: 'link' }
   }
-  const minBytesPerSecond = parent.bottleneck === 'source' ? parent.bytesPerSecond : parent.leaderRate
+  const minBytesPerSecond =
+    parent.bottleneck === 'source'
+      ? parent.bytesPerSecond
+      : usefulRate(parent.leaderRate, pull, remainingBytes, nowMs)
   const unseenBytes = Math.min(ingestStepBytes, remainingBytes)
   return { ...common, meter: pull.total, minBytesPerSecond, unseenBytes, sharers: 1, kind: 'waiting' }
+}
+
+/** A leader that could have fetched the rest of the pull since its last data is busy with layers that this node does not need. */
+function usefulRate(leaderRate: number, pull: Pull, remainingBytes: number, nowMs: number): number {
+  if (leaderRate === infinite || !pull.hasQueue || pull.recentlyListed(nowMs) === undefined) return leaderRate
+  const idleMs = pull.total.sinceFasterMs(0) ?? pull.total.waitedMs
+  return Math.min(leaderRate, (remainingBytes * 1000) / Math.max(1, idleMs))
 }
 
 function compare(
@@ -78,6 +89,8 @@ function compare(
   const isDirect = isNear && parent?.bottleneck !== 'source' && !isOverloaded
   const bytesPerSecond = latestRate(evidence)
   const isRelay = parent?.root !== undefined && zoneOf(parent.root) === undefined
+  const pullRate = Math.max(bytesPerSecond, totalRate)
+  const slowForMs = pull.total.sinceFasterMs(margin * pullRate, downloadSlots * ingestStepBytes)
   return {
     suspect: {
       peerId,
@@ -96,6 +109,7 @@ function compare(
     remainingBytes: evidence.remainingBytes,
     isInconclusive: isOverloaded || pull.load.isStarved || isRelay,
     pullBeganMs: pull.beganMs,
-    pullRate: Math.max(bytesPerSecond, totalRate),
+    slowedMs: slowForMs === undefined ? undefined : pull.total.updatedMs - slowForMs,
+    pullRate,
   }
 }

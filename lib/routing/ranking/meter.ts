@@ -38,6 +38,16 @@ export class Meter {
     return this.#waitedMs
   }
 
+  /** The waiting time since data last arrived faster than this for `measuredMs`. Undefined if it never has. */
+  sinceFasterMs(bytesPerSecond: number, burstBytes = 0): number | undefined {
+    const span = sourcePolicy.measuredMs / markIntervalMs
+    const mark = this.#marks.findLast(({ bytes, waitedMs }, index) => {
+      const from = this.#marks[index - span]
+      return from && (bytes - from.bytes - burstBytes) * 1000 > bytesPerSecond * (waitedMs - from.waitedMs)
+    })
+    return mark && this.#waitedMs - mark.waitedMs
+  }
+
   /**
    * An upper bound of the current rate, if this many bytes may have arrived unseen. A longer window gives a tighter
    * bound, unless the rate has risen since.

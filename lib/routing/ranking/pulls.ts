@@ -73,6 +73,11 @@ export class Pull {
     return !this.hasSpoolFailed && (this.blobs?.get(digest) ?? 0) >= ingestStepBytes
   }
 
+  recentlyListed(nowMs: number): readonly PendingBlob[] | undefined {
+    const { blobs, atMs = nowMs } = this.listed ?? {}
+    return nowMs - atMs > 2 * sourcePolicy.queueAgeMs ? undefined : blobs
+  }
+
   touch(digest: Digest, nowMs: number): void {
     this.activeMs = nowMs
     if (this.activeBlobs.size < maxBlobs || this.activeBlobs.has(digest)) this.activeBlobs.set(digest, nowMs)

@@ -12,6 +12,8 @@ export interface Comparison {
   readonly remainingBytes: number
   readonly pullRate: number
   readonly pullBeganMs: number
+  /** When the pull became clearly slower than it had been, if it did. */
+  readonly slowedMs?: number | undefined
   /** Another peer may do better, or nodes are overloaded, so the source's rate says little about the registry. */
   readonly isInconclusive: boolean
 }
@@ -48,13 +50,13 @@ export function provingTrial(
 
 /**
  * `expected`: the zone has seen the registry faster than required. Otherwise the pull could end too late, and the zone has no
- * confirmed rate (`unknown`), or only one from earlier pulls while no leader shows the current one (`outdated`).
+ * confirmed rate (`unknown`), or only one that may no longer hold (`outdated`).
  */
 export type TrialReason = 'expected' | 'unknown' | 'outdated'
 
 /** Why the registry deserves a trial, if it does. */
 export function trialReason(
-  { suspect, requiredRate, waitedMs, remainingBytes, pullRate, pullBeganMs }: Comparison,
+  { suspect, requiredRate, waitedMs, remainingBytes, pullRate, pullBeganMs, slowedMs }: Comparison,
   samples: readonly RateSample[],
   self: PeerId,
 ): TrialReason | undefined {
@@ -64,7 +66,7 @@ export function trialReason(
     sample.against !== undefined &&
     sample.node !== suspect.peerId &&
     sample.isMeasured &&
-    sample.endMs >= pullBeganMs &&
+    sample.endMs >= (slowedMs ?? pullBeganMs) &&
     trialRate(sample) < requiredRate
   if (suspect.kind === 'waiting' && samples.some(confirms)) return undefined
   const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, suspect, pullBeganMs)
@@ -72,7 +74,11 @@ export function trialReason(
   if (bytesPerSecond >= requiredRate * (suspect.isReplacement ? margin : 1)) return 'expected'
   if (suspect.isRelay || waitedMs + (remainingBytes * 1000) / pullRate < lateMs) return undefined
   if (!isConfirmed) return 'unknown'
-  const isCurrent =
-    !suspect.isNearHolder || samples.some(({ isMeasured, endMs }) => isMeasured && endMs >= pullBeganMs)
-  return isCurrent ? undefined : 'outdated'
+  if (!suspect.isNearHolder && slowedMs === undefined) return undefined
+  // A trial beside a fast source shares the node's link, and shows only that the registry does not beat that source.
+  const isCurrent = ({ isMeasured, endMs, against, node }: RateSample) =>
+    isMeasured &&
+    node !== suspect.peerId &&
+    endMs >= (against === undefined ? pullBeganMs : (slowedMs ?? pullBeganMs))
+  return samples.some(isCurrent) ? undefined : 'outdated'
 }

@@ -169,7 +169,8 @@ export class RateService implements Service {
     if (from === this.#self || !this.#isNear(from)) return
     const known = this.samples(registry)
     for (const sample of samples) {
-      const before = known.find(({ node }) => node === sample.node)
+      const ofNode = known.filter(({ node }) => node === sample.node)
+      const before = ofNode.find((one) => isSame(one, sample)) ?? ofNode[0]
       // A copy of a known sample seems newer by its time in transit.
       const isKnown = before !== undefined && (sample.node === this.#self || isSame(before, sample))
       // A revised sample can seem slightly older than its first copy.

@@ -11,6 +11,7 @@ import {
   sent,
   statusIn,
   verdict,
+  wakeUntil,
   want,
   watch,
 } from './claimant-support.ts'
@@ -158,4 +159,17 @@ test("a request with a new parent frees its slot if that and this node's own dow
     own.step({ ...holderStatus, message: { ...holderStatus.message, state: 'absent', ...more } }, 2000)
     assert.deepEqual([watch(own, 0, 2500), watch(own, 0, 3000)], ['alive', expected])
   }
+})
+
+test('a transfer that returns to an earlier parent notices if that is unresponsive', () => {
+  const own = claimant()
+  own.step(want(1), 0)
+  own.step(verdict(1, 'follow'), 1)
+  const transfer = { ...key, ...client, repository: 'team/app', peerId: peer(9), isParent: true }
+  const losses = [500, 4000].map((nowMs) => {
+    wakeUntil(own, nowMs)
+    return own.watch({ ...transfer, offset: 0, sizeBytes: 100, bytes: 0, waitedMs: 500 }, undefined, nowMs)
+      ?.lost
+  })
+  assert.deepEqual(losses, [undefined, 'unresponsive'])
 })

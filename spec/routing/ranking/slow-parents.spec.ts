@@ -126,12 +126,14 @@ for (const takeoverMs of [0, 20_000]) {
   })
 }
 
-for (const [leaderRate, expected] of [
-  [20 * megabyte, ['stayed', undefined]],
-  [megabyte / 10, ['left', 'slower-than-registry']],
-  [undefined, ['left', 'slower-than-registry']],
+for (const [leaderRate, neededMb, expected] of [
+  [20 * megabyte, 2000, ['stayed', undefined]],
+  // The leader downloads far more than this node needs.
+  [20 * megabyte, 100, ['left', 'slower-than-registry']],
+  [megabyte / 10, 100, ['left', 'slower-than-registry']],
+  [undefined, 100, ['left', 'slower-than-registry']],
 ] as const) {
-  test(`a follower ${expected[0] === 'left' ? 'leaves' : 'keeps'} a busy leader that states ${leaderRate ?? 'no'} B/s for the image`, async () => {
+  test(`a follower that needs ${neededMb} MB ${expected[0] === 'left' ? 'leaves' : 'keeps'} a busy leader that states ${leaderRate ?? 'no'} B/s for the image`, async () => {
     const { pull, causeOf } = pullingNode({ holders: [], registryRate: 20 * megabyte })
     const status = (activeMs: number) =>
       ({
@@ -142,7 +144,8 @@ for (const [leaderRate, expected] of [
         registryRate: 20 * megabyte,
         ...(leaderRate && { leaderRate }),
       }) as const
-    assert.deepEqual([(await pull('parent', { rate: 0, status })).result, causeOf('parent')], expected)
+    const { result } = await pull('parent', { rate: 0, status, sizeBytes: neededMb * megabyte })
+    assert.deepEqual([result, causeOf('parent')], expected)
   })
 }
 

@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { expectedRate, type RateSample, type Suspect } from '../../../lib/routing/ranking/zone-rates.ts'
+import {
+  expectedRate,
+  type RateSample,
+  type Suspect,
+  ZoneRates,
+} from '../../../lib/routing/ranking/zone-rates.ts'
 import { peer } from '../../flights/planner/support.ts'
 
 const [self, slow, other, third] = [peer(0), peer(1), peer(2), peer(3)]
@@ -64,3 +69,19 @@ for (const [name, samples, more, expected] of cases) {
     assert.deepEqual([bytesPerSecond, isConfirmed], expected)
   })
 }
+
+test("an unclear trial keeps its node's measured rate, in either order, and a clear one replaces both", () => {
+  const measured = sample(other, 10, 1)
+  const unclear = sample(other, 2, 2, { isMeasured: false, against: slow })
+  const faster = sample(other, 900, 3, { isMeasured: false, against: slow, isFaster: true })
+  for (const order of [
+    [measured, unclear],
+    [unclear, measured],
+  ]) {
+    const rates = new ZoneRates()
+    for (const one of order) rates.add('docker.io', one)
+    assert.deepEqual(rates.of('docker.io', 3 * hourMs), [unclear, measured])
+    rates.add('docker.io', faster)
+    assert.deepEqual(rates.of('docker.io', 3 * hourMs), [faster])
+  }
+})

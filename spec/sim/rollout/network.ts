@@ -84,6 +84,13 @@ export function image(name: string, layers: number, sizeBytes: number, seed = 1)
   }))
 }
 
+export function layersOf(name: string, ...sizesMib: number[]): Layer[] {
+  return sizesMib.map((size, index) => ({
+    digest: digestOf(`${name} ${index}`),
+    sizeBytes: Math.round(size * mib),
+  }))
+}
+
 /** The configuration blob of an image. */
 export function configOf(layers: readonly Layer[]): Layer {
   return { digest: digestOf(`config ${layers.map(({ digest }) => digest)}`), sizeBytes: 500 }

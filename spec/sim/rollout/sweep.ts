@@ -102,6 +102,9 @@ function trialShare(layers: readonly Layer[]): number {
   return Math.min(Math.max(...shares), ...shares.filter((share) => share >= 1 / 8))
 }
 
+/** After a fault, an image may have to cross a link that is far too slow for its size. */
+const maxFaultyMs = 4 * 3_600_000
+
 /** Runs a first rollout on new nodes, and a second one on the same nodes. */
 export async function runCase(one: Case, trace?: (line: string) => void): Promise<Round[]> {
   const cluster = Object.assign(new Cluster(one.network), { trace })
@@ -119,7 +122,7 @@ export async function runCase(one: Case, trace?: (line: string) => void): Promis
       await cluster.run(fault.share * one.limitSeconds * 1000)
       const victim = victimOf(cluster, one)
       cluster.inject(victim, fault.kind)
-      rounds.push({ ...(await cluster.finish()), victim: victim.index, trialCopies, layers })
+      rounds.push({ ...(await cluster.finish(undefined, maxFaultyMs)), victim: victim.index, trialCopies, layers })
     } else rounds.push({ ...(await cluster.finish()), trialCopies, layers })
     if (round === 1) await cluster.run(5000)
   }
