@@ -6,14 +6,14 @@ import type { NewEvent } from './event-log.ts'
 export function memberEvent({ member, from }: MemberChange): NewEvent | undefined {
   const { state, record, self } = member
   if (self || state === from) return undefined
-  const told = (code: EventView['code'], text: string) =>
+  const eventOf = (code: EventView['code'], text: string) =>
     ({ kind: 'member', code, subject: record.name, text: `${record.name} ${text}` }) as const
   if (state === 'alive') {
     if (from === undefined)
-      return told('joined', `has joined${record.zone === '' ? '' : ` in zone ${record.zone}`}`)
-    return from === 'dead' || from === 'left' ? told('returned', 'is back') : undefined
+      return eventOf('joined', `has joined${record.zone === '' ? '' : ` in zone ${record.zone}`}`)
+    return from === 'dead' || from === 'left' ? eventOf('returned', 'is back') : undefined
   }
   if (from === undefined) return undefined
-  if (state === 'dead') return told('died', 'stopped responding')
-  return state === 'left' ? told('left', 'has left') : undefined
+  if (state === 'dead') return eventOf('died', 'stopped responding')
+  return state === 'left' ? eventOf('left', 'has left') : undefined
 }

@@ -142,8 +142,10 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
       file: options.containerdConfig,
       lazyPulls: config.transfer?.lazyPulls,
     }
-    const told = containerd?.filter(({ what }) => !['certificates', 'content', 'hosts.toml'].includes(what))
-    await look('containerd', async () => told ?? (await containerdCheck(place)))
+    const containerdChecks = containerd?.filter(
+      ({ what }) => !['certificates', 'content', 'hosts.toml'].includes(what),
+    )
+    await look('containerd', async () => containerdChecks ?? (await containerdCheck(place)))
   }
   return node === undefined ? lines : [...lines, ...remainingProblems(node.status, lines)]
 }

@@ -32,12 +32,12 @@ export interface NodeAnswers {
 const maxPeers = 64
 const concurrency = 8
 /** The states of members that are expected to respond. */
-const there = ['alive', 'suspect', 'stalled'] as const
+const presentStates = ['alive', 'suspect', 'stalled'] as const
 
 /** Queries the running node, or returns the reason why it cannot be reached. */
 export async function askNode(ops: NodeQuestions): Promise<NodeAnswers | string> {
   try {
-    const parts = there.map(async (state) => {
+    const parts = presentStates.map(async (state) => {
       const { items } = await ops.listPeers({ state, limit: maxPeers + 1 })
       // Nodes before 0.1.0 may ignore the state filter.
       return items.filter((peer) => peer.state === state)
@@ -78,8 +78,8 @@ export async function peerFacts(
   const others = peers.filter(({ self }) => !self).slice(0, maxPeers)
   const facts: PeerFacts[] = []
   await forEachBounded(others, concurrency, async ({ name, state, connected, addresses, registryPort }) => {
-    const told = addresses.flatMap((address) => parseHostPort(address) ?? [])
-    const places = told.filter((place) => !isOwn(place))
+    const parsed = addresses.flatMap((address) => parseHostPort(address) ?? [])
+    const places = parsed.filter((place) => !isOwn(place))
     if (places.length === 0) {
       const p2pProblem = 'it advertises only addresses of this machine; set p2p.advertise there'
       facts.push({ name, state, p2pProblem, registryProblem: undefined, skewMs: undefined })

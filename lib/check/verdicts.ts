@@ -34,7 +34,7 @@ export interface PortFacts {
   readonly nodeRuns: boolean
 }
 
-const strangers: Readonly<Record<number, string>> = {
+const usualPortOwners: Readonly<Record<number, string>> = {
   6443: 'a Kubernetes API server (also of K3s and RKE2) uses 6443',
   9345: 'an RKE2 server uses 9345',
   5001: 'the embedded registry of K3s and RKE2 uses 5001',
@@ -52,7 +52,7 @@ export function portVerdict({ endpoint, transport, own, bindError, nodeRuns }: P
           )
         : ok(`${place} is free`)
     case 'EADDRINUSE': {
-      const hint = strangers[endpoint.port]
+      const hint = usualPortOwners[endpoint.port]
       const who = hint === undefined ? '' : ` (${hint})`
       return wrong(
         'PORT_UNAVAILABLE',
@@ -185,17 +185,17 @@ export function udpVerdict({
 
 /** Compares this machine's clock with those of other nodes. */
 export function clockVerdict(peers: readonly PeerFacts[]): Verdict {
-  const told = peers.flatMap(({ name, skewMs }) => (skewMs === undefined ? [] : [{ name, skewMs }]))
-  if (told.length === 0)
+  const skews = peers.flatMap(({ name, skewMs }) => (skewMs === undefined ? [] : [{ name, skewMs }]))
+  if (skews.length === 0)
     return ok('within the validity of the certificates; no peer is available for comparison')
-  const far = told.filter(({ skewMs }) => Math.abs(skewMs) >= clockWarningMs)
+  const far = skews.filter(({ skewMs }) => Math.abs(skewMs) >= clockWarningMs)
   if (far.length === 0)
-    return ok(`within 30 s of ${told.length} ${told.length === 1 ? 'other node' : 'other nodes'}`)
+    return ok(`within 30 s of ${skews.length} ${skews.length === 1 ? 'other node' : 'other nodes'}`)
   const shown = far.map(({ name, skewMs }) => {
     return `${name} is ${Math.round(Math.abs(skewMs) / 1000)} s ${skewMs > 0 ? 'ahead' : 'behind'}`
   })
   const here =
-    far.length * 2 > told.length ? 'the clock of this machine is off' : 'the clock of another node is off'
+    far.length * 2 > skews.length ? 'the clock of this machine is off' : 'the clock of another node is off'
   const detail = `${here}: ${someOf(shown)}; synchronize it with NTP`
   const isWrong = far.some(({ skewMs }) => Math.abs(skewMs) >= maxClockSkewMs)
   return isWrong ? wrong('CLOCK_WRONG', detail) : warning('CLOCK_SKEWED', detail)

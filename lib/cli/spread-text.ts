@@ -37,37 +37,37 @@ function nodesText({ images }: SpreadView, nodes: SpreadView['nodes']): string {
 /** Redraws the table on a terminal. In other output, such as a CI log, prints one line when a node finishes. */
 export function createSpreadProgress(context: CliContext) {
   const terminal = canRewrite(process.stderr)
-  const told = new Set<string>()
+  const printed = new Set<string>()
   let drawn = 0
   const clear = () => {
     if (drawn > 0) process.stderr.write(`\u001b[${drawn}A\u001b[J`)
     drawn = 0
   }
-  const tell = ({ nodes }: SpreadView) => {
+  const printProgress = ({ nodes }: SpreadView) => {
     for (const { name, peerId, state, reason } of nodes) {
-      if (told.has(peerId) || (state !== 'done' && state !== 'failed')) continue
-      told.add(peerId)
+      if (printed.has(peerId) || (state !== 'done' && state !== 'failed')) continue
+      printed.add(peerId)
       context.note(printable(`${name}: ${state}${reason === null ? '' : `: ${reason}`}`))
     }
   }
   return {
     show(view: SpreadView): void {
       if (!terminal) {
-        tell(view)
+        printProgress(view)
         return
       }
-      const room = Math.max(1, process.stderr.rows - 3)
+      const maxRows = Math.max(1, process.stderr.rows - 3)
       const active = view.nodes.filter(({ state }) => state === 'pulling' || state === 'failed')
-      const text = nodesText(view, active.slice(0, room))
+      const text = nodesText(view, active.slice(0, maxRows))
       const done = view.nodes.filter(({ state }) => state === 'done').length
       clear()
-      const lines = text.trimEnd().split('\n').slice(0, room)
+      const lines = text.trimEnd().split('\n').slice(0, maxRows)
       process.stderr.write(`${lines.join('\n')}\n${done} of ${view.nodes.length} nodes are done\n`)
       drawn = lines.length + 1
     },
     end(view: SpreadView): void {
       clear()
-      if (!terminal) tell(view)
+      if (!terminal) printProgress(view)
     },
   }
 }

@@ -132,9 +132,10 @@ export function describeSchemaError(error: ErrorObject): SchemaProblem | undefin
     case 'additionalProperties': {
       const key = String(params.additionalProperty)
       const known = Object.keys(schema.properties ?? {})
-      const meant = suggest(key, known)
+      const suggestion = suggest(key, known)
       const where = pointer === '' ? '' : ` in ${label}`
-      const todo = meant === undefined ? `known keys are ${known.join(', ')}` : `did you mean ${meant}?`
+      const todo =
+        suggestion === undefined ? `known keys are ${known.join(', ')}` : `did you mean ${suggestion}?`
       const what = schema.writeOnly === true ? 'an unknown key' : `unknown key ${describeValue(key)}`
       return at(`${what}${where}`, todo, 'key', pointerTo(pointer, key))
     }
@@ -187,10 +188,10 @@ function describeChoice(
   known: readonly string[],
   pointer: string,
 ): SchemaProblem {
-  const meant = typeof error.data === 'string' ? suggest(error.data, known) : undefined
+  const suggestion = typeof error.data === 'string' ? suggest(error.data, known) : undefined
   return {
     message: `${label} must be ${anyOf(known)}, not ${describeValue(error.data)}`,
-    hint: meant === undefined ? 'use one of these' : `did you mean ${meant}?`,
+    hint: suggestion === undefined ? 'use one of these' : `did you mean ${suggestion}?`,
     pointer,
     part: 'value',
   }

@@ -51,8 +51,8 @@ export async function containerdCheck(
   const templates = await readTemplates(found)
   const changed = await changedSince(files, socket)
   const isLoaded = running !== undefined && changed === undefined
-  const told = containerdLines({ ...facts, files, version, templates, isLoaded })
-  return [...lines, ...told.map((line) => (changed === undefined ? line : withRestart(line, changed)))]
+  const reported = containerdLines({ ...facts, files, version, templates, isLoaded })
+  return [...lines, ...reported.map((line) => (changed === undefined ? line : withRestart(line, changed)))]
 }
 
 /** Falls back to the settings that containerd reports over CRI, when no config.toml is visible. */
@@ -63,9 +63,9 @@ async function linesWithoutFile(
 ): Promise<CheckLine[]> {
   const isInPod = facts.place === 'pod'
   const known = { ...facts, version, templates: [] }
-  const told = await askCriSettings(socket)
-  if (told !== undefined && (isInPod || criSettings([told], version).configPath !== undefined))
-    return containerdLines({ ...known, files: [told] })
+  const reported = await askCriSettings(socket)
+  if (reported !== undefined && (isInPod || criSettings([reported], version).configPath !== undefined))
+    return containerdLines({ ...known, files: [reported] })
   if (!isInPod) return containerdLines({ ...known, files: [] })
   if (facts.certsDir === undefined) return []
   const detail = `containerd ${version.join('.')} does not report config_path, and its config.toml is not visible in this pod; check on the host that it is ${facts.certsDir}`

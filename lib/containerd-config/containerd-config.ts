@@ -50,7 +50,7 @@ async function readConfigFile(path: string): Promise<ConfigText> {
 
 /** The file that enables `discard_unpacked_layers`, if any. The last file to set the key wins. */
 export function discardedIn(files: readonly ConfigFile[]): string | undefined {
-  const said = files.flatMap(({ path, content }) => {
+  const specified = files.flatMap(({ path, content }) => {
     const plugins: Table = table(content.plugins)
     const cri = table(plugins[criPlugins.old] ?? plugins[criPlugins.short])
     const value =
@@ -58,7 +58,7 @@ export function discardedIn(files: readonly ConfigFile[]): string | undefined {
       table(cri.containerd).discard_unpacked_layers
     return typeof value === 'boolean' ? [{ path, value }] : []
   })
-  const last = said.at(-1)
+  const last = specified.at(-1)
   return last?.value === true ? last.path : undefined
 }
 

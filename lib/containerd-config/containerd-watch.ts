@@ -29,7 +29,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
   /** Cached daemon information, keyed by the socket's identity so that a restart invalidates it. */
   let known: { readonly socket: string; readonly running: RunningContainerd } | undefined
   /** The inputs of the last check, if it had to query CRI instead of reading files. */
-  let told: { readonly running: RunningContainerd; readonly config: NodeConfig } | undefined
+  let reported: { readonly running: RunningContainerd; readonly config: NodeConfig } | undefined
 
   async function runningAt(path: string): Promise<RunningContainerd | undefined> {
     const { ino, mtimeMs } = await stat(path)
@@ -63,8 +63,8 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     // Settings queried over CRI cannot change until containerd restarts.
     const isQueried =
       file === undefined && (await firstReadable(containerdConfigFiles(store.socket))) === undefined
-    if (isQueried && told?.running === running && told.config === config) return
-    told = isQueried ? { running, config } : undefined
+    if (isQueried && reported?.running === running && reported.config === config) return
+    reported = isQueried ? { running, config } : undefined
     const lazyPulls = config.transfer?.lazyPulls
     const place = { socket: store.socket, certsDir: hostsFolderOf(config), file, lazyPulls }
     lines = await containerdCheck(place, running).catch((error: Error) =>

@@ -39,11 +39,11 @@ export async function planNodeadm(
   const path = fileIn(folder)
   const before = await readFile(path, 'utf8').catch(() => undefined)
   const after = nodeConfig(version, certsDir)
-  const isHere = await access(folder).then(
+  const isPresent = await access(folder).then(
     () => true,
     () => false,
   )
-  return isHere && before !== after ? [{ path, before, after }] : []
+  return isPresent && before !== after ? [{ path, before, after }] : []
 }
 
 /** Plans the removal of Starling's NodeConfig. */

@@ -52,8 +52,8 @@ export async function foldersRead(file: string, version: ContainerdVersion): Pro
 }
 
 async function filesOf(mainFile: string): Promise<ConfigText[]> {
-  const there = await lstat(mainFile).catch(() => undefined)
-  return there === undefined ? [] : readContainerdFiles(mainFile)
+  const existing = await lstat(mainFile).catch(() => undefined)
+  return existing === undefined ? [] : readContainerdFiles(mainFile)
 }
 
 /**

@@ -55,14 +55,14 @@ export class StoreView {
     let known = 0
     let changed = 0
     for (const image of images) {
-      const told = this.images.get(imageKey(image.namespace, image.name))
-      if (told !== undefined) known += 1
-      if (told?.target !== image.target) changed += 1
+      const reported = this.images.get(imageKey(image.namespace, image.name))
+      if (reported !== undefined) known += 1
+      if (reported?.target !== image.target) changed += 1
     }
     for (const blob of blobs) {
-      const told = this.blobs.get(blob.digest)
-      if (told !== undefined) known += 1
-      if (told === undefined || !sameBlob(told, blob)) changed += 1
+      const reported = this.blobs.get(blob.digest)
+      if (reported !== undefined) known += 1
+      if (reported === undefined || !sameBlob(reported, blob)) changed += 1
     }
     return changed + this.images.size + this.blobs.size - known
   }

@@ -187,13 +187,13 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     const platform = parsePlatform(images.platform) ?? 'all'
     const before = state.get(file.name)
     const again = isUnchanged(file, before) && before?.waiting !== undefined
-    const alike = again ? [] : knownContents(file, state)
+    const similar = again ? [] : knownContents(file, state)
     triedMs.set(file.name, clock.monotonicMs())
     const job = {
       path: join(config.images.dir, file.name),
       store,
       platform,
-      known: alike,
+      known: similar,
       done: again && !isStoreReplaced ? before.images.filter(({ name }) => !missing.has(name)) : [],
       mirror: mirrorOf(config),
       others: othersOf(file.name, state, isUnchanged(file, before)),
@@ -202,7 +202,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     const next = { sizeBytes, mtimeMs }
     switch (outcome.type) {
       case 'unchanged': {
-        const same = alike.find(({ sha256 }) => sha256 === outcome.sha256)
+        const same = similar.find(({ sha256 }) => sha256 === outcome.sha256)
         const { sha256, problem, images: found = [] } = same ?? {}
         return { next: { ...next, sha256, images: found, problem }, outcome: 'unchanged' }
       }

@@ -122,7 +122,7 @@ export class Bootstrap {
     const { tried, pending } = attempts
     const skip = tried.union(covered())
     const endpoints = candidates.filter((endpoint) => !skip.has(formatEndpoint(endpoint)))
-    let patienceMs = firstWaitMs
+    let timeoutMs = firstWaitMs
     for (const [index, endpoint] of endpoints.entries()) {
       if (this.#stopped) break
       const address = formatEndpoint(endpoint)
@@ -139,16 +139,16 @@ export class Bootstrap {
         if (answered) attempts.responses++
       })
       if (index === endpoints.length - 1) break
-      let answered = await this.#within(patienceMs, asking)
+      let answered = await this.#within(timeoutMs, asking)
       if (answered === undefined && host.isReached) answered = await this.#within(busyWaitMs, asking)
-      if (answered === undefined) patienceMs = Math.max(minWaitMs, patienceMs / 2)
+      if (answered === undefined) timeoutMs = Math.max(minWaitMs, timeoutMs / 2)
       else if (answered) await this.#pause(recordArrivalMs)
     }
   }
 
   /** Returns undefined on timeout. */
-  async #within(patienceMs: number, asking: Promise<boolean>): Promise<boolean | undefined> {
-    const answered = await Promise.race([asking, this.#pause(patienceMs)])
+  async #within(timeoutMs: number, asking: Promise<boolean>): Promise<boolean | undefined> {
+    const answered = await Promise.race([asking, this.#pause(timeoutMs)])
     clearTimeout(this.#timer)
     return answered
   }

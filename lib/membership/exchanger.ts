@@ -62,8 +62,8 @@ export class Exchanger {
     const { rng } = this.#parts
     const connected = this.#parts.connected()
     const isDrawn = connected.includes(drawn) || rng.next() < unconnectedShare
-    const neighbour = connected[Math.floor(rng.next() * connected.length)]
-    return this.exchange(isDrawn ? drawn : (neighbour ?? drawn))
+    const connectedPeer = connected[Math.floor(rng.next() * connected.length)]
+    return this.exchange(isDrawn ? drawn : (connectedPeer ?? drawn))
   }
 
   async #exchange(peer: PeerId): Promise<boolean> {
@@ -73,9 +73,9 @@ export class Exchanger {
     try {
       const request = encodeRequest({ kind: 'state' })
       const frames = await rpc.request(peer, rpcProtocols.membership, request, pull)
-      const told = frames.flatMap(decodeUpdates)
-      apply(peer, told)
-      const lacking = updatesMissingFrom(told, machine.state())
+      const received = frames.flatMap(decodeUpdates)
+      apply(peer, received)
+      const lacking = updatesMissingFrom(received, machine.state())
       for (let start = 0; start < lacking.length; start += maxUpdatesPerFrame) {
         const updates = lacking.slice(start, start + maxUpdatesPerFrame)
         await rpc.request(peer, rpcProtocols.membership, encodeRequest({ kind: 'push', updates }), push)

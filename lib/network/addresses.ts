@@ -92,7 +92,7 @@ export function ownEndpoints(
   return ({ host, port }) =>
     listen.some((own) => {
       if (own.port !== port) return false
-      const isHere = isLoopback(host) || here.has(host)
-      return own.host === host || (isHere && isWildcard(own.host) && covers(own.host, host, listen))
+      const isLocal = isLoopback(host) || here.has(host)
+      return own.host === host || (isLocal && isWildcard(own.host) && covers(own.host, host, listen))
     })
 }

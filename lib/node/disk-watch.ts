@@ -35,7 +35,7 @@ export function createDiskWatch(disks: () => readonly WatchedDisk[]): DiskWatch 
   let diskSpaces: readonly DiskSpace[] = []
   const poll = new Poll(intervalMs, async () => {
     const found = await Promise.all(disks().map(diskSpaceOf))
-    diskSpaces = found.flatMap((room) => room ?? [])
+    diskSpaces = found.flatMap((space) => space ?? [])
   })
   return {
     diskSpaces: () => diskSpaces,
@@ -63,8 +63,8 @@ export async function diskSpaceOf(watched: WatchedDisk): Promise<DiskSpace | und
 export function diskProblems(diskSpaces: readonly DiskSpace[]): Problem[] {
   const problems = new Map<number, Problem | undefined>()
   // If both directories share a disk, the advice about images comes first.
-  for (const room of diskSpaces.toSorted((a, b) => (a.disk < b.disk ? -1 : 1))) {
-    if (!problems.has(room.device)) problems.set(room.device, problemOf(room))
+  for (const space of diskSpaces.toSorted((a, b) => (a.disk < b.disk ? -1 : 1))) {
+    if (!problems.has(space.device)) problems.set(space.device, problemOf(space))
   }
   return [...problems.values()].filter((found) => found !== undefined)
 }

@@ -158,7 +158,7 @@ export async function startNode(
       upstream,
       registryClient,
       transfers: activity.transfers,
-      tell: (event) => activity.events.add(event),
+      emit: (event) => activity.events.add(event),
       limitDownloads: (rate) => mirror.limitDownloads(rate),
       serverCa: server?.serverCa,
     })

@@ -34,7 +34,7 @@ export interface NodeSpreadOptions {
   readonly transfers: Transfers
   readonly upstream: Pick<SpreadUpstream, 'isReachable'>
   readonly registryClient: Pick<RegistryClient, 'requestManifest'>
-  readonly tell: (event: NewEvent) => void
+  readonly emit: (event: NewEvent) => void
   /** Applies an additional download rate limit, or removes it if undefined. */
   readonly limitDownloads: (bytesPerSecond: number | undefined) => void
   /** Defined only on servers. */
@@ -56,7 +56,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
     isAllowed: () => settings.current().config.spread !== false,
     isMirrored: (registry) => isMirrored(settings.current().mirrors, registry),
     nameOf: (peerId) => network()?.membership.get(peerId)?.record.name ?? peerId,
-    tell: (event) => options.tell({ kind: 'spread', ...event }),
+    emit: (event) => options.emit({ kind: 'spread', ...event }),
     holders(reference) {
       const catalog = network()?.catalog
       const { registry, repository, tag = 'latest' } = reference

@@ -104,8 +104,8 @@ async function reasonOf(message: IncomingMessage): Promise<string> {
   if (typeof header === 'string' && header !== '') return header
   try {
     const { errors } = JSON.parse(body?.toString() ?? '') as { errors?: { message?: unknown }[] }
-    const said = errors?.[0]?.message
-    if (typeof said === 'string') return said.replace(/^starling: /, '')
+    const serverMessage = errors?.[0]?.message
+    if (typeof serverMessage === 'string') return serverMessage.replace(/^starling: /, '')
   } catch {
     // The body is not an OCI error document.
   }

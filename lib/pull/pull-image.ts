@@ -121,10 +121,10 @@ async function resolve(
 function choose(children: readonly Descriptor[], platform: Platform, index: ImageTarget): Descriptor {
   const chosen = bestFor(children, platform)
   if (chosen !== undefined) return chosen
-  const there = children.flatMap(({ platform: of }) => (of === undefined ? [] : [formatPlatform(of)]))
+  const available = children.flatMap(({ platform: of }) => (of === undefined ? [] : [formatPlatform(of)]))
   throw unavailable(
     `the image for ${formatPlatform(platform)}`,
-    `the index ${index.digest} has ${there.length === 0 ? 'no image' : [...new Set(there)].slice(0, 20).join(', ')}`,
+    `the index ${index.digest} has ${available.length === 0 ? 'no image' : [...new Set(available)].slice(0, 20).join(', ')}`,
   )
 }
 

@@ -145,8 +145,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const digest =
       target.kind === 'digest' ? target.digest : await findTag(registry, target.repository, target.tag, query)
     if (typeof digest !== 'string') return digest
-    const isHere = catalog.hasLocal(registry, digest)
-    const local = isHere && privates.canServe(registry, target.repository, digest)
+    const isLocal = catalog.hasLocal(registry, digest)
+    const local = isLocal && privates.canServe(registry, target.repository, digest)
     if (fromPeer) {
       if (!local && options.isListing())
         return miss(registry, 'still-listing', 'this node has just started and is still scanning its store')
@@ -155,7 +155,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
         : miss(registry, 'not-local', `this node does not hold ${digest} of ${registry}/${target.repository}`)
     }
     // Containerd may be downloading a spool's blob for another repository, which must remain its owner.
-    if (!isHere && query.claim?.isSpooled !== true) {
+    if (!isLocal && query.claim?.isSpooled !== true) {
       const isNamed = privates.guards(registry) && query.anonymous !== true
       const repository = isNamed ? target.repository : undefined
       catalog.expect(registry, digest, { isExcluded: isExcluded(registry, target.repository), repository })

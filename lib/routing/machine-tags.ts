@@ -173,11 +173,12 @@ export class MachineTags {
     if (!Array.isArray(document.manifests)) {
       this.#blobs.set(digest, blobsOf(document))
       const config = parseDescriptor(document.config)
-      const told = config && (await read({ registry, repository, digest: config.digest, kind: 'blobs' }))
+      const configBlob =
+        config && (await read({ registry, repository, digest: config.digest, kind: 'blobs' }))
       const isSomewhere = (of: Digest) =>
         catalog.hasLocal(registry, of) || catalog.findHolders(registry, of, 1).holders > 0
-      if (config !== undefined && told === undefined && isSomewhere(config.digest)) return undefined
-      return [{ digest, platform: told && configPlatform(told) }]
+      if (config !== undefined && configBlob === undefined && isSomewhere(config.digest)) return undefined
+      return [{ digest, platform: configBlob && configPlatform(configBlob) }]
     }
     const images: MachineImage[] = []
     const children = parseEntries(document.manifests.slice(0, maxImages))

@@ -59,7 +59,7 @@ export interface SpreadWorkerOptions {
   readonly isPrivate: (reference: Reference) => boolean
   readonly nameOf: (peerId: PeerId) => string
   /** Publishes an event for `starling events` and the dashboard. */
-  readonly tell: (event: SpreadEvent) => void
+  readonly emit: (event: SpreadEvent) => void
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
@@ -116,7 +116,7 @@ export class SpreadWorker {
       const by = this.#options.nameOf(order.by)
       log.info({ order: order.id, by }, 'received a pre-pull order')
       const subject = order.items[0]?.name ?? ''
-      this.#options.tell({ code: 'begun', subject, text: `${by} requested a pre-pull on this node` })
+      this.#options.emit({ code: 'begun', subject, text: `${by} requested a pre-pull on this node` })
       this.#timer ??= setInterval(() => this.#sweep(), renewalTimeoutMs / 5).unref()
     }
     running.order = order
@@ -259,7 +259,7 @@ export class SpreadWorker {
       this.#pins.pinAdded()
       metrics.count('starling_spread_images_total', { outcome: 'done' })
       log.info({ order: order.id, image: name, digest: task.digest }, 'pre-pulled an image')
-      this.#options.tell({ code: 'done', subject: name, text: `pre-pulled ${name}` })
+      this.#options.emit({ code: 'done', subject: name, text: `pre-pulled ${name}` })
     } catch (error) {
       task.state = 'failed'
       if (task.stop.signal.aborted) return
@@ -267,7 +267,7 @@ export class SpreadWorker {
       metrics.count('starling_spread_images_total', { outcome: 'failed' })
       log.warn({ order: order.id, image: name, reason: task.reason }, 'could not pre-pull an image')
       const text = `could not pre-pull ${name}: ${task.reason}`
-      this.#options.tell({ code: 'broken', subject: name, text })
+      this.#options.emit({ code: 'broken', subject: name, text })
     }
   }
 

@@ -260,11 +260,11 @@ export class Enrollment {
     }
     this.#refuseClosed(name)
     if (known === undefined) {
-      const alike = Object.keys(state.nodes).find(
+      const similar = Object.keys(state.nodes).find(
         (other) => other.toLowerCase() === name.toLowerCase() && nodeOf(state, other) !== undefined,
       )
-      if (alike === undefined) return hashSecret(password, randomBytes(saltSizeBytes))
-      const message = `the name ${name} differs only in case from the existing node ${alike}`
+      if (similar === undefined) return hashSecret(password, randomBytes(saltSizeBytes))
+      const message = `the name ${name} differs only in case from the existing node ${similar}`
       throw new JoinRefusedError('name-taken', message, 'set a unique node.name')
     }
     if (await verifySecret(password, known.password)) return known.password

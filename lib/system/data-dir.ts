@@ -123,14 +123,14 @@ export async function lockDataDir(
     whenFull(error)
     return { release: async () => {} }
   }
-  const mine = `${path}.${self.pid}.${randomUUID()}`
-  await writeFile(mine, `${JSON.stringify(self)}\n`, { mode: 0o600 })
-  await chmod(mine, 0o600)
+  const ownPath = `${path}.${self.pid}.${randomUUID()}`
+  await writeFile(ownPath, `${JSON.stringify(self)}\n`, { mode: 0o600 })
+  await chmod(ownPath, 0o600)
   try {
     for (let attempt = 0; attempt < 3; attempt += 1) {
       try {
         // link(2) fails if the target exists, so only one of two concurrent processes gets the lock.
-        await link(mine, path)
+        await link(ownPath, path)
         return { release: () => rm(path, { force: true }) }
       } catch (error) {
         if (systemErrorCode(error) !== 'EEXIST') throw error
@@ -140,7 +140,7 @@ export async function lockDataDir(
       await removeStaleLock(path, text)
     }
   } finally {
-    await rm(mine, { force: true })
+    await rm(ownPath, { force: true })
   }
   throw new StarlingError(
     'DATA_DIR_LOCKED',
@@ -162,13 +162,13 @@ async function throwIfLocked(dir: string, text: string, self: Owner): Promise<vo
 
 /** Removes a stale lock, unless it was replaced since `seen` was read. */
 async function removeStaleLock(path: string, seen: string): Promise<void> {
-  const aside = `${path}.stale.${process.pid}`
+  const stalePath = `${path}.stale.${process.pid}`
   try {
-    await rename(path, aside)
+    await rename(path, stalePath)
   } catch (error) {
     if (systemErrorCode(error) === 'ENOENT') return
     throw error
   }
-  if ((await readOrEmpty(aside)) !== seen) await link(aside, path).catch(() => undefined)
-  await rm(aside, { force: true })
+  if ((await readOrEmpty(stalePath)) !== seen) await link(stalePath, path).catch(() => undefined)
+  await rm(stalePath, { force: true })
 }

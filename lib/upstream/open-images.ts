@@ -220,14 +220,14 @@ export class OpenImages {
     let isUpForPeer = false
     const purpose = needsCurrent && !all((accessStatus) => accessStatus === 'public') ? 'recheck' : 'outage'
     const queried = early === undefined || early.result === 'unknown' ? images() : []
-    const consulting = this.#learn(queried, 'cluster', purpose, ({ isRegistryUp = false }) => {
+    const peerQuery = this.#learn(queried, 'cluster', purpose, ({ isRegistryUp = false }) => {
       isUpForPeer ||= isRegistryUp
     })
-    const objections = upTo(objectionMs, consulting)
+    const objections = upTo(objectionMs, peerQuery)
     const probe = await probing
     if (probe.result === 'unknown') {
       await objections
-      if (!all(allowsAnyPod)) await upTo(endMs - performance.now(), consulting)
+      if (!all(allowsAnyPod)) await upTo(endMs - performance.now(), peerQuery)
       return this.#decideOffline(images(), probe, isUpForPeer)
     }
     if (setting !== 'auto') return 'closed'

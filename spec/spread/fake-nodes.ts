@@ -57,7 +57,7 @@ export function fakeNodes(count: number, { serverCa }: TestAuthority): FakeNode[
       holders: () => nodes.filter(({ images }) => images.size > 0).map(({ member }) => member.record.peerId),
       limit: (rate) => void node.rates.push(rate),
       nameOf: (id) => nodes.find((other) => other.member.record.peerId === id)?.name ?? id,
-      tell: () => {},
+      emit: () => {},
       disk: async () => ({ freeBytes: node.freeBytes, sizeBytes: 1000 * mib }),
       upstream: {
         mirrorResolves: () => false,

@@ -38,12 +38,12 @@ export function takeOwnChanges(
   const totalBytes = differences.reduce((sum, one) => sum + sizeBytesOf(one), 0)
   const isLarge = totalBytes > bounds.maxMessages * bounds.messageBytes
   let bytes = isLarge ? totalBytes : bounds.messageBytes
-  let room = maxInventoryElements - countOf(state.origins.self.sets)
+  let remaining = maxInventoryElements - countOf(state.origins.self.sets)
   const taken = differences.filter((one) => {
     const sizeBytes = sizeBytesOf(one)
-    if (sizeBytes > bytes || (one.isNew && room === 0)) return false
+    if (sizeBytes > bytes || (one.isNew && remaining === 0)) return false
     bytes -= sizeBytes
-    if (one.isNew) room -= 1
+    if (one.isNew) remaining -= 1
     return pending.delete(one.text)
   })
   const added = taken.flatMap(({ element, isNew }) => (isNew ? [element] : []))

@@ -62,10 +62,10 @@ function* framesOf(state: ReplicaState, ids: IdSets, unchanged: () => boolean): 
       state.digests.table.copyKey(ids.digests[digest]!, view, offset)
     }
     const tags: TagPair[] = []
-    for (let room = frameBytes - digests.length; tag < ids.tags.length; tag += 1) {
+    for (let remaining = frameBytes - digests.length; tag < ids.tags.length; tag += 1) {
       const pair = state.tags.pair(ids.tags[tag]!)
-      room -= tagPairSizeBytes(pair)
-      if (room < 0 || digest < ids.digests.length) break
+      remaining -= tagPairSizeBytes(pair)
+      if (remaining < 0 || digest < ids.digests.length) break
       tags.push(pair)
     }
     const last = digest === ids.digests.length && tag === ids.tags.length

@@ -77,12 +77,12 @@ export function addressOf({ url, overridePath }: Pick<HostEntry, 'url' | 'overri
  * Merges two entries for the same host. Certificates and capabilities are combined; for other settings, `first` wins.
  */
 export function mergeEntries(first: HostEntry, second: HostEntry): HostEntry {
-  const said = Object.fromEntries(
+  const specified = Object.fromEntries(
     Object.entries(first).filter(([, value]) => value !== undefined && value !== false && !isEmpty(value)),
   )
   return {
     ...second,
-    ...said,
+    ...specified,
     url: first.url ?? second.url,
     capabilities: joinedCapabilities(first, second),
     ca: joined(first.ca, second.ca),

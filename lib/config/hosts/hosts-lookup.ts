@@ -130,15 +130,15 @@ function isCreatedByStarling({ hosts, files = [] }: FoundFolder): boolean {
 
 function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from'> {
   const { hosts, kept, files = [] } = state
-  const said = typeof hosts === 'object' && ownerOf(hosts.text) !== 'ours' ? hosts : kept
-  if (said === undefined || said.text === '') return { ...readCertificates(files), secret: false }
-  const read = readHostsToml(said.text, state.isK3s)
+  const userFile = typeof hosts === 'object' && ownerOf(hosts.text) !== 'ours' ? hosts : kept
+  if (userFile === undefined || userFile.text === '') return { ...readCertificates(files), secret: false }
+  const read = readHostsToml(userFile.text, state.isK3s)
   const certificates = readCertificates(files)
   if ('problem' in read) return { ...certificates, secret: false, unread: read }
   return {
     ...read,
     olderServer: read.olderServer === undefined ? undefined : certificates.server,
-    secret: ((said.mode ?? 0o644) & 0o004) === 0,
+    secret: ((userFile.mode ?? 0o644) & 0o004) === 0,
   }
 }
 

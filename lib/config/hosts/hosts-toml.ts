@@ -76,8 +76,8 @@ export function renderHostsToml(file: RegistryHosts, before: HostsBefore): strin
 /** Reads the previous state from the header. Files without that line count as `nothing`. */
 export function beforeOf(text: string): HostsBefore {
   const third = withoutK3sHeader(text).split('\n', 3)[2] ?? ''
-  const said = third.startsWith(beforePrefix) ? third.slice(beforePrefix.length) : ''
-  return said === 'folder' || said === 'file' ? said : 'nothing'
+  const recorded = third.startsWith(beforePrefix) ? third.slice(beforePrefix.length) : ''
+  return recorded === 'folder' || recorded === 'file' ? recorded : 'nothing'
 }
 
 /** Classifies a file by its ownership marker and checksum. */

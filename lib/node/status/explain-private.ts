@@ -49,7 +49,12 @@ export async function explainPrivate(
   const rule = settings.current().privateRule?.(registry)
   const imageAccess = mirror.network()?.imageAccess
   if (rule === undefined || imageAccess === undefined) return undefined
-  const told = (state: Step['state'], text: string): Step => ({ step: 'rule', state, code: 'private', text })
+  const stepOf = (state: Step['state'], text: string): Step => ({
+    step: 'rule',
+    state,
+    code: 'private',
+    text,
+  })
   if (rule !== 'ask' && !rule(repository)) return undefined
   const name = { registry, repository, reference: digest ?? tag }
   const decision = await imageAccess.images.decide(name)
@@ -67,9 +72,9 @@ export async function explainPrivate(
   const evidence = closed === undefined ? 'it is not known to be public' : outlookDetails[closed]
   const why = rule === 'ask' ? evidence : 'it matches the private setting'
   const who = `${registry} authorizes each pull using the pod's credentials: ${why}`
-  if (closed === 'import-not-shared') return told('warning', who)
-  if (isAlone) return told('bad', `${who}; but containerd has no upstream endpoint for it`)
+  if (closed === 'import-not-shared') return stepOf('warning', who)
+  if (isAlone) return stepOf('bad', `${who}; but containerd has no upstream endpoint for it`)
   const down = upstream.unreachable().find((known) => known.registry === registry)
-  if (down !== undefined) return told('bad', `${who}; but it cannot be reached now: ${down.problem}`)
-  return told('good', who)
+  if (down !== undefined) return stepOf('bad', `${who}; but it cannot be reached now: ${down.problem}`)
+  return stepOf('good', who)
 }

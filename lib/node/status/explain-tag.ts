@@ -17,14 +17,14 @@ type Step = ExplainView['steps'][number]
 /** Explains which configuration rule applies to an image. */
 export function explainRule(reference: Reference, { config, registries, mirrors }: NodeSettings): Step {
   const { registry, repository, tag = 'latest', digest } = reference
-  const told = (state: Step['state'], code: StepCode, text: string): Step => ({
+  const stepOf = (state: Step['state'], code: StepCode, text: string): Step => ({
     step: 'rule',
     state,
     code,
     text,
   })
   if (!isMirrored(mirrors, registry)) {
-    return told(
+    return stepOf(
       'bad',
       'not-mirrored',
       `${registry} is not mirrored: ${registries.file} does not list it under mirrors`,
@@ -33,7 +33,7 @@ export function explainRule(reference: Reference, { config, registries, mirrors 
   const name = `${registry}/${repository}:${digest === undefined ? tag : ''}`
   const pattern = config.excludeReferences.find((text) => compileReferencePattern(text).test(name))
   if (pattern !== undefined) {
-    return told(
+    return stepOf(
       'warning',
       'excluded',
       `${JSON.stringify(pattern)} of excludeReferences matches: it is not shared`,
@@ -44,13 +44,13 @@ export function explainRule(reference: Reference, { config, registries, mirrors 
   if (rewrite !== undefined) {
     const { pattern, replacement, place } = rewrite
     const where = place === undefined ? registries.file : `${registries.file}:${place.line}`
-    return told(
+    return stepOf(
       'good',
       'rewritten',
       `the rewrite ${JSON.stringify(pattern)} → ${JSON.stringify(replacement)} (${where}) changes its repository name`,
     )
   }
-  return told('good', 'mirrored', `${registry} is mirrored, and no pattern of excludeReferences matches`)
+  return stepOf('good', 'mirrored', `${registry} is mirrored, and no pattern of excludeReferences matches`)
 }
 
 function matchesName(pattern: string, repository: string): boolean {
@@ -87,7 +87,7 @@ export function explainTag(
   if (network === undefined || found.code === 'not-mirrored') return undefined
   const { config, tagRules } = settings.current()
   const name = formatReference({ ...reference, tag })
-  const told = (state: Step['state'], code: StepCode, text: string): Step => ({
+  const stepOf = (state: Step['state'], code: StepCode, text: string): Step => ({
     step: 'tag',
     state,
     code,
@@ -95,7 +95,7 @@ export function explainTag(
   })
   if (!offerFilter(config).offers(registry, repository, tag)) {
     const why = tag === 'latest' && config.shareLatest !== true ? 'shareLatest is off' : 'it is excluded'
-    return told(
+    return stepOf(
       'warning',
       'excluded',
       `the registry resolves ${name}: ${why}; its content can still come from peers`,
@@ -103,11 +103,11 @@ export function explainTag(
   }
   const resolve = resolveTagsOf(config, registry)
   if (resolve === false)
-    return told('warning', 'excluded', `the registry resolves ${name}: resolveTags is off for ${registry}`)
+    return stepOf('warning', 'excluded', `the registry resolves ${name}: resolveTags is off for ${registry}`)
   const majority = tagRules?.(registry).disputed === 'majority'
   const known = network.machineTags.known({ registry, repository, tag }, { majority })
   if (resolve === 'fresh' && !hasFallback && known.state === 'agreed') {
-    return told(
+    return stepOf(
       'warning',
       'outage',
       `${registry} cannot be reached now, so peers resolve ${name}: ${known.digest}`,
@@ -115,7 +115,7 @@ export function explainTag(
   }
   if (resolve === 'fresh' && hasFallback) {
     const else_ = known.state === 'agreed' ? `; during an outage, peers resolve it to ${known.digest}` : ''
-    return told(
+    return stepOf(
       'good',
       'fresh',
       `the registry resolves ${name} while it is reachable: resolveTags is fresh${else_}`,
@@ -123,17 +123,21 @@ export function explainTag(
   }
   if (known.state === 'agreed' && !isComplete) {
     const text = `the cluster lacks parts of ${name}, so peers resolve it to ${known.digest} only if the registry cannot`
-    return told('warning', 'incomplete', text)
+    return stepOf('warning', 'incomplete', text)
   }
   if (known.state === 'agreed')
-    return told('good', 'agreed', `${name} is ${known.digest}: the nodes that have it agree`)
+    return stepOf('good', 'agreed', `${name} is ${known.digest}: the nodes that have it agree`)
   if (known.state === 'foreign')
-    return told('warning', 'other-platform', `${known.detail}; containerd falls back to the registry`)
+    return stepOf('warning', 'other-platform', `${known.detail}; containerd falls back to the registry`)
   if (known.state === 'unknown')
-    return told('warning', 'unknown-tag', `no live node knows ${name}: containerd falls back to the registry`)
+    return stepOf(
+      'warning',
+      'unknown-tag',
+      `no live node knows ${name}: containerd falls back to the registry`,
+    )
   const sides = known.sides.map(({ digest, holders }) => `${digest.slice(0, 19)} on ${holders}`).join(', ')
   const chosen = majority ? majorityDigest(known.sides) : undefined
   const verdict = chosen === undefined ? 'the registry decides' : `${chosen.slice(0, 19)} is served`
   const code = chosen === undefined ? 'tag-disputed' : 'majority'
-  return told('warning', code, `the nodes disagree on ${name} (${sides}): ${verdict}`)
+  return stepOf('warning', code, `the nodes disagree on ${name} (${sides}): ${verdict}`)
 }

@@ -175,11 +175,11 @@ function whereReference(query: string, reference: Reference, sources: ViewSource
   const latest = tag === 'latest' && found.state === 'unknown' && whereLatest(query, reference, sources)
   if (latest) return latest
   if (found.state === 'unknown') {
-    const nobody = {
+    const noHolders = {
       code: 'nobody',
       verdict: `no live node announces ${name}: containerd falls back to the registry`,
     } as const
-    return unresolved(query, waitsForNews([registry], sources) ?? nobody)
+    return unresolved(query, waitsForNews([registry], sources) ?? noHolders)
   }
   if (found.state === 'foreign')
     return unresolved(query, {
@@ -282,11 +282,11 @@ function verdictOf(
       verdict: `only nodes in quarantine hold ${digest}: containerd falls back to the registry`,
     }
   }
-  const nobody = {
+  const noHolders = {
     code: 'nobody',
     verdict: `no live node holds ${digest}: containerd falls back to the registry`,
   } as const
-  return waitsForNews(registries, sources) ?? nobody
+  return waitsForNews(registries, sources) ?? noHolders
 }
 
 function compare(a: string, b: string): number {

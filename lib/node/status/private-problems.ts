@@ -80,8 +80,13 @@ function entryProblem(
   const own = imagesOf(registry)
   if (own.some((image) => `${image}/`.startsWith(`${entry}/`))) return undefined
   const subject = `the private entry ${entry}`
-  const meant = findLikelyTypo(entry, entries, own.length > 0 ? own : catalog.registries().flatMap(imagesOf))
-  if (meant !== undefined) return `${subject} matches no image in the cluster; did you mean ${meant}?`
+  const suggestion = findLikelyTypo(
+    entry,
+    entries,
+    own.length > 0 ? own : catalog.registries().flatMap(imagesOf),
+  )
+  if (suggestion !== undefined)
+    return `${subject} matches no image in the cluster; did you mean ${suggestion}?`
   if (!isMirrored(mirrors, registry))
     return `${subject} names a registry that is not mirrored; correct or remove it`
   if (own.length > 0 || !imageAccess.neverResponded(registry)) return undefined

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
 import { type ChunkMap, chunkMapKey, hashOfPiece, pieceCount } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
-import type { CandidatePeer, RegistryControl, WrongBytes } from '../../core/lookup.ts'
+import type { CandidatePeer, CorruptionEvidence, RegistryControl } from '../../core/lookup.ts'
 import type { Logger } from '../../core/ports.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
@@ -59,7 +59,7 @@ const maxKnownBytes = 8 * 2 ** 20
 /** How long a verified map is used to judge new claims without downloading the blob again. */
 const knownForMs = 600_000
 
-const verdicts: Readonly<Record<Exclude<WrongBytes['evidence'], 'digest'>, string>> = {
+const verdicts: Readonly<Record<Exclude<CorruptionEvidence['evidence'], 'digest'>, string>> = {
   copy: 'its copy is corrupt',
   map: 'its chunk map is wrong',
   piece: 'it sent a corrupt piece',

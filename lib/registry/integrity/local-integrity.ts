@@ -98,8 +98,8 @@ export class LocalIntegrity {
     const known = (await this.#find(digest, blob))?.map
     if (known !== undefined || !isMappable(blob.sizeBytes) || blob.sizeBytes > maxMappedSizeBytes)
       return known
-    const made = await this.#make(digest, blob, 'map').result
-    return typeof made === 'string' ? undefined : made.map
+    const hashed = await this.#make(digest, blob, 'map').result
+    return typeof hashed === 'string' ? undefined : hashed.map
   }
 
   /** Queues a blob for throttled background verification, which calls `onDamaged` or `onVerified`. */
@@ -132,11 +132,11 @@ export class LocalIntegrity {
     for (const digest of this.#toInspect) {
       const blob = await store.open(digest).catch(() => undefined)
       if (blob !== undefined) {
-        const made = await this.#hash(digest, blob, 'digest', backgroundBytesPerSecond)
+        const hashed = await this.#hash(digest, blob, 'digest', backgroundBytesPerSecond)
         blob.close()
-        if (made === 'damaged') this.damaged(digest)
-        else if (made !== 'unreadable') {
-          this.keep(made)
+        if (hashed === 'damaged') this.damaged(digest)
+        else if (hashed !== 'unreadable') {
+          this.keep(hashed)
           onVerified(digest)
         }
       }
@@ -168,10 +168,10 @@ export class LocalIntegrity {
     const { startedMs, result } = this.#make(digest, blob, 'digest')
     const leftMs = hashBudgetMs - (isSuspect ? 0 : this.#options.clock.monotonicMs() - startedMs)
     if (leftMs <= 0) return undefined
-    const made = await within(canRetry ? peerWaitMs : leftMs, result).catch(() => undefined)
-    if (made === undefined) return canRetry || isSuspect ? { kind: 'verifying' } : undefined
+    const hashed = await within(canRetry ? peerWaitMs : leftMs, result).catch(() => undefined)
+    if (hashed === undefined) return canRetry || isSuspect ? { kind: 'verifying' } : undefined
     this.count('hashed-first')
-    return typeof made === 'string' ? { kind: made } : { kind: 'map', local: made }
+    return typeof hashed === 'string' ? { kind: hashed } : { kind: 'map', local: hashed }
   }
 
   /** Hashes a blob and records the result. Concurrent requests share the work, and it continues after they end. */
@@ -180,12 +180,12 @@ export class LocalIntegrity {
     const running = this.#making.get(key)
     if (running !== undefined) return running
     const release = blob.retain()
-    const result = this.#hash(digest, blob, proof).then((made) => {
+    const result = this.#hash(digest, blob, proof).then((hashed) => {
       release()
       this.#making.delete(key)
-      if (made === 'damaged') this.damaged(digest)
-      else if (made !== 'unreadable') this.keep(made)
-      return made
+      if (hashed === 'damaged') this.damaged(digest)
+      else if (hashed !== 'unreadable') this.keep(hashed)
+      return hashed
     })
     const hashing = { startedMs: this.#options.clock.monotonicMs(), result }
     this.#making.set(key, hashing)
@@ -200,7 +200,7 @@ export class LocalIntegrity {
   ): Promise<HashResult> {
     const builder = new LocalMapBuilder(digest, blob.stamp, proof)
     const buffer = largeBuffer(Math.min(hashReadBytes, blob.sizeBytes))
-    let made: HashResult = 'unreadable'
+    let hashed: HashResult = 'unreadable'
     let offset = 0
     try {
       while (offset < blob.sizeBytes) {
@@ -210,14 +210,14 @@ export class LocalIntegrity {
         offset += count
         if (Number.isFinite(rate)) await delay((count / rate) * 1000, undefined, { ref: false })
       }
-      made = builder.finish() ?? 'damaged'
+      hashed = builder.finish() ?? 'damaged'
     } catch {
       // The result stays `unreadable`.
     }
     const kind = Number.isFinite(rate) ? 'doubt' : 'urgent'
-    const outcome = typeof made === 'string' ? made : 'right'
+    const outcome = typeof hashed === 'string' ? hashed : 'right'
     this.#options.metrics.count('starling_integrity_hashed_total', { kind, outcome })
     this.#options.metrics.count('starling_integrity_hashed_bytes_total', { kind }, offset)
-    return made
+    return hashed
   }
 }

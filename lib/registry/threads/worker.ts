@@ -57,16 +57,16 @@ async function createReader(source: BlobSource): Promise<BlobReader> {
 
 /** Periodically reports the running requests and their number. */
 function followInFlight(plane: DataPlane, worker: string, control: RegistryControl): void {
-  let told = -1
-  const tell = (): void => {
+  let reported = -1
+  const notify = (): void => {
     const now = plane.requestsInFlight()
-    if (now > 0 || told > 0) control.answering(String(threadId), plane.runningRequests())
-    if (now === told) return
-    told = now
+    if (now > 0 || reported > 0) control.answering(String(threadId), plane.runningRequests())
+    if (now === reported) return
+    reported = now
     metrics.set('starling_registry_requests_in_flight', now, { worker })
   }
-  tell()
-  every(inFlightIntervalMs, tell)
+  notify()
+  every(inFlightIntervalMs, notify)
 }
 
 /** Shared rate limits need one clock across threads, which `performance.now` does not guarantee. */

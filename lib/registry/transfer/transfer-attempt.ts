@@ -1,4 +1,4 @@
-import type { CandidatePeer, TransferControl, TransferReport, WrongBytes } from '../../core/lookup.ts'
+import type { CandidatePeer, CorruptionEvidence, TransferControl, TransferReport } from '../../core/lookup.ts'
 
 /** One attempt to fetch data from a peer. Reports its start and, exactly once, its end to the control plane. */
 export class TransferAttempt {
@@ -29,12 +29,12 @@ export class TransferAttempt {
   }
 
   /** Ends the attempt with proof that the peer sent corrupt data. */
-  markCorrupt(wrong: WrongBytes, reason: string): void {
+  markCorrupt(wrong: CorruptionEvidence, reason: string): void {
     this.end('wrong-bytes', reason, undefined, wrong)
   }
 
   /** `status`: the HTTP status with which the peer refused. */
-  end(outcome: TransferReport['outcome'], reason: string, status?: number, wrong?: WrongBytes): void {
+  end(outcome: TransferReport['outcome'], reason: string, status?: number, wrong?: CorruptionEvidence): void {
     if (this.#outcome !== undefined) return
     const isLost = outcome === 'unreachable' || outcome === 'refused'
     this.#outcome = outcome

@@ -1,4 +1,4 @@
-import type { WrongBytes } from '../../core/lookup.ts'
+import type { CorruptionEvidence } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import { describeEvidence } from './evidence.ts'
@@ -8,8 +8,8 @@ import type { QuarantineNotice } from './notice.ts'
 export interface Accusation {
   readonly peerId: PeerId
   readonly name: string
-  readonly digest: WrongBytes['digest']
-  readonly evidence: WrongBytes['evidence']
+  readonly digest: CorruptionEvidence['digest']
+  readonly evidence: CorruptionEvidence['evidence']
   readonly sinceMs: number
   readonly untilMs: number
 }
@@ -17,7 +17,7 @@ export interface Accusation {
 export interface AccusationsOptions {
   readonly nameOf: (peerId: PeerId) => string
   /** Starts verifying the local copy of a blob. False if there is none. */
-  readonly reverify: (digest: WrongBytes['digest']) => boolean
+  readonly reverify: (digest: CorruptionEvidence['digest']) => boolean
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics

@@ -1,5 +1,5 @@
 import { backoffMs } from '../../core/backoff.ts'
-import type { WrongBytes } from '../../core/lookup.ts'
+import type { CorruptionEvidence } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 
 /** Why a peer is in quarantine, or was. Times in milliseconds since 1970. */
@@ -9,8 +9,8 @@ export interface QuarantineRecord {
   readonly name: string
   readonly sinceMs: number
   readonly untilMs: number
-  readonly digest: WrongBytes['digest']
-  readonly evidence: WrongBytes['evidence']
+  readonly digest: CorruptionEvidence['digest']
+  readonly evidence: CorruptionEvidence['evidence']
   /** The number of recent quarantines, including this one. */
   readonly times: number
 }
@@ -43,7 +43,7 @@ export class QuarantineList {
   /** Undefined where the peer is in quarantine already. */
   add(
     peer: Pick<QuarantineRecord, 'peerId' | 'name'>,
-    { digest, evidence }: WrongBytes,
+    { digest, evidence }: CorruptionEvidence,
     nowMs: number,
     baseMs: number,
   ): QuarantineRecord | undefined {

@@ -1,6 +1,6 @@
 import { type Digest, digestFromBytes, digestSizeBytes, digestToBytes } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
-import type { WrongBytes } from '../../core/lookup.ts'
+import type { CorruptionEvidence } from '../../core/lookup.ts'
 import { FieldWriter, readVersioned } from '../../core/wire.ts'
 import { evidences } from './evidence.ts'
 
@@ -15,7 +15,7 @@ export type QuarantineNotice =
   | {
       readonly kind: 'quarantined'
       readonly digest: Digest
-      readonly evidence: WrongBytes['evidence']
+      readonly evidence: CorruptionEvidence['evidence']
       /** The remaining duration in milliseconds. */
       readonly lengthMs: number
     }
@@ -36,17 +36,17 @@ export function encodeNotice(notice: QuarantineNotice): Uint8Array {
 export function decodeNotice(bytes: Uint8Array): QuarantineNotice {
   let kind = 0
   let digest: Digest | undefined
-  let said = ''
+  let decoded = ''
   let lengthMs = 0
   readVersioned(bytes, (field) => {
     if (field.number === 1) kind = field.uint()
     else if (field.number === 2) digest = digestFromBytes(field.fixedBytes(digestSizeBytes))
-    else if (field.number === 3) said = field.string(32)
+    else if (field.number === 3) decoded = field.string(32)
     else if (field.number === 4) lengthMs = field.uint()
   })
   if (kind === 2) return { kind: 'released' }
   // A later version may know other evidence.
-  const evidence = evidences.find((known) => known === said) ?? 'copy'
+  const evidence = evidences.find((known) => known === decoded) ?? 'copy'
   if (kind !== 1 || digest === undefined)
     throw new StarlingError('WIRE_MALFORMED', 'the quarantine notice is malformed')
   return { kind: 'quarantined', digest, evidence, lengthMs: Math.min(lengthMs, maxNoticeMs) }

@@ -1,6 +1,6 @@
 import type { PeerConnector } from '../../core/cluster.ts'
 import { describeError, StarlingError } from '../../core/errors.ts'
-import type { WrongBytes } from '../../core/lookup.ts'
+import type { CorruptionEvidence } from '../../core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../../core/messaging.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Service } from '../../core/ports.ts'
@@ -28,7 +28,7 @@ export interface QuarantineService extends Service {
   has(peerId: PeerId): boolean
   /** The number of quarantined peers. */
   size(): number
-  markCorrupt(peerId: PeerId, wrong: WrongBytes): void
+  markCorrupt(peerId: PeerId, wrong: CorruptionEvidence): void
   /** `who`: a name or a PeerId. @throws StarlingError NOT_FOUND, USAGE where several have the name */
   release(who: string): QuarantineRecord
   current(): readonly QuarantineRecord[]
@@ -71,7 +71,7 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
   }
 
   /** Sends a peer its current state. Notices are sent one at a time, so the last one received is accurate. */
-  async function tell(peerId: PeerId): Promise<void> {
+  async function notify(peerId: PeerId): Promise<void> {
     pendingNotices.add(peerId)
     if (notifyScheduled.has(peerId)) return
     notifyScheduled.add(peerId)
@@ -152,7 +152,7 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
       options.changed(peerId, 'in')
       follow()
       save()
-      void tell(peerId)
+      void notify(peerId)
     },
     release(who) {
       const { peerId } = find(who)
@@ -161,7 +161,7 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
       log.warn({ peer: record.name, peerId }, 'an operator has released a peer from quarantine')
       follow()
       save()
-      void tell(peerId)
+      void notify(peerId)
       return record
     },
     current: () => list.current(now()),
@@ -178,11 +178,11 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
       ends.push(
         options.connector.onConnection((peerId, state) => {
           // The peer may have restarted, and notices are not persisted.
-          if (state === 'open' && (pendingNotices.has(peerId) || list.has(peerId, now()))) void tell(peerId)
+          if (state === 'open' && (pendingNotices.has(peerId) || list.has(peerId, now()))) void notify(peerId)
         }),
       )
       retry = setInterval(() => {
-        for (const peerId of pendingNotices) if (list.has(peerId, now())) void tell(peerId)
+        for (const peerId of pendingNotices) if (list.has(peerId, now())) void notify(peerId)
         metrics.set('starling_quarantined_by_peers', accusations.current().length)
       }, retryMs).unref()
     },

@@ -32,15 +32,15 @@ export class ImageNamePoller {
     const changedMs = await this.#changedMs()
     if (changedMs !== undefined && changedMs === this.#seenMs) return []
     this.#seenMs = Date.now() - (changedMs ?? 0) > clockTickMs ? changedMs : undefined
-    const there = new Map<string, { namespace: string; name: string; target: string }>()
+    const existing = new Map<string, { namespace: string; name: string; target: string }>()
     for (const namespace of namespaces) {
       for (const message of await client.images(namespace)) {
         const image = toStoreImage(namespace, message)
-        if (image !== undefined) there.set(imageKey(namespace, image.name), image)
+        if (image !== undefined) existing.set(imageKey(namespace, image.name), image)
       }
     }
-    const gone = [...view.images].filter(([key]) => !there.has(key)).map(([, image]) => image)
-    const fresh = [...there].filter(([key, image]) => view.images.get(key)?.target !== image.target)
+    const gone = [...view.images].filter(([key]) => !existing.has(key)).map(([, image]) => image)
+    const fresh = [...existing].filter(([key, image]) => view.images.get(key)?.target !== image.target)
     return [...gone, ...fresh.map(([, image]) => image)]
   }
 

@@ -68,12 +68,12 @@ class LayoutTransaction implements ImportTransaction {
 
   addBlob(source: AsyncIterable<Uint8Array>): Promise<StoredBlob> {
     return asStoreError(this.#stage, async () => {
-      const aside = join(this.#stage, `new-${randomBytes(6).toString('hex')}`)
+      const temporaryPath = join(this.#stage, `new-${randomBytes(6).toString('hex')}`)
       const hash = createHash('sha256')
       let sizeBytes = 0
       let handle: FileHandle | undefined
       try {
-        handle = await open(aside, 'wx', 0o644)
+        handle = await open(temporaryPath, 'wx', 0o644)
         for await (const piece of source) {
           hash.update(piece)
           sizeBytes += piece.length
@@ -84,7 +84,7 @@ class LayoutTransaction implements ImportTransaction {
         await handle?.close()
       }
       const digest = `sha256:${hash.digest('hex')}` as Digest
-      await rename(aside, this.#staged(digest))
+      await rename(temporaryPath, this.#staged(digest))
       return { digest, sizeBytes }
     })
   }

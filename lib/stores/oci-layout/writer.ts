@@ -167,17 +167,17 @@ export class LayoutWriter {
     file: string,
     write: (handle: FileHandle) => Promise<void>,
   ): Promise<void> {
-    const aside = join(this.#path, 'ingest', `${label}-${randomBytes(6).toString('hex')}`)
-    const handle = await open(aside, 'wx', 0o644)
+    const temporaryPath = join(this.#path, 'ingest', `${label}-${randomBytes(6).toString('hex')}`)
+    const handle = await open(temporaryPath, 'wx', 0o644)
     try {
       await write(handle)
       await handle.sync()
       await handle.close()
-      await rename(aside, file)
+      await rename(temporaryPath, file)
       await syncFolder(dirname(file))
     } catch (error) {
       await handle.close().catch(() => {})
-      await rm(aside, { force: true })
+      await rm(temporaryPath, { force: true })
       throw error
     }
   }

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { WrongBytes } from '../../../lib/core/lookup.ts'
+import type { CorruptionEvidence } from '../../../lib/core/lookup.ts'
 import { maxRecords, QuarantineList, quarantineLengthMs } from '../../../lib/routing/quarantine/list.ts'
 import { fakeDigest, fakeMember } from '../../support/fake-cluster.ts'
 import { fc } from '../../support/fast-check.ts'
 
 const hourMs = 3_600_000
 const dayMs = 24 * hourMs
-const wrong: WrongBytes = { digest: fakeDigest('blob'), evidence: 'copy' }
+const wrong: CorruptionEvidence = { digest: fakeDigest('blob'), evidence: 'copy' }
 const peer = (name: string) => ({ peerId: fakeMember(name).record.peerId, name })
 
 test('doubles each quarantine up to a day, unless the configured duration is longer', () => {
