@@ -122,7 +122,12 @@ export async function runCase(one: Case, trace?: (line: string) => void): Promis
       await cluster.run(fault.share * one.limitSeconds * 1000)
       const victim = victimOf(cluster, one)
       cluster.inject(victim, fault.kind)
-      rounds.push({ ...(await cluster.finish(undefined, maxFaultyMs)), victim: victim.index, trialCopies, layers })
+      rounds.push({
+        ...(await cluster.finish(undefined, maxFaultyMs)),
+        victim: victim.index,
+        trialCopies,
+        layers,
+      })
     } else rounds.push({ ...(await cluster.finish()), trialCopies, layers })
     if (round === 1) await cluster.run(5000)
   }
