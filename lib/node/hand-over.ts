@@ -31,7 +31,7 @@ export interface HandOverOptions {
 export function interimControl(
   stopped: RegistryControl,
   next: Promise<RegistryControl>,
-  started: () => RegistryControl | undefined = () => undefined,
+  started: () => RegistryControl | undefined,
 ): RegistryControl {
   const nextInTime = Promise.race([next, delay(maxDelayMs, undefined, { ref: false })])
   return {

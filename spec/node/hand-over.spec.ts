@@ -83,10 +83,13 @@ const answering = (answer: LookupAnswer) => ({ lookup: async () => answer }) as 
 test("during a restart, only containerd's misses wait for the next network", async () => {
   const next = Promise.withResolvers<RegistryControl>()
   const refusal = { ...miss, miss: 'private' } as const
-  const waiting = interimControl(answering(miss), next.promise).lookup(query)
-  assert.equal(await interimControl(answering(hit), next.promise).lookup(query), hit)
-  assert.equal(await interimControl(answering(refusal), next.promise).lookup(query), refusal)
-  assert.equal(await interimControl(answering(miss), next.promise).lookup({ ...query, fromPeer: true }), miss)
+  const waiting = interimControl(answering(miss), next.promise, () => undefined).lookup(query)
+  assert.equal(await interimControl(answering(hit), next.promise, () => undefined).lookup(query), hit)
+  assert.equal(await interimControl(answering(refusal), next.promise, () => undefined).lookup(query), refusal)
+  assert.equal(
+    await interimControl(answering(miss), next.promise, () => undefined).lookup({ ...query, fromPeer: true }),
+    miss,
+  )
   next.resolve(answering(hit))
   assert.equal(await waiting, hit)
 })
@@ -94,7 +97,10 @@ test("during a restart, only containerd's misses wait for the next network", asy
 test('a miss falls back to the registry if the next network is late', async (t) => {
   const keepAlive = setInterval(() => {}, 1000)
   t.after(() => clearInterval(keepAlive))
-  assert.equal(await interimControl(answering(miss), new Promise(() => {})).lookup(query), miss)
+  assert.equal(
+    await interimControl(answering(miss), new Promise(() => {}), () => undefined).lookup(query),
+    miss,
+  )
 })
 
 test('a miss uses the flights of a next network that runs but has not taken over', async (t) => {

@@ -4,7 +4,7 @@ import { request } from 'node:https'
 import { after, before, test } from 'node:test'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
 import type { Candidate, TransferReport } from '../../lib/core/lookup.ts'
-import { heldTailSizeBytes } from '../../lib/registry/transfer/transfer-check.ts'
+import { heldTailSizeBytes } from '../../lib/core/spool.ts'
 import { eventually } from '../support/eventually.ts'
 import { makeTestCluster } from '../support/test-trust.ts'
 import {

@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { layersOf, mib, network } from './rollout/network.ts'
+import { randomCase, runCase } from './rollout/sweep.ts'
 
 const seeds = [1, 2, 3, 4, 5, 6]
 
@@ -36,3 +37,8 @@ for (const holders of [[], [0]]) {
     }
   })
 }
+
+test('followers do not wait for a hung trial until its download times out', async () => {
+  const [{ seconds } = assert.fail()] = await runCase(randomCase(1230, { maxNodes: 12, isFaulty: true }))
+  assert.ok(seconds <= 60, `${seconds} s`)
+})

@@ -23,7 +23,10 @@ export type PeerDeps = Needs<'control' | 'limits' | 'passing' | 'recentSizes' | 
   OpenBlobDeps &
   TransferDeps
 
-/** Proxies a blob from its holders or from a shared download. If no peer serves it, the response is a 404. */
+/**
+ * Proxies a blob from its holders or from a shared download. If no peer serves it, the response is a 404. A peer's status
+ * and headers never reach containerd, which sends the pull's credentials to any host that responds 401.
+ */
 export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetry = false): Promise<boolean> {
   const { exchange, found, rangeHeader, resume } = request
   const wanted = resume === undefined ? parseRange(rangeHeader) : ({ kind: 'span', ...resume.range } as const)

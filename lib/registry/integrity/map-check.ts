@@ -2,10 +2,10 @@ import { isMappable } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { CandidatePeer } from '../../core/lookup.ts'
 import type { Metrics } from '../../core/ports.ts'
+import { maxBufferedSizeBytes } from '../../core/spool.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
 import {
   type CheckJob,
-  maxBufferedSizeBytes,
   type StartCheck,
   startDigestCheck,
   type TransferCheck,

@@ -4,8 +4,6 @@ import type { Digest } from '../../core/digest.ts'
 import type { Candidate } from '../../core/lookup.ts'
 import { heldTailSizeBytes, maxBufferedSizeBytes } from '../../core/spool.ts'
 
-export { heldTailSizeBytes, maxBufferedSizeBytes }
-
 export interface CheckJob {
   readonly digest: Digest
   /** Path and query under which a holder is asked for the blob. */

@@ -186,7 +186,7 @@ export class Trial {
     if (!isExpired) return {}
     // The registry is too slow even to show that, so this pull tries no further layer.
     this.plan.pull.unclearTrial = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
-    return { result: 'none' }
+    return { result: 'none', withdraws: true }
   }
 
   #send(nowMs: number): TrialEffects {
