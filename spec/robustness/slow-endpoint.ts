@@ -32,6 +32,8 @@ export async function startSlowEndpoint(registry: string, rateMbit: number): Pro
       }
     }
     const inner = connect(Number(port), address)
+    // A reset can arrive after the pipeline has ended.
+    for (const socket of [client, inner]) socket.on('error', () => client.destroy())
     client.pipe(inner)
     client.once('close', () => inner.destroy())
     pipeline(inner, throttle, client, () => {})
