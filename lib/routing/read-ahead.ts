@@ -86,8 +86,7 @@ export class ReadAhead {
     const blob = { registry, repository: target.repository, digest: target.digest }
     if (fromPeer) return this.#offer(blob, await join(query))
     if (claim === undefined || claim.isManifest) return join(query)
-    if (!claim.isSpooled)
-      return this.#attach(blob, claim, !known.found && known.isTrial === true) ?? join(query)
+    if (!claim.isSpooled) return this.#attach(blob, claim, known) ?? join(query)
     const state = this.spools.named(blob)
     if (state === undefined)
       return { found: false, registry, miss: 'not-local', detail: 'the read-ahead has ended' }
@@ -98,14 +97,17 @@ export class ReadAhead {
   #attach(
     blob: BlobName,
     claim: NonNullable<LookupQuery['claim']>,
-    isTrial: boolean,
+    known: LookupAnswer,
   ): LookupAnswer | undefined {
     const { registry, digest } = blob
     const { offset = 0, canRequeue, lost } = claim
     if (canRequeue !== true) return undefined
+    const isTrial = !known.found && known.isTrial === true
     const state = isTrial || lost.length > 0 ? undefined : this.spools.named(blob)
     const isUsable = state !== undefined && !state.isDropped && offset >= state.spool.start
-    if (!isUsable || offset >= state.releasedEnd(!state.isGrowing))
+    // A holder's data reaches the spool only once it is verified, and a new transfer would fetch it again.
+    const isArriving = known.found && state?.isGrowing === true && offset === state.end
+    if (!isUsable || !(isArriving || offset < state.releasedEnd(!state.isGrowing)))
       return void this.spools.drop(digest, isTrial || (state !== undefined && state.end <= offset))
     state.isAttached = true
     const spoolPeers = [...this.spools.peersOf(digest)].flatMap(

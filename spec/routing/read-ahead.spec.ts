@@ -60,7 +60,7 @@ async function start(t: TestContext, hasSpace = true) {
   await lookup({ fromPeer: false, claim: { lost: [], isManifest: true } }, repository, fakeDigest('manifest'))
   const plan = () => control.readAhead({ registry, repository, digest })
   const spools = (await plan()).map((spool) => Object.assign(new SpoolState(spool), { end: sizeBytes / 2 }))
-  return { spools, lookup, plan, seen }
+  return { spools, lookup, plan, seen, readAhead }
 }
 
 test("only the layers of the pull's own manifest are read ahead", async (t) => {
@@ -85,6 +85,16 @@ test("a read-ahead does not make its repository the owner of containerd's downlo
   const { lookup, seen } = await start(t)
   await lookup({ fromPeer: false, claim: { lost: [], isSpooled: true } })
   assert.deepEqual(seen.expected, [fakeDigest('manifest')])
+})
+
+test('containerd waits for an empty spool only if the blob has a holder, whose data may be arriving', async (t) => {
+  const { spools, readAhead, lookup, seen } = await start(t)
+  for (const state of spools) state.end = 0
+  const query = { ...containerd, registry, target: { kind: 'digest', repository, digest } } as const
+  const held = { found: true, registry, digest, local: false, candidates: [], holders: 1 } as const
+  const answer = await readAhead.route(query, held, async () => held)
+  assert.deepEqual([answer.found && answer.flight, seen.openFiles], ['spool', 1])
+  assert.deepEqual([await lookup(containerd), seen.openFiles], ['no-holder', 0])
 })
 
 test('nothing is read ahead without disk space', async (t) => {

@@ -58,13 +58,15 @@ async function send(
 ): Promise<void> {
   const { state } = reader
   const bufferUntilMs = now() + limits.openBudgetMs * bufferingShare
+  // A direct transfer can send its headers before containerd's timeout, even without data.
+  const waitUntilMs = bufferUntilMs + progressIntervalMs
   const buffer = pool.take()
   for (let offset = range.start; offset <= range.end && !out.signal.aborted && reader.covers(offset); ) {
     const changed = state.nextChange()
     const { isGrowing, isAttached } = state
     const end = Math.min(range.end + 1, state.releasedEnd(isAttached && now() < bufferUntilMs))
     if (end <= offset) {
-      if (!isGrowing || !isAttached) break
+      if (!isGrowing || !isAttached || (!out.headSent && now() >= waitUntilMs)) break
       await changed(progressIntervalMs)
       continue
     }

@@ -102,6 +102,14 @@ test('containerd never receives the end of a corrupt spool', async (t) => {
   await eventually(() => state.phase === 'corrupt')
 })
 
+test('containerd gets the layer directly if its spool releases no data in time', async (t) => {
+  const { state, download, pull } = await start(t)
+  const answer = pull({ range: `bytes=${half}-` })
+  await eventually(() => state.isDropped, { timeoutMs: 20_000 })
+  download.reachedBytes = bytes.length
+  assert.ok((await answer).body.equals(bytes.subarray(half)))
+})
+
 test('a full disk ends the read-ahead, and containerd gets the layer directly', async (t) => {
   const { state, download, pull } = await start(t, { path: '/dev/full' })
   assert.equal(state.phase, 'failed')

@@ -130,11 +130,14 @@ export class MirrorRequest {
       this.hasHeaders = true
       node.containerd.write(download, end)
     }
-    if (this.#isClosed || (state.isGrowing && state.isAttached)) return
+    if (this.#isClosed || (state.isGrowing && state.isAttached && (isEarly || this.hasHeaders))) return
     state.isAttached = false
     this.#attached = undefined
     if (this.hasHeaders) node.containerd.declined(download, 'truncated')
-    else void this.respond()
+    else {
+      state.drop()
+      void this.respond()
+    }
   }
 
   get #claimer(): Claimer {
