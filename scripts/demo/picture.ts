@@ -1,4 +1,4 @@
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { FlightView, StatusView } from '../../lib/core/ops-view.ts'
 import { forwardPage } from '../../lib/ops/page/forward.ts'
@@ -17,13 +17,6 @@ export async function takePicture(scene: Scene, file: string): Promise<void> {
   const { registry, registryName, stores, cluster } = scene
   const live = cluster.nodes.filter((node) => node.running)
   const model = await publish(registry, registryName, 'team/model:7', layersMib)
-  // The picture shows how a misconfigured node is reported.
-  await using repair = new AsyncDisposableStack()
-  for (const { configFile } of live.slice(-1)) {
-    const config = await readFile(configFile, 'utf8')
-    repair.defer(() => writeFile(configFile, config))
-    await writeFile(configFile, `${config}privat: auto\n`)
-  }
   await using browser = await Browser.start()
   await browser.look(look)
   const pulls = Promise.all(live.map((node) => stores.pull(node, model.name, 'starling')))
@@ -33,7 +26,6 @@ export async function takePicture(scene: Scene, file: string): Promise<void> {
   const page = await forwardPage(seen.opsSocket, 0)
   try {
     await browser.open(page.url)
-    await browser.until(`document.querySelector('.tile.bad code') !== null`, 'the dashboard shows the error')
     const halfway = `[...document.querySelectorAll('#pulls .progress rect')]
       .map((bar) => Number.parseFloat(bar.getAttribute('width')))
       .some((percent) => percent >= 40 && percent < 90)`
