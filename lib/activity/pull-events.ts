@@ -87,9 +87,9 @@ export class PullEvents {
 
   #missed(pull: Pull, why: Reason): void {
     const isFault = !isRoutineMiss(why.reasonCode)
-    const isNews = pull.missed++ === 0 || (isFault && !pull.hasFault)
+    const isNew = pull.missed++ === 0 || (isFault && !pull.hasFault)
     pull.hasFault ||= isFault
-    if (isNews) this.#emit(missedEvent(pull, 'downloaded from the registry', why))
+    if (isNew) this.#emit(missedEvent(pull, 'downloaded from the registry', why))
   }
 
   #known({ running = '' }: RequestReport): Pull | undefined {

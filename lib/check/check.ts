@@ -222,11 +222,11 @@ async function currentUdpVerdict(
 
 /** Returns lines only for disks that are nearly full. */
 async function diskCheck(dataDir: string, contentPath: string | undefined): Promise<CheckLine[]> {
-  const rooms = [
+  const usages = [
     await diskSpaceOf({ disk: 'data', path: dataDir }),
     contentPath === undefined ? undefined : await diskSpaceOf({ disk: 'content', path: contentPath }),
   ]
-  return diskProblems(rooms.flatMap((room) => room ?? [])).map(({ code, message }) => ({
+  return diskProblems(usages.flatMap((usage) => usage ?? [])).map(({ code, message }) => ({
     what: 'disk',
     ...finding(code, message),
   }))

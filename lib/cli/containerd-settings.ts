@@ -101,8 +101,8 @@ export async function configureContainerd(
   }
   const { lostHostsWarnings, activatedHostsWarning } = await import('../config/hosts/config-path-warnings.ts')
   const folders = await foldersRead()
-  const news = folders.includes(certsDir) ? undefined : await activatedHostsWarning(certsDir)
-  for (const line of [...(await lostHostsWarnings(folders, certsDir)), news ?? []].flat())
+  const activated = folders.includes(certsDir) ? undefined : await activatedHostsWarning(certsDir)
+  for (const line of [...(await lostHostsWarnings(folders, certsDir)), activated ?? []].flat())
     context.note(`warning: ${line}`)
   if (options.dryRun === true || options.check === true) {
     for (const one of planned) show(context, one, options)

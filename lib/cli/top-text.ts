@@ -98,7 +98,7 @@ function rateOf({ id, bytes, durationMs }: TransferView, before: Snapshot | unde
 }
 
 /** Lists unhealthy nodes first, then sorts by upload rate. */
-function nodesTable({ peers, activity }: Snapshot, room: number): string {
+function nodesTable({ peers, activity }: Snapshot, maxRows: number): string {
   const traffic = new Map(activity.nodes.map((node) => [node.peerId, node]))
   const rateOfNode = ({ peerId }: PeerView) => traffic.get(peerId)?.bytesPerSecond ?? -1
   const sorted = peers.items.toSorted(
@@ -107,7 +107,7 @@ function nodesTable({ peers, activity }: Snapshot, room: number): string {
       rateOfNode(b) - rateOfNode(a) ||
       (a.name < b.name ? -1 : 1),
   )
-  const rows = sorted.slice(0, room).map((peer) => {
+  const rows = sorted.slice(0, maxRows).map((peer) => {
     const known = traffic.get(peer.peerId)
     const size = (bytes: number | undefined) => (bytes === undefined ? '-' : formatSize(Math.round(bytes)))
     return [

@@ -1,7 +1,7 @@
 // Checks containerd's own configuration for settings that bypass the mirror or discard layers. cri-settings.ts computes
 // the effective settings, containerd-verdicts.ts evaluates them, and registry-change.ts corrects them.
 
-import { type CheckLine, warning, wrong } from '../core/check-line.ts'
+import { type CheckLine, mirrorBypassed, warning, wrong } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { deploymentKind } from '../system/deployment-kind.ts'
 import { readContainerdFiles } from './containerd-config.ts'
@@ -39,7 +39,7 @@ export async function containerdCheck(
     const verdict = wrong(
       'CONTAINERD_CONFIG_INVALID',
       `the CRI plugin failed to load: ${running.criProblem}`,
-      'passed-by',
+      mirrorBypassed,
     )
     lines.push({ what: 'containerd', ...verdict })
   }
@@ -81,5 +81,5 @@ function likelyVersion(file: ConfigFile | undefined): ContainerdVersion {
 function withRestart(line: CheckLine, file: string): CheckLine {
   if (line.what !== 'config_path of CRI' || line.verdict !== 'ok') return line
   const detail = `${line.detail}, but ${file} was changed after containerd started; restart containerd`
-  return { what: line.what, ...warning('CONTAINERD_RESTART_REQUIRED', detail, 'passed-by') }
+  return { what: line.what, ...warning('CONTAINERD_RESTART_REQUIRED', detail, mirrorBypassed) }
 }

@@ -1,4 +1,4 @@
-import { type CheckLine, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
+import { type CheckLine, mirrorBypassed, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import type { Place } from '../system/deployment-kind.ts'
 import { discardedIn, transferConfigPath } from './containerd-config.ts'
 import type { TemplateFacts } from './containerd-files.ts'
@@ -60,7 +60,7 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
   return warning(
     'CRI_DISABLED',
     `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. Without CRI, nerdctl and ctr --hosts-dir can still use the mirror`,
-    'passed-by',
+    mirrorBypassed,
   )
 }
 
@@ -105,14 +105,14 @@ function templateVerdict(template: TemplateFacts, certsDir: string, place: Place
     return wrong(
       'CONFIG_PATH_WRONG',
       `${file} sets config_path to ${configPath}, but Starling writes to ${certsDir}; set certsDir to ${configPath}`,
-      'passed-by',
+      mirrorBypassed,
     )
   }
   if (!usesBase && configPath === undefined) {
     return wrong(
       'CONFIG_PATH_WRONG',
       `${file} neither includes the base template nor sets config_path; add {{ template "base" . }}`,
-      'passed-by',
+      mirrorBypassed,
     )
   }
   return ok(`${file} keeps layers and config_path`)

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { type CheckLine, wrong } from '../core/check-line.ts'
+import { type CheckLine, mirrorBypassed, wrong } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { systemErrorCode } from '../core/errors.ts'
 import type { Service } from '../core/ports.ts'
@@ -70,7 +70,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     lines = await containerdCheck(place, running).catch((error: Error) =>
       // An unreadable file proves nothing, but invalid TOML will prevent containerd from restarting.
       systemErrorCode(error.cause) === undefined
-        ? [{ what: 'containerd', ...wrong('CONTAINERD_CONFIG_INVALID', error.message, 'passed-by') }]
+        ? [{ what: 'containerd', ...wrong('CONTAINERD_CONFIG_INVALID', error.message, mirrorBypassed) }]
         : [],
     )
   }

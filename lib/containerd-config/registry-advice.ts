@@ -1,4 +1,4 @@
-import { ok, type Verdict, warning, wrong } from '../core/check-line.ts'
+import { mirrorBypassed, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import type { Place } from '../system/deployment-kind.ts'
 import {
   type ConfigFile,
@@ -107,7 +107,7 @@ export function registryVerdict(
     return wrong(
       'CONTAINERD_CONFIG_INVALID',
       `${name} cannot start with this configuration: ${refusal}; correct that line`,
-      'passed-by',
+      mirrorBypassed,
     )
   const remedyIn = (file = 'its config.toml') => remedyOf(place, file, `config_path = "${certsDir}"`)
   const conflicts = conflictingSections(files, settings)
@@ -121,11 +121,11 @@ export function registryVerdict(
       place === 'machine'
         ? `convert them with starling config from-containerd ${file}, remove them, then run starling configure --containerd`
         : `move them from the host's configuration to the chart's values; ${remedyIn(file)}`
-    return wrong('MIRRORS_CONFLICT', `${effect}: ${conflicts.join(', ')}; ${remedy}`, 'passed-by')
+    return wrong('MIRRORS_CONFLICT', `${effect}: ${conflicts.join(', ')}; ${remedy}`, mirrorBypassed)
   }
   const lines = registryLines(files[0], version, certsDir)
   const missing = (why: string, remedy = remedyIn(files[0]?.path)): Verdict => ({
-    ...wrong('CONFIG_PATH_WRONG', `${why}; ${remedy}`, 'passed-by'),
+    ...wrong('CONFIG_PATH_WRONG', `${why}; ${remedy}`, mirrorBypassed),
     lines,
   })
   if (files.length === 0) {
@@ -164,7 +164,7 @@ export function registryVerdict(
   return wrong(
     'CONFIG_PATH_WRONG',
     `config_path is ${configPath}, but Starling writes to ${certsDir}; set ${where} to ${configPath}`,
-    'passed-by',
+    mirrorBypassed,
   )
 }
 

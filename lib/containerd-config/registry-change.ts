@@ -30,10 +30,10 @@ function refusalOf(
 ): StarlingError {
   const { verdict, detail, lines } = registryVerdict(files, version, certsDir, 'machine')
   if (verdict === 'wrong' && lines === undefined) return refuse(mainFile, detail)
-  const maker = generatorOf(files[0]?.text ?? '')
-  if (maker !== undefined) {
-    const hint = `set config_path in its template, or set certsDir in config.yaml to the certs.d directory of ${maker}`
-    return refuse(mainFile, `${maker} regenerates this file at every start`, hint)
+  const generator = generatorOf(files[0]?.text ?? '')
+  if (generator !== undefined) {
+    const hint = `set config_path in its template, or set certsDir in config.yaml to the certs.d directory of ${generator}`
+    return refuse(mainFile, `${generator} regenerates this file at every start`, hint)
   }
   return refuse(
     mainFile,

@@ -1,8 +1,11 @@
 import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
 import { type CodeOf, type ProblemCode, problem, problemCodes } from './problems.ts'
 
+/** The cost of a finding that makes containerd bypass the mirror. The value is a released metric label and JSON value. */
+export const mirrorBypassed = 'passed-by'
+
 /** How a finding affects pulls: containerd bypasses the mirror, images are not shared, or they are shared slowly. */
-export const costs = ['passed-by', 'not-shared', 'slower'] as const
+export const costs = [mirrorBypassed, 'not-shared', 'slower'] as const
 export type Cost = (typeof costs)[number]
 
 export const checkLineSchema = object(

@@ -11,7 +11,7 @@ export const maxDatagramBodySizeBytes = 1040
 export interface DatagramTransport {
   /**
    * Sends and forgets; an unreachable address is not an error.
-   * @param recipient the peer at that address. Naming it allows a cheaper seal, which only that peer can open.
+   * @param recipient the peer at that address. Naming it allows cheaper authentication, with a key that only that peer shares.
    */
   send(to: Endpoint, body: Uint8Array, recipient?: PeerId): void
   /** `replyTo` is the source address. A reply to it uses the socket that received the datagram. */

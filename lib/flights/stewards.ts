@@ -42,11 +42,12 @@ export class Stewards {
     const known = this.#contenders.get(registry)
     if (known !== undefined) return known
     const { members, registriesOf, isNamed } = this.#parts
-    const anybody = !isNamed(registry)
+    const includesAllMembers = !isNamed(registry)
     const found = members()
       .filter(({ state, record }) => isReachable(state) && record.registryPort !== 0)
       .filter(
-        ({ self, record }) => self || anybody || registriesOf(record.peerId)?.includes(registry) === true,
+        ({ self, record }) =>
+          self || includesAllMembers || registriesOf(record.peerId)?.includes(registry) === true,
       )
       .map(({ record }) => this.#seedOf(record.peerId))
     this.#contenders.set(registry, found)

@@ -139,11 +139,11 @@ export function unpinning(
   stored: readonly Pick<LabelledImage, 'name' | 'target' | 'labels'>[],
 ): Readonly<Record<string, undefined>> {
   const image = stored.find((one) => one.name === name)
-  const isTheirs = stored.some(
+  const hasForeignPin = stored.some(
     (one) =>
       isPinnedByOthers(one.labels) && (one === image || (isDigest(name) && one.target === image?.target)),
   )
-  return isTheirs ? { [imageLabels.ownPin]: undefined } : unpinned
+  return hasForeignPin ? { [imageLabels.ownPin]: undefined } : unpinned
 }
 
 function imageId(image: FileRecord['images'][number]): string {

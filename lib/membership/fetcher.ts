@@ -40,7 +40,7 @@ export interface FetcherParts {
   readonly logger: Logger
   readonly connected: () => readonly PeerId[]
   /** Validates a received record. Returns undefined if it is rejected. */
-  readonly admit: (given: RecordWithProof) => SignedRecord | undefined
+  readonly admit: (received: RecordWithProof) => SignedRecord | undefined
   readonly accept: (signed: SignedRecord) => void
 }
 
@@ -121,8 +121,8 @@ export class RecordFetcher {
       const maxAnswerSizeBytes = batch.length * (maxRecordSizeBytes + maxAttestationSizeBytes + 64)
       const options = { timeoutMs: requestTimeoutMs, maxAnswerSizeBytes }
       for (const frame of await this.#parts.rpc.request(source, rpcProtocols.membership, request, options)) {
-        for (const given of decodeRecords(frame)) {
-          const signed = this.#parts.admit(given)
+        for (const received of decodeRecords(frame)) {
+          const signed = this.#parts.admit(received)
           if (signed === undefined || this.#stopped) continue
           got.add(signed.hash)
           this.#parts.accept(signed)

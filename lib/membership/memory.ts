@@ -34,7 +34,7 @@ export interface MemoryParts {
   readonly self: PeerId
   readonly snapshot: MembershipSnapshot | undefined
   /** Validates a saved record. Returns undefined if it is rejected. */
-  readonly admit: (given: RecordWithProof) => SignedRecord | undefined
+  readonly admit: (received: RecordWithProof) => SignedRecord | undefined
 }
 
 /** Persists this node's sequence and incarnation, and the records of its peers. */
@@ -71,8 +71,8 @@ export class MembershipMemory {
 
   /** Returns the addresses of a sample of saved members whose attestations are still valid. */
   remembered(): readonly (readonly Endpoint[])[] {
-    this.#remembered ??= this.#draw().flatMap((given) => {
-      const signed = this.#parts.admit(given)
+    this.#remembered ??= this.#draw().flatMap((received) => {
+      const signed = this.#parts.admit(received)
       return signed === undefined || signed.record.peerId === this.#parts.self ? [] : [signed.record.p2p]
     })
     return this.#remembered

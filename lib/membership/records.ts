@@ -10,7 +10,7 @@ import { readRecord, type SignedRecord } from './machine/record.ts'
  * record is logged and counted, and undefined is returned.
  */
 export function admitRecord(
-  given: RecordWithProof,
+  received: RecordWithProof,
   parts: { attestations: AttestationRegistry; self: PeerId; logger: Logger; metrics: Metrics },
 ): SignedRecord | undefined {
   const { attestations, logger, metrics } = parts
@@ -21,7 +21,7 @@ export function admitRecord(
   }
   let signed: SignedRecord
   try {
-    signed = readRecord(given.record)
+    signed = readRecord(received.record)
   } catch (error) {
     return refuse('malformed', { detail: describeError(error) })
   }
@@ -30,9 +30,9 @@ export function admitRecord(
   const isSameKey = (key: Uint8Array) => Buffer.compare(key, certificateKeyHash) === 0
   let attestation = attestations.get(peerId)
   // Admit a renewed certificate even if its key is unchanged, because it outlives the old certificate and CA.
-  if (attestation === undefined || Buffer.compare(attestation.bytes, given.attestation) !== 0) {
+  if (attestation === undefined || Buffer.compare(attestation.bytes, received.attestation) !== 0) {
     const known = attestation
-    attestation = attestations.admit(given.attestation)
+    attestation = attestations.admit(received.attestation)
     if (attestation?.peerId !== peerId && known !== undefined && isSameKey(known.certificateKeyHash))
       attestation = known
   }

@@ -52,7 +52,7 @@ class Membership implements RunningMembership {
   readonly #exchanger: Exchanger
   readonly #fetcher: RecordFetcher
   readonly #lists: RegistryLists
-  readonly #neighbours: Connections
+  readonly #connections: Connections
   readonly #bootstrap: Bootstrap
   readonly #listeners = new Set<(change: MemberChange) => void>()
   #stopMaintenance: (() => void) | undefined
@@ -77,8 +77,8 @@ class Membership implements RunningMembership {
     })
     this.#machine = machine
     this.#view = new MembersView(machine, clock, own.peerId, options.endpointsOf)
-    const admit = (given: Parameters<typeof admitRecord>[0]) =>
-      admitRecord(given, { attestations, self: own.peerId, logger, metrics })
+    const admit = (received: Parameters<typeof admitRecord>[0]) =>
+      admitRecord(received, { attestations, self: own.peerId, logger, metrics })
     this.#memory = new MembershipMemory({
       file,
       machine,
@@ -135,7 +135,7 @@ class Membership implements RunningMembership {
       },
     })
     const registriesOf = (peerId: PeerId) => this.registriesOf(peerId)
-    this.#neighbours = new Connections({ connector, clock, rng, logger, registriesOf })
+    this.#connections = new Connections({ connector, clock, rng, logger, registriesOf })
     this.#bootstrap = new Bootstrap({
       bootstrap: options.bootstrap,
       connector,
@@ -153,7 +153,7 @@ class Membership implements RunningMembership {
   async start(): Promise<void> {
     if (this.#driver.running) return
     this.#stopListening = this.#options.connector.onConnection((peerId, state) => {
-      if (state === 'closed' && !this.#neighbours.wasDropped(peerId)) this.hint(peerId, 'closed')
+      if (state === 'closed' && !this.#connections.wasDropped(peerId)) this.hint(peerId, 'closed')
     })
     this.#memory.changed(this.#record.sequence)
     await this.#memory.save()
@@ -288,14 +288,14 @@ class Membership implements RunningMembership {
     this.#checkTransport()
     const live = this.#view.reachable()
     for (const member of live) this.#wantRegistries(member)
-    this.#neighbours.maintain(live, this.#record.registries)
+    this.#connections.maintain(live, this.#record.registries)
     this.#reports.tick(this.#machine, this.#driver.timers)
     this.#memory.tick(clock.monotonicMs())
   }
 
   #checkTransport(): void {
     const datagrams = this.#transport.usesDatagrams()
-    if (!datagrams) this.#step({ type: 'neighbours', peers: this.#connected() })
+    if (!datagrams) this.#step({ type: 'connected-peers', peers: this.#connected() })
     if (datagrams === this.#usesDatagrams) return
     this.#usesDatagrams = datagrams
     this.#step({ type: 'transport', datagrams })

@@ -141,7 +141,7 @@ class EncryptedUdpTransport implements UdpTransport {
     const isPaired = recipient !== undefined && this.#options.readsPaired?.(recipient) === true
     try {
       bound.socket.send(
-        this.#datagramCipher.seal(body, isPaired ? recipient : undefined),
+        this.#datagramCipher.encrypt(body, isPaired ? recipient : undefined),
         to.port,
         to.host,
         (error) => {

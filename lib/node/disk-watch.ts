@@ -70,16 +70,17 @@ export function diskProblems(diskSpaces: readonly DiskSpace[]): Problem[] {
 }
 
 function problemOf({ disk, path, freeBytes, sizeBytes, freeFiles }: DiskSpace): Problem | undefined {
-  const [harm, remedy] =
+  const [effect, remedy] =
     disk === 'content'
       ? ['pulls fail', 'remove unused images (crictl rmi --prune), or enlarge the disk']
       : ['the node cannot persist its members and catalog', 'free some disk space']
   if (freeFiles !== undefined && freeFiles < 16)
-    return problem('DISK_FULL', `the disk of ${path} has no free inodes (df -i), so ${harm}: ${remedy}`)
-  if (freeBytes < fullBytes) return problem('DISK_FULL', `the disk of ${path} is full, so ${harm}: ${remedy}`)
+    return problem('DISK_FULL', `the disk of ${path} has no free inodes (df -i), so ${effect}: ${remedy}`)
+  if (freeBytes < fullBytes)
+    return problem('DISK_FULL', `the disk of ${path} is full, so ${effect}: ${remedy}`)
   if (freeBytes >= Math.min(enoughBytes, sizeBytes * lowSpaceShare)) return undefined
   return problem(
     'DISK_LOW',
-    `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${harm}: ${remedy}`,
+    `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${effect}: ${remedy}`,
   )
 }

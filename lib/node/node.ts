@@ -199,9 +199,9 @@ export async function startNode(
             // Containerd may have restarted with a different configuration.
             if (change.type === 'snapshot') void containerd.look()
           },
-          connected(ways) {
-            activity.observer.connected(ways)
-            spread.use(ways)
+          connected(loadNetwork) {
+            activity.observer.connected(loadNetwork)
+            spread.use(loadNetwork)
           },
           requested: (report) => {
             activity.observer.requested(report)

@@ -167,8 +167,12 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       return { ...miss(registry, 'no-holder', detail), cause: 'holders-unusable' }
     }
     const mirroring = catalog.summaries().find((summary) => summary.registry === registry)?.origins ?? 0
-    const who = `${mirroring} ${mirroring === 1 ? 'node shares' : 'nodes share'} it`
-    return miss(registry, 'no-holder', `no live node of the cluster holds ${digest} of ${registry} (${who})`)
+    const sharing = `${mirroring} ${mirroring === 1 ? 'node shares' : 'nodes share'} it`
+    return miss(
+      registry,
+      'no-holder',
+      `no live node of the cluster holds ${digest} of ${registry} (${sharing})`,
+    )
   }
 
   /**

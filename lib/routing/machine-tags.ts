@@ -175,9 +175,9 @@ export class MachineTags {
       const config = parseDescriptor(document.config)
       const configBlob =
         config && (await read({ registry, repository, digest: config.digest, kind: 'blobs' }))
-      const isSomewhere = (of: Digest) =>
+      const isInCluster = (of: Digest) =>
         catalog.hasLocal(registry, of) || catalog.findHolders(registry, of, 1).holders > 0
-      if (config !== undefined && configBlob === undefined && isSomewhere(config.digest)) return undefined
+      if (config !== undefined && configBlob === undefined && isInCluster(config.digest)) return undefined
       return [{ digest, platform: configBlob && configPlatform(configBlob) }]
     }
     const images: MachineImage[] = []

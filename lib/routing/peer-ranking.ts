@@ -69,8 +69,8 @@ export class PeerRanking {
       const candidates = ordered.map((member, index): Candidate => {
         const { peerId, zone } = member.record
         if (index === 0 || this.isHealthyAndNear(peerId)) return this.candidate(member)
-        const isWitness = zone === ordered[0]?.record.zone && !this.isSkipped(peerId)
-        return { ...this.candidate(member), isReserve: true, ...(isWitness && { isWitness }) }
+        const canConfirmMap = zone === ordered[0]?.record.zone && !this.isSkipped(peerId)
+        return { ...this.candidate(member), isReserve: true, ...(canConfirmMap && { canConfirmMap }) }
       })
       return { candidates, holders }
     }

@@ -150,7 +150,7 @@ export class RegistryTrials {
     if (step === 'registry') {
       const period = this.#trial?.plan.blob.digest === digest ? this.#trial.period : undefined
       sources.own.started({ registry, repository, digest }, request, this.#nowMs, period)
-      sources.registries.diverted(digest, this.#nowMs)
+      sources.registries.sentToRegistry(digest, this.#nowMs)
     }
     if (step === undefined || step === 'registry') return step
     const pull = sources.pulls.of(blob)
@@ -165,12 +165,12 @@ export class RegistryTrials {
     return undefined
   }
 
-  async #prepare(blob: BlobName, given: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
+  async #prepare(blob: BlobName, initial: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
     const { rates, fallback, sources, log } = this.#options
     const { registry } = blob
     const pull = sources.pulls.of(blob)
-    const { peerId: suspect, bytesPerSecond, uploadRate, averageRate, isFar } = given.suspect
-    const plan = async () => this.#plan(pull, given, await this.#listPending(pull))
+    const { peerId: suspect, bytesPerSecond, uploadRate, averageRate, isFar } = initial.suspect
+    const plan = async () => this.#plan(pull, initial, await this.#listPending(pull))
     if ((await plan()) === undefined) {
       if (this.#nowMs - this.#refreshedMs < refreshMs) return
       this.#refreshedMs = this.#nowMs
@@ -192,12 +192,12 @@ export class RegistryTrials {
     // The coordinator's rates may have changed the plan.
     let chosen = await plan()
     if (chosen !== undefined && (!chosen.isCheap || chosen.isSpeculative))
-      chosen = (await this.#isRefuted({ ...blob, digest: chosen.digest }, given, chosen.overheadMs))
+      chosen = (await this.#isRefuted({ ...blob, digest: chosen.digest }, initial, chosen.overheadMs))
         ? undefined
         : await plan()
     if (chosen === undefined) return rates.endTrial(registry, suspect)
     const { digest, remainingBytes, overheadMs, isCheap } = chosen
-    const { requiredRate } = given
+    const { requiredRate } = initial
     // Returning to another zone costs a second copy, so followers do that only if the trial is far slower.
     const keptRate = isFar ? bytesPerSecond / (sourcePolicy.margin * downloadSlots) : undefined
     const terms = { against: suspect, overheadMs, requiredRate, keptRate, besideRate: averageRate, isCheap }
@@ -242,17 +242,17 @@ export class RegistryTrials {
   }
 
   /** The blob for a trial, if one is needed. */
-  #plan(pull: Pull, given: Comparison, pending: readonly PendingBlob[]) {
+  #plan(pull: Pull, initial: Comparison, pending: readonly PendingBlob[]) {
     const { rates, sources, self } = this.#options
     const { registries } = sources
     const samples = rates.samples(pull.name.registry)
-    if (this.#isLeft(given.suspect.peerId) || provingTrial(given, samples, this.#nowMs)) return undefined
+    if (this.#isLeft(initial.suspect.peerId) || provingTrial(initial, samples, this.#nowMs)) return undefined
     // A trial must be clearly faster than all that arrives now, which includes this download from the same registry.
     if (sources.isDownloading(pull, this.#nowMs)) return undefined
     const listedBytes = pending.reduce((sum, one) => sum + one.remainingBytes, 0)
     // Without a list of the queued layers, the pull is expected to take as long again.
-    const guessedBytes = pull.hasQueue ? 0 : (given.waitedMs * given.pullRate) / 1000
-    const comparison = { ...given, remainingBytes: Math.max(listedBytes, guessedBytes) }
+    const guessedBytes = pull.hasQueue ? 0 : (initial.waitedMs * initial.pullRate) / 1000
+    const comparison = { ...initial, remainingBytes: Math.max(listedBytes, guessedBytes) }
     const { setupRequests, noiseMs, turnaroundsPerDownload } = sourcePolicy
     const overheadMs =
       setupRequests * registries.repository(pull.name).latencyMs +

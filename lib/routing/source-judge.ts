@@ -204,13 +204,13 @@ export class SourceJudge extends PeerRanking implements SourceModel {
   }
 
   /** See `RegistryControl.isLastSource`. */
-  async isLastSource({ peerId, trouble, ...blob }: HolderRequest): Promise<boolean> {
-    if (this.healthyHolders(blob).some(({ peer }) => peer.peerId !== peerId) && trouble !== 'busy')
+  async isLastSource({ peerId, unavailability, ...blob }: HolderRequest): Promise<boolean> {
+    if (this.healthyHolders(blob).some(({ peer }) => peer.peerId !== peerId) && unavailability !== 'busy')
       return false
-    if (this.#isAwaited(peerId) || (trouble === 'stalled' && this.#mayBeCrowdedOut(peerId))) return true
+    if (this.#isAwaited(peerId) || (unavailability === 'stalled' && this.#mayBeStarved(peerId))) return true
     const isPromising =
-      trouble === 'busy' ||
-      (trouble === 'stalled' && this.sources.peers.of(peerId).lostMs < sourcePolicy.lastSourceMs)
+      unavailability === 'busy' ||
+      (unavailability === 'stalled' && this.sources.peers.of(peerId).lostMs < sourcePolicy.lastSourceMs)
     return isPromising && this.usable(peerId) !== undefined && !(await this.#fallback.isUp(blob, [peerId]))
   }
 
@@ -218,7 +218,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
    * Whether a stalled holder gets a second connection. Packet loss starves a connection while other nodes fill the link
    * to the holder's zone, and the registry is probably behind the same link. A second timeout makes the holder unresponsive.
    */
-  #mayBeCrowdedOut(peerId: PeerId): boolean {
+  #mayBeStarved(peerId: PeerId): boolean {
     const { timeoutResponses, lateMs } = sourcePolicy
     const stallMs = this.#options.settings().stallTimeoutMs + timeoutResponses * this.roundTripMs(peerId)
     const isShared = this.isFar(peerId) && this.sources.peers.of(peerId).load.peers > 1
@@ -231,27 +231,28 @@ export class SourceJudge extends PeerRanking implements SourceModel {
    */
   async route(
     query: LookupQuery,
-    given: LookupAnswer,
+    offered: LookupAnswer,
     share: (answer: LookupAnswer) => Promise<LookupAnswer>,
   ): Promise<LookupAnswer> {
     const { target, claim, fromPeer, head = false } = query
-    const { registry } = given
-    if (fromPeer || registry === undefined || (claim === undefined && !head)) return share(given)
+    const { registry } = offered
+    if (fromPeer || registry === undefined || (claim === undefined && !head)) return share(offered)
     const { registries, peers, pulls, own } = this.sources
     const { repository } = target
     if (head) {
       peers.relax(this.nowMs)
-      pulls.begin({ registry, repository }, this.nowMs, given.found ? undefined : new PullStart(this.nowMs))
+      pulls.begin({ registry, repository }, this.nowMs, offered.found ? undefined : new PullStart(this.nowMs))
     }
-    const digest = given.found ? given.digest : target.kind === 'digest' ? target.digest : undefined
-    if (digest === undefined) return share(given)
+    const digest = offered.found ? offered.digest : target.kind === 'digest' ? target.digest : undefined
+    if (digest === undefined) return share(offered)
     const blob = { registry, repository, digest }
-    if (claim === undefined) return share(await this.#withoutAvoided(blob, given, true))
-    if (claim.isSpooled) return share(await this.#withoutAvoided(blob, this.#withAwaited(blob, given), false))
+    if (claim === undefined) return share(await this.#withoutAvoided(blob, offered, true))
+    if (claim.isSpooled)
+      return share(await this.#withoutAvoided(blob, this.#withAwaited(blob, offered), false))
     const pull = pulls.of(blob)
     pull.requested(digest, claim, this.nowMs)
     registries.requested(blob, pull.start !== undefined, this.nowMs)
-    const isShareable = given.found ? !given.local : given.miss === 'no-holder'
+    const isShareable = offered.found ? !offered.local : offered.miss === 'no-holder'
     const hasFallenBack = pull.start?.hasFallenBack === true
     if (isShareable && hasFallenBack && (await this.#isLateMetadata(blob)))
       return avoided(blob, leaveReasons['late-metadata'])
@@ -260,10 +261,11 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const none = { registry, digest, local: false, candidates: [], holders: 0 }
     if (step === 'requeue') return { found: true, ...none, flight: step }
     if (step === 'registry') return share({ ...avoided(blob, leaveReasons.trial), isTrial: true })
-    const routed = await share(await this.#withoutAvoided(blob, this.#withAwaited(blob, given), false))
+    const routed = await share(await this.#withoutAvoided(blob, this.#withAwaited(blob, offered), false))
     if (routed.found) own.abandoned(digest)
     else own.started(blob, claim, this.nowMs)
-    if (!routed.found && given.found && claim.lost.length === 0) registries.diverted(digest, this.nowMs)
+    if (!routed.found && offered.found && claim.lost.length === 0)
+      registries.sentToRegistry(digest, this.nowMs)
     return routed
   }
 

@@ -3,7 +3,7 @@ import { querySchemas, supervisorSchemas } from './schemas.ts'
 type SchemaName = keyof typeof supervisorSchemas
 
 /** The clients that may call a route. */
-export type RouteAccess = 'everybody' | 'members' | 'servers'
+export type RouteAccess = 'unauthenticated' | 'members' | 'servers'
 
 /** A route definition. Both the router and the OpenAPI document are generated from these definitions. */
 export interface RouteSpec {
@@ -20,14 +20,14 @@ export const supervisorRoutes = {
   cacerts: {
     method: 'GET',
     path: '/cacerts',
-    access: 'everybody',
+    access: 'unauthenticated',
     summary: 'Get the CA certificates, to be verified against the hash in a join token',
     answer: 'pem',
   },
   join: {
     method: 'POST',
     path: '/v1/join',
-    access: 'everybody',
+    access: 'unauthenticated',
     summary: 'Join as a node with a token and receive certificates',
     body: 'JoinRequest',
     answer: 'JoinAnswer',
@@ -35,7 +35,7 @@ export const supervisorRoutes = {
   joinServer: {
     method: 'POST',
     path: '/v1/servers/join',
-    access: 'everybody',
+    access: 'unauthenticated',
     summary: 'Join as a server with a server token and receive the encrypted cluster state',
     body: 'ServerJoinRequest',
     answer: 'SealedAnswer',
@@ -95,7 +95,7 @@ export const supervisorRoutes = {
 } as const satisfies Readonly<Record<string, RouteSpec>>
 
 const security: Readonly<Record<RouteAccess, readonly object[]>> = {
-  everybody: [],
+  unauthenticated: [],
   members: [{ clientCertificate: [] }],
   servers: [{ serverCertificate: [] }],
 }

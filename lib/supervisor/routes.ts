@@ -77,7 +77,7 @@ export function createSupervisorRoutes(options: SupervisorRoutesOptions): Fastif
     if ((request.raw.url?.length ?? 0) > maxUrlLength) {
       return reply.code(414).header('connection', 'close').send(failure('USAGE', 'the URL is too long'))
     }
-    if (route?.access === 'everybody') return undefined
+    if (route?.access === 'unauthenticated') return undefined
     const caller = callerOf(request.raw.socket as TLSSocket, options.clients)
     const allowed = caller !== undefined && (route?.access !== 'servers' || caller.server)
     if (caller !== undefined && allowed) {

@@ -7,8 +7,8 @@ const smallMemoryBytes = 2 * 2 ** 30
  * second registry thread costs 15 MiB and competes for CPU with the client that is pulling.
  */
 export function isSmallMachine(
-  processors = availableParallelism(),
+  cpuCount = availableParallelism(),
   memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY),
 ): boolean {
-  return processors <= 2 || memoryBytes < smallMemoryBytes
+  return cpuCount <= 2 || memoryBytes < smallMemoryBytes
 }

@@ -75,7 +75,7 @@ export class DatagramCipher {
    * @param recipient a peer that reads paired datagrams. Without it, the datagram is signed, and any member can open it.
    * @throws StarlingError FRAME_TOO_LARGE if the body exceeds `maxBodySizeBytes`
    */
-  seal(body: Uint8Array, recipient?: PeerId): Uint8Array {
+  encrypt(body: Uint8Array, recipient?: PeerId): Uint8Array {
     if (body.length > maxBodySizeBytes) {
       const message = `datagram body of ${body.length} bytes exceeds the limit of ${maxBodySizeBytes} bytes`
       throw new StarlingError('FRAME_TOO_LARGE', message)
@@ -93,9 +93,9 @@ export class DatagramCipher {
     const cipher = createCipheriv(cipherName, paired ?? this.#keys.signed, nonceOf(header), cipherOptions)
     cipher.setAAD(header)
     const content = isPaired ? body : Buffer.concat([sign(null, signedText(header, body), privateKey), body])
-    const sealed = cipher.update(content)
+    const ciphertext = cipher.update(content)
     cipher.final()
-    return Buffer.concat([header, sealed, cipher.getAuthTag()])
+    return Buffer.concat([header, ciphertext, cipher.getAuthTag()])
   }
 
   #nextCounter(): number {

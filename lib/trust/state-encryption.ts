@@ -27,13 +27,13 @@ export function encryptWithToken(
  */
 export function decryptWithToken(
   secret: string,
-  sealed: Uint8Array,
+  ciphertext: Uint8Array,
   { salt, nonce }: { salt: Uint8Array; nonce: Uint8Array },
 ): Uint8Array {
   try {
     const decipher = createDecipheriv('aes-256-gcm', keyOf(secret, salt), nonce)
-    decipher.setAuthTag(sealed.subarray(-tagSizeBytes))
-    return Buffer.concat([decipher.update(sealed.subarray(0, -tagSizeBytes)), decipher.final()])
+    decipher.setAuthTag(ciphertext.subarray(-tagSizeBytes))
+    return Buffer.concat([decipher.update(ciphertext.subarray(0, -tagSizeBytes)), decipher.final()])
   } catch (cause) {
     throw new StarlingError('JOIN_REFUSED', "cannot decrypt the server's response with this token", { cause })
   }

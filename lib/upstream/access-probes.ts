@@ -135,8 +135,8 @@ export class AccessProbes {
       const subject = { ...name, reference }
       // A digest that the cluster lacks is arbitrary input, which must not evict evidence.
       if (isDigest(reference) && held.length === 0 && evidence.verdict(subject)?.isPublic !== true) continue
-      const refuser = probe.result === 'refused' ? source : undefined
-      evidence.setVerdict(subject, { isPublic: false, isVerified: true, atMs: nowMs, source: refuser })
+      const refusingSource = probe.result === 'refused' ? source : undefined
+      evidence.setVerdict(subject, { isPublic: false, isVerified: true, atMs: nowMs, source: refusingSource })
       if (wasPublic === undefined) continue
       onWithdrawn(isDigest(reference) ? byDigest(name, reference) : { ...subject, digest: wasPublic })
     }

@@ -27,7 +27,7 @@ const importWaitMs = 1_500
 /** After this time without a response from the registry, peers are queried concurrently. A peer's recheck takes no longer. */
 const registryHeadStartMs = 1_000
 /** How long peers may take to contradict evidence that would open an image. */
-const objectionMs = 2_000
+const peerEvidenceWaitMs = 2_000
 
 export interface OpenImagesOptions extends SharedEvidenceOptions {
   readonly client: AccessProbesOptions['client'] & Pick<RegistryClient, 'blobAccess'>
@@ -223,10 +223,10 @@ export class OpenImages {
     const peerQuery = this.#learn(queried, 'cluster', purpose, ({ isRegistryUp = false }) => {
       isUpForPeer ||= isRegistryUp
     })
-    const objections = upTo(objectionMs, peerQuery)
+    const peerEvidence = upTo(peerEvidenceWaitMs, peerQuery)
     const probe = await probing
     if (probe.result === 'unknown') {
-      await objections
+      await peerEvidence
       if (!all(allowsAnyPod)) await upTo(endMs - performance.now(), peerQuery)
       return this.#decideOffline(images(), probe, isUpForPeer)
     }

@@ -9,7 +9,7 @@ const bodySizeBytes = 300
 const rounds = 5
 
 /** The CPU cost of a datagram for its sender, its receiver and a node that is being flooded. */
-export const seal: Benchmark = {
+export const encrypt: Benchmark = {
   name: 'seal',
   title: `Datagrams of ${bodySizeBytes} bytes: seal and open`,
   async run(log, { quick }) {
@@ -37,20 +37,20 @@ export const seal: Benchmark = {
     const expect = (datagram: Uint8Array, ok: boolean): void => {
       if (opener.open(datagram).ok !== ok) throw new Error('a datagram was wrongly accepted or rejected')
     }
-    const fromStranger = sealerOf(stranger).seal(body)
-    const seen = datagramCipher.seal(body)
+    const fromStranger = sealerOf(stranger).encrypt(body)
+    const seen = datagramCipher.encrypt(body)
     expect(seen, true)
-    const forged = Buffer.from(datagramCipher.seal(body))
+    const forged = Buffer.from(datagramCipher.encrypt(body))
     forged.set(randomBytes(16), forged.length - 16)
     forged.writeUInt32BE(2 ** 31, 57)
     const forgedBoot = Buffer.from(forged)
     forgedBoot.set(randomBytes(16), 37)
 
     const cases: [string, () => void][] = [
-      ['paired: seal', () => void datagramCipher.seal(body, self.peerId)],
-      ['paired: seal and open', () => expect(datagramCipher.seal(body, self.peerId), true)],
-      ['seal and sign', () => void datagramCipher.seal(body)],
-      ['seal and sign, open and verify', () => expect(datagramCipher.seal(body), true)],
+      ['paired: seal', () => void datagramCipher.encrypt(body, self.peerId)],
+      ['paired: seal and open', () => expect(datagramCipher.encrypt(body, self.peerId), true)],
+      ['seal and sign', () => void datagramCipher.encrypt(body)],
+      ['seal and sign, open and verify', () => expect(datagramCipher.encrypt(body), true)],
       ['drop: sender is not attested', () => expect(fromStranger, false)],
       ['drop: replayed', () => expect(seen, false)],
       ['drop: not encrypted with the PSK, known boot salt', () => expect(forged, false)],

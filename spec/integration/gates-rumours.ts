@@ -37,7 +37,7 @@ export function rumourSender(options: { keyring: Keyring; identityPem?: string }
         hash: '00'.repeat(16),
         updates,
       })
-      socket.send(datagramCipher.seal(body), to.port, to.host, () => {})
+      socket.send(datagramCipher.encrypt(body), to.port, to.host, () => {})
     },
     close: () => void socket.close(),
   }

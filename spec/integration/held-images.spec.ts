@@ -39,7 +39,7 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     return image
   }
 
-  function copyAway() {
+  function copyToOtherNodes() {
     const options = ['--authority', join(lab.cluster.trustDir, 'ca'), '--max-disk', '100']
     return lab.node(1).starling.cli('drain-check', 'node-1', '--copy', ...options)
   }
@@ -160,7 +160,7 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
       return true
     }, waits)
     using _ = outage()
-    await copyAway()
+    await copyToOtherNodes()
     await expectListed(['node-1', 'node-2'])
     for (const image of [pinned, latest]) assert.deepEqual(await wrongBlobs(containerd, image), [])
     assert.ok((await containerd.ctr('images', 'ls', '-q')).split('\n').includes(names[1] ?? ''))
@@ -185,7 +185,7 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     const lost = async () => (await starling.ops<DrainView>('drain-check/node-1')).images
     await eventually(async () => (await lost()).includes(name), waits)
     using _ = outage()
-    await copyAway()
+    await copyToOtherNodes()
     assert.deepEqual(await wrongBlobs(containerd, own), [])
     await eventually(async () => !(await lost()).includes(name), waits)
   })

@@ -8,7 +8,7 @@ import { finishObserved } from './rollout/waits.ts'
 
 const seed = simulationSeed(20_301_102)
 
-/** Twenty nodes pull a layer of 3.1 MiB, which arrives in steps that are seconds apart. Returns the worst results. */
+/** Twenty nodes pull a layer of 3.1 MiB, which arrives in steps that are seconds apart. Returns the worst results, and the mean copies. */
 async function smallBlob(more: Partial<Network>, runs: number) {
   const outcomes = []
   for (let run = 0; run < runs; run++) {

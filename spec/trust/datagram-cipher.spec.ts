@@ -34,7 +34,7 @@ describe('datagram encryption', () => {
     const [from, to] = [datagramCipher(), opener()]
     for (const size of [0, 1, 300, maxDatagramBodySizeBytes]) {
       const sent = randomBytes(size)
-      const datagram = from.seal(sent)
+      const datagram = from.encrypt(sent)
       assert.ok(datagram.length <= maxDatagramSizeBytes)
       const opened = to.open(datagram)
       assert.ok(opened.ok)
@@ -45,20 +45,20 @@ describe('datagram encryption', () => {
 
   test('the sender rejects an oversized body', () => {
     assert.throws(
-      () => datagramCipher().seal(new Uint8Array(maxDatagramSizeBytes)),
+      () => datagramCipher().encrypt(new Uint8Array(maxDatagramSizeBytes)),
       (error) => error instanceof StarlingError && error.code === 'FRAME_TOO_LARGE',
     )
   })
 
   test('neither body nor signature can be read without the PSK, and no two datagrams are alike', () => {
     const from = datagramCipher()
-    const [first, second] = [from.seal(body), from.seal(body)]
+    const [first, second] = [from.encrypt(body), from.encrypt(body)]
     assert.equal(Buffer.from(first).includes(body), false)
     assert.notDeepEqual(Buffer.from(first).subarray(61), Buffer.from(second).subarray(61))
   })
 
   test('an unattested sender is rejected even with the PSK', () => {
-    assert.deepEqual(opener().open(datagramCipher(ring, { who: stranger }).seal(body)), {
+    assert.deepEqual(opener().open(datagramCipher(ring, { who: stranger }).encrypt(body)), {
       ok: false,
       reason: 'unattested',
     })
@@ -71,50 +71,50 @@ describe('datagram encryption', () => {
       keyring: () => ring,
       bootSalt: randomBytes(16),
     })
-    assert.deepEqual(opener().open(forger.seal(body)), { ok: false, reason: 'bad-signature' })
+    assert.deepEqual(opener().open(forger.encrypt(body)), { ok: false, reason: 'bad-signature' })
   })
 
   test('each datagram is accepted once, in any order within the replay window', () => {
     const [from, to] = [datagramCipher(), opener()]
-    const sent = Array.from({ length: 40 }, () => from.seal(body)).reverse()
+    const sent = Array.from({ length: 40 }, () => from.encrypt(body)).reverse()
     for (const datagram of sent) assert.equal(to.open(datagram).ok, true)
     for (const datagram of sent) assert.deepEqual(to.open(datagram), { ok: false, reason: 'replayed' })
   })
 
   test('datagrams older than the window count as replays', () => {
     const [from, to] = [datagramCipher(), opener()]
-    const old = from.seal(body)
-    for (let sent = 0; sent < 600; sent += 1) assert.equal(to.open(from.seal(body)).ok, true)
+    const old = from.encrypt(body)
+    for (let sent = 0; sent < 600; sent += 1) assert.equal(to.open(from.encrypt(body)).ok, true)
     assert.deepEqual(to.open(old), { ok: false, reason: 'replayed' })
   })
 
   test('a restarted sender is accepted immediately and its earlier datagrams cannot be replayed', () => {
     const to = opener()
-    const before = datagramCipher().seal(body)
+    const before = datagramCipher().encrypt(body)
     assert.equal(to.open(before).ok, true)
-    for (let boot = 0; boot < 3; boot += 1) assert.equal(to.open(datagramCipher().seal(body)).ok, true)
+    for (let boot = 0; boot < 3; boot += 1) assert.equal(to.open(datagramCipher().encrypt(body)).ok, true)
     assert.deepEqual(to.open(before), { ok: false, reason: 'replayed' })
   })
 
   test('replays from earlier runs do not block the current run of a sender', () => {
     const to = opener()
-    const recorded = Array.from({ length: 10 }, () => datagramCipher().seal(body))
+    const recorded = Array.from({ length: 10 }, () => datagramCipher().encrypt(body))
     const today = datagramCipher()
-    assert.equal(to.open(today.seal(body)).ok, true)
+    assert.equal(to.open(today.encrypt(body)).ok, true)
     for (const datagram of recorded) to.open(datagram)
-    assert.equal(to.open(today.seal(body)).ok, true)
+    assert.equal(to.open(today.encrypt(body)).ok, true)
   })
 
   test('a node rejects its own reflected datagrams', () => {
     const to = new DatagramOpener({ keyring: () => ring, isAttested: () => true, self: identity.peerId })
-    assert.deepEqual(to.open(datagramCipher().seal(body)), { ok: false, reason: 'replayed' })
+    assert.deepEqual(to.open(datagramCipher().encrypt(body)), { ok: false, reason: 'replayed' })
   })
 
   test('the salt changes before the counter runs out', () => {
     const [from, to] = [datagramCipher(ring, { maxCounter: 3 }), opener()]
     const salts = new Set<string>()
     for (let sent = 0; sent < 9; sent += 1) {
-      const datagram = from.seal(body)
+      const datagram = from.encrypt(body)
       salts.add(Buffer.from(datagram.subarray(37, 53)).toString('hex'))
       assert.equal(to.open(datagram).ok, true)
     }
@@ -128,25 +128,25 @@ describe('datagram encryption', () => {
     const keys = { publicKey: identity.publicKey, privateKey: identity.privateKey }
     const from = new DatagramCipher({ ...keys, keyring: () => sending, bootSalt: randomBytes(16) })
     const to = new DatagramOpener({ keyring: () => accepting, isAttested: () => true })
-    assert.equal(to.open(from.seal(body)).ok, true)
+    assert.equal(to.open(from.encrypt(body)).ok, true)
     sending = [next, ...ring]
-    assert.equal(to.open(from.seal(body)).ok, true)
+    assert.equal(to.open(from.encrypt(body)).ok, true)
     accepting = [next]
-    assert.equal(to.open(from.seal(body)).ok, true)
+    assert.equal(to.open(from.encrypt(body)).ok, true)
     sending = ring
-    assert.deepEqual(to.open(from.seal(body)), { ok: false, reason: 'unknown-key' })
+    assert.deepEqual(to.open(from.encrypt(body)), { ok: false, reason: 'unknown-key' })
   })
 
   test('a different PSK with the same ID fails to decrypt', () => {
     const same: Keyring = [{ id: ring[0].id, key: randomBytes(32) }]
-    assert.deepEqual(opener(same).open(datagramCipher().seal(body)), { ok: false, reason: 'unsealed' })
+    assert.deepEqual(opener(same).open(datagramCipher().encrypt(body)), { ok: false, reason: 'unsealed' })
   })
 
   test('the wire format matches the documentation', () => {
     const salt = Buffer.alloc(16, 7)
     const keys = { publicKey: identity.publicKey, privateKey: identity.privateKey }
     const datagram = Buffer.from(
-      new DatagramCipher({ ...keys, keyring: () => ring, bootSalt: salt }).seal(body),
+      new DatagramCipher({ ...keys, keyring: () => ring, bootSalt: salt }).encrypt(body),
     )
     const header = Buffer.concat([
       Buffer.from([1]),
@@ -165,7 +165,7 @@ describe('datagram encryption', () => {
 
   test("a change to any byte is detected and does not alter the receiver's state", () => {
     const [from, to] = [datagramCipher(), opener()]
-    const datagram = from.seal(randomBytes(100))
+    const datagram = from.encrypt(randomBytes(100))
     for (let at = 0; at < datagram.length; at += 1) {
       for (const by of [1, 0x80, 0xff]) {
         const changed = Buffer.from(datagram)
@@ -178,7 +178,7 @@ describe('datagram encryption', () => {
 
   test('truncated, oversized and random bytes are dropped with their reason', () => {
     const [from, to] = [datagramCipher(), opener()]
-    const datagram = from.seal(randomBytes(50))
+    const datagram = from.encrypt(randomBytes(50))
     for (let length = 0; length < datagram.length; length += 1) {
       const opened = to.open(datagram.subarray(0, length))
       assert.ok(!opened.ok)
@@ -212,7 +212,7 @@ describe('datagram encryption', () => {
 
   test('unauthenticated senders cannot evict the state of members', () => {
     const to = new DatagramOpener({ keyring: () => ring, isAttested: () => true, maxSenders: 2 })
-    const datagram = datagramCipher().seal(body)
+    const datagram = datagramCipher().encrypt(body)
     assert.equal(to.open(datagram).ok, true)
     for (let sent = 0; sent < 50; sent += 1) {
       const forged = Buffer.from(datagram)

@@ -53,7 +53,7 @@ describe('the secret of two nodes', () => {
     for (const publicKey of [Buffer.alloc(32), Buffer.concat([Buffer.of(1), Buffer.alloc(31)]), minusOne]) {
       const peerId = peerIdFromPublicKey(publicKey)
       assert.equal(new PairSecrets(sender.privateKey).with(peerId), undefined)
-      assert.equal(datagramCipher().seal(body, peerId)[0], datagramFormats.signed)
+      assert.equal(datagramCipher().encrypt(body, peerId)[0], datagramFormats.signed)
     }
   })
 })
@@ -63,7 +63,7 @@ describe('a paired datagram', () => {
     const [from, to] = [datagramCipher(), opener()]
     for (const size of [0, 1, 300, maxDatagramBodySizeBytes]) {
       const sent = randomBytes(size)
-      for (const datagram of [from.seal(sent, recipient.peerId), from.seal(sent)]) {
+      for (const datagram of [from.encrypt(sent, recipient.peerId), from.encrypt(sent)]) {
         assert.deepEqual(to.open(datagram), { ok: true, from: sender.peerId, body: sent })
         assert.deepEqual(to.open(datagram), { ok: false, reason: 'replayed' })
       }
@@ -72,7 +72,7 @@ describe('a paired datagram', () => {
 
   test('has a fixed format', () => {
     const salt = Buffer.alloc(16, 7)
-    const datagram = Buffer.from(datagramCipher(sender, { bootSalt: salt }).seal(body, recipient.peerId))
+    const datagram = Buffer.from(datagramCipher(sender, { bootSalt: salt }).encrypt(body, recipient.peerId))
     const keyId = Buffer.from(ring[0].id, 'hex')
     const header = Buffer.concat([Buffer.of(2), keyId, sender.publicKey, salt, Buffer.alloc(8)])
     assert.deepEqual(datagram.subarray(0, 61), header)
@@ -85,19 +85,19 @@ describe('a paired datagram', () => {
   })
 
   test('cannot be opened or forged by another member', () => {
-    assert.deepEqual(opener(third).open(datagramCipher().seal(body, recipient.peerId)), unsealed)
+    assert.deepEqual(opener(third).open(datagramCipher().encrypt(body, recipient.peerId)), unsealed)
     const forger = datagramCipher({ ...third, publicKey: sender.publicKey })
-    assert.deepEqual(opener().open(forger.seal(body, recipient.peerId)), unsealed)
+    assert.deepEqual(opener().open(forger.encrypt(body, recipient.peerId)), unsealed)
   })
 
   test('cannot be returned to its sender in the name of the recipient', () => {
-    const datagram = Buffer.from(datagramCipher().seal(body, recipient.peerId))
+    const datagram = Buffer.from(datagramCipher().encrypt(body, recipient.peerId))
     datagram.set(recipient.publicKey, 5)
     assert.deepEqual(opener(sender).open(datagram), unsealed)
   })
 
   test('needs an attested sender and the PSK', () => {
-    const datagram = datagramCipher().seal(body, recipient.peerId)
+    const datagram = datagramCipher().encrypt(body, recipient.peerId)
     const strict = opener(recipient, { isAttested: () => false })
     assert.deepEqual(strict.open(datagram), { ok: false, reason: 'unattested' })
     const sameId = [{ id: ring[0].id, key: randomBytes(32) }]
@@ -110,12 +110,12 @@ describe('a paired datagram', () => {
     const from = datagramCipher(sender, { keyring: () => keyring, maxCounter: 3 })
     const to = opener(recipient, { keyring: () => keyring })
     for (keyring of [ring, [next, ...ring], [next]] as const)
-      for (let count = 0; count < 4; count++) assert.ok(to.open(from.seal(body, recipient.peerId)).ok)
+      for (let count = 0; count < 4; count++) assert.ok(to.open(from.encrypt(body, recipient.peerId)).ok)
   })
 
   test("is rejected after any change, which does not alter the recipient's state", () => {
     const to = opener()
-    const datagram = datagramCipher().seal(randomBytes(100), recipient.peerId)
+    const datagram = datagramCipher().encrypt(randomBytes(100), recipient.peerId)
     for (let at = 0; at < datagram.length; at++) {
       assert.equal(to.open(datagram.subarray(0, at)).ok, false)
       for (const by of [1, 3, 0x80])

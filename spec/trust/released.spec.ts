@@ -64,7 +64,7 @@ function datagramFormat(recipient?: typeof identity): Format<Datagrams> {
     write({ bootSalt, bodies }) {
       const secrets = new PairSecrets(identity.privateKey)
       const datagramCipher = new DatagramCipher({ ...identity, secrets, keyring: () => [psk], bootSalt })
-      return Buffer.concat(bodies.map((body) => encodeFrame(datagramCipher.seal(body, recipient?.peerId))))
+      return Buffer.concat(bodies.map((body) => encodeFrame(datagramCipher.encrypt(body, recipient?.peerId))))
     },
   }
 }

@@ -46,7 +46,7 @@ export function addDrainCheckCommand(program: Command, context: CliContext): voi
       const asked = await findNode(options)
       let view = await asked.drainCheck(node)
       if (options.copy === true && view.imagesCount > 0) {
-        await copyAway(view, options, context)
+        await copyToOtherNodes(view, options, context)
         // The catalog needs a moment to learn about the new copies.
         for (let looks = 0; looks < maxLooks && view.imagesCount > 0; looks++) {
           await delay(lookMs)
@@ -62,7 +62,7 @@ export function addDrainCheckCommand(program: Command, context: CliContext): voi
 const imagesPerOrder = 100
 
 /** Copies by digest, because the tag may have moved or been deleted in the registry. */
-async function copyAway(
+async function copyToOtherNodes(
   { peerId, images, copyAs }: DrainView,
   { private: isPrivate, authority, maxDisk, ...options }: Options,
   context: CliContext,

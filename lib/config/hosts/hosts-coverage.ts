@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { type Verdict, warning, wrong } from '../../core/check-line.ts'
+import { mirrorBypassed, type Verdict, warning, wrong } from '../../core/check-line.ts'
 import { isMirrored, isShareable } from '../../core/cluster.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { isRegistryHost } from '../../core/reference.ts'
@@ -114,14 +114,14 @@ export async function missingMirrorEntries(
   const isOwn = ownMirror(config)
   const { names, wildcard } = registries.mirrors
   const all = [...names, ...(wildcard ? ['*'] : [])].slice(0, maxCheckedRegistries)
-  const unasked: string[] = []
+  const bypassing: string[] = []
   for (const name of all) {
     const { hosts, server } = await readConfiguredHosts(certsDir, name)
-    if (![...hosts, server].some(isOwn)) unasked.push(name === '*' ? 'all other registries' : name)
+    if (![...hosts, server].some(isOwn)) bypassing.push(name === '*' ? 'all other registries' : name)
   }
-  if (unasked.length === 0) return undefined
-  const detail = `no hosts.toml in ${certsDir} lists this mirror for ${someOf(unasked, 3)}; run starling configure`
-  return unasked.length === all.length
-    ? wrong('HOSTS_OUTDATED', detail, 'passed-by')
-    : warning('HOSTS_INCOMPLETE', detail, 'passed-by')
+  if (bypassing.length === 0) return undefined
+  const detail = `no hosts.toml in ${certsDir} lists this mirror for ${someOf(bypassing, 3)}; run starling configure`
+  return bypassing.length === all.length
+    ? wrong('HOSTS_OUTDATED', detail, mirrorBypassed)
+    : warning('HOSTS_INCOMPLETE', detail, mirrorBypassed)
 }

@@ -256,17 +256,18 @@ async function replaceHosts(folder: string, { text, mode, keep }: Write, disk: H
 
 /** Backs up hosts.toml as a hard link called `name`. An existing backup gets a numeric suffix. */
 async function backUp(folder: string, name: string, disk: HostsDisk): Promise<void> {
-  const [path, aside] = [join(folder, fileName), join(folder, name)]
-  const [current, there] = [await lstat(path), await statOf(aside)]
-  if (there?.ino === current.ino) return
+  const [path, backupPath] = [join(folder, fileName), join(folder, name)]
+  const [current, backup] = [await lstat(path), await statOf(backupPath)]
+  if (backup?.ino === current.ino) return
   // A tool that repeatedly writes the same content must not fill the directory with backups.
-  if (there?.isFile() === true && there.size === current.size && (await isSameText(path, aside))) return
-  if (there !== undefined) {
+  if (backup?.isFile() === true && backup.size === current.size && (await isSameText(path, backupPath)))
+    return
+  if (backup !== undefined) {
     let number = 1
-    while ((await statOf(`${aside}.${number}`)) !== undefined) number += 1
-    await disk.rename(aside, `${aside}.${number}`)
+    while ((await statOf(`${backupPath}.${number}`)) !== undefined) number += 1
+    await disk.rename(backupPath, `${backupPath}.${number}`)
   }
-  await disk.link(path, aside)
+  await disk.link(path, backupPath)
   await disk.sync(folder)
 }
 

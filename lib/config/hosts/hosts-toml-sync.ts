@@ -1,4 +1,4 @@
-import { type Verdict, warning } from '../../core/check-line.ts'
+import { mirrorBypassed, type Verdict, warning } from '../../core/check-line.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { describeError } from '../../core/errors.ts'
 import type { Logger, Metrics, Service } from '../../core/ports.ts'
@@ -30,7 +30,7 @@ export interface HostsTomlSync extends Service {
   /** Why the files cannot be updated or used, in one line. */
   problem(): string | undefined
   /** Reports registries for which containerd does not use this node. */
-  unasked(): Verdict | undefined
+  bypassWarning(): Verdict | undefined
 }
 
 export interface HostsTomlSyncOptions {
@@ -43,7 +43,7 @@ export interface HostsTomlSyncOptions {
 export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncOptions): HostsTomlSync {
   let wanted: WantedHosts | undefined
   let problem: string | undefined
-  let unasked: Verdict | undefined
+  let bypassWarning: Verdict | undefined
   let keptDir: string | undefined
   let referrers: Promise<boolean> | undefined
   const poll = new Poll(pollIntervalMs, keep, () => {
@@ -77,7 +77,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     referrers = undefined
     if (config.manageHosts === true) await update(config, registries)
     else problem = (await refusedPulls(config.certsDir, registries))?.reason
-    unasked = await checkMirrorBypass(config, registries).catch(() => undefined)
+    bypassWarning = await checkMirrorBypass(config, registries).catch(() => undefined)
   }
 
   async function checkMirrorBypass(
@@ -86,7 +86,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   ): Promise<Verdict | undefined> {
     const missing = config.manageHosts === true ? undefined : await missingMirrorEntries(config, registries)
     const apart = missing === undefined ? await wildcardGaps(config, registries) : undefined
-    return missing ?? (apart === undefined ? undefined : warning('HOSTS_INCOMPLETE', apart, 'passed-by'))
+    return missing ?? (apart === undefined ? undefined : warning('HOSTS_INCOMPLETE', apart, mirrorBypassed))
   }
 
   async function update(config: NodeConfig, registries: RegistriesPlan): Promise<void> {
@@ -131,7 +131,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
       })
     },
     problem: () => problem,
-    unasked: () => unasked,
+    bypassWarning: () => bypassWarning,
   }
 }
 

@@ -228,40 +228,40 @@ export class Steward {
       child.lost.delete(peer)
       return
     }
-    const isNews = !child.lost.has(peer)
+    const isNew = !child.lost.has(peer)
     child.lost.add(peer)
     if (lost === undefined) return
-    if (isNews) lost.lossReports++
+    if (isNew) lost.lossReports++
     if (isAwaited(lost) || nowMs - lost.heardMs > this.#settings.patienceMs) tree.remove(lost)
   }
 
-  #progress(from: PeerId, zone: string, told: Of<'progress'>, nowMs: number): StewardEffect[] {
-    const text = keyText(told)
-    if (told.state === 'gone' || told.state === 'wrong') {
+  #progress(from: PeerId, zone: string, report: Of<'progress'>, nowMs: number): StewardEffect[] {
+    const text = keyText(report)
+    if (report.state === 'gone' || report.state === 'wrong') {
       const tree = this.#flights.get(text)?.tree
       const me = tree?.get(from)
       if (tree === undefined || me === undefined) return []
-      if (told.state === 'wrong') return this.#wrong(text, tree, me, nowMs)
+      if (report.state === 'wrong') return this.#wrong(text, tree, me, nowMs)
       this.#remove(text, me)
       return []
     }
     const isBarred = this.#corruptFlights.isBarred(from, nowMs)
-    if (this.#corruptFlights.isCorrupt(text, from) || (isBarred && told.role === 'lead')) return []
-    const flight = this.#flightFor(told, true)
+    if (this.#corruptFlights.isCorrupt(text, from) || (isBarred && report.role === 'lead')) return []
+    const flight = this.#flightFor(report, true)
     if (flight === undefined) return []
     const { tree } = flight
     const me = tree.get(from) ?? tree.add(from, nowMs)
-    if (told.role === 'lead' || told.state === 'done') {
+    if (report.role === 'lead' || report.state === 'done') {
       if (!me.root) tree.makeRoot(me)
-    } else if (told.parent !== undefined && nowMs - me.decidedMs >= settledMs) {
-      this.#acceptParent(tree, me, told.parent, nowMs)
+    } else if (report.parent !== undefined && nowMs - me.decidedMs >= settledMs) {
+      this.#acceptParent(tree, me, report.parent, nowMs)
     }
     heardFrom(me, zone, nowMs)
-    me.slots = isBarred ? 0 : told.slots
-    me.progress = { state: told.state, offset: told.offset, sizeBytes: told.sizeBytes }
+    me.slots = isBarred ? 0 : report.slots
+    me.progress = { state: report.state, offset: report.offset, sizeBytes: report.sizeBytes }
     const end =
       nowMs - me.decidedMs >= settledMs
-        ? chooseChainEnd(tree, me, this.#settings, this.#populationOf(told.registry))
+        ? chooseChainEnd(tree, me, this.#settings, this.#populationOf(report.registry))
         : undefined
     if (end === undefined || !tree.attach(me, end)) return []
     Object.assign(me, { moves: me.moves + 1, decidedMs: nowMs })

@@ -34,7 +34,7 @@ export class MachineContext {
   nowMs = 0
   datagrams = true
   /** Connected peers. Updated only while UDP is unavailable. */
-  neighbours: readonly PeerId[] = []
+  connectedPeers: readonly PeerId[] = []
   /** The cluster's clock is this much ahead of `nowMs`. */
   #clockOffsetMs = 0
   #effects: Effect[] = []
@@ -117,7 +117,7 @@ export class MachineContext {
 
   /** Samples up to `count` distinct, eligible, connected members uniformly. */
   sampleConnected(count: number, isEligible: (member: MemberRow) => boolean): MemberRow[] {
-    const connected = this.neighbours.flatMap((peerId) => this.table.findPeer(peerId) ?? [])
+    const connected = this.connectedPeers.flatMap((peerId) => this.table.findPeer(peerId) ?? [])
     return this.draw(count, connected.filter(isEligible))
   }
 

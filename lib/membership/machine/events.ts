@@ -52,7 +52,7 @@ export type MembershipEvent =
   /** Reports whether UDP is usable. Without it, probes use TCP from the start. */
   | { readonly type: 'transport'; readonly datagrams: boolean }
   /** Lists the connected peers. Without UDP, gossip goes only to them, to avoid handshakes. */
-  | { readonly type: 'neighbours'; readonly peers: readonly PeerId[] }
+  | { readonly type: 'connected-peers'; readonly peers: readonly PeerId[] }
   /** A clock jump shows that the host was suspended. */
   | { readonly type: 'slept' }
   | { readonly type: 'leave' }

@@ -94,8 +94,8 @@ export class MembershipMachine {
       case 'transport':
         this.#context.datagrams = event.datagrams
         break
-      case 'neighbours':
-        this.#context.neighbours = event.peers
+      case 'connected-peers':
+        this.#context.connectedPeers = event.peers
         break
       case 'slept':
         this.#slept()
@@ -164,9 +164,9 @@ export class MembershipMachine {
   #timer(timer: Timer): void {
     const { settings, nowMs } = this.#context
     const lateMs = nowMs - timer.atMs
-    const isNews = timer.atMs > this.#awakeSinceMs
-    if (isNews && lateMs > settings.sleptThresholdMs) this.#slept()
-    else if (isNews && lateMs > settings.starvedThresholdMs) this.#starved(lateMs)
+    const isNew = timer.atMs > this.#awakeSinceMs
+    if (isNew && lateMs > settings.sleptThresholdMs) this.#slept()
+    else if (isNew && lateMs > settings.starvedThresholdMs) this.#starved(lateMs)
     const { token } = timer
     if (timer.kind === 'round' && token === this.#roundToken) this.#round(timer.atMs)
     else if (timer.kind === 'gossip' && token === this.#gossipToken) this.#gossip()
@@ -281,9 +281,9 @@ export class MembershipMachine {
   #keepGossiping(): void {
     const { settings, leaving, table } = this.#context
     // Send once per step, because a rack failure can produce thousands of state changes in one step.
-    if (this.#updates.takeFinding()) this.#packets.tell(settings.gossipFanout)
-    const hasNews = leaving ? this.#leaveRounds > 0 : this.#context.gossipQueue.size > 0
-    if (this.#gossipToken !== 0 || !hasNews || table.live.length < 2) return
+    if (this.#updates.takeFinding()) this.#packets.gossip(settings.gossipFanout)
+    const hasUpdates = leaving ? this.#leaveRounds > 0 : this.#context.gossipQueue.size > 0
+    if (this.#gossipToken !== 0 || !hasUpdates || table.live.length < 2) return
     this.#gossipToken = this.#context.schedule('gossip', settings.gossipIntervalMs)
   }
 
@@ -291,7 +291,7 @@ export class MembershipMachine {
     this.#gossipToken = 0
     const { settings, leaving } = this.#context
     if (leaving) this.#leaveRounds--
-    this.#packets.tell(gossipFanout(this.#context.gossipQueue.size, settings))
+    this.#packets.gossip(gossipFanout(this.#context.gossipQueue.size, settings))
   }
 
   #leave(): void {
@@ -300,7 +300,7 @@ export class MembershipMachine {
     this.#context.self.state = 'left'
     this.#prober.abandonAll()
     this.#leaveRounds = settings.leaveRounds
-    this.#packets.tell(4 * settings.gossipFanout)
+    this.#packets.gossip(4 * settings.gossipFanout)
     this.#context.schedule('leave', settings.gossipIntervalMs * (settings.leaveRounds + 0.5))
   }
 }

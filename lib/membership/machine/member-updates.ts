@@ -161,16 +161,16 @@ export class MemberUpdates {
 
   #confirm(member: MemberRow, update: MemberUpdate): void {
     const { self } = this.#context
-    let isNews = false
+    let isNew = false
     const { accusers, refused } = this.#confirmationsIn(update)
     for (const [at, accuser] of accusers.entries()) {
       if (!this.#context.suspicions.confirm(member, accuser, at < refused)) continue
       this.#context.observe('confirmed')
       // A confirmation of this node's suspicion is evidence that this node is healthy.
       if (member.suspicion?.accusers.includes(self)) this.#context.health.adjust(-1)
-      isNews = true
+      isNew = true
     }
-    if (isNews) this.#context.gossipQueue.add(member)
+    if (isNew) this.#context.gossipQueue.add(member)
   }
 
   /** Only reachable members count as accusers. */

@@ -78,7 +78,7 @@ export class Packets {
   }
 
   /** Sends gossip to up to `fanout` members, preferring the local zone. */
-  tell(fanout: number): void {
+  gossip(fanout: number): void {
     const { self, leaving, datagrams, gossipQueue } = this.#context
     const isEligible = (member: MemberRow) => member !== self && isReachable(member.state)
     const listeners = datagrams

@@ -1,5 +1,6 @@
 import { registryUrl } from '../../config/hosts/configured-hosts.ts'
 import type { ContainerdWatch } from '../../containerd-config/containerd-watch.ts'
+import { mirrorBypassed } from '../../core/check-line.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
 
 /** Corrects the explanation if containerd's `config_path` does not include the hosts.toml directory. */
@@ -10,7 +11,7 @@ export async function adjustForConfigPath(
 ): Promise<ExplainedHosts> {
   if (!explained.asksMirror) return explained
   await containerd.look()
-  const bypassLines = containerd.lines().filter(({ cost }) => cost === 'passed-by')
+  const bypassLines = containerd.lines().filter(({ cost }) => cost === mirrorBypassed)
   const bypassLine = bypassLines.find(({ verdict }) => verdict === 'wrong') ?? bypassLines[0]
   if (bypassLine === undefined) return explained
   const { step } = explained

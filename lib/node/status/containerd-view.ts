@@ -1,7 +1,7 @@
 import type { HostsTomlSync } from '../../config/hosts/hosts-toml-sync.ts'
 import type { SettingsWatcher } from '../../config/settings-watcher.ts'
 import type { ContainerdWatch } from '../../containerd-config/containerd-watch.ts'
-import { type CheckLine, type Cost, type Verdict, warning } from '../../core/check-line.ts'
+import { type CheckLine, type Cost, mirrorBypassed, type Verdict, warning } from '../../core/check-line.ts'
 import type { Credentials } from '../../core/credentials.ts'
 import type { Clock } from '../../core/ports.ts'
 import { type Problem, problem } from '../../core/problems.ts'
@@ -11,7 +11,7 @@ import type { PullDiagnostics } from './pull-diagnostics.ts'
 
 export interface ContainerdSources {
   readonly settings: Pick<SettingsWatcher, 'current'>
-  readonly hosts: Pick<HostsTomlSync, 'unasked'>
+  readonly hosts: Pick<HostsTomlSync, 'bypassWarning'>
   readonly containerd: Pick<ContainerdWatch, 'lines' | 'look'>
   readonly pulls: Pick<PullDiagnostics, 'lines'>
   readonly mirror: Pick<Mirror, 'network'>
@@ -35,11 +35,11 @@ export function containerdView({
   const network = mirror.network()
   const { config } = settings.current()
   if (config.store.type !== 'containerd' || network === undefined) return undefined
-  const unasked = hosts.unasked()
+  const bypassWarning = hosts.bypassWarning()
   const rejected = mirrorCertificateFault(config, credentials.current(), clock.wallMs())
   const { contentProblem } = network.store.status()
   const known = [
-    ...(unasked === undefined ? [] : [{ what: 'hosts.toml', ...unasked }]),
+    ...(bypassWarning === undefined ? [] : [{ what: 'hosts.toml', ...bypassWarning }]),
     ...(rejected === undefined ? [] : [{ what: 'certificates', ...rejected }]),
     ...containerd.lines(),
     ...(contentProblem === undefined ? [] : [{ what: 'content', ...slowContent(contentProblem) }]),
@@ -56,7 +56,7 @@ export const slowContent = (reason: string): Verdict =>
   )
 
 const effects: Readonly<Record<Cost, Readonly<Record<'warning' | 'wrong', string>>>> = {
-  'passed-by': {
+  [mirrorBypassed]: {
     wrong: 'containerd does not use this mirror',
     warning: 'containerd may bypass this mirror',
   },
@@ -77,7 +77,7 @@ export function costProblems(lines: readonly CheckLine[] = []): Problem[] {
 }
 
 /** Returns the reason if containerd certainly bypasses this mirror. */
-export function passedBy(lines: readonly CheckLine[] = []): string | undefined {
-  return costProblems(lines.filter(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))[0]
+export function bypassReason(lines: readonly CheckLine[] = []): string | undefined {
+  return costProblems(lines.filter(({ cost, verdict }) => cost === mirrorBypassed && verdict === 'wrong'))[0]
     ?.message
 }

@@ -151,13 +151,13 @@ function contentStep(content: ExplainView['content']): Step {
   const here = content.filter((part) => part.here).length
   const others = content.filter((part) => !part.here && part.holdersCount > 0).length
   const nowhere = content.length - here - others
-  const told = [
+  const locations = [
     ...(here > 0 ? [`${here} here`] : []),
     ...(others > 0 ? [`${others} on other nodes`] : []),
     ...(nowhere > 0 ? [`${nowhere} on no live node`] : []),
   ]
   const parts = content.length === 1 ? '1 part' : `${content.length} parts`
-  const text = `${parts}: ${told.join(', ')}`
+  const text = `${parts}: ${locations.join(', ')}`
   return nowhere > 0
     ? { step: 'content', state: 'warning', code: 'incomplete', text }
     : { step: 'content', state: 'good', code: 'complete', text }

@@ -1,5 +1,5 @@
 import { mirrorUrl } from '../../config/hosts/hosts-toml.ts'
-import { type Verdict, wrong } from '../../core/check-line.ts'
+import { mirrorBypassed, type Verdict, wrong } from '../../core/check-line.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import type { CredentialSet } from '../../core/credentials.ts'
 import { clientAuthUsage, findChainFault, serverAuthUsage, subjectOf } from '../../trust/certificate-chain.ts'
@@ -25,7 +25,7 @@ export function mirrorCertificateFault(
     chainProblem(serving.certPem, serverCaPem, serverAuthUsage, nowMs) ??
     chainProblem(client.certPem, clientCaPem, clientAuthUsage, nowMs) ??
     addressProblem(serving.certPem, new URL(url).hostname.replace(/^\[|\]$/g, ''))
-  return problem === undefined ? undefined : wrong('CERTIFICATE_INVALID', problem, 'passed-by')
+  return problem === undefined ? undefined : wrong('CERTIFICATE_INVALID', problem, mirrorBypassed)
 }
 
 function chainProblem(certPem: string, caPem: string, usage: string, nowMs: number): string | undefined {

@@ -9,7 +9,7 @@ import { someOf } from '../../core/some-of.ts'
 import { accusationView, quarantineView } from '../../routing/quarantine/view.ts'
 import { version } from '../../system/version.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
-import { containerdView, passedBy } from './containerd-view.ts'
+import { bypassReason, containerdView } from './containerd-view.ts'
 import { contactsOf, nodeProblems } from './node-problems.ts'
 import { chainOf } from './own-chains.ts'
 import { privateProblems } from './private-problems.ts'
@@ -82,9 +82,14 @@ function privateOf({ settings, mirror }: StatusSources): Pick<StatusView, 'priva
   const { private: images = [] } = config
   if (images !== 'auto') return images.length === 0 ? {} : { private: { images, open: [] } }
   const network = mirror.network()
-  const unasked = (network?.catalog.registries() ?? []).filter((name) => privateRule?.(name) === undefined)
+  const withoutRule = (network?.catalog.registries() ?? []).filter(
+    (name) => privateRule?.(name) === undefined,
+  )
   return {
-    private: { images, open: [...new Set([...unasked, ...(network?.imageAccess.absent() ?? [])])].sort() },
+    private: {
+      images,
+      open: [...new Set([...withoutRule, ...(network?.imageAccess.absent() ?? [])])].sort(),
+    },
   }
 }
 
@@ -102,11 +107,11 @@ export function readyView(sources: StatusSources): ReadyView {
     return { ready: reason === undefined, reasons: reason === undefined ? [] : [reason] }
   }
   const reasons: string[] = []
-  const passed = passedBy(containerdView(sources))
+  const bypass = bypassReason(containerdView(sources))
   const store = network.store.status()
   if (store.state !== 'connected') reasons.push(`the store is not connected: ${store.problem ?? store.state}`)
   else if (!network.hasInventory()) reasons.push('the store is still being listed')
-  return { ready: reasons.length === 0, reasons, ...(passed === undefined ? {} : { passedBy: passed }) }
+  return { ready: reasons.length === 0, reasons, ...(bypass === undefined ? {} : { passedBy: bypass }) }
 }
 
 function sharingReason(sources: StatusSources): string {

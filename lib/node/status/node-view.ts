@@ -116,7 +116,11 @@ function namesOf(peers: readonly PeerId[], membership: MembershipService): strin
   return peers.map((peerId) => membership.get(peerId)?.record.name ?? peerId).sort(compare)
 }
 
-function wholeNames(registry: string, target: Digest, { catalog, membership }: ViewSources): string[] | null {
+function completeHolderNames(
+  registry: string,
+  target: Digest,
+  { catalog, membership }: ViewSources,
+): string[] | null {
   const peers = catalog.completeHolders(registry, target)
   return peers === undefined ? null : namesOf(peers, membership)
 }
@@ -179,7 +183,7 @@ function whereReference(query: string, reference: Reference, sources: ViewSource
       code: 'nobody',
       verdict: `no live node announces ${name}: containerd falls back to the registry`,
     } as const
-    return unresolved(query, waitsForNews([registry], sources) ?? noHolders)
+    return unresolved(query, waitsForCatalog([registry], sources) ?? noHolders)
   }
   if (found.state === 'foreign')
     return unresolved(query, {
@@ -209,7 +213,7 @@ interface Verdict {
 }
 
 /** Returns a verdict if the node expects peers but has not synchronized its catalog with one yet. */
-function waitsForNews(registries: readonly string[], sources: ViewSources): Verdict | undefined {
+function waitsForCatalog(registries: readonly string[], sources: ViewSources): Verdict | undefined {
   const { catalog, membership, expectsOthers = false } = sources
   if (registries.length > 0 && registries.some((registry) => catalog.hasCompared(registry))) return undefined
   if (!expectsOthers && !membership.members().some(({ self, state }) => !self && isReachable(state)))
@@ -230,7 +234,7 @@ function unresolved(
 
 function whereDigest(query: string, registry: string, digest: Digest, sources: ViewSources): WhereView {
   const holders = holdersOf(registry, digest, sources)
-  const whole = wholeNames(registry, digest, sources)
+  const whole = completeHolderNames(registry, digest, sources)
   return { query, digest, ...verdictOf(holders, digest, [registry], sources), holders, whole, disputed: [] }
 }
 
@@ -286,7 +290,7 @@ function verdictOf(
     code: 'nobody',
     verdict: `no live node holds ${digest}: containerd falls back to the registry`,
   } as const
-  return waitsForNews(registries, sources) ?? noHolders
+  return waitsForCatalog(registries, sources) ?? noHolders
 }
 
 function compare(a: string, b: string): number {

@@ -2,7 +2,7 @@
 
 import { LRUCache } from 'lru-cache'
 import { contentRequestOf } from '../../activity/content-request.ts'
-import { type CheckLine, warning } from '../../core/check-line.ts'
+import { type CheckLine, mirrorBypassed, warning } from '../../core/check-line.ts'
 import { isMirrored, type MirrorSet } from '../../core/cluster.ts'
 import type { StoreBlob, StoreChange, StoreImage } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
@@ -99,7 +99,7 @@ export class PullDiagnostics {
       pull && this.#isFromCri(pull) && isMirrored(mirrors, pull.registry) ? pull : [],
     )
     // Discards bypasses with a known cause. Otherwise they would be reported after a fix that does not restart containerd.
-    if (known.some(({ cost, verdict }) => cost === 'passed-by' && verdict === 'wrong'))
+    if (known.some(({ cost, verdict }) => cost === mirrorBypassed && verdict === 'wrong'))
       for (const pull of pulls) pull.isBypass = false
     const bypasses = [
       ...Map.groupBy(
@@ -176,7 +176,7 @@ const namesOf = (pulls: readonly Pull[]) =>
 
 function bypassLine(pulls: readonly Pull[]): CheckLine {
   const detail = `${pulls.length} images were pulled without a request to it (${namesOf(pulls)}); list this mirror first in containerd's configuration for these registries, or remove them from mirrors`
-  return { what: 'recent pulls', ...warning('MIRROR_BYPASSED', detail, 'passed-by') }
+  return { what: 'recent pulls', ...warning('MIRROR_BYPASSED', detail, mirrorBypassed) }
 }
 
 function missingLayersLine(pulls: readonly Pull[]): CheckLine {

@@ -20,7 +20,7 @@ import { loadImages, loadPeers } from './lists.js'
  */
 
 const quickMs = 1000
-const calmMs = 5000
+const idleMs = 5000
 /** Refresh interval for the lists and the cluster's health. */
 const slowMs = 15_000
 /** Minimum interval between list refreshes that events trigger. */
@@ -39,7 +39,7 @@ export function follow(show, lost) {
   let seen
   let heardMs = Date.now()
   let listsMs = Number.NEGATIVE_INFINITY
-  let hasNews = false
+  let hasUpdates = false
   let isLoading = false
   let again = false
   /** @type {EventSource | undefined} */
@@ -75,19 +75,19 @@ export function follow(show, lost) {
         listen()
         show(seen)
       } else {
-        hasNews = true
+        hasUpdates = true
         lost(heardMs, result.error)
       }
     } finally {
-      const busy = hasNews || seen === undefined || 'error' in result || isBusy(seen)
-      next(again ? gatherMs : busy ? quickMs : calmMs)
+      const busy = hasUpdates || seen === undefined || 'error' in result || isBusy(seen)
+      next(again ? gatherMs : busy ? quickMs : idleMs)
     }
   }
 
   /** @returns {Promise<Seen>} */
   async function load() {
     const quick = Promise.all([getJson('status'), getIfSupported('transfers'), getIfSupported('spread')])
-    if (seen !== undefined && Date.now() - listsMs < (hasNews ? afterEventMs : slowMs)) {
+    if (seen !== undefined && Date.now() - listsMs < (hasUpdates ? afterEventMs : slowMs)) {
       const [status, transfers, spread] = await quick
       return {
         ...seen,
@@ -98,7 +98,7 @@ export function follow(show, lost) {
       }
     }
     listsMs = Date.now()
-    hasNews = false
+    hasUpdates = false
     const lists = Promise.all([
       loadPeers(),
       loadImages(),
@@ -120,7 +120,7 @@ export function follow(show, lost) {
       // Deduplicate, because every retry of a failing pull emits the same text.
       const others = events.filter(({ text }) => text !== event.text)
       if (event.kind !== 'warning') events = [event, ...others].slice(0, maxEvents)
-      hasNews = true
+      hasUpdates = true
       next(gatherMs)
     })
     // A broken stream may mean that the node stopped, so poll soon.

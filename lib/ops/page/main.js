@@ -157,8 +157,8 @@ function showNodesOfImages(images, domain) {
  */
 function lost(sinceMs, error) {
   document.body.classList.add('lost')
-  const who = seen === undefined ? 'The node' : seen.status.name
-  const gone = `${who} has not responded since ${timeText(sinceMs, true)}. Check that Starling is running there. This page reconnects automatically.`
+  const subject = seen === undefined ? 'The node' : seen.status.name
+  const gone = `${subject} has not responded since ${timeText(sinceMs, true)}. Check that Starling is running there. This page reconnects automatically.`
   const text = error instanceof ApiError && error.status === 403 ? error.message : gone
   update(byId('live'), h('span.dot', { 'aria-hidden': 'true' }), text)
 }

@@ -70,9 +70,9 @@ export function downloadsOf(flights, self) {
 export function pulls(flights, transfers, self) {
   const open = downloadsOf(flights, self)
   const { running, recent } = transfers ?? { running: [], recent: [] }
-  const flying = new Set(open.map(({ flight }) => flight.digest))
+  const flightDigests = new Set(open.map(({ flight }) => flight.digest))
   const names = new Map([...recent, ...running].map(({ target, repository }) => [target, repository]))
-  const single = running.filter(({ target }) => !flying.has(target))
+  const single = running.filter(({ target }) => !flightDigests.has(target))
   return [
     ...open.map(({ flight, branches }) => {
       const { digest, sizeBytes, savedBytes, registry, participants } = flight

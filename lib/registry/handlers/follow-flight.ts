@@ -37,7 +37,7 @@ export function followFlight(
     parents: {
       timeoutMs: services.limits.flightCeilingMs,
       has: (peerId) => inFlight.has(peerId),
-      ended: (peerId, givenBytes) => note(services, found, peerId, 'ended', givenBytes),
+      ended: (peerId, deliveredBytes) => note(services, found, peerId, 'ended', deliveredBytes),
       wrong: (peerId) => note(services, found, peerId, 'wrong', 0),
     },
     async replace(lost) {

@@ -84,7 +84,7 @@ async function transfer(
     hasResponded: () => out.headSent,
     begunSizeBytes: resume?.sizeBytes,
     signal: out.signal,
-    tell: (attempts) => {
+    onAttempts: (attempts) => {
       exchange.attempts = attempts
     },
   }

@@ -44,7 +44,7 @@ export class RegistryHandler {
   readonly #services: RegistryServices
   readonly #log: Logger
   readonly #active = new Map<ClientResponse, ActiveRequest>()
-  #told = 0
+  #lastKey = 0
   #onIdle: (() => void) | undefined
   #stopping = false
 
@@ -61,7 +61,7 @@ export class RegistryHandler {
   /** Returns the current progress of the running requests. */
   running(): RequestReport[] {
     return [...this.#active.values()].slice(0, maxReportedRequests).map((active) => {
-      active.key ??= `${threadId}-${++this.#told}`
+      active.key ??= `${threadId}-${++this.#lastKey}`
       const sourcePeers = peerNames(active.exchange?.attempts ?? [])
       return {
         ...active.report(),
@@ -171,7 +171,7 @@ export class RegistryHandler {
   }
 
   /** Aborts all running responses. */
-  cutShort(): void {
+  abortRequests(): void {
     for (const out of this.#active.keys()) out.shutDown()
   }
 

@@ -124,9 +124,9 @@ async function stream(
     )
     if (!isPresent) break
     const buffer = slabs.take()
-    const room = Math.min(buffer.length, range.end + 1 - from, reached - from)
+    const maxBytes = Math.min(buffer.length, range.end + 1 - from, reached - from)
     // A timed-out read may still write to the buffer, so it is not recycled.
-    const count = await growth.read(buffer.subarray(0, room), from)
+    const count = await growth.read(buffer.subarray(0, maxBytes), from)
     if (count === 0) {
       slabs.give(buffer)
       // Bytes that have left memory are in the file a moment later.

@@ -76,7 +76,7 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
 
   return (job) => {
     const { body } = job
-    const candidates = job.candidates.filter(({ isReserve, isWitness }) => !isReserve || isWitness)
+    const candidates = job.candidates.filter(({ isReserve, canConfirmMap }) => !isReserve || canConfirmMap)
     const whole = body.start === 0 && body.end === body.sizeBytes - 1
     const small = !isMappable(body.sizeBytes) || (whole && body.sizeBytes <= maxBufferedSizeBytes)
     return small || candidates.length < 2 ? withoutMap(job) : withMap({ ...job, candidates })

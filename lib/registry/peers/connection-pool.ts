@@ -32,7 +32,7 @@ export class ConnectionPool {
     this.#max = max
   }
 
-  get isCrowded(): boolean {
+  get hasWaitingRequests(): boolean {
     return this.#waiting.length > 0
   }
 

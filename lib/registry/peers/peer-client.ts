@@ -38,8 +38,8 @@ export interface PeerBody {
 
 export type PeerAnswer =
   | { readonly ok: true; readonly head: HttpHead; readonly body: PeerBody }
-  /** `crowded`: no request was sent, because the connection pool was full. */
-  | { readonly ok: false; readonly outcome: PeerFailure; readonly reason: string; readonly crowded?: true }
+  /** `isPoolFull`: no request was sent, because the connection pool was full. */
+  | { readonly ok: false; readonly outcome: PeerFailure; readonly reason: string; readonly isPoolFull?: true }
 
 type Failure = Extract<PeerAnswer, { ok: false }>
 type PeerLimits = Pick<RegistryLimits, 'stallTimeoutMs' | 'maxPeerConnections'>
@@ -88,8 +88,8 @@ export class PeerClient {
   }
 
   /** Whether a request is waiting for a free connection. */
-  get isCrowded(): boolean {
-    return this.#pool.isCrowded
+  get hasWaitingRequests(): boolean {
+    return this.#pool.hasWaitingRequests
   }
 
   /** The peer's first address that its certificate covers. Undefined before the first connection. */
@@ -130,7 +130,7 @@ export class PeerClient {
   async #attempt(request: PeerRequest, address: string): Promise<PeerAnswer | 'stale'> {
     const { peer, signal } = request
     const place = await this.#pool.take(peerKeyOf(peer), poolTimeoutMs, signal)
-    if (place === undefined) return signal.aborted ? cancelled : crowded
+    if (place === undefined) return signal.aborted ? cancelled : isPoolFull
     const connection = place.kept ?? this.#connect(peer, address)
     const abort = (): void => connection.destroy()
     signal.addEventListener('abort', abort, { once: true })
@@ -196,11 +196,11 @@ function release(connection: PeerConnection, place: PoolSlot): void {
 }
 
 const cancelled: Failure = { ok: false, outcome: 'cancelled', reason: 'the request was cancelled' }
-const crowded: Failure = {
+const isPoolFull: Failure = {
   ok: false,
   outcome: 'cancelled',
   reason: 'all connections to the peer are busy',
-  crowded: true,
+  isPoolFull: true,
 }
 
 function failure(outcome: PeerFailure, reason: string): Failure {

@@ -30,14 +30,14 @@ type Question =
   | { readonly ask: 'flight'; readonly id: number; readonly query: FlightNote }
 
 type Notice =
-  | { readonly tell: 'transferStarted'; readonly value: PeerId }
-  | { readonly tell: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
-  | { readonly tell: 'flight'; readonly value: FlightNote }
-  | { readonly tell: 'missing'; readonly value: Parameters<RegistryControl['missing']>[0] }
-  | { readonly tell: 'damaged'; readonly value: Digest }
-  | { readonly tell: 'verified'; readonly value: Digest }
-  | { readonly tell: 'answering'; readonly value: readonly RequestReport[]; readonly thread: string }
-  | { readonly tell: 'requested'; readonly values: readonly RequestReport[]; readonly dropped: number }
+  | { readonly notify: 'transferStarted'; readonly value: PeerId }
+  | { readonly notify: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
+  | { readonly notify: 'flight'; readonly value: FlightNote }
+  | { readonly notify: 'missing'; readonly value: Parameters<RegistryControl['missing']>[0] }
+  | { readonly notify: 'damaged'; readonly value: Digest }
+  | { readonly notify: 'verified'; readonly value: Digest }
+  | { readonly notify: 'answering'; readonly value: readonly RequestReport[]; readonly thread: string }
+  | { readonly notify: 'requested'; readonly values: readonly RequestReport[]; readonly dropped: number }
 
 type Result = boolean | number | undefined | LookupAnswer | ListAnswer | TransferVerdict | readonly Spool[]
 
@@ -124,12 +124,12 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
   }
 
   const reports = new MessageBatch<RequestReport>((values) => {
-    send({ tell: 'requested', values, dropped })
+    send({ notify: 'requested', values, dropped })
     dropped = 0
   })
 
   /** Flushes batched reports first, to preserve the order of messages. */
-  function tell(notice: Notice): void {
+  function notify(notice: Notice): void {
     reports.flush()
     send(notice)
   }
@@ -147,18 +147,18 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
     list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
     async flight(query) {
-      if (query.what === 'ended') outgoing.push({ tell: 'flight', value: query })
+      if (query.what === 'ended') outgoing.push({ notify: 'flight', value: query })
       else await ask<void>((id) => ({ ask: 'flight', id, query }))
     },
-    transferStarted: (value) => outgoing.push({ tell: 'transferStarted', value }),
+    transferStarted: (value) => outgoing.push({ notify: 'transferStarted', value }),
     transferred(value) {
-      if (value.outcome === 'complete') outgoing.push({ tell: 'transferred', value })
-      else tell({ tell: 'transferred', value })
+      if (value.outcome === 'complete') outgoing.push({ notify: 'transferred', value })
+      else notify({ notify: 'transferred', value })
     },
-    missing: (value) => tell({ tell: 'missing', value }),
-    damaged: (value) => tell({ tell: 'damaged', value }),
-    verified: (value) => tell({ tell: 'verified', value }),
-    answering: (thread, value) => tell({ tell: 'answering', value, thread }),
+    missing: (value) => notify({ notify: 'missing', value }),
+    damaged: (value) => notify({ notify: 'damaged', value }),
+    verified: (value) => notify({ notify: 'verified', value }),
+    answering: (thread, value) => notify({ notify: 'answering', value, thread }),
     requested(value) {
       if (unread >= maxUnreadReports) {
         dropped++
@@ -225,17 +225,17 @@ export function serveControl(
 
   function receive(message: Question | Notice): void {
     if ('ask' in message) void answer(message)
-    else if (message.tell === 'transferStarted') {
+    else if (message.notify === 'transferStarted') {
       countRunning(message.value, 1)
       control.transferStarted(message.value)
-    } else if (message.tell === 'transferred') {
+    } else if (message.notify === 'transferred') {
       countRunning(message.value.peerId, -1)
       control.transferred(message.value)
-    } else if (message.tell === 'flight') control.flight(message.value).catch(() => {})
-    else if (message.tell === 'missing') control.missing(message.value)
-    else if (message.tell === 'damaged') control.damaged(message.value)
-    else if (message.tell === 'verified') control.verified(message.value)
-    else if (message.tell === 'answering') {
+    } else if (message.notify === 'flight') control.flight(message.value).catch(() => {})
+    else if (message.notify === 'missing') control.missing(message.value)
+    else if (message.notify === 'damaged') control.damaged(message.value)
+    else if (message.notify === 'verified') control.verified(message.value)
+    else if (message.notify === 'answering') {
       thread = message.thread
       control.answering(thread, message.value)
     } else {

@@ -46,7 +46,7 @@ export interface DataPlaneOptions {
 
 const maxIdleBlocks = 8
 /** After transfers were cut short their connections get this long to end cleanly. */
-const cutShortMs = 2000
+const abortWaitMs = 2000
 
 /** One thread's listeners, handler, local store and peer client. */
 export class DataPlane {
@@ -169,8 +169,8 @@ export class DataPlane {
   async stop(graceMs: number): Promise<void> {
     this.retire()
     if (!(await settles(this.#server.retire(), graceMs))) {
-      this.#handler.cutShort()
-      await settles(this.#handler.idle(), cutShortMs)
+      this.#handler.abortRequests()
+      await settles(this.#handler.idle(), abortWaitMs)
     }
     this.#stopped.abort()
     this.#server.closeAll()

@@ -60,11 +60,11 @@ export class BodyReader {
       now,
       patienceMs: limits.openBudgetMs,
       ceilingMs: limits.flightCeilingMs,
-      isLastSource: async (peerId, trouble) =>
+      isLastSource: async (peerId, unavailability) =>
         name !== undefined &&
         canFallBack === true &&
         parents?.has(peerId) !== true &&
-        control.isLastSource({ ...name, digest, peerId, trouble }).catch(() => false),
+        control.isLastSource({ ...name, digest, peerId, unavailability }).catch(() => false),
     })
     const thresholdBytes = this.#holders.several ? job.stripes?.thresholdBytes : undefined
     this.#sizing = { wanted: job.wanted, thresholdBytes }
@@ -120,10 +120,10 @@ export class BodyReader {
     try {
       for (let next = offset; next <= body.end; ) {
         const part = ahead.shift() ?? this.#firstPart(next, body, job)
-        for await (const given of part.bytes) {
-          const givenMs = now()
-          yield given
-          this.#clientMs += now() - givenMs
+        for await (const chunk of part.bytes) {
+          const yieldedMs = now()
+          yield chunk
+          this.#clientMs += now() - yieldedMs
           this.#readAhead(ahead, part.end, body, job)
         }
         budget?.release(part.reservedBytes)

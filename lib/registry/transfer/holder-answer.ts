@@ -52,7 +52,7 @@ export class HolderAnswer {
   /** The peer is sending data to some request of this node. */
   #isFlowing = false
   /** The earliest time at which the download rate limit allows the next read. */
-  #paidAtMs = 0
+  #nextAllowedMs = 0
 
   /** @param start the offset of the first byte to request */
   constructor(holder: Holder, holders: Holders, job: RunningJob, deps: TransferDeps, start: number) {
@@ -100,7 +100,7 @@ export class HolderAnswer {
     )
     signal.throwIfAborted()
     if (!answer.ok && this.#abandoned !== undefined) throw this.#abandoned
-    if (!answer.ok && answer.crowded === true) throw noDownloadSlot()
+    if (!answer.ok && answer.isPoolFull === true) throw noDownloadSlot()
     if (!answer.ok) {
       const isSilent = answer.outcome === 'stalled' || answer.outcome === 'unreachable'
       if (!isSilent || now() - sentMs < this.#stallTimeoutMs / 2)
@@ -132,12 +132,12 @@ export class HolderAnswer {
     if (!this.#isEnded) this.#slot?.resume()
     const { now, downloads } = this.#deps
     const { peerId } = this.holder.peer
-    const waitMs = this.#paidAtMs - now()
+    const waitMs = this.#nextAllowedMs - now()
     if (waitMs > 0) await delay(waitMs, undefined, { signal: this.#job.signal })
     const bytes = await this.#withStallTimeout(this.#body?.read() ?? Promise.resolve(undefined))
     if (bytes === undefined) return undefined
     this.attempt.received(bytes.length)
-    this.#paidAtMs = now() + (downloads?.delayMs(peerId, bytes.length, now()) ?? 0)
+    this.#nextAllowedMs = now() + (downloads?.delayMs(peerId, bytes.length, now()) ?? 0)
     this.#unreadSinceMs = now()
     return bytes
   }
@@ -246,7 +246,7 @@ export class HolderAnswer {
     if (this.#slot?.isHeld === true)
       metrics?.count('starling_parked_slots_total', { direction: 'download', event: 'parked' })
     this.#slot?.free()
-    if (peers.isCrowded === true) this.#abandon(new HolderFailure('unread', 'cancelled', ''))
+    if (peers.hasWaitingRequests === true) this.#abandon(new HolderFailure('unread', 'cancelled', ''))
   }
 
   /** Applies the stall timeout, which is halved if another holder is idle. @throws HolderFailure */

@@ -81,8 +81,8 @@ export class RecentBytes {
     this.#thread = BigInt(thread)
     for (let ring = 0; ring < this.#count; ring++) {
       const held = this.#get(ring, word.state)
-      const isMine = this.#get(ring, word.owner) === this.#thread
-      if (isMine && (held === state.open || held === state.taken)) this.#set(ring, word.state, state.free)
+      const isOwn = this.#get(ring, word.owner) === this.#thread
+      if (isOwn && (held === state.open || held === state.taken)) this.#set(ring, word.state, state.free)
     }
   }
 

@@ -34,7 +34,7 @@ export interface ParentWatch {
   /** A parent may itself be waiting for data, so the control plane decides when to leave it, long before this timeout. */
   readonly timeoutMs: number
   has(peerId: PeerId): boolean
-  ended(peerId: PeerId, givenBytes: number): void
+  ended(peerId: PeerId, deliveredBytes: number): void
   /** The digest did not match, and this parent sent the last part. */
   wrong(peerId: PeerId): void
 }
@@ -62,7 +62,7 @@ export interface TransferJob
   readonly parents?: ParentWatch
   readonly signal: AbortSignal
   /** Gets the list of attempts, which grows while the transfer runs. */
-  readonly tell?: (attempts: readonly TransferAttempt[]) => void
+  readonly onAttempts?: (attempts: readonly TransferAttempt[]) => void
 }
 
 /** A job as its requests see it. */
@@ -73,7 +73,7 @@ export interface RunningJob extends TransferJob {
 }
 
 export interface TransferDeps {
-  readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs' | 'isCrowded'>>
+  readonly peers: Pick<PeerClient, 'open'> & Partial<Pick<PeerClient, 'slabs' | 'hasWaitingRequests'>>
   readonly control: TransferControl
   readonly limits: Readonly<
     Record<'stallTimeoutMs' | 'openBudgetMs' | 'headersAfterMs' | 'flightCeilingMs', number>

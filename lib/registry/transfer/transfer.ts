@@ -59,7 +59,7 @@ class Transfer {
       this.#stop.abort(ended)
     }
     this.#reader = new BodyReader({ ...job, signal, hasResponded, release }, deps, () => this.#begun)
-    job.tell?.(this.#reader.attempts)
+    job.onAttempts?.(this.#reader.attempts)
   }
 
   async run(): Promise<TransferResult> {
@@ -135,11 +135,11 @@ class Transfer {
       return wrong === undefined ? undefined : this.#blame(wrong, next)
     }
     let end: CheckOutcome | undefined
-    for await (const given of this.#reader.from(from, body)) {
-      this.#note(given, next)
+    for await (const chunk of this.#reader.from(from, body)) {
+      this.#note(chunk, next)
       if (!this.#begun && this.#deps.now() >= this.#bufferUntilMs) check.stopBuffering?.()
-      const outcome = check.pass(given.bytes)
-      next += given.bytes.length
+      const outcome = check.pass(chunk.bytes)
+      next += chunk.bytes.length
       if (outcome.wrong === undefined && next > body.end) {
         // Verify before the attempt ends, so that its report has the verdict and precedes the last byte.
         const last = check.finish()

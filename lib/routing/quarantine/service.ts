@@ -29,8 +29,8 @@ export interface QuarantineService extends Service {
   /** The number of quarantined peers. */
   size(): number
   markCorrupt(peerId: PeerId, wrong: CorruptionEvidence): void
-  /** `who`: a name or a PeerId. @throws StarlingError NOT_FOUND, USAGE where several have the name */
-  release(who: string): QuarantineRecord
+  /** `nameOrId`: a name or a PeerId. @throws StarlingError NOT_FOUND, USAGE where several have the name */
+  release(nameOrId: string): QuarantineRecord
   current(): readonly QuarantineRecord[]
   /** The peers that report having quarantined this node. */
   accusations(): readonly Accusation[]
@@ -124,12 +124,13 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
     follow()
   }
 
-  function find(who: string): QuarantineRecord {
-    const found = list.current(now()).filter(({ peerId, name }) => peerId === who || name === who)
+  function find(nameOrId: string): QuarantineRecord {
+    const found = list.current(now()).filter(({ peerId, name }) => peerId === nameOrId || name === nameOrId)
     const [first, second] = found
-    if (first === undefined) throw new StarlingError('NOT_FOUND', `${who} is not in quarantine on this node`)
+    if (first === undefined)
+      throw new StarlingError('NOT_FOUND', `${nameOrId} is not in quarantine on this node`)
     if (second === undefined) return first
-    throw new StarlingError('USAGE', `${found.length} peers in quarantine are called ${who}`, {
+    throw new StarlingError('USAGE', `${found.length} peers in quarantine are called ${nameOrId}`, {
       hint: `name one by its PeerId: ${found.map(({ peerId }) => peerId).join(', ')}`,
     })
   }
@@ -154,8 +155,8 @@ export function createQuarantine(options: QuarantineOptions): QuarantineService 
       save()
       void notify(peerId)
     },
-    release(who) {
-      const { peerId } = find(who)
+    release(nameOrId) {
+      const { peerId } = find(nameOrId)
       const record = list.release(peerId, now()) as QuarantineRecord
       metrics.count('starling_quarantine_releases_total', { by: 'operator' })
       log.warn({ peer: record.name, peerId }, 'an operator has released a peer from quarantine')

@@ -43,7 +43,7 @@ export class RegistryRecords {
   /** When containerd last received data from each registry. */
   readonly deliveredAtMs = new LRUCache<string, number>({ max: maxEntries })
   /** When containerd was sent to the registry for a blob that peers have. */
-  readonly #divertedMs = new LRUCache<Digest, number>({ max: maxEntries })
+  readonly #sentToRegistryMs = new LRUCache<Digest, number>({ max: maxEntries })
   /** The registry of each requested blob, and whether its peers have failed so that it must come from there. */
   readonly #requests = new LRUCache<Digest, { registry: string; isUnserved: boolean }>({
     max: maxEntries,
@@ -57,16 +57,16 @@ export class RegistryRecords {
 
   /** Containerd requests a blob. If it was diverted earlier, the registry has failed or the pull was cancelled. */
   requested(blob: BlobName, isResolvedUpstream: boolean, nowMs: number): void {
-    const ageMs = nowMs - (this.#divertedMs.peek(blob.digest) ?? nowMs)
+    const ageMs = nowMs - (this.#sentToRegistryMs.peek(blob.digest) ?? nowMs)
     const repository = this.repository(blob)
     if (ageMs >= retryGapMs && ageMs < sourcePolicy.forgetMs && !isResolvedUpstream)
       repository.penalty.impose('unresponsive', nowMs)
-    this.#divertedMs.delete(blob.digest)
+    this.#sentToRegistryMs.delete(blob.digest)
     this.#requests.set(blob.digest, { registry: blob.registry, isUnserved: false })
   }
 
-  diverted(digest: Digest, nowMs: number): void {
-    this.#divertedMs.set(digest, nowMs)
+  sentToRegistry(digest: Digest, nowMs: number): void {
+    this.#sentToRegistryMs.set(digest, nowMs)
   }
 
   /** A request to a peer has ended. */
@@ -79,6 +79,6 @@ export class RegistryRecords {
     const request = this.#requests.peek(digest)
     if (request?.isUnserved === true) this.deliveredAtMs.set(request.registry, nowMs)
     this.#requests.delete(digest)
-    this.#divertedMs.delete(digest)
+    this.#sentToRegistryMs.delete(digest)
   }
 }

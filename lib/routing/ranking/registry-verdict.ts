@@ -61,13 +61,14 @@ export function trialReason(
   self: PeerId,
 ): TrialReason | undefined {
   const { margin, lateMs } = sourcePolicy
+  // A trial beside a fast source shares the node's link, and shows only that the registry does not beat that source.
+  const isCurrent = ({ isMeasured, endMs, against, node }: RateSample) =>
+    isMeasured &&
+    node !== suspect.peerId &&
+    endMs >= (against === undefined ? pullBeganMs : (slowedMs ?? pullBeganMs))
   // A leader that waits for the registry and another node's trial are two nodes that see it slow now, whatever it was before.
   const confirms = (sample: RateSample) =>
-    sample.against !== undefined &&
-    sample.node !== suspect.peerId &&
-    sample.isMeasured &&
-    sample.endMs >= (slowedMs ?? pullBeganMs) &&
-    trialRate(sample) < requiredRate
+    sample.against !== undefined && isCurrent(sample) && trialRate(sample) < requiredRate
   if (suspect.kind === 'waiting' && samples.some(confirms)) return undefined
   const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, suspect, pullBeganMs)
   // If a leader's replacement is slow too, the registry is the likelier cause.
@@ -75,10 +76,5 @@ export function trialReason(
   if (suspect.isRelay || waitedMs + (remainingBytes * 1000) / pullRate < lateMs) return undefined
   if (!isConfirmed) return 'unknown'
   if (!suspect.isNearHolder && slowedMs === undefined) return undefined
-  // A trial beside a fast source shares the node's link, and shows only that the registry does not beat that source.
-  const isCurrent = ({ isMeasured, endMs, against, node }: RateSample) =>
-    isMeasured &&
-    node !== suspect.peerId &&
-    endMs >= (against === undefined ? pullBeganMs : (slowedMs ?? pullBeganMs))
   return samples.some(isCurrent) ? undefined : 'outdated'
 }

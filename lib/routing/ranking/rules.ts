@@ -91,8 +91,9 @@ function loadState(facts: Facts): 'known' | 'requested' | 'outdated' {
   if (assessment?.kind !== 'link') return 'known'
   const { sharers, loadAtMs, loadAskedMs } = known.peers.of(progress.peerId)
   const isAtRisk = assessment.faster !== undefined || assessment.isSlowRelay || mayUseRegistry(facts)
-  const isExempt = sharers > 1 && assessment.comparison !== undefined && nowMs - loadAtMs > 2 * timeoutMs
-  if (!(isAtRisk ? nowMs - loadAtMs > timeoutMs / 2 : isExempt)) return 'known'
+  const isSharingOutdated =
+    sharers > 1 && assessment.comparison !== undefined && nowMs - loadAtMs > 2 * timeoutMs
+  if (!(isAtRisk ? nowMs - loadAtMs > timeoutMs / 2 : isSharingOutdated)) return 'known'
   if (nowMs - loadAskedMs < timeoutMs / 2) return 'requested'
   return nowMs - loadAskedMs > 2 * timeoutMs ? 'outdated' : 'known'
 }
@@ -112,8 +113,10 @@ export const rules: readonly (readonly [name: string, rule: Rule])[] = Object.en
   // A parent's own link is compared with the holders by `faster-holder`.
   'proven-holder'(facts) {
     const { parent, assessment, known, progress } = facts
-    const isExempt = parent && assessment?.kind !== 'link' && known.zoneOf(progress.peerId) === undefined
-    const to = isExempt && isRateJudged(facts) && provenHolder(facts, starvedRate(facts, known), known)
+    const waitsForNearParent =
+      parent && assessment?.kind !== 'link' && known.zoneOf(progress.peerId) === undefined
+    const to =
+      waitsForNearParent && isRateJudged(facts) && provenHolder(facts, starvedRate(facts, known), known)
     return to ? switchTo(to) : undefined
   },
 

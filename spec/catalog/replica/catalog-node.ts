@@ -12,7 +12,7 @@ import { seededRng } from '../../sim/random.ts'
 import { makeIdentity, registry } from './support.ts'
 
 export const quiet: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: () => quiet }
-const neighbour = makeIdentity().peerId
+const peer = makeIdentity().peerId
 
 export interface CatalogNode {
   readonly catalog: CatalogService
@@ -74,7 +74,7 @@ export function makeNode(options: Partial<CatalogOptions> = {}): CatalogNode {
     },
     ...options,
   })
-  const receive = (message: Uint8Array, topic = registry) => listener(topic, neighbour, message)
+  const receive = (message: Uint8Array, topic = registry) => listener(topic, peer, message)
   return {
     catalog,
     published,

@@ -6,7 +6,7 @@ import { makeNode } from './catalog-node.ts'
 import { ManualTime } from './manual-time.ts'
 import { makeIdentity } from './support.ts'
 
-const neighbour = makeIdentity().peerId
+const peer = makeIdentity().peerId
 
 /** Creates a node that is in sync with its peer and has reached the idle interval. */
 async function settled() {
@@ -25,7 +25,7 @@ async function settled() {
   const node = makeNode({
     timers: time.timers,
     clock: time.clock,
-    partners: () => [neighbour],
+    partners: () => [peer],
     rpc: {
       handle() {},
       request: async (_peer, _protocol, frame) => {

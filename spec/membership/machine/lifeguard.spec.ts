@@ -318,7 +318,7 @@ test('without UDP, spends the retransmit budget only on connected members', () =
   const bench = new Bench(30)
   const connected = bench.members.slice(0, 6).map(({ record }) => record.peerId)
   bench.step({ type: 'transport', datagrams: false })
-  bench.step({ type: 'neighbours', peers: [...connected, makeSigned().record.peerId] })
+  bench.step({ type: 'connected-peers', peers: [...connected, makeSigned().record.peerId] })
   const told = sent(bench.step({ type: 'leave' }), messageType.gossip).map(({ to }) => to)
   assert.deepEqual(new Set(told), new Set(connected))
 })

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { ok, warning, wrong } from '../../../lib/core/check-line.ts'
 import {
+  bypassReason,
   type ContainerdSources,
   containerdView,
   costProblems,
-  passedBy,
 } from '../../../lib/node/status/containerd-view.ts'
 import { makeTestCredentials } from '../../support/test-trust.ts'
 
@@ -18,7 +18,7 @@ const sources = (type: string, contentProblem?: string, more: object = {}, nowMs
     credentials: { current: () => credentials },
     clock: { wallMs: () => nowMs },
     pulls: { lines: () => [] },
-    hosts: { unasked: () => undefined },
+    hosts: { bypassWarning: () => undefined },
     containerd: {
       lines: () => [
         {
@@ -41,8 +41,8 @@ it('derives mirror bypass and content access problems from a single list', () =>
   )
   assert.match(told[0]?.message ?? '', /\/c\.toml/)
   assert.match(told[1]?.message ?? '', /\/srv\/c/)
-  assert.equal(passedBy(lines), told[0]?.message)
-  assert.equal(passedBy(lines?.slice(1)), undefined)
+  assert.equal(bypassReason(lines), told[0]?.message)
+  assert.equal(bypassReason(lines?.slice(1)), undefined)
   assert.equal(containerdView(sources('oci-layout')), undefined)
 })
 

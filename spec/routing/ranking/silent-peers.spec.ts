@@ -60,7 +60,7 @@ describe('a peer with an unreachable registry port', () => {
         repository: 'team/app',
         digest: fakeDigest('layer'),
         peerId: idOf('a'),
-        trouble: 'stalled',
+        unavailability: 'stalled',
       })
     assert.deepEqual([await isLast(), state.reachChecks], [false, 0], 'another holder is healthy')
     const verdicts = []
@@ -95,7 +95,7 @@ describe('a holder whose connection stalls', () => {
     const verdicts = []
     for (let time = 0; time < 2; time++) {
       report(name, 'stalled', 2000 + 4 * roundTripMs)
-      verdicts.push(await judge.isLastSource({ ...blob, peerId: idOf(name), trouble: 'stalled' }))
+      verdicts.push(await judge.isLastSource({ ...blob, peerId: idOf(name), unavailability: 'stalled' }))
     }
     return verdicts
   }

@@ -194,7 +194,7 @@ export class SimCluster {
     this.step(name, { type: 'transport', datagrams: false })
     const tell = () => {
       const peers = this.neighboursOf(name).filter((other) => this.kernel.connect(name, other) === 'answered')
-      this.step(name, { type: 'neighbours', peers: peers.map((other) => this.peerId(other)) })
+      this.step(name, { type: 'connected-peers', peers: peers.map((other) => this.peerId(other)) })
       this.kernel.scheduleFor(name, 1000, tell)
     }
     this.kernel.scheduleFor(name, 0, tell)

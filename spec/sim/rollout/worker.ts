@@ -207,9 +207,9 @@ export class MirrorRequest {
       patienceMs: limits.openBudgetMs,
       ceilingMs: limits.flightCeilingMs,
       sleep: (delayMs) => time.sleep(delayMs, this.node),
-      isLastSource: async (peerId, trouble) =>
+      isLastSource: async (peerId, unavailability) =>
         flight?.parents.has(peerId) !== true &&
-        control.isLastSource({ ...imageName, digest: this.download.digest, peerId, trouble }),
+        control.isLastSource({ ...imageName, digest: this.download.digest, peerId, unavailability }),
     })
     const tried = new Set<PeerId>()
     const partBytes =

@@ -21,17 +21,17 @@ export function localCell(): RateCell {
 }
 
 /**
- * A token bucket with a single number for its state, the time at which all that was taken will be paid for, so that threads can
- * share it without a lock (ITU-T I.371, generic cell rate algorithm as virtual scheduling). Bytes are charged when they are asked for.
+ * A token bucket whose state is one number, the theoretical arrival time of the next byte, so that threads can share it without
+ * a lock (ITU-T I.371, generic cell rate algorithm as virtual scheduling). Bytes are charged when they are requested.
  *
- * @param nowMs on a clock that all who share the cell have in common
- * @returns milliseconds until these bytes may go
+ * @param nowMs from a clock that all threads of the cell share
+ * @returns the milliseconds to wait before sending these bytes
  */
 export function chargeBytes(cell: RateCell, bytes: number, bytesPerSecond: number, nowMs: number): number {
   if (bytesPerSecond === Number.POSITIVE_INFINITY) return 0
   for (;;) {
-    const paidAtMs = cell.read()
-    const after = Math.max(paidAtMs, nowMs) + (bytes * 1000) / bytesPerSecond
-    if (cell.replace(paidAtMs, after)) return Math.max(0, paidAtMs - burstMs - nowMs)
+    const nextAllowedMs = cell.read()
+    const after = Math.max(nextAllowedMs, nowMs) + (bytes * 1000) / bytesPerSecond
+    if (cell.replace(nextAllowedMs, after)) return Math.max(0, nextAllowedMs - burstMs - nowMs)
   }
 }
