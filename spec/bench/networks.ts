@@ -48,6 +48,22 @@ async function prepareRound(lab: Lab, { part, sizeBytes }: Run, index: number): 
   return pushed
 }
 
+function slowDownDisks(lab: Lab, { bottleneck }: Part, repair: AsyncDisposableStack): void {
+  if (bottleneck !== 'disks') return
+  for (const node of lab.nodes)
+    slowDownDisk(node, repair, () => (node.starling.running ? spoolsOf(node.starling) : []))
+}
+
+/** One round without the mirrors, which shows how much of the time is protocol overhead and unpacking. */
+async function runControl(lab: Lab, part: Part, sizeBytes: number): Promise<NetworkRound> {
+  await removeMirrors(lab)
+  const pushed = await prepareImage(lab, { seed: 'control', layerCount, sizeBytes })
+  await using repair = new AsyncDisposableStack()
+  slowDownDisks(lab, part, repair)
+  const control = await runRound(lab, part, pushed)
+  return { ...control, linkCopies: control.registryCopies }
+}
+
 /** Returns the rounds in which all pulls succeeded. */
 async function runRounds(lab: Lab, network: NamespaceNetwork, run: Run): Promise<NetworkRound[]> {
   const { part, rounds, log } = run
@@ -68,8 +84,7 @@ async function runRounds(lab: Lab, network: NamespaceNetwork, run: Run): Promise
   for (let index = 1; index <= rounds; index++) {
     const pushed = await prepareRound(lab, run, index)
     await using repair = new AsyncDisposableStack()
-    if (part.bottleneck === 'disks')
-      for (const node of lab.nodes) slowDownDisk(node, repair, () => spoolsOf(node.starling))
+    slowDownDisks(lab, part, repair)
     const bytesBefore = linkBytes()
     log(`round ${index} starts`)
     try {
@@ -135,15 +150,9 @@ async function measure(name: string, part: Part, progress: Log, options: Benchma
       }
       try {
         summarize(build, rounds, await runRounds(lab, network, { part, rounds, sizeBytes, log }))
-        // The control shows how much of the time is protocol overhead and unpacking.
-        if (part.bottleneck !== 'nodes' || rows.length > 1) return
-        await removeMirrors(lab)
-        const control = await runRound(
-          lab,
-          part,
-          await prepareImage(lab, { seed: 'control', layerCount, sizeBytes }),
-        )
-        summarize('None', 1, [{ ...control, linkCopies: control.registryCopies }])
+        const isRegistryFast = part.bottleneck === 'nodes' || part.bottleneck === 'disks'
+        if (isRegistryFast && rows.length === 1)
+          summarize('None', 1, [await runControl(lab, part, sizeBytes)])
       } finally {
         if (keepsLogs) log(`logs are in ${await saveLogs(lab, `${name}-${build.toLowerCase()}`, marks)}`)
       }

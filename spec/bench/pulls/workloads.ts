@@ -35,6 +35,13 @@ export const workloads: Readonly<Record<string, Workload>> = {
     rates: { ...fastLinks, upstreamMbit: 4 },
     rounds: 3,
   },
+  'fast-rollout': {
+    title: 'Rollout: 4 nodes, 200 MiB in 14 layers, fast links',
+    nodes: 4,
+    pullers: 4,
+    image: rollout.image,
+    rounds: 3,
+  },
   'small-rollout': {
     title: 'Rollout: 4 nodes, 30 layers of 200 KiB, fast links',
     nodes: 4,
