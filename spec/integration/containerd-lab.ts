@@ -276,6 +276,20 @@ export async function ingestedBytes(containerd: TestContainerd, digest: Digest):
   return 0
 }
 
+/**
+ * Waits until containerd has discarded a failed download, which it would otherwise verify again. It schedules garbage collection
+ * at 50 times the length of earlier ones, which can be minutes on a busy machine, so this triggers one. A lease still protects its data.
+ */
+export async function discardDownload(containerd: TestContainerd, digest: Digest): Promise<void> {
+  const isDiscarded = async () => {
+    if ((await ingestedBytes(containerd, digest)) === 0) return true
+    await containerd.ctr('leases', 'create', '--id', 'collect')
+    await containerd.ctr('leases', 'rm', '--sync', 'collect')
+    return false
+  }
+  await eventually(isDiscarded, { what: 'containerd discards the download', timeoutMs: 40_000 })
+}
+
 /** The digests of an image's blobs that are missing or corrupt in containerd's content store. */
 export async function wrongBlobs(containerd: TestContainerd, image: TestImage): Promise<Digest[]> {
   const wrong: Digest[] = []

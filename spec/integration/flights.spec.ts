@@ -5,7 +5,15 @@ import type { PeerView } from '../../lib/core/ops-view.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
-import { holdersOf, ingestedBytes, type Lab, registry, skipLab, startLab } from './containerd-lab.ts'
+import {
+  discardDownload,
+  holdersOf,
+  ingestedBytes,
+  type Lab,
+  registry,
+  skipLab,
+  startLab,
+} from './containerd-lab.ts'
 import {
   flightsOf,
   leaderOf,
@@ -271,15 +279,10 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     const leader = await leaderOf(big, lab.nodes)
     for (const pull of pulls) assert.match(await pull, /unexpected commit digest|failed commit/)
     await writeFile(file, right)
-    assert.deepEqual(await holdersOf(leader.starling, big), [])
-    // Containerd keeps the corrupt download, and verifies it again, until the pull's lease is garbage-collected.
-    for (const { containerd } of lab.nodes)
-      await eventually(async () => (await ingestedBytes(containerd, big)) === 0, {
-        what: 'containerd discards the download',
-        timeoutMs: 40_000,
-      })
+    for (const { starling } of lab.nodes) assert.deepEqual(await holdersOf(starling, big), [])
+    for (const { containerd } of lab.nodes) await discardDownload(containerd, big)
     const again = lab.nodes.map(({ containerd }) => outcome(containerd.pull(name)))
-    assert.notEqual(await leaderOf(big, lab.nodes), leader, 'who led with wrong bytes does not lead again')
+    assert.notEqual(await leaderOf(big, lab.nodes), leader, 'the leader of the corrupt download leads again')
     assert.deepEqual([...new Set(await Promise.all(again))], ['pulled'])
     await rightEverywhere(lab.nodes, image)
   })

@@ -7,6 +7,7 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
 import {
+  discardDownload,
   type Lab,
   type LabNode,
   registry,
@@ -83,17 +84,9 @@ describe('containerd pulls when the only holder of a layer has corrupt data', { 
     await assert.rejects(lab.fetch(2, name))
     const found = async () => (await quarantinedBy(lab.node(2))).includes('node-1')
     await eventually(found, { what: 'the holder is quarantined' })
-    // Containerd keeps the corrupt download until the pull's lease is garbage-collected. Earlier retries fail again.
-    const next = async (): Promise<boolean> => {
-      lab.upstream.forget()
-      await lab.fetch(2, name)
-      return true
-    }
-    await eventually(next, {
-      timeoutMs: 60_000,
-      intervalMs: 500,
-      what: 'containerd downloads the layer again',
-    })
+    await discardDownload(lab.node(2).containerd, layer.digest)
+    lab.upstream.forget()
+    await lab.fetch(2, name)
     assert.deepEqual(await wrongBlobs(lab.node(2).containerd, image), [])
     assert.equal(bytesFromUpstream(layer), layer.size)
   })
