@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/core/ops-view.ts'
 import { builtBin } from '../support/built.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { hasLiveHolder } from '../support/cluster/views.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { runNpm } from '../support/npm.ts'
@@ -85,8 +86,10 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     const image = await buildImage({ seed: name, layers: [{ sizeBytes: 1e6 }] })
     await writeOciArchive(join(holder.usrLocal, 'image.tar'), [{ name, image }])
     await holder.type('ctr', '-n', 'k8s.io', 'images', 'import', '/usr/local/image.tar')
+    const where = () => puller.type('starling', 'where', name, '--output', 'json')
+    await eventually(async () => hasLiveHolder(JSON.parse(await where())), { ...waiting, what: name })
     using cri = openCri(puller.pathOf('/run/containerd/containerd.sock'))
-    await eventually(() => cri.pull(name), { ...waiting, what: `the pull of ${name}` })
+    await cri.pull(name)
   }
 
   async function uninstallBoth(): Promise<void> {

@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import { builtBin } from '../support/built.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import type { ClusterNetwork } from '../support/cluster/network.ts'
+import { hasLiveHolder } from '../support/cluster/views.ts'
 import { containerdReleases, releasePath } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
@@ -91,9 +92,9 @@ for (const release of await containerdReleases()) {
 
       await machine(0).type('ctr', '-n', 'k8s.io', 'images', 'import', '--no-unpack', archive)
       const pull = ['-n', 'k8s.io', 'content', 'fetch', '--hosts-dir', '/etc/containerd/certs.d', image]
-      const untilMs = performance.now() + 30_000
-      let pulled = await machine(1).run('ctr', pull)
-      while (pulled.code !== 0 && performance.now() < untilMs) pulled = await machine(1).run('ctr', pull)
+      const where = () => machine(1).type(...starling, 'where', image, '--output', 'json')
+      await eventually(async () => hasLiveHolder(JSON.parse(await where())), { timeoutMs: 30_000 })
+      const pulled = await machine(1).run('ctr', pull)
       assert.equal(pulled.code, 0, pulled.stderr)
       const seconds = (performance.now() - startedMs) / 1000
       t.diagnostic(`${seconds.toFixed(1)} s from the first command to a pull that the other machine served`)

@@ -3,14 +3,13 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { createJoinedNodes, firstToken } from '../support/cluster/joined-nodes.ts'
+import { waitHolders } from '../support/cluster/views.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../support/containerd.ts'
-import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { wrongBlobs } from './containerd-lab.ts'
 
 const name = 'made-up.test/joined/app:1'
-const waits = { timeoutMs: 40_000, intervalMs: 250 }
 
 it('three containerd agents join with only a URL and a token, and share an image', {
   skip: containerdAvailable() ?? false,
@@ -46,8 +45,9 @@ it('three containerd agents join with only a URL and a token, and share an image
     const [one, two, three] = containerds as [TestContainerd, TestContainerd, TestContainerd]
     await one.ctr('images', 'import', '--no-unpack', '--all-platforms', archive)
     await rm(archive)
+    await waitHolders(agents.slice(1), name, agents.slice(0, 1), 40_000)
     for (const puller of [two, three]) {
-      await eventually(() => puller.pull(name), { ...waits, what: 'a pull through the mirror' })
+      await puller.pull(name)
       assert.deepEqual(await wrongBlobs(puller, image), [])
     }
     const peers = await agents[0]?.ops<{ name: string }[]>('peers')

@@ -72,14 +72,16 @@ describe('SIGKILL during', () => {
     return tree(certsDir)
   }
 
-  /** Starts the command and kills it when the number of Starling's files reaches `files`. */
-  async function killedAt(name: 'configure' | 'cleanup', files: number): Promise<void> {
+  /** Starts the command and kills it when the number of Starling's files reaches `files`. Returns false if it had finished. */
+  async function killedAt(name: 'configure' | 'cleanup', files: number): Promise<boolean> {
     const child = startOwned(process.execPath, command(name), { stdio: 'ignore' })
     const isThere = async () =>
       child.exitCode !== null ||
       (name === 'configure' ? (await done(certsDir)) >= files : (await done(certsDir)) <= files)
     await eventually(isThere, { timeoutMs: 30_000, intervalMs: 1, what: `the middle of ${name}` })
     await endBy(child, 'SIGKILL')
+    if (child.signalCode !== 'SIGKILL') assert.equal(child.exitCode, 0)
+    return child.signalCode === 'SIGKILL'
   }
 
   it('configure or cleanup leaves complete files, and the next run reaches the correct state', async () => {
@@ -87,17 +89,19 @@ describe('SIGKILL during', () => {
     await runOrFail(process.execPath, command('configure'))
     const wanted = await tree(certsDir)
     assert.equal(await done(certsDir), count)
+    const kills: boolean[] = []
     for (let round = 0; round < 3; round += 1) {
       await lay()
-      await killedAt('configure', killPoint())
+      kills.push(await killedAt('configure', killPoint()))
       await assertWhole(certsDir)
       await runOrFail(process.execPath, command('configure'))
       assert.deepEqual(await tree(certsDir), wanted)
-      await killedAt('cleanup', killPoint())
+      kills.push(await killedAt('cleanup', killPoint()))
       await assertWhole(certsDir)
       await runOrFail(process.execPath, command('cleanup'))
       assert.deepEqual(await tree(certsDir), original)
     }
+    assert.ok(kills.includes(true), 'every command finished before it was killed')
   })
 
   it('a reload leaves complete files, and the restarted node applies the current configuration', async () => {

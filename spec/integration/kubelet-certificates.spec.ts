@@ -11,7 +11,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { fetchRegistry } from '../support/cluster/registry-client.ts'
 import { waitHolders } from '../support/cluster/views.ts'
 import { openCri } from '../support/cri/client.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem, problemText } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
@@ -145,14 +145,11 @@ describe('nodes with the kubelet certificates of K3s', { skip: skipLab }, () => 
 
   it('report a certificate that containerd rejects in readiness, status and check', async () => {
     await (await issue(puller, { ips: ['192.0.2.1'] }))()
-    await eventually(
-      () =>
-        pullFromPeer().then(
-          () => false,
-          (error) => /x509/.test(String(error)),
-        ),
-      waits,
-    )
+    const isRejected = (error: unknown) => {
+      assert.match(String(error), /x509/)
+      return true
+    }
+    await repeatUntil(() => pullFromPeer().then(() => false, isRejected), waits)
     assert.equal(await readiness(puller), 503)
     assert.ok(await reports(puller, 'CERTIFICATE_INVALID', '192.0.2.1'))
     // The log of an unready pod has the reason and the fix.

@@ -12,6 +12,7 @@ import {
   inStarling,
   installChart,
   provideStarling,
+  pullOnceAnnounced,
   starlingOn,
   starlingPodOn,
   whilePulling,
@@ -101,10 +102,10 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.equal(made.match(/^daemonset\.apps\/starling serverside-applied/gm)?.length, presets.length + 2)
   })
 
-  it('lets a node pull an image that only a peer has, seconds after the installation', async (test) => {
+  it('lets a node pull an image that only a peer has, as soon as it is announced after the installation', async (test) => {
     const startedMs = performance.now()
     await installChart(cluster)
-    await eventually(() => second.pull(localImage), { timeoutMs: 120_000, intervalMs: 100 })
+    await pullOnceAnnounced(cluster, second, localImage)
     const seconds = (performance.now() - startedMs) / 1000
     test.diagnostic(`${seconds.toFixed(1)} s from helm install to a pull that the other node served`)
     await runPod(cluster, 'app', { image: localImage, on: second })
@@ -222,7 +223,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   it('keeps sharing after containerd restarts', async () => {
     await second.restart('containerd')
     await importImage([second], laterImage, await sleepingImage('later'))
-    await eventually(() => first.pull(laterImage), { timeoutMs: 60_000, intervalMs: 200 })
+    await pullOnceAnnounced(cluster, first, laterImage)
   })
 
   it('applies changed mirrors after an upgrade without restarting its pods', async () => {

@@ -60,10 +60,10 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
   }
 
   async function pulls(viewer: ClusterNode, repository: string, image: PlatformImage): Promise<boolean> {
-    const { status } = await viewer.fetch(
+    const { status, digest } = await viewer.fetch(
       `/v2/${repository}/blobs/${image.layers[0]?.digest}?ns=registry.test`,
     )
-    return status === 200
+    return status === 200 && digest === image.layers[0]?.digest
   }
 
   /** Each scenario applies one fault to node 2 and another to node 3. */
@@ -241,6 +241,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     goOn.resolve()
     const { status, end, bytes, digest } = await transfer
     assert.deepEqual([status, end, bytes, digest], [200, 'complete', layer.size, layer.digest])
+    assert.ok(performance.now() - stoppedMs < shutdownGraceMs, 'the transfer outlasted the grace period')
     assert.equal(await ended, 0)
     const endedMs = performance.now() - stoppedMs
     assert.ok(endedMs < shutdownGraceMs + 10_000, `it took ${endedMs} ms`)

@@ -11,9 +11,10 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { type ClientTls, fetchRegistry } from '../support/cluster/registry-client.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { problemText } from '../support/problems.ts'
+import { isHeldUp } from './reload-puller.ts'
 
 const registry = 'broken.test'
 const waits = { timeoutMs: 30_000, intervalMs: 50 }
@@ -55,14 +56,14 @@ describe('a file that breaks while the node runs', () => {
     const nowMs = Date.now()
     other = await issue(nowMs - 60_000, nowMs + dayMs)
     expired = await issue(nowMs - 2 * dayMs, nowMs - dayMs)
-    await pull()
+    await eventually(pullOnce, waits)
   })
   after(() => cluster?.dispose())
 
-  /** Pulls from the peer through this node. It retries because a holder can time out on a busy machine. */
-  const pull = () => eventually(pullOnce, waits)
+  /** Pulls from the peer through this node. It retries only if the holder times out, as it can on a busy machine. */
+  const pull = () => repeatUntil(pullOnce, waits)
 
-  async function pullOnce(): Promise<true> {
+  async function pullOnce(): Promise<boolean> {
     const [layer] = image.layers
     for (const [path, digest] of [
       ['manifests/1', image.root.digest],
@@ -70,6 +71,7 @@ describe('a file that breaks while the node runs', () => {
     ]) {
       const url = new URL(`/v2/team/app/${path}?ns=${registry}`, node.registryUrl)
       const answer = await fetchRegistry(url, tls)
+      if (isHeldUp(answer)) return false
       assert.deepEqual([answer.status, answer.end, answer.digest], [200, 'complete', digest])
     }
     return true

@@ -14,7 +14,7 @@ export const waits = { timeoutMs: 60_000, intervalMs: 50 }
 const pauseMs = 50
 
 /** The holder timed out on a busy machine. This is unrelated to reloads, and containerd would try the next host. */
-function isHeldUp(answer: Fetched | string): boolean {
+export function isHeldUp(answer: Fetched | string): boolean {
   if (typeof answer === 'string' || answer.status !== 404) return false
   return /no (response|connection) within \d+ ms/.test(String(answer.headers['starling-reason']))
 }

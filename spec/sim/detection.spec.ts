@@ -61,7 +61,7 @@ test('a stalled process is avoided after five seconds and not declared dead befo
     cluster.kernel.halt('n7', 'paused')
     const of = (state: string) =>
       cluster.sightings.filter(({ member, to, atMs }) => member === 'n7' && to === state && atMs >= sinceMs)
-    cluster.kernel.run(sinceMs + 29_000)
+    cluster.kernel.run(sinceMs + 29_999)
     assert.equal(of('dead').length, 0)
     assert.equal(of('stalled').length, nodes - 1)
     stalled.push(Math.max(...of('stalled').map(({ atMs }) => atMs - sinceMs)))
@@ -112,7 +112,7 @@ test('a death propagates to all five zones, including a single-node zone', () =>
   assert.equal(findDisagreement(cluster), undefined)
 })
 
-test('indirect probes keep a node with one-way links alive without false suspicions', () => {
+test('a node with one-way links to seven of 19 peers is never declared dead', () => {
   const cluster = settled({}, seed, 20)
   for (const other of cluster.names.slice(5, 12)) cluster.kernel.cut('n4', other)
   cluster.kernel.run(cluster.kernel.nowMs() + 120_000)

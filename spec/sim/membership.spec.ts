@@ -100,7 +100,10 @@ test('a link that is cut one way harms neither end', () => {
   const cluster = settledCluster(20, seed)
   cluster.kernel.cut('n1', 'n2')
   runOn(cluster, 120_000, noFalseDeath)
-  assert.equal(cluster.sightings.filter(({ to }) => to === 'dead').length, 0)
+  assert.deepEqual(
+    cluster.sightings.filter(({ to }) => to !== 'alive'),
+    [],
+  )
 })
 
 test('leaves propagate immediately, and runs are deterministic for a seed', () => {

@@ -120,7 +120,10 @@ describe('a local holder', () => {
       await cluster.hold([1], earlier).start(earlier).finish()
       await cluster.run(5000)
       cluster.node(0).up.bytesPerSecond = holderMbit * mbit
-      assertWithin(await cluster.hold([0], layers).start(layers).finish(), { seconds: 1.25 * 30 + 2 })
+      assertWithin(await cluster.hold([0], layers).start(layers).finish(), {
+        seconds: 1.25 * 30 + 2,
+        registryCopies: 0.1,
+      })
     })
   }
 
@@ -166,6 +169,8 @@ describe('a much slower holder', () => {
     const { cluster } = withSlowHolder({ isMetered: true }, 4 * mbit)
     await cluster.run(3000)
     cluster.inject(cluster.node(0), 'frozen')
+    await cluster.run(19_000)
+    assert.equal(cluster.node(1).received.registry, 0)
     assertWithin(await cluster.finish(), { seconds: 3 + 20 + secondsFor(40, 100) + 5 })
   })
 
@@ -202,7 +207,7 @@ describe('after a fault of the only source', () => {
 
   for (const fault of ['frozen', 'isolated'] as const) {
     for (const registryMbit of [10, unlimited]) {
-      test(`the peers of a holder that is ${fault} share one copy at ${registryMbit} Mbit/s (seed ${seed})`, async () => {
+      test(`the peers of a holder that is ${fault} download at most 1.45 copies at ${registryMbit} Mbit/s (seed ${seed})`, async () => {
         const seconds = secondsAt(Math.min(200, registryMbit)) + 10
         for (const outcome of await rounds({ role: 'holder', fault, registryMbit }))
           assertWithin(outcome, { seconds, registryCopies: 1.45 })

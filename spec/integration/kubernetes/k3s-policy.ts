@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
+import { pullOnceAnnounced } from '../../support/kube/chart.ts'
 import { type KubeCluster, registryName } from '../../support/kube/cluster.ts'
 import { importImage, pushImage, sleepingImage } from '../../support/kube/images.ts'
 import { k3sLayout } from '../../support/kube/layouts.ts'
@@ -55,7 +56,7 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
       await pushImage(registry, 'blocked/remote:1', await sleepingImage('remote'))
       registry.forget()
       await importImage([first], `${registryName}/blocked/held:1`, await sleepingImage('held'))
-      await eventually(() => second.pull(`${registryName}/blocked/held:1`), waiting)
+      await pullOnceAnnounced(getCluster(), second, `${registryName}/blocked/held:1`)
       await assert.rejects(second.pull(`${registryName}/blocked/remote:1`))
       assert.deepEqual(
         registry.requests().filter(({ path }) => path.includes('/blocked/')),

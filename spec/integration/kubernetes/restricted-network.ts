@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
-import { allShare, inStarling, starlingPodOn } from '../../support/kube/chart.ts'
+import { allShare, inStarling, pullOnceAnnounced, starlingPodOn } from '../../support/kube/chart.ts'
 import { type KubeCluster, registryName, runPod } from '../../support/kube/cluster.ts'
 import { importImage, sleepingImage } from '../../support/kube/images.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
@@ -82,7 +82,7 @@ export function restrictedNetworkTests(getCluster: () => KubeCluster, shell: She
       const [first, second] = nodes()
       const image = `${registryName}/team/remote:1`
       await importImage([first], image, await sleepingImage('remote site', 1_000_000))
-      await eventually(() => second.pull(image), waiting)
+      await pullOnceAnnounced(getCluster(), second, image)
     })
   })
 }

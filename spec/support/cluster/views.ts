@@ -111,3 +111,8 @@ export async function waitHolders(
   )
   return performance.now() - startedMs
 }
+
+/** Whether a pull of the queried image would find a peer. */
+export function hasLiveHolder({ holders }: WhereView): boolean {
+  return holders.some(({ state }) => state === 'alive')
+}

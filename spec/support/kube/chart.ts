@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { WhereView } from '../../../lib/core/ops-view.ts'
+import { hasLiveHolder } from '../cluster/views.ts'
 import { eventually } from '../eventually.ts'
 import { writeOciArchive } from '../oci-files.ts'
 import { projectDir, readPackageFile } from '../project.ts'
@@ -113,4 +115,15 @@ export async function whilePulling(
     await pulling
   }
   assert.ok(pulls > 3, `only ${pulls} pulls`)
+}
+
+/** Waits until the node knows a holder of the image, and pulls it. The first pull must succeed. */
+export async function pullOnceAnnounced(
+  cluster: KubeCluster,
+  node: KubeMachine,
+  image: string,
+): Promise<void> {
+  const isAnnounced = async () => hasLiveHolder(await starlingOn<WhereView>(cluster, node, 'where', image))
+  await eventually(isAnnounced, { timeoutMs: 60_000, intervalMs: 200, what: `the announcement of ${image}` })
+  await node.pull(image)
 }
