@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { readIdentity } from '../../lib/trust/identity.ts'
+import { median } from '../bench/support/statistics.ts'
 import { builtBin } from '../support/built.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
@@ -104,7 +105,7 @@ const refusals = [
 ] as const
 
 describe('a flood of malformed frames on all ports of a node', () => {
-  it('causes no crash or memory growth, and disturbs neither membership nor pulls', async (t) => {
+  it('causes no crash, raises median memory by at most 16 MiB, and disturbs neither membership nor pulls', async (t) => {
     await withCluster({ nodes: 3, bin: await builtBin() }, async (cluster) => {
       const [target, holder, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
       const [near, far] = await Promise.all(
@@ -136,8 +137,8 @@ describe('a flood of malformed frames on all ports of a node', () => {
         residents.push(await residentMib(target))
         await Promise.race([ended, delay(1_000)])
       }
-      // Garbage collection is unpredictable, so take the lowest recent sample as the retained memory.
-      const finalMib = Math.min(...residents.slice(-5))
+      // Garbage collection is unpredictable, so a single sample does not show the retained memory.
+      const finalMib = median(residents.slice(-5))
       const report = await ended
 
       const sent = report.sent.udp + report.sent.p2p + report.sent.registry
