@@ -130,7 +130,7 @@ export class PeerClient {
   async #attempt(request: PeerRequest, address: string): Promise<PeerAnswer | 'stale'> {
     const { peer, signal } = request
     const place = await this.#pool.take(peerKeyOf(peer), poolTimeoutMs, signal)
-    if (place === undefined) return signal.aborted ? cancelled : isPoolFull
+    if (place === undefined) return signal.aborted ? cancelled : poolFull
     const connection = place.kept ?? this.#connect(peer, address)
     const abort = (): void => connection.destroy()
     signal.addEventListener('abort', abort, { once: true })
@@ -196,7 +196,7 @@ function release(connection: PeerConnection, place: PoolSlot): void {
 }
 
 const cancelled: Failure = { ok: false, outcome: 'cancelled', reason: 'the request was cancelled' }
-const isPoolFull: Failure = {
+const poolFull: Failure = {
   ok: false,
   outcome: 'cancelled',
   reason: 'all connections to the peer are busy',
