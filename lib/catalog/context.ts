@@ -109,6 +109,15 @@ export class CatalogContext {
     return this.#members.get(peerId)
   }
 
+  memberCount(): number {
+    return this.#members.size
+  }
+
+  /** Whether a member mirrors a registry, or its registries are not known yet. */
+  mayMirror(peerId: PeerId, registry: string): boolean {
+    return this.registriesOf.get(peerId)?.includes(registry) ?? true
+  }
+
   memberByShortId(shortId: string): PeerId | undefined {
     return this.#byShortId.get(shortId)
   }

@@ -152,7 +152,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     for (const mirrored of context.registries.values()) setStateIn(mirrored, origin, next)
     if (next !== 'live') return
     if (before === undefined) syncSchedule.memberJoined()
-    else syncSchedule.memberReturned()
+    else syncSchedule.memberReturned(origin)
   }
 
   function setStateIn(mirrored: MirroredRegistry, origin: PeerId, next: 'live' | 'down' | undefined): void {
@@ -207,8 +207,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     setOriginState,
     connectionLost(peer) {
       for (const mirrored of context.registries.values())
-        if (context.registriesOf.get(peer)?.includes(mirrored.name) ?? true)
-          syncSchedule.onPeerDiffers(mirrored, peer)
+        if (context.mayMirror(peer, mirrored.name)) syncSchedule.onPeerDiffers(mirrored, peer)
     },
     hasCompared(registry) {
       const mirrored = context.registries.get(registry)

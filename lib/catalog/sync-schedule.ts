@@ -22,6 +22,8 @@ const gapMs = { min: 60, max: 150 }
 const gapIntervalMs = 125
 /** Number of attempts with the peer that revealed a gap. That peer often has the same gap, but repairs it first. */
 const samePeerTries = 3
+/** The mean number of nodes that open a connection to a returned member, to compare with it. */
+const contactsPerReturn = 8
 
 interface Plan {
   readonly mirrored: MirroredRegistry
@@ -80,9 +82,17 @@ export class SyncSchedule {
     this.#plans.delete(mirrored)
   }
 
-  /** Schedules comparisons after a member returns, because it may bring changes from the other side of a partition. */
-  memberReturned(): void {
-    for (const plan of this.#plans.values()) this.#soon(plan, 300, 2_000, 2)
+  /**
+   * Schedules comparisons after a member returns, because it may bring changes from the other side of a partition. The
+   * usual partners are connected peers, which were on this side, so the first comparison is with that member. In a
+   * large cluster, only a sample of the nodes contacts each member, and the others learn the changes from them.
+   */
+  memberReturned(peer: PeerId): void {
+    const isSampled = this.#context.options.rng.next() * this.#context.memberCount() < contactsPerReturn
+    for (const plan of this.#plans.values()) {
+      if (isSampled && this.#context.mayMirror(peer, plan.mirrored.name)) plan.next ??= peer
+      this.#soon(plan, 300, 2_000, 2)
+    }
   }
 
   /** Schedules one comparison to recover any lost announcements of recently joined members. */

@@ -1,5 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import type { EpochStore } from '../../lib/catalog/epoch.ts'
+import { preferConnected } from '../../lib/catalog/partners.ts'
 import { type Checkpoint, compareAge, sameBytes } from '../../lib/catalog/replica/checkpoint.ts'
 import { decodeDelta } from '../../lib/catalog/replica/delta.ts'
 import { decodeAnswer } from '../../lib/catalog/replica/sync-answer.ts'
@@ -23,6 +24,8 @@ const quiet: Logger = {
   error() {},
   child: () => quiet,
 }
+
+const pairOf = (one: SimCatalog, other: SimCatalog) => [one.name, other.name].sort().join()
 
 const stepMs = 20
 /** Time for membership to propagate a node's new registry. */
@@ -54,6 +57,8 @@ export class CatalogCluster {
   /** Traffic of RPC requests and responses. */
   requestBytes = 0
   readonly #byPeer = new Map<PeerId, SimCatalog>()
+  /** Pairs of nodes whose connection a partition has closed. A request opens it again. */
+  readonly #disconnected = new Set<string>()
   #nowMs = 0
 
   constructor(options: ClusterOptions) {
@@ -124,7 +129,7 @@ export class CatalogCluster {
       rng: kernel.fork(),
       logger: quiet,
       metrics,
-      partners: () => this.#partnersOf(node),
+      partners: (_registry, isCatchingUp) => this.#partnersOf(node, isCatchingUp),
       isAttested: (peerId) => this.#byPeer.has(peerId),
       filter: new OfferFilter(),
       dataDir: '/nonexistent',
@@ -207,6 +212,7 @@ export class CatalogCluster {
       for (const other of this.alive()) {
         if (node === other) continue
         const state = this.kernel.isOpen(node.name, other.name) ? 'live' : 'down'
+        if (state === 'down') this.#disconnected.add(pairOf(node, other))
         node.life?.catalog.setOriginState(other.identity.peerId, state)
       }
     }
@@ -220,12 +226,11 @@ export class CatalogCluster {
     })
   }
 
-  #partnersOf(node: SimCatalog): PeerId[] {
-    return this.alive()
-      .filter(
-        (other) => other.life !== undefined && other !== node && this.kernel.isOpen(node.name, other.name),
-      )
-      .map((other) => other.identity.peerId)
+  #partnersOf(node: SimCatalog, isCatchingUp: boolean): readonly PeerId[] {
+    const all = this.alive().filter((other) => other !== node && this.kernel.isOpen(node.name, other.name))
+    const connected = all.filter((other) => !this.#disconnected.has(pairOf(node, other)))
+    const idsOf = (nodes: SimCatalog[]) => nodes.map(({ identity }) => identity.peerId)
+    return preferConnected(idsOf(all), new Set(idsOf(connected)), isCatchingUp, this.kernel.rng)
   }
 
   #hear(node: SimCatalog, registry: string, from: PeerId, message: Uint8Array): BroadcastVerdict | undefined {
@@ -245,6 +250,7 @@ export class CatalogCluster {
       this.kernel.scheduleFor(node.name, this.kernel.delayMs(), () => {
         this.#note(node, `asks ${target?.name}${open() ? '' : ', which is not there'}`)
         if (!open()) return fail()
+        this.#disconnected.delete(pairOf(node, target!))
         const frames = [
           ...((target?.life?.answer?.(node.identity.peerId, frame) ?? []) as Iterable<Uint8Array>),
         ]
