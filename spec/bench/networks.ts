@@ -12,6 +12,7 @@ import type { NamespaceNetwork } from '../support/cluster/namespaces.ts'
 import type { LogLine } from '../support/cluster/node-process.ts'
 import { spoolsOf } from '../support/cluster/spools.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
+import { type BlockDevice, blockDevice } from './networks/block-device.ts'
 import { saveLogs } from './networks/logs.ts'
 import { type Part, parts, satelliteRoundTripMs } from './networks/parts.ts'
 import { type Pushed, prepareImage, type Round, removeMirrors, runRound } from './pulls/round.ts'
@@ -31,6 +32,7 @@ interface Run {
   readonly part: Part
   readonly rounds: number
   readonly sizeBytes: number
+  readonly devices: readonly BlockDevice[]
   /** Reports progress, and marks that moment in the merged logs. */
   readonly log: Log
 }
@@ -48,18 +50,21 @@ async function prepareRound(lab: Lab, { part, sizeBytes }: Run, index: number): 
   return pushed
 }
 
-function slowDownDisks(lab: Lab, { bottleneck }: Part, repair: AsyncDisposableStack): void {
+async function slowDownDisks(lab: Lab, { part, devices }: Run, repair: AsyncDisposableStack): Promise<void> {
+  const { bottleneck, bottleneckMbit, cacheMib = 0 } = part
+  for (const device of devices) repair.use(await device.limit(bottleneckMbit * 125_000, cacheMib * mib))
   if (bottleneck !== 'disks') return
   for (const node of lab.nodes)
     slowDownDisk(node, repair, () => (node.starling.running ? spoolsOf(node.starling) : []))
 }
 
 /** One round without the mirrors, which shows how much of the time is protocol overhead and unpacking. */
-async function runControl(lab: Lab, part: Part, sizeBytes: number): Promise<NetworkRound> {
+async function runControl(lab: Lab, run: Run): Promise<NetworkRound> {
+  const { part, sizeBytes } = run
   await removeMirrors(lab)
   const pushed = await prepareImage(lab, { seed: 'control', layerCount, sizeBytes })
   await using repair = new AsyncDisposableStack()
-  slowDownDisks(lab, part, repair)
+  await slowDownDisks(lab, run, repair)
   const control = await runRound(lab, part, pushed)
   return { ...control, linkCopies: control.registryCopies }
 }
@@ -77,6 +82,7 @@ async function runRounds(lab: Lab, network: NamespaceNetwork, run: Run): Promise
     uplink,
     nodes: uplink,
     disks: uplink,
+    devices: uplink,
     wan: () => network.siteBytes(),
     satellite: () => satellite?.sentBytes() ?? 0,
   }[part.bottleneck]
@@ -84,7 +90,7 @@ async function runRounds(lab: Lab, network: NamespaceNetwork, run: Run): Promise
   for (let index = 1; index <= rounds; index++) {
     const pushed = await prepareRound(lab, run, index)
     await using repair = new AsyncDisposableStack()
-    slowDownDisks(lab, part, repair)
+    await slowDownDisks(lab, run, repair)
     const bytesBefore = linkBytes()
     log(`round ${index} starts`)
     try {
@@ -136,8 +142,14 @@ async function measure(name: string, part: Part, progress: Log, options: Benchma
       marks.push({ time: new Date().toISOString(), level: 'info', machine: 'benchmark', msg: line })
       progress(`${name}, ${build}: ${line}`)
     }
+    await using undo = new AsyncDisposableStack()
+    const devices: BlockDevice[] = []
+    while (part.bottleneck === 'devices' && devices.length < part.nodes)
+      devices.push(undo.use(await blockDevice()))
+    const run = { part, rounds, sizeBytes, devices, log }
     const setup = {
       ...labOptions(part),
+      diskOf: (index: number) => devices[index]?.path,
       bin,
       registryKind,
       ...(keepsLogs && ({ logLevel: 'debug' } as const)),
@@ -149,10 +161,9 @@ async function measure(name: string, part: Part, progress: Log, options: Benchma
         await network.setNodeCongestionControl(congestionControl)
       }
       try {
-        summarize(build, rounds, await runRounds(lab, network, { part, rounds, sizeBytes, log }))
-        const isRegistryFast = part.bottleneck === 'nodes' || part.bottleneck === 'disks'
-        if (isRegistryFast && rows.length === 1)
-          summarize('None', 1, [await runControl(lab, part, sizeBytes)])
+        summarize(build, rounds, await runRounds(lab, network, run))
+        const isRegistryFast = ['nodes', 'disks', 'devices'].includes(part.bottleneck)
+        if (isRegistryFast && rows.length === 1) summarize('None', 1, [await runControl(lab, run)])
       } finally {
         if (keepsLogs) log(`logs are in ${await saveLogs(lab, `${name}-${build.toLowerCase()}`, marks)}`)
       }

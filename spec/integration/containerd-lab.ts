@@ -125,6 +125,8 @@ export async function startLab(
     registryKind?: RegistryKind
     /** Additional environment variables for a node's Starling and containerd. */
     envOf?: (index: number) => Readonly<Record<string, string>> | undefined
+    /** The directory for a node's containerd and Starling's data. */
+    diskOf?: (index: number) => string | undefined
     pullTimeoutMs?: number
     snapshotter?: 'native' | 'overlayfs'
     /** The containerd version of each node. Default: the newest available. */
@@ -160,10 +162,15 @@ export async function startLab(
         ...proxyOf({ name: options.starlingProxyUser ?? name }),
         ...options.envOf?.(index),
       }),
+      configure(config, place) {
+        const disk = options.diskOf?.(place.index)
+        const placed = disk === undefined ? config : { ...config, dataDir: join(disk, 'data') }
+        return options.configure?.(placed, place) ?? placed
+      },
       async store(place) {
         const certsDir = join(place.dir, 'certs.d')
         const env = { ...proxyOf(place), SSL_CERT_FILE: caFile, ...options.envOf?.(place.index) }
-        const dir = join(place.dir, 'cd')
+        const dir = join(options.diskOf?.(place.index) ?? place.dir, 'cd')
         const release = options.releaseOf?.(place.index)
         const inside = network?.commandFor.bind(network, place.index)
         const more = {

@@ -13,11 +13,14 @@ export interface Part {
   /**
    * - `uplink`: all nodes share the link to the registry.
    * - `nodes`: each node's own link, while the registry is unlimited.
-   * - `disks`: each node's disk. Every spooled byte counts as written, although the page cache absorbs many.
+   * - `disks`: each node's disk. It is a model, in which every spooled byte suspends containerd and a spool never waits.
+   * - `devices`: each node's block device, which the kernel throttles. Unpacking writes the image a second time.
    * - `wan`: the pullers form zone b, and share one link to zone a and the registry.
    * - `satellite`: the link between the holder and the puller has a long round trip, and the registry is unreachable.
    */
-  readonly bottleneck: 'uplink' | 'nodes' | 'disks' | 'wan' | 'satellite'
+  readonly bottleneck: 'uplink' | 'nodes' | 'disks' | 'devices' | 'wan' | 'satellite'
+  /** With `devices`, the unwritten data that each node's page cache may hold. */
+  readonly cacheMib?: number
 }
 
 export const satelliteRoundTripMs = 600
@@ -38,6 +41,23 @@ function rollout(nodes: number, linkMbit: number, upstreamMbit: number, imageMib
       rates,
       bottleneck: 'uplink',
       bottleneckMbit: upstreamMbit,
+    },
+  ]
+}
+
+function devices(cacheMib: number): [string, Part] {
+  return [
+    `devices-${cacheMib}mib-cache`,
+    {
+      title: `4 nodes with block devices of 5 MB/s and a write cache of ${cacheMib} MiB pull 60 MiB`,
+      nodes: 4,
+      holders: 0,
+      pullers: 4,
+      imageMib: 60,
+      rates: fastLinks,
+      bottleneck: 'devices',
+      bottleneckMbit: 40,
+      cacheMib,
     },
   ]
 }
@@ -89,6 +109,7 @@ export const parts: Readonly<Record<string, Part>> = {
     nodeLinks(12, 0, 20),
     nodeLinks(4, 1, 20),
     nodeLinks(4, 3, 20),
+    ...[16, 512].map(devices),
     ...[6, 30].flatMap((mbit) => [0, 1, 4].map((holders) => remoteSite(mbit, holders))),
   ]),
   'slow-disks': {

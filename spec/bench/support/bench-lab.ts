@@ -31,6 +31,7 @@ export async function withLab<T>(
     readonly bin?: string
     readonly zoneOf?: (index: number) => string
     readonly envOf?: (index: number) => Readonly<Record<string, string>> | undefined
+    readonly diskOf?: (index: number) => string | undefined
     readonly configure?: NonNullable<ClusterOptions['configure']>
     readonly site?: NonNullable<NamespaceOptions['site']>
     readonly registryKind?: RegistryKind
