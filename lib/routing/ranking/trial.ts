@@ -72,7 +72,7 @@ export interface TrialPlan {
 export class Trial {
   readonly plan: TrialPlan
   readonly period: DownloadPeriod
-  readonly #untilMs: number
+  readonly #beganMs: number
   #phase: 'seeking' | 'queued' | 'running' = 'seeking'
   /** The requests that were requeued in this phase. One that returns has gone through the complete queue. */
   readonly #requeued = new Set<Digest>()
@@ -84,7 +84,7 @@ export class Trial {
   constructor(plan: TrialPlan, nowMs: number) {
     this.plan = plan
     this.period = beginPeriod(nowMs, plan.terms)
-    this.#untilMs = nowMs + sourcePolicy.trialMs
+    this.#beganMs = nowMs
     this.#needsSlot = !plan.hasSlot
   }
 
@@ -159,6 +159,10 @@ export class Trial {
     // Requests without data must not block the trial that would replace their source.
     const isSuspect = peerId === this.plan.terms.against && this.#isOwn(progress)
     if (able.length > 0 || !isSuspect || offset > startOffset) return {}
+    // This blob is then downloaded twice too. If it costs more than the trial's own, another slot gets time to become free.
+    const { remainingBytes = 0 } = running.find((one) => one.digest === digest) ?? {}
+    const isCostly = remainingBytes > Math.max(this.plan.blob.remainingBytes, sourcePolicy.burstBytes)
+    if (isCostly && nowMs - this.#beganMs < sourcePolicy.farCostMs) return {}
     this.#needsSlot = false
     return { step: hasResponded ? 'truncate' : 'registry' }
   }
@@ -181,7 +185,7 @@ export class Trial {
   }
 
   #tick(isSuspectLeft: boolean, nowMs: number): TrialEffects {
-    const isExpired = nowMs >= this.#untilMs
+    const isExpired = nowMs - this.#beganMs >= sourcePolicy.trialMs
     if (this.#phase === 'seeking') return isExpired || isSuspectLeft ? { result: 'none' } : {}
     if (!isExpired) return {}
     // The registry is too slow even to show that, so this pull tries no further layer.

@@ -85,3 +85,18 @@ test("an unclear trial keeps its node's measured rate, in either order, and a cl
     assert.deepEqual(rates.of('docker.io', 3 * hourMs), [faster])
   }
 })
+
+test("a download that ran beside a trial replaces the trial's result only if it was far faster", () => {
+  const trial = sample(self, 80, 1, { against: slow })
+  for (const [bytesPerSecond, durationMs, isKept] of [
+    [115, 9000, true],
+    [800, 9000, false],
+    [115, 2000, false],
+  ] as const) {
+    const rates = new ZoneRates()
+    const download = sample(self, bytesPerSecond, 1, { endMs: hourMs + 3000, durationMs })
+    for (const one of [sample(other, 5000, 0), trial, download]) rates.add('docker.io', one)
+    const expected = expectedRate(rates.of('docker.io', download.endMs), self, suspect, hourMs / 2)
+    assert.equal(expected.bytesPerSecond, isKept ? 80 : 5000)
+  }
+})
