@@ -119,12 +119,14 @@ export class Holders {
   /**
    * Selects the holder for the bytes from `offset`, waiting while all are busy.
    * @param begun the client has a part of the body, so interrupted holders are retried once
-   * @throws NoPeersLeftError
+   * @throws NoPeersLeftError, or the signal's reason
    */
   async next(offset: number, begun: boolean, signal: AbortSignal): Promise<Holder> {
     const { now, refreshHolders, sleep = realSleep } = this.#options
     let lookedMs = Number.NEGATIVE_INFINITY
     for (;;) {
+      // A transfer that this node has ended must not report its parent as lost.
+      signal.throwIfAborted()
       this.#wake(offset)
       const ready = this.#all.filter(({ state }) => state === 'ready')
       const preferred = ready.filter(isPreferred)

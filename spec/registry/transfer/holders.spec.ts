@@ -28,3 +28,23 @@ test('retries a stalled holder only after enough time and progress', async () =>
   assert.equal(await nameAt(2 * mib), 'quick', 'the body has hardly gone on')
   assert.equal(await nameAt(500 * mib), 'still')
 })
+
+test('a transfer that this node has ended does not ask for a replacement of its parent', async () => {
+  const lost: PeerId[] = []
+  const holders = new Holders({
+    candidates: [{ peer: { name: 'parent', peerId: 'parent' } }] as never,
+    patienceMs: 1000,
+    ceilingMs: 1000,
+    now: () => 0,
+    async replace(peerIds) {
+      lost.push(...peerIds)
+      return []
+    },
+  })
+  const stop = new AbortController()
+  const parent = await holders.next(0, true, stop.signal)
+  stop.abort()
+  holders.failed(parent, new HolderFailure('failed', 'slow', 'released'), mib)
+  await assert.rejects(holders.next(mib, true, stop.signal), { name: 'AbortError' })
+  assert.deepEqual(lost, [])
+})
