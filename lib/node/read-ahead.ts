@@ -31,6 +31,7 @@ export function createReadAhead(
     flights,
     clock,
     metrics,
+    log,
     hasLocal: (registry, digest) => catalog.hasLocal(registry, digest),
     nameOf: (peerId) => membership.get(peerId)?.record.name,
     // A redirected request reports no progress, so its layer would seem to be queued.

@@ -15,6 +15,7 @@ import {
 } from '../core/lookup.ts'
 import type { ParsedManifest } from '../core/manifest.ts'
 import type { PeerId } from '../core/peer-id.ts'
+import type { Logger } from '../core/ports.ts'
 import type { Spool } from '../core/spool.ts'
 import type { Pull } from './ranking/pulls.ts'
 import type { Sources } from './ranking/sources.ts'
@@ -28,6 +29,7 @@ const queuedAfterMs = 3 * progressIntervalMs
 
 export interface ReadAheadOptions extends SpoolsOptions {
   readonly sources: Sources
+  readonly log: Logger
   readonly nameOf: (peerId: PeerId) => string | undefined
   /** The limit on all spools together. */
   readonly maxBytes: () => number
@@ -52,7 +54,9 @@ export class ReadAhead {
     judge: (progress: TransferProgress) => Promise<TransferVerdict>,
   ): Promise<TransferVerdict> {
     const state = progress.isSpooled ? this.spools.named(progress) : undefined
-    if (progress.isSpooled && state === undefined) return { action: 'release', reason: 'failed' }
+    const isDiskBound = this.#isDiskBound(this.#options.sources.pulls.of(progress))
+    if (progress.isSpooled && (state === undefined || isDiskBound))
+      return { action: 'release', reason: 'failed' }
     if (state !== undefined && progress.bytes > 0) this.spools.peersOf(progress.digest).add(progress.peerId)
     const verdict = await judge(
       state ? { ...progress, startOffset: state.spool.start, isAhead: !state.isAttached } : progress,
@@ -66,8 +70,14 @@ export class ReadAhead {
     return verdict.action === 'stay' && this.#isDue(progress) ? { ...verdict, readsAhead: true } : verdict
   }
 
-  finished({ peerId, bytes, rest }: TransferReport): void {
-    if (rest !== undefined && bytes > 0) this.spools.peersOf(rest.digest).add(peerId)
+  finished({ peerId, bytes, outcome, rest }: TransferReport): void {
+    if (rest === undefined || bytes === 0) return
+    const { digest, isPartial } = rest
+    this.spools.peersOf(digest).add(peerId)
+    if (outcome !== 'complete' || isPartial || this.spools.get(digest)?.isAttached === false) return
+    // The time for a small blob shows latency, not the disk's rate.
+    for (const pull of bytes < ingestStepBytes ? [] : this.#options.sources.pulls.active(this.#nowMs))
+      if (pull.activeBlobs.has(digest)) this.#delivered(pull, digest)
   }
 
   /**
@@ -110,6 +120,7 @@ export class ReadAhead {
     if (!isUsable || !(isArriving || offset < state.releasedEnd(!state.isGrowing)))
       return void this.spools.drop(digest, isTrial || (state !== undefined && state.end <= offset))
     state.isAttached = true
+    if (state.isComplete) this.#delivered(this.#options.sources.pulls.of(blob), digest)
     const spoolPeers = [...this.spools.peersOf(digest)].flatMap(
       (peerId) => this.#options.nameOf(peerId) ?? [],
     )
@@ -154,6 +165,23 @@ export class ReadAhead {
     } finally {
       this.#isPlanning = false
     }
+  }
+
+  #delivered(pull: Pull, digest: Digest): void {
+    // This sample keeps the time before the delivery from counting for the layer.
+    this.#isDiskBound(pull)
+    pull.commits.delivered(digest)
+  }
+
+  /** Ends the read-ahead of a pull whose disk cannot write the data twice. What the spools hold is still served. */
+  #isDiskBound(pull: Pull): boolean {
+    const { hasLocal, log } = this.#options
+    const { registry, repository } = pull.name
+    if (!pull.commits.isDiskBound((digest) => hasLocal(registry, digest), this.#nowMs)) return false
+    if (!pull.hasSpoolFailed && pull.isShared)
+      log.info({ registry, repository }, 'a pull stops reading ahead, because containerd waits for the disk')
+    pull.hasSpoolFailed = true
+    return true
   }
 
   /** A pull that waits for its disk, or that has its holder to itself, gains nothing. */

@@ -1,11 +1,17 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import type { LookupQuery } from '../../lib/core/lookup.ts'
+import type { LookupQuery, TransferProgress, TransferReport } from '../../lib/core/lookup.ts'
 import { SpoolState } from '../../lib/core/spool.ts'
 import { ReadAhead } from '../../lib/routing/read-ahead.ts'
 import { systemClock } from '../../lib/system/clock.ts'
 import { eventually } from '../support/eventually.ts'
-import { fakeCatalog, fakeDigest, fakeMembership, recordingMetrics } from '../support/fake-cluster.ts'
+import {
+  fakeCatalog,
+  fakeDigest,
+  fakeMembership,
+  recordingLog,
+  recordingMetrics,
+} from '../support/fake-cluster.ts'
 import { noFlights, testControl } from '../support/registry-control.ts'
 import { testJudge } from '../support/source-judge.ts'
 
@@ -18,16 +24,18 @@ const containerd = { fromPeer: false, claim: { lost: [], canRequeue: true } }
 /** A node that has begun to read ahead for a private image. */
 async function start(t: TestContext, hasSpace = true) {
   const seen = { expected: [] as string[], openFiles: 0 }
+  const node = { skippedMs: 0, stored: new Set<string>() }
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + node.skippedMs }
   const catalog = {
     ...fakeCatalog({ registries: [registry] }),
     expect: (_: string, one: string) => void seen.expected.push(one),
   }
-  const judge = testJudge({ catalog })
+  const judge = testJudge({ catalog, clock })
   const list = async () => [digest, foreign].map((one) => ({ digest: one, sizeBytes, reachedBytes: 0 }))
   const readAhead = new ReadAhead({
     sources: judge.sources,
     flights: () => ({ list, serves: () => true, abandon() {} }),
-    hasLocal: () => false,
+    hasLocal: (_, one) => node.stored.has(one),
     nameOf: () => undefined,
     maxBytes: () => 2 ** 30,
     readManifest: async () => ({ mediaType: '', children: [digest], childSizes: [sizeBytes] }),
@@ -36,7 +44,8 @@ async function start(t: TestContext, hasSpace = true) {
       seen.openFiles++
       return { path: '', close: () => void seen.openFiles-- }
     },
-    clock: systemClock,
+    clock,
+    log: recordingLog(),
     metrics: recordingMetrics(),
   })
   t.after(() => readAhead.spools.stop())
@@ -60,7 +69,7 @@ async function start(t: TestContext, hasSpace = true) {
   await lookup({ fromPeer: false, claim: { lost: [], isManifest: true } }, repository, fakeDigest('manifest'))
   const plan = () => control.readAhead({ registry, repository, digest })
   const spools = (await plan()).map((spool) => Object.assign(new SpoolState(spool), { end: sizeBytes / 2 }))
-  return { spools, lookup, plan, seen, readAhead }
+  return { spools, lookup, plan, seen, readAhead, node }
 }
 
 test("only the layers of the pull's own manifest are read ahead", async (t) => {
@@ -107,3 +116,30 @@ test('a spool whose writer has crashed is deleted, and its pull reads no further
   await eventually(() => seen.openFiles === 0, { timeoutMs: 20_000 })
   assert.deepEqual(await plan(), [])
 })
+
+for (const [says, commitMs, transferMs, bytes, action] of [
+  ['ends if containerd needs longer to store each layer than to receive it', 2500, 500, sizeBytes, 'release'],
+  ['continues if containerd stores each layer in a part of that time', 500, 1500, sizeBytes, 'stay'],
+  ['continues although containerd needs long to store small blobs', 2500, 500, 2000, 'stay'],
+] as const) {
+  test(`a read-ahead ${says}`, async (t) => {
+    const { readAhead, lookup, node } = await start(t)
+    const progress = { registry, repository, digest, isParent: true, isSpooled: true, bytes: 0, waitedMs: 0 }
+    const stay = async () => ({ action: 'stay', isFlowing: true }) as const
+    const actions = new Set<string>()
+    async function pass(durationMs: number): Promise<void> {
+      for (let passedMs = 0; passedMs < durationMs; passedMs += 500) {
+        node.skippedMs += 500
+        actions.add((await readAhead.progressed(progress as TransferProgress, stay)).action)
+      }
+    }
+    for (const layer of ['first', 'second', 'third'].map((one) => fakeDigest(one))) {
+      await lookup(containerd, repository, layer)
+      await pass(transferMs)
+      readAhead.finished({ outcome: 'complete', bytes, rest: { digest: layer } } as TransferReport)
+      await pass(commitMs)
+      node.stored.add(layer)
+    }
+    assert.deepEqual([...actions], [...new Set(['stay', action])])
+  })
+}

@@ -1,5 +1,6 @@
 import type { Digest } from '../../core/digest.ts'
 import { type BlobName, ingestStepBytes, type LookupQuery } from '../../core/lookup.ts'
+import { CommitBacklog } from './commit-backlog.ts'
 import { Meter } from './meter.ts'
 import { OwnLoad } from './own-load.ts'
 import { sourcePolicy } from './policy.ts'
@@ -21,6 +22,7 @@ export class Pull {
   /** Present if the registry has resolved the pull's tag. A request for a blob then shows that the registry works. */
   readonly start: PullStart | undefined
   readonly load = new OwnLoad()
+  readonly commits = new CommitBacklog()
   readonly manifests = new Set<Digest>()
   /** The blobs that the manifests list, and their sizes. They are read only if the pull lasts long enough to need them. */
   blobs: ReadonlyMap<Digest, number> | undefined
@@ -30,7 +32,7 @@ export class Pull {
   hasQueue = false
   /** Other nodes pull together with this one, so it may have to wait for them or they for it. */
   isShared = false
-  /** When its read-ahead was last planned. A spool that fails ends the read-ahead. */
+  /** When its read-ahead was last planned. A spool that fails ends the read-ahead, and so does a slow disk. */
   plannedMs = Number.NEGATIVE_INFINITY
   hasSpoolFailed = false
   /** Everything that this node receives during the pull, because concurrent pulls share its link. */

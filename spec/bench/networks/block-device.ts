@@ -39,12 +39,13 @@ export async function blockDevice(): Promise<BlockDevice> {
     async limit(bytesPerSecond, cacheBytes) {
       await runOrFail('sync', ['--file-system', path])
       const cacheFile = (name: string) => `/sys/class/bdi/${id}/${name}`
-      const before = ['strict_limit', 'max_ratio_fine'].map((name) => ({
+      const before = ['strict_limit', 'min_ratio_fine', 'max_ratio_fine'].map((name) => ({
         file: cacheFile(name),
         value: readFileSync(cacheFile(name), 'utf8'),
       }))
       writeFileSync(cacheFile('strict_limit'), '1')
-      writeFileSync(cacheFile('max_bytes'), String(cacheBytes))
+      // Without a minimum, the device's share of the cache depends on its recent writes.
+      for (const name of ['max_bytes', 'min_bytes']) writeFileSync(cacheFile(name), String(cacheBytes))
       writeFileSync(limitFile, `${id} ${bytesPerSecond}`)
       // The kernel keeps these settings for the next user of the device.
       return untilExit(() => {

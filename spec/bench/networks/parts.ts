@@ -109,7 +109,7 @@ export const parts: Readonly<Record<string, Part>> = {
     nodeLinks(12, 0, 20),
     nodeLinks(4, 1, 20),
     nodeLinks(4, 3, 20),
-    ...[16, 512].map(devices),
+    ...[16, 96].map(devices),
     ...[6, 30].flatMap((mbit) => [0, 1, 4].map((holders) => remoteSite(mbit, holders))),
   ]),
   'slow-disks': {
