@@ -40,7 +40,7 @@ export const workloads: Readonly<Record<string, Workload>> = {
     nodes: 4,
     pullers: 4,
     image: rollout.image,
-    rounds: 3,
+    rounds: 5,
   },
   'small-rollout': {
     title: 'Rollout: 4 nodes, 30 layers of 200 KiB, fast links',
