@@ -102,6 +102,8 @@ async function writeBundle(input: InputOption, options: OutputOptions): Promise<
     plugins: [precompute, lazyBuiltins],
     // gRPC loads it only for its own channelz and ORCA services, which Starling does not use.
     external: ['@grpc/proto-loader'],
+    // Any warning fails the build, so none may depend on the machine's speed.
+    checks: { bundlerTimings: false },
     onLog(level, { message }) {
       if (level === 'warn') throw new Error(message)
     },
