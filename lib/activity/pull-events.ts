@@ -4,7 +4,7 @@ import type { Clock } from '../core/ports.ts'
 import { isRoutineMiss } from '../core/request-reason.ts'
 import { someOf } from '../core/some-of.ts'
 import { formatSize } from '../core/units.ts'
-import { contentRequestOf, isMiss } from './content-request.ts'
+import { type ContentRequest, contentRequestOf, isMiss } from './content-request.ts'
 import type { NewEvent } from './event-log.ts'
 
 /** A pull is considered finished after this long without a request for its repository. */
@@ -50,11 +50,10 @@ export class PullEvents {
     const content = report.fromPeer ? undefined : contentRequestOf(report)
     if (content === undefined) return
     const { target } = content
-    const isTag = !target.includes(':')
-    const pull = this.#known(report) ?? this.#pullOf(report, content.repository, isTag ? target : undefined)
+    const pull = this.#known(report) ?? this.#pullOf(report, content)
     if (report.running !== undefined) this.#running.delete(report.running)
     if (isMiss(report)) {
-      if (isTag) pull.tagReason = report
+      if (isTag(target)) pull.tagReason = report
       else if (report.method === 'GET') this.#missed(pull, report)
       return
     }
@@ -69,7 +68,7 @@ export class PullEvents {
     for (const report of requests) {
       const content = report.fromPeer ? undefined : contentRequestOf(report)
       if (content === undefined) continue
-      const pull = this.#known(report) ?? this.#pullOf(report, content.repository, undefined)
+      const pull = this.#known(report) ?? this.#pullOf(report, content)
       if (report.running !== undefined) this.#running.set(report.running, pull)
     }
   }
@@ -99,7 +98,8 @@ export class PullEvents {
   }
 
   /** Returns the current pull of a repository. A request for a different tag starts a new pull. */
-  #pullOf({ registry = '' }: RequestReport, repository: string, tag: string | undefined): Pull {
+  #pullOf({ registry = '' }: RequestReport, { repository, target }: ContentRequest): Pull {
+    const tag = isTag(target) ? target : undefined
     const name = registry === '' ? repository : `${registry}/${repository}`
     const lastMs = this.#clock.monotonicMs()
     const known = this.#pulls.get(name)
@@ -141,6 +141,8 @@ export class PullEvents {
     }
   }
 }
+
+const isTag = (target: string) => !target.includes(':')
 
 function missedEvent(pull: Pull, action: string, { reason, reasonCode }: Reason): NewEvent {
   const subject = nameOf(pull)

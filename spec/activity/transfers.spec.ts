@@ -249,6 +249,22 @@ describe('events', () => {
     ])
   })
 
+  it('name the tag of a request that was first reported while it was running', () => {
+    const clock = handClock()
+    const subjects: string[] = []
+    const pulls = new PullEvents(clock, ({ subject }) => subjects.push(subject))
+    for (const tag of ['1', '2']) {
+      const path = `/v2/team/app/manifests/${tag}?ns=registry.test`
+      const request = reportOf({ method: 'HEAD', path, running: tag })
+      pulls.answering([request])
+      pulls.ended(request)
+      pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
+    }
+    clock.pass(10_000)
+    pulls.sweep()
+    assert.deepEqual(subjects, ['registry.test/team/app:1', 'registry.test/team/app:2'])
+  })
+
   it('attribute a layer to its original tag while another tag is being pulled', () => {
     const clock = handClock()
     const told: string[] = []
