@@ -78,6 +78,19 @@ describe('special images and tags between containerd nodes', { skip: skipLab }, 
     assert.match(await asker.containerd.ctr('images', 'ls', `name==${built}`), new RegExp(index.root.digest))
   })
 
+  it('an image with a manifest of 3 MiB is pulled from a peer', async () => {
+    const name = `${registry}/team/annotated:1`
+    const annotations = { notes: 'x'.repeat(3 * 2 ** 20) }
+    const image = await buildImage({ seed: 'annotated', layers: [{ sizeBytes: 1000 }], annotations })
+    await lab.push('team/annotated:1', image)
+    await lab.node(0).containerd.pull(name)
+    await waitHolders(lab.node(1).starling, name, ['node-1'])
+    lab.upstream.forget()
+    await lab.node(1).containerd.pull(name)
+    assert.deepEqual(await wrongBlobs(lab.node(1).containerd, image), [])
+    assert.deepEqual(lab.upstream.requests(), [])
+  })
+
   // Containerd imports an empty blob but refuses to fetch it, so the test sends the requests itself.
   it('an empty blob is shared like any other', async () => {
     const name = `${madeUp}/team/artifact:1`

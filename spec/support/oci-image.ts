@@ -56,6 +56,8 @@ export interface ImageSpec {
   readonly entrypoint?: readonly string[]
   /** Its environment, such as `PATH=/bin`. */
   readonly env?: readonly string[]
+  /** The annotations of its manifest. */
+  readonly annotations?: Readonly<Record<string, string>>
 }
 
 const layerType = 'application/vnd.oci.image.layer.v1.tar'
@@ -99,7 +101,7 @@ export async function buildImage(spec: ImageSpec): Promise<PlatformImage> {
     rootfs: { type: 'layers', diff_ids: diffs.map((diff) => diff.descriptor.digest) },
   })
   blobs.set(config.descriptor.digest, config)
-  const manifest = await manifestBlob({ config: config.descriptor, layers })
+  const manifest = await manifestBlob({ config: config.descriptor, layers, annotations: spec.annotations })
   blobs.set(manifest.descriptor.digest, manifest)
   return { root: manifest.descriptor, config: config.descriptor, layers, diffs, blobs }
 }

@@ -131,9 +131,9 @@ export function follow(show, lost) {
     if (document.hidden) {
       clearTimeout(timer)
       stream?.close()
-    } else look()
+    } else void look()
   })
-  look()
+  void look()
 }
 
 /** @param {Seen} seen */

@@ -187,14 +187,14 @@ async function find(asked) {
 imagesNode.addEventListener('change', showLists)
 byId('find').addEventListener('submit', (event) => {
   event.preventDefault()
-  find(query.value)
+  void find(query.value)
 })
 byId('images').addEventListener('click', (event) => {
   const button = event.target instanceof Element ? event.target.closest('[data-find]') : null
   if (button === null) return
   query.value = button.getAttribute('data-find') ?? ''
   query.focus()
-  find(query.value)
+  void find(query.value)
 })
 
 follow(show, lost)

@@ -176,8 +176,7 @@ export class Exchange {
       { ...commonHeaders, 'content-type': 'application/json', 'content-length': body.length, ...more },
       this.request.head ? 0 : body.length,
     )
-    if (!this.request.head) this.out.write(body)
-    this.out.finish()
+    this.out.finishWith(body)
   }
 }
 
@@ -212,6 +211,5 @@ export function sendFailure(
     'starling-reason-code': failure.reason,
   }
   out.head(failure.status, headers, headOnly ? 0 : body.length)
-  if (!headOnly) out.write(body)
-  out.finish()
+  out.finishWith(body)
 }

@@ -51,8 +51,7 @@ export async function serveManifest(
   const manifest = await findManifest(exchange, services, route.name, found)
   if (manifest === undefined) return
   exchange.contentHead(digest, manifest.mediaType, manifest.bytes.length)
-  if (!exchange.request.head) exchange.out.write(manifest.bytes)
-  exchange.out.finish()
+  exchange.out.finishWith(manifest.bytes)
 }
 
 /** Gets the manifest from the cache, the store or a peer. Returns undefined if a response has been sent instead. */

@@ -26,6 +26,5 @@ export async function serveChunkMap(
   exchange.source = 'local'
   exchange.reason = { code: 'metadata', text: 'its chunk map' }
   exchange.contentHead(digest, chunkMapType, bytes.length)
-  if (!exchange.request.head) exchange.out.write(bytes)
-  exchange.out.finish()
+  exchange.out.finishWith(bytes)
 }

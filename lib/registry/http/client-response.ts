@@ -120,10 +120,17 @@ export class ClientResponse {
     }
   }
 
-  /** Ends the response. An incomplete body also closes the connection, unless `headOnly` is set. */
-  finish(headOnly = false): void {
-    if (this.incomplete && !headOnly) this.#endEarly()
+  /** Ends the response. An incomplete body also closes the connection. */
+  finish(): void {
+    if (this.incomplete) this.#endEarly()
     else this.#end()
+  }
+
+  /** Ends the response with a manifest, an error or other metadata, which the rate limit does not delay. */
+  finishWith(body: Uint8Array): void {
+    // A response to HEAD expects no body.
+    if (this.#expected > 0) void this.#hand(body)
+    this.finish()
   }
 
   /** Sends the headers without waiting for the body. */

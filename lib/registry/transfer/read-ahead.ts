@@ -9,7 +9,7 @@ export function readAhead<T>(source: AsyncIterable<T>): AsyncIterable<T> {
       wake()
     }
   }
-  take()
+  void take()
     .then(() => ({}))
     .catch((error: unknown) => ({ error }))
     .then((how) => {

@@ -25,7 +25,7 @@ export class WorkQueue {
   markImage(namespace: string, name: string): void {
     if (this.#all !== undefined) return
     this.#images.set(imageKey(namespace, name), { namespace, name })
-    if (this.#images.size > queueBounds.maxImages) this.markAll()
+    if (this.#images.size > queueBounds.maxImages) void this.markAll()
     this.#wake()
   }
 
@@ -33,7 +33,7 @@ export class WorkQueue {
   markDigest(digest: Digest, attempt = 0): void {
     if (this.#all !== undefined && attempt === 0) return
     this.#digests.set(digest, attempt)
-    if (this.#digests.size > queueBounds.maxDigests) this.markAll()
+    if (this.#digests.size > queueBounds.maxDigests) void this.markAll()
     this.#wake()
   }
 
