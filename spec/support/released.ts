@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, rmSync } from 'node:fs'
-import { mkdir, readFile, rename, symlink } from 'node:fs/promises'
+import { mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { runNpm } from './npm.ts'
 import { onEarlyExit, runOrFail } from './processes.ts'
@@ -38,6 +38,10 @@ async function build(commit: string, builtDir: string): Promise<void> {
   await using source = await releasedSource(commit)
   const built = join(source.path, 'dist')
   const script = commit === firstRelease ? 'spec/support/build.ts' : 'scripts/build.ts'
+  // Released builds fail on any warning of the bundler, including its warning about a slow machine.
+  const scriptFile = join(source.path, script)
+  const text = await readFile(scriptFile, 'utf8')
+  await writeFile(scriptFile, text.replace('onLog(', 'checks: { bundlerTimings: false }, onLog('))
   await runOrFail(process.execPath, [script, built], { cwd: source.path })
   await mkdir(dirname(builtDir), { recursive: true })
   // Another test file may have been faster.
