@@ -29,7 +29,6 @@ describe('followers that read a private image ahead', { skip }, () => {
     lab = await startLab({
       cri: true,
       registryKind: 'token',
-      bytesPerSecond: 8 * mib,
       snapshotter: fastestSnapshotter(),
       configure: (config) => ({
         ...config,
@@ -40,12 +39,16 @@ describe('followers that read a private image ahead', { skip }, () => {
   })
   after(() => lab?.[Symbol.asyncDispose]())
 
-  /** Starts a pull on the first node, and waits until that node leads it. */
+  /**
+   * Starts a pull on the first node, and waits until that node leads it. The download is slow until `speedUpWithSpools`,
+   * because a busy disk can delay a follower's start by seconds, and a finished download leaves nothing to read ahead.
+   */
   async function lead(seed: string) {
     const image = await realisticImage({ seed, layerCount: 9, sizes: 'even', sizeBytes: 45 * mib })
     const name = `${registry}/team/app:${seed}`
     await lab.push(`team/app:${seed}`, image)
     lab.upstream.forget()
+    lab.proxy.setRate(2 * mib)
     const leading = kubeletPull(lab.node(0), name)
     await eventually(async () => ((await lab.node(0).starling.metric('starling_flights', 'lead')) ?? 0) > 3, {
       timeoutMs: 30_000,
@@ -61,12 +64,17 @@ describe('followers that read a private image ahead', { skip }, () => {
       what: `spools exist: ${exist}`,
     })
 
+  async function speedUpWithSpools(...nodes: LabNode[]) {
+    await Promise.all(nodes.map((node) => untilSpools(node, true)))
+    lab.proxy.setRate(8 * mib)
+  }
+
   it('share one copy, and keep no file afterwards', async () => {
     const { image, name, leading } = await lead('shared')
     const followers = lab.nodes.slice(1)
     await Promise.all([
       leading,
-      untilSpools(lab.node(1), true),
+      speedUpWithSpools(lab.node(1)),
       ...followers.map((node) => kubeletPull(node, name)),
     ])
     await rightEverywhere(lab.nodes, image.host)
@@ -82,7 +90,7 @@ describe('followers that read a private image ahead', { skip }, () => {
     const cancellation = new AbortController()
     using cri = openCri(cancelled.containerd.socket)
     const failing = assert.rejects(cri.pull(name, cancelled.pullSecret, cancellation.signal))
-    await Promise.all([untilSpools(cancelled, true), untilSpools(other, true)])
+    await speedUpWithSpools(cancelled, other)
     cancellation.abort()
     await lab.node(0).starling.kill()
     await Promise.all([failing, pulls, untilSpools(cancelled, false)])

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 
 /** A rate limiter that all callers share, in order of arrival. */
 export class Bucket {
-  readonly #bytesPerMs: number
+  #bytesPerMs: number
   readonly #creditMs: number
   #freeMs = 0
   #held: Promise<void> = Promise.resolve()
@@ -12,6 +12,10 @@ export class Bucket {
   constructor(bytesPerSecond: number, creditMs = 0) {
     this.#bytesPerMs = bytesPerSecond / 1000
     this.#creditMs = creditMs
+  }
+
+  setRate(bytesPerSecond: number): void {
+    this.#bytesPerMs = bytesPerSecond / 1000
   }
 
   hold(): void {

@@ -20,6 +20,8 @@ export interface ConnectProxy extends AsyncDisposable {
   readonly asked: readonly string[]
   /** Bytes downloaded by the user in a client's proxy URL, `http://user@…`. */
   bytesOf(user: string): number
+  /** Changes `bytesPerSecond`. */
+  setRate(bytesPerSecond: number): void
   /** Pauses all downloads until `release`. */
   hold(): void
   release(): void
@@ -95,6 +97,7 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
     url: `http://${address}:${(server.address() as AddressInfo).port}`,
     asked,
     bytesOf: (user) => bytes.get(user) ?? 0,
+    setRate: (bytesPerSecond) => bucket.setRate(bytesPerSecond),
     hold: () => bucket.hold(),
     release: () => bucket.release(),
     refuse(user) {
