@@ -56,6 +56,8 @@ describe('a node that issues its own certificates from a mounted authority', () 
         dataDir: 'data',
         trust: { authority: '.' },
         p2p: { advertise: '192.0.2.1' },
+        // With a wildcard, any new address of this host would cause a renewal.
+        registry: { listen: '127.0.0.1:6443' },
       },
       { folder: folder.path },
     )
