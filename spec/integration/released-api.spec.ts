@@ -56,6 +56,7 @@ test('strict TypeScript programs that were written for the first release compile
   const config = {
     extends: join(projectDir, 'tsconfig.json'),
     compilerOptions: { typeRoots },
+    include: [],
     files: ['program.mts', join(projectDir, 'lib', 'archive', 'packages.d.ts')],
   }
   await writeFile(join(folder.path, 'tsconfig.json'), JSON.stringify(config))

@@ -41,7 +41,11 @@ async function build(commit: string, builtDir: string): Promise<void> {
   // Released builds fail on any warning of the bundler, including its warning about a slow machine.
   const scriptFile = join(source.path, script)
   const text = await readFile(scriptFile, 'utf8')
-  await writeFile(scriptFile, text.replace('onLog(', 'checks: { bundlerTimings: false }, onLog('))
+  const patched = text
+    .replace('onLog(', 'checks: { bundlerTimings: false }, onLog(')
+    // Tests read the declarations only of the first release, whose script lacks this parameter.
+    .replace('skipDeclarations = false', 'skipDeclarations = true')
+  await writeFile(scriptFile, patched)
   await runOrFail(process.execPath, [script, built], { cwd: source.path })
   await mkdir(dirname(builtDir), { recursive: true })
   // Another test file may have been faster.
