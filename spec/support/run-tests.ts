@@ -54,8 +54,9 @@ async function runChecks(): Promise<Part[]> {
   ]
 }
 
-async function runAndTell(file: string, timeoutMs: number, selection: Selection): Promise<FileResult> {
-  const result = await runFile(file, timeoutMs, nameFilterOf(file, selection))
+async function runAndTell(file: string, group: TestGroup, selection: Selection): Promise<FileResult> {
+  const { timeoutMs, isBackground } = group
+  const result = await runFile(file, timeoutMs, { ...nameFilterOf(file, selection), isBackground })
   const failures = describeFailures(result)
   const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}`
   print(`${failures === '' ? '✓' : '✗'} ${file} (${outcome})`)
@@ -65,7 +66,7 @@ async function runAndTell(file: string, timeoutMs: number, selection: Selection)
 
 /** @returns one part per directory, with the total duration of its files */
 async function runGroup(group: TestGroup, selection: Selection): Promise<Part[]> {
-  const run = (file: string) => runAndTell(file, group.timeoutMs, selection)
+  const run = (file: string) => runAndTell(file, group, selection)
   const files = await runConcurrently(group.files, group.concurrency, run)
   return [...Map.groupBy(files, ({ file }) => folderOf(file))]
     .map(([name, members]) => {
@@ -107,7 +108,13 @@ async function main(): Promise<void> {
     values['no-install'] ? undefined : installMissingPackages(print),
   ])
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
-  for (const group of groupsOf(specs)) parts.push(...(await runGroup(group, selection)))
+  const running: Promise<Part[]>[] = []
+  for (const group of groupsOf(specs)) {
+    const result = runGroup(group, selection)
+    running.push(result)
+    if (!group.isBackground) await result
+  }
+  parts.push(...(await Promise.all(running)).flat())
   if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
   const totals = printSummary(parts, print)
   if (totals.failed > 0 || (totals.passed === 0 && !values.changed)) process.exitCode = 1

@@ -10,6 +10,8 @@ export interface TestGroup {
   readonly concurrency: Concurrency
   /** A file that takes longer fails. */
   readonly timeoutMs: number
+  /** The group runs beside all others, with only the CPU time that they leave unused. */
+  readonly isBackground?: boolean
 }
 
 /** These specs start nodes, containerd or builds, and would disturb each other if many ran on a small machine. */
@@ -67,9 +69,17 @@ const aloneSpecs: ReadonlySet<string> = new Set([
   'spec/integration/page.spec.ts',
   'spec/integration/transfer-clients.spec.ts',
   'spec/robustness/robustness.spec.ts',
+  // These two add an address to the host, for which a node in a light spec would renew its certificate.
+  'spec/network/link-local.spec.ts',
+  'spec/support/cluster/namespaces.spec.ts',
   // Its real-time process takes a core away from all other files for seconds.
   'spec/system/watchdog/watchdog.spec.ts',
 ])
+
+/** Simulations use virtual time, so they can wait for the CPU. The exception starts processes with a timeout. */
+function isLongSimulation(file: string): boolean {
+  return folderOf(file) === 'sim' && longSpecs.has(file) && file !== 'spec/sim/scenarios.spec.ts'
+}
 
 export type Selection = 'quick' | 'rest' | 'all'
 
@@ -99,13 +109,19 @@ export function findSpecs(selection: Selection): string[] {
 
 /**
  * Light specs run first, four at a time, because they mostly wait for timeouts and threads. Heavy specs follow, two at
- * a time or more while they leave the cores idle, and then those that must run alone.
+ * a time or more while they leave the cores idle, and then those that must run alone. Long simulations fill the gaps.
  */
 export function groupsOf(files: readonly string[]): TestGroup[] {
-  const light = files.filter((file) => !startsNodes(file) && !aloneSpecs.has(file))
+  const light = files.filter((file) => !startsNodes(file) && !aloneSpecs.has(file) && !isLongSimulation(file))
   const together = files.filter((file) => startsNodes(file) && !aloneSpecs.has(file))
   const longestFirst = new Set([...longestSpecs.filter((file) => together.includes(file)), ...together])
   return [
+    {
+      files: files.filter(isLongSimulation),
+      concurrency: { min: 2, max: 2 },
+      timeoutMs: 60 * 60_000,
+      isBackground: true,
+    },
     { files: light, concurrency: { min: 4, max: 6 }, timeoutMs: 4 * 60_000 },
     { files: [...longestFirst], concurrency: { min: 2, max: 4 }, timeoutMs: 15 * 60_000 },
     {

@@ -1,7 +1,8 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
 import { readFile, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { constants, setPriority, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onEarlyExit } from '../processes.ts'
 import { projectDir } from '../project.ts'
@@ -23,6 +24,11 @@ export interface NameFilter {
   readonly except?: string
 }
 
+export interface RunOptions extends NameFilter {
+  /** Runs the file at the lowest CPU priority. */
+  readonly isBackground?: boolean | undefined
+}
+
 /** Hundreds of processes load the same modules. V8's compile cache saves a fifth of their CPU time. */
 const compileCache = join(projectDir, '.tmp', 'compiled')
 
@@ -35,6 +41,17 @@ function endGroup(child: ChildProcess, signal: NodeJS.Signals): void {
   try {
     process.kill(-child.pid, signal)
   } catch {}
+}
+
+/** Linux may share the CPU between sessions first (see "autogroup" in sched(7)), and each file has its own session. */
+function lowerPriority(pid: number): void {
+  const { PRIORITY_LOW } = constants.priority
+  try {
+    setPriority(pid, PRIORITY_LOW)
+    writeFileSync(`/proc/${pid}/autogroup`, String(PRIORITY_LOW))
+  } catch {
+    // The process has ended, or the kernel has no autogroups.
+  }
 }
 
 function parseResults(text: string): TestResult[] {
@@ -65,7 +82,7 @@ export function userEnv(): NodeJS.ProcessEnv {
 export async function runFile(
   file: string,
   timeoutMs: number,
-  { only, except }: NameFilter = {},
+  { only, except, isBackground }: RunOptions = {},
 ): Promise<FileResult> {
   const startedMs = performance.now()
   counter += 1
@@ -86,6 +103,7 @@ export async function runFile(
       env: { NODE_COMPILE_CACHE: compileCache, ...userEnv() },
     },
   )
+  if (isBackground && child.pid !== undefined) lowerPriority(child.pid)
   const forget = onEarlyExit(() => endGroup(child, 'SIGTERM'))
   let output = ''
   const collect = (chunk: Buffer) => {

@@ -14,7 +14,8 @@ const intervalMs = 2000
 /** The average number of idle cores that leaves room for another file. */
 const minIdleCores = 0.6
 
-const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
+/** Includes the time of background files, which give way to any other. */
+const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0)
 
 export const watchIdleCores: IdleWatch = (onIdle) => {
   let beforeMs = idleMs()
