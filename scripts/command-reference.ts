@@ -10,7 +10,7 @@ export const commandReferenceFile = join(projectDir, 'docs', 'commands.md')
 const introduction = `# Command reference
 
 This page lists every \`starling\` command with its options and examples. It is generated from the help text
-by \`npm run docs:commands\`; do not edit it manually.`
+by \`npm run docs:commands\`; do not edit it manually. Every command also accepts \`--help\`.`
 
 /** Returns the full name of a command, such as `starling trust init`. */
 export function pathOf(command: Command): string {
@@ -25,10 +25,15 @@ export function helpOf(command: Command): string {
   return parts.join('')
 }
 
+/** Every command has this option, so the page lists it only once. */
+function withoutHelpOption(help: string): string {
+  return help.replace(/^ {2}-h, --help .*\n/m, '').replace('Options:\n\n', '')
+}
+
 function sectionsOf(command: Command, level: number): string[] {
   return [
     level === 1 ? introduction : `${'#'.repeat(level)} ${pathOf(command)}`,
-    `\`\`\`text\n${helpOf(command)}\`\`\``,
+    `\`\`\`text\n${level === 1 ? helpOf(command) : withoutHelpOption(helpOf(command))}\`\`\``,
     ...command
       .createHelp()
       .visibleCommands(command)
