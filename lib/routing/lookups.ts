@@ -73,8 +73,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const { registry } = answer
     if (registry === undefined) return answer
     const share = async (known: LookupAnswer) => {
-      const join = async (asked: LookupQuery) =>
-        mayShareDownload(registry, asked) ? withSharedDownload(asked, known, flights, judge) : known
+      const join = (asked: LookupQuery) => shareDownload(registry, asked, known)
       const isHidden = query.fromPeer && isExcluded(registry, query.target.repository)
       return readAhead === undefined || isHidden ? join(query) : readAhead.route(query, known, join)
     }
@@ -95,10 +94,22 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     return judge.route(query, other, async (routed) => routed)
   }
 
-  /** Whether exclusions and private rules allow this download to be shared. */
-  function mayShareDownload(registry: string, { fromPeer, target }: LookupQuery): boolean {
-    if (!fromPeer) return !isExcluded(registry, target.repository)
-    return target.kind === 'digest' && privates.canServe(registry, target.repository, target.digest)
+  /** Adds a shared download, if exclusions and private rules allow it. */
+  async function shareDownload(
+    registry: string,
+    query: LookupQuery,
+    known: LookupAnswer,
+  ): Promise<LookupAnswer> {
+    const { fromPeer, target } = query
+    const share = () => withSharedDownload(query, known, flights, judge)
+    if (!fromPeer) return isExcluded(registry, target.repository) ? known : share()
+    if (target.kind !== 'digest') return known
+    const canServe = () => privates.canServe(registry, target.repository, target.digest)
+    // Containerd does not request a stored blob, so waiting cannot change this refusal.
+    if (catalog.hasLocal(registry, target.digest) && !canServe()) return known
+    // A follower's request may wait for that of this node's containerd, which determines the download's repository.
+    const shared = await share()
+    return canServe() ? shared : known
   }
 
   /**

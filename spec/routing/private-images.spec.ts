@@ -11,7 +11,7 @@ const hub = 'docker.io'
 const isSecret = (repository: string) => repository.startsWith('secret/')
 
 /** A node whose containerd is downloading the digests in `growing`. Another node holds `elsewhere`. */
-function setUp(growing: readonly string[] = []) {
+function setUp(growing: readonly string[] = [], expect = async () => {}) {
   const local = new LocalInventory(new OfferFilter())
   const other = fakeMember('other')
   const catalog = fakeCatalog({
@@ -41,6 +41,7 @@ function setUp(growing: readonly string[] = []) {
     }),
     flights: {
       ...noFlights,
+      expect,
       serves: ({ digest }) => growing.some((name) => fakeDigest(name) === digest),
     },
   })
@@ -165,6 +166,35 @@ describe('access to private blobs on a holder', () => {
       ['open/trap', 'not-local'],
     ] as const)
       assert.equal(await ask(repository, 'layer'), answer, repository)
+  })
+
+  for (const [requested, answer] of [
+    ['secret/app', 'serve'],
+    ['secret/other', 'not-local'],
+  ] as const)
+    it(`decides about a follower's early request once containerd has requested the blob for ${requested}`, async () => {
+      const growing: string[] = []
+      const { ask } = setUp(growing, async () => {
+        await ask(requested, 'layer', {})
+        growing.push('layer')
+      })
+      assert.equal(await ask('secret/app', 'layer'), answer)
+    })
+
+  it('refuses a waiting request if containerd meanwhile downloads the blob for another repository', async () => {
+    const growing: string[] = []
+    const { ask } = setUp(growing, async () => {
+      await ask('secret/app', 'layer', {})
+      growing.push('layer')
+    })
+    await ask('open/trap', 'layer', {})
+    assert.equal(await ask('open/trap', 'layer'), 'not-local')
+  })
+
+  it("refuses another repository's stored blob without waiting for containerd", async () => {
+    const { ask, put } = setUp([], () => assert.fail('the request waited'))
+    put('docker.io/secret/app:1', ['manifest', 'layer'])
+    assert.equal(await ask('secret/other', 'layer'), 'not-local')
   })
 
   it('does not restrict a registry without private images', async () => {
