@@ -79,6 +79,8 @@ export class Trial {
   /** The requests that hold a slot and cannot be requeued again. */
   readonly #fixed = new Set<Digest>()
   #needsSlot: boolean
+  /** The last request that could not be requeued. */
+  #blockingBlob: Digest | undefined
   #yieldingBlob: Digest | undefined
 
   constructor(plan: TrialPlan, nowMs: number) {
@@ -104,6 +106,7 @@ export class Trial {
           : {}
       case 'blocked':
         this.#fixed.add(event.digest)
+        this.#blockingBlob = event.digest
         this.#needsSlot = true
         return {}
       case 'looked':
@@ -148,6 +151,8 @@ export class Trial {
     if (digest === this.plan.blob.digest && this.#phase === 'seeking')
       return hasResponded ? { step: 'truncate' } : this.#send(nowMs)
     if (!this.#needsSlot) return {}
+    // If that request has ended, the download may have its slot already, and a restarted clock would overstate its rate.
+    if (this.#phase !== 'seeking' && !running.some((one) => one.digest === this.#blockingBlob)) return {}
     // A response with data can always be truncated, because that resets containerd's count of empty responses.
     const able = running
       .filter((one) => one.hasSentData || !this.#fixed.has(one.digest))

@@ -2,33 +2,56 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { TransferProgress } from '../../../lib/core/lookup.ts'
 import { Pull } from '../../../lib/routing/ranking/pulls.ts'
-import { Trial } from '../../../lib/routing/ranking/trial.ts'
+import { type RunningRequest, Trial } from '../../../lib/routing/ranking/trial.ts'
 import { peer } from '../../flights/planner/support.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const name = { registry: 'registry.test', repository: 'team/app' }
+const peerId = peer(1)
+
+const request = (layer: string, remainingBytes = 400_000): RunningRequest => ({
+  digest: fakeDigest(layer),
+  remainingBytes,
+  hasSentData: false,
+})
+const chosen = request('chosen layer')
+
+function beginTrial(pending: readonly RunningRequest[]): Trial {
+  const terms = { against: peerId, requiredRate: 2e6, besideRate: 0, isCheap: true, overheadMs: 200 }
+  return new Trial({ pull: new Pull(name, 0), blob: chosen, terms, pending, hasSlot: false }, 0)
+}
+
+/** Reports the progress of the first running request, and returns its instruction. */
+function progress(trial: Trial, running: readonly RunningRequest[], nowMs: number) {
+  const blob = { ...name, digest: running[0]?.digest, peerId, offset: 0, startOffset: 0, canFallBack: true }
+  return trial.step({ type: 'progressed', blob: blob as TransferProgress, running }, nowMs).step
+}
 
 /** When a request that can be neither requeued nor truncated falls back, to free its slot for a trial of 400 kB. */
 function fallbackMs(remainingBytes: number): number | undefined {
-  const [digest, peerId] = [fakeDigest('blocking layer'), peer(1)]
-  const running = [{ digest, remainingBytes, hasSentData: false }]
-  const trial = new Trial(
-    {
-      pull: new Pull(name, 0),
-      blob: { digest: fakeDigest('chosen layer'), remainingBytes: 400_000 },
-      terms: { against: peerId, requiredRate: 2e6, besideRate: 0, isCheap: true, overheadMs: 200 },
-      pending: running,
-      hasSlot: false,
-    },
-    0,
-  )
-  trial.step({ type: 'blocked', digest }, 0)
-  const blob = { ...name, digest, peerId, offset: 0, startOffset: 0, canFallBack: true } as TransferProgress
+  const blocking = request('blocking layer', remainingBytes)
+  const trial = beginTrial([blocking])
+  trial.step({ type: 'blocked', digest: blocking.digest }, 0)
   return Array.from({ length: 20 }, (_, index) => 500 * (index + 1)).find(
-    (nowMs) => trial.step({ type: 'progressed', blob, running }, nowMs).step === 'registry',
+    (nowMs) => progress(trial, [blocking], nowMs) === 'registry',
   )
 }
 
 test("a layer that is larger than the trial's own waits three seconds before it falls back to free a slot", () => {
   assert.deepEqual([5000, 400_000, 5e6, 5e9].map(fallbackMs), [500, 500, 3000, 3000])
+})
+
+test('a queued trial frees another slot and restarts its clock only while the blocking request holds its slot', () => {
+  const [blocking, other] = [request('blocking layer'), request('other layer')]
+  const outcomes = [[other, blocking], [other]].map((running) => {
+    const trial = beginTrial([chosen, blocking, other])
+    trial.step({ type: 'requested', blob: { ...name, digest: chosen.digest } }, 100)
+    trial.step({ type: 'requested', blob: { ...name, digest: blocking.digest } }, 200)
+    trial.step({ type: 'blocked', digest: blocking.digest }, 200)
+    return [progress(trial, running, 500), trial.period.startedMs]
+  })
+  assert.deepEqual(outcomes, [
+    ['requeue', 500],
+    [undefined, 200],
+  ])
 })
