@@ -7,6 +7,9 @@ const maxArrangedHolders = 3
 /** With fewer pullers for each holder, a random choice rarely gives two of them the same one. */
 const maxPullersPerHolder = 0.5
 
+export type LookupFlights = Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'> &
+  Partial<Pick<FlightsService, 'beginPull' | 'expect' | 'lead'>>
+
 /** Whether this zone has enough healthy holders to be the roots of any rollout. */
 export function hasEnoughHolders(
   holders: readonly Candidate[],
@@ -23,8 +26,7 @@ export function hasEnoughHolders(
 export async function withSharedDownload(
   query: LookupQuery,
   answer: LookupAnswer,
-  flights: Pick<FlightsService, 'holdersFor' | 'serves' | 'nodeCount'> &
-    Partial<Pick<FlightsService, 'beginPull' | 'expect' | 'lead'>>,
+  flights: LookupFlights,
   peers: { parentOf(peerId: PeerId): Candidate | undefined; isHealthyAndNear(peerId: PeerId): boolean },
   claims = 1,
 ): Promise<LookupAnswer> {

@@ -9,10 +9,7 @@ import type { QuarantineService } from './quarantine/service.ts'
 
 export interface RegistryControlOptions extends LookupOptions {
   readonly quarantine: Pick<QuarantineService, 'markCorrupt'>
-  readonly flights: Pick<
-    FlightsService,
-    'holdersFor' | 'nodeCount' | 'note' | 'serves' | 'watch' | 'sendHeadersEarly'
-  >
+  readonly flights: LookupOptions['flights'] & Pick<FlightsService, 'note' | 'watch' | 'sendHeadersEarly'>
   readonly isOffline: (registry: string) => boolean
   /** Called for each finished request. */
   readonly requested: (report: RequestReport) => void

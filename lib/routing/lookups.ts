@@ -14,8 +14,7 @@ import type {
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { canonicalRegistry, type OfferFilter, type Reference } from '../core/reference.ts'
 import type { PrivateRule, TagRules } from '../core/settings.ts'
-import { withSharedDownload } from '../flights/lookup.ts'
-import type { FlightsService } from '../flights/service.ts'
+import { type LookupFlights, withSharedDownload } from '../flights/lookup.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
 import type { MachineTags } from './machine-tags.ts'
@@ -44,7 +43,7 @@ export interface LookupOptions {
   readonly filter: OfferFilter
   readonly readAhead?: ReadAhead
   readonly judge: SourceJudge
-  readonly flights: Pick<FlightsService, 'holdersFor' | 'nodeCount' | 'serves'>
+  readonly flights: LookupFlights
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics

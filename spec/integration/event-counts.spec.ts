@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { median } from '../bench/support/statistics.ts'
+import { readmeSettings } from '../robustness/testbed.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { type Lab, type LabNode, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
@@ -17,7 +18,7 @@ const rollouts = 5
 const background: Counts = { requeues: 0, datagrams: 2, threadMessages: 3, grpcCalls: 0.25 }
 
 /** A node's CPU time follows the number of these events, and their counts vary far less than times do. */
-describe('the events for each layer that a node pulls', { skip: skipLab }, () => {
+function countEvents(options: Parameters<typeof startLab>[0]): void {
   const cleanup = new AsyncDisposableStack()
   let lab: Lab
   let eventsDir: string
@@ -26,7 +27,7 @@ describe('the events for each layer that a node pulls', { skip: skipLab }, () =>
     eventsDir = cleanup.use(await tempFolder('events')).path
     process.env.EVENTS_DIR = eventsDir
     process.env.NODE_OPTIONS = `--import ${import.meta.resolve('../support/count-events.ts')}`
-    lab = cleanup.use(await startLab({ nodes: 4, cri: true, snapshotter: 'overlayfs' }))
+    lab = cleanup.use(await startLab({ nodes: 4, cri: true, snapshotter: 'overlayfs', ...options }))
     await lab.cluster.waitWhole()
   })
   after(() => cleanup.disposeAsync())
@@ -100,4 +101,10 @@ describe('the events for each layer that a node pulls', { skip: skipLab }, () =>
       { requeues: 0, datagrams: 0.5, threadMessages: 7, grpcCalls: 0.4 },
       await pull('holder', [lab.node(0)], [lab.node(1)]),
     ))
+}
+
+describe('the events for each layer that a node pulls', { skip: skipLab }, () => {
+  describe('with default settings', () => countEvents({}))
+  describe("of a private image, with the README's settings", () =>
+    countEvents({ registryKind: 'token', configure: (config) => ({ ...config, ...readmeSettings }) }))
 })
