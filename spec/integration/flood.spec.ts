@@ -20,6 +20,7 @@ const rates = { udp: 3_000, p2p: 1_000, registry: 1_000 }
 /** The sender shares two cores with the cluster, so it may fall slightly short of its rate. */
 const minRate = 0.9 * (rates.udp + rates.p2p + rates.registry)
 const settledAfterMs = 5_000
+/** This includes the growth of malloc's arenas, which ends only after about 30 s. */
 const maxGrowthMib = 16
 const strangers = 100
 const ports = { p2pPort: 5001, registryPort: 6443 }
@@ -105,7 +106,7 @@ const refusals = [
 ] as const
 
 describe('a flood of malformed frames on all ports of a node', () => {
-  it('causes no crash, raises median memory by at most 16 MiB, and disturbs neither membership nor pulls', async (t) => {
+  it('causes no crash, raises median memory by at most 16 MiB after its fifth second, and disturbs neither membership nor pulls', async (t) => {
     await withCluster({ nodes: 3, bin: await builtBin() }, async (cluster) => {
       const [target, holder, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
       const [near, far] = await Promise.all(
