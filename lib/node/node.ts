@@ -65,6 +65,7 @@ export async function startNode(
   const startedMs = clock.wallMs()
   const running = new ServiceStack(log)
   let network: () => PeerNetwork | undefined = () => undefined
+  let isStarting = true
 
   try {
     const lock = await lockDataDir(config.dataDir, (error) =>
@@ -249,6 +250,7 @@ export async function startNode(
       copies,
       reconciler,
       isSelfRevoked,
+      isStarting: () => isStarting,
       clusterProblems: () => [
         ...problemsOf('SERVERS_UNREACHABLE', ...(agent?.problems() ?? [])),
         ...problemsOf('SERVERS_DIVERGED', ...(server?.problems() ?? [])),
@@ -286,6 +288,7 @@ export async function startNode(
       reconciler?.use(next.config.keep)
     })
     await running.start(mirror, hosts, containerd, disks, cpu, imports, spread, lazyCopies)
+    isStarting = false
     if (reconciler !== undefined) {
       running.add(reconciler)
       reconciler.use(settings.current().config.keep)

@@ -102,7 +102,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.equal(made.match(/^daemonset\.apps\/starling serverside-applied/gm)?.length, presets.length + 2)
   })
 
-  it('lets a node pull an image that only a peer has, as soon as it is announced after the installation', async (test) => {
+  it('lets a node pull an image that only a peer has, as soon as it is ready and knows the holder', async (test) => {
     const startedMs = performance.now()
     await installChart(cluster)
     await pullOnceAnnounced(cluster, second, localImage)

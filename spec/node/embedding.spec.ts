@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { createConfig, initTrust, parseConfig, StarlingError, startNode } from '../../lib/index.ts'
+import { LayoutWriter } from '../../lib/stores/oci-layout/writer.ts'
+import { opsGet } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { recordingLog } from '../support/fake-cluster.ts'
 import { makeTestCluster, writeTestCredentials } from '../support/test-trust.ts'
@@ -59,6 +62,26 @@ ops: {socket: ops.sock}
       assert.deepEqual(node.view.status().p2pListen, [])
     } finally {
       await node.stop()
+    }
+  })
+
+  it('is not ready before it has written every hosts.toml', async () => {
+    const names = Array.from({ length: 50 }, (_, index) => `registry-${index}.test`)
+    await writeFile(join(dir, 'registries.yaml'), `mirrors: {${names.join(', ')}}`)
+    const config = { ...configFor(23_190), manageHosts: true, certsDir: join(dir, 'certs.d') }
+    await LayoutWriter.open(join(dir, 'store'))
+    const starting = startNode(config, recordingLog())
+    try {
+      await eventually(async () => (await opsGet(config.ops.socket, '/readyz')).status === 200, {
+        intervalMs: 1,
+        timeoutMs: 60_000,
+      })
+      assert.deepEqual(
+        names.filter((name) => !existsSync(join(config.certsDir, name, 'hosts.toml'))),
+        [],
+      )
+    } finally {
+      await (await starting).stop()
     }
   })
 

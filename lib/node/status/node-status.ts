@@ -111,6 +111,7 @@ export function readyView(sources: StatusSources): ReadyView {
   const store = network.store.status()
   if (store.state !== 'connected') reasons.push(`the store is not connected: ${store.problem ?? store.state}`)
   else if (!network.hasInventory()) reasons.push('the store is still being listed')
+  else if (sources.isStarting()) reasons.push('the node is still starting')
   return { ready: reasons.length === 0, reasons, ...(bypass === undefined ? {} : { passedBy: bypass }) }
 }
 

@@ -16,6 +16,8 @@ import type { ContainerdSources } from './containerd-view.ts'
 /** The running services that the status reads. */
 export interface StatusSources extends ContainerdSources {
   readonly startedMs: number
+  /** True until hosts.toml is written and containerd's settings have been checked. */
+  readonly isStarting: () => boolean
   readonly activity: Activity
   readonly imports: ImagesFolder
   readonly settings: SettingsWatcher

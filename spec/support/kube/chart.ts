@@ -117,7 +117,7 @@ export async function whilePulling(
   assert.ok(pulls > 3, `only ${pulls} pulls`)
 }
 
-/** Waits until the node knows a holder of the image, and pulls it. The first pull must succeed. */
+/** Waits until the node is ready and knows a holder of the image, and pulls it. The first pull must succeed. */
 export async function pullOnceAnnounced(
   cluster: KubeCluster,
   node: KubeMachine,
@@ -125,5 +125,8 @@ export async function pullOnceAnnounced(
 ): Promise<void> {
   const isAnnounced = async () => hasLiveHolder(await starlingOn<WhereView>(cluster, node, 'where', image))
   await eventually(isAnnounced, { timeoutMs: 60_000, intervalMs: 200, what: `the announcement of ${image}` })
+  // A node learns of images before it has written hosts.toml. The pod's status would show readiness seconds later.
+  const isReady = async () => (await fetch(`http://${node.address}:5003/readyz`)).ok
+  await eventually(isReady, { timeoutMs: 60_000, what: `the readiness of ${node.name}` })
   await node.pull(image)
 }
