@@ -102,7 +102,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const { fromPeer, target } = query
     const share = () => withSharedDownload(query, known, flights, judge)
     if (!fromPeer) return isExcluded(registry, target.repository) ? known : share()
-    if (target.kind !== 'digest') return known
+    if (known.found || target.kind !== 'digest') return known
     const canServe = () => privates.canServe(registry, target.repository, target.digest)
     // Containerd does not request a stored blob, so waiting cannot change this refusal.
     if (catalog.hasLocal(registry, target.digest) && !canServe()) return known
