@@ -229,4 +229,12 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     await lab.node(0).starling.kill()
     assert.equal(await pull(1, name).catch(() => pull(1, name)), current.config.digest)
   })
+
+  it('drain-check names the images that only a dead node holds', async () => {
+    const { images, code } = await eventually(async () => {
+      const view = await lab.node(1).starling.ops<DrainView>('drain-check/node-1')
+      return view.state === 'dead' ? view : undefined
+    }, waits)
+    assert.deepEqual([code, images], ['something-lost', [`${registry}/vanishing:stable`]])
+  })
 })

@@ -86,9 +86,15 @@ export function liveRepositories(state: ReplicaState): string[] {
  * Yields every pair that a live node announces, sorted by `repository:tag@digest`. A repository's pairs with a reserved
  * tag come last, and only if no other pair names the same image.
  * @param own this node's pairs with a reserved tag, which it may not be announcing
+ * @param included a node whose pairs count even if it is down
  */
-export function* livePairs(state: ReplicaState, own: readonly TagPair[] = []): Generator<TagPair> {
+export function* livePairs(
+  state: ReplicaState,
+  own: readonly TagPair[] = [],
+  included?: PeerId,
+): Generator<TagPair> {
   const lost = lostIds(state, 'tags')
+  if (included !== undefined) for (const id of state.origins.get(included)?.sets.tags ?? []) lost.delete(id)
   const ownOf = Map.groupBy(own, ({ repository }) => repository)
   const announced = (repository: string, tag: string): TagPair[] => {
     const sides: TagPair[] = []

@@ -3,7 +3,7 @@ import { forEachBounded } from '../../core/bounded.ts'
 import type { CatalogService, CatalogTag } from '../../core/cluster.ts'
 import type { Digest } from '../../core/digest.ts'
 import { treeBounds } from '../../core/image-tree.ts'
-import type { PeerId } from '../../core/peer-id.ts'
+import { isReachable, type Member } from '../../core/peer.ts'
 import type { ManifestReader } from '../manifest-reader.ts'
 
 /** No further manifest is requested after this time. The digests that would be lost are reported regardless. */
@@ -21,7 +21,7 @@ export interface PartialLoss {
  * references between blobs, so this reads the manifests.
  */
 export async function partialLosses(
-  peerId: PeerId,
+  { record: { peerId }, state }: Member,
   catalog: Pick<CatalogService, 'allTags' | 'soleDigests' | 'hasLocal' | 'findHolders'>,
   { read }: Pick<ManifestReader, 'read'>,
 ): Promise<PartialLoss[]> {
@@ -29,11 +29,15 @@ export async function partialLosses(
   const soleIn = new Map(
     [...sole].map(([registry, all]) => [registry, new Set(all.map(({ digest }) => digest))]),
   )
+  const isDown = !isReachable(state)
   const deadline = AbortSignal.timeout(budgetMs)
 
   async function affected(image: CatalogTag, digest: Digest, depth: number): Promise<Digest[]> {
     const { registry, repository } = image
     if (deadline.aborted || depth === treeBounds.maxDepth) return []
+    const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
+    // No node can serve this manifest any longer.
+    if (isDown && isSole(digest)) return [digest]
     const bytes = await read({ registry, repository, digest })
     const { manifests, config, layers } = ((bytes && parseJson(bytes)) ?? {}) as Record<string, unknown>
     if (Array.isArray(manifests)) {
@@ -47,16 +51,20 @@ export async function partialLosses(
     const blobs = [config, ...(Array.isArray(layers) ? layers : [])].flatMap(
       (blob) => parseDescriptor(blob)?.digest ?? [],
     )
-    const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
     const isHeld = (part: Digest) =>
-      catalog.hasLocal(registry, part) || catalog.findHolders(registry, part, 1).holders > 0
+      isSole(part) || catalog.hasLocal(registry, part) || catalog.findHolders(registry, part, 1).holders > 0
     // Containerd stores the manifests of other platforms without their layers. An incomplete manifest is no loss.
     return blobs.length > 0 && blobs.every(isHeld) && [digest, ...blobs].some(isSole) ? [digest] : []
   }
 
   const shared = catalog
-    .allTags()
-    .filter(({ registry, holders }) => soleIn.has(registry) && holders.length > 1 && holders.includes(peerId))
+    .allTags(peerId)
+    .filter(
+      ({ registry, holders }) =>
+        soleIn.has(registry) &&
+        holders.some((holder) => holder !== peerId) &&
+        (isDown || holders.includes(peerId)),
+    )
   const found = new Map<CatalogTag, Digest[]>()
   await forEachBounded(
     shared,

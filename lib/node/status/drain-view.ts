@@ -1,7 +1,8 @@
 import { type CatalogTag, nameOfImage } from '../../core/cluster.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { DrainView } from '../../core/ops-view.ts'
-import type { Member } from '../../core/peer.ts'
+import { isReachable, type Member } from '../../core/peer.ts'
+import type { PeerId } from '../../core/peer-id.ts'
 import type { ManifestReader } from '../manifest-reader.ts'
 import { type PartialLoss, partialLosses } from './drain-parts.ts'
 import type { ViewSources } from './node-view.ts'
@@ -44,22 +45,29 @@ export function drainView(
     ),
   ]
   const lost = `${onlyThereCount} ${onlyThereCount === 1 ? 'digest' : 'digests'} and ${images.length} ${images.length === 1 ? 'image' : 'images'}`
+  const digests = catalog.digestCountOf(record.peerId)
   return {
     name: record.name,
     peerId: record.peerId,
     state,
-    digests: catalog.digestCountOf(record.peerId),
+    digests,
     onlyThereCount,
     onlyThere,
     imagesCount: images.length,
     images: images.slice(0, maxListed),
     copyAs: [...new Set(copyAs)].slice(0, maxListed),
     code: onlyThereCount === 0 ? 'nothing-lost' : 'something-lost',
-    verdict:
-      onlyThereCount === 0
-        ? 'all of its content is also on another live node'
-        : `${lost} would be lost from the cluster`,
+    verdict: verdictOf(isReachable(state), digests, onlyThereCount === 0 ? undefined : lost),
   }
+}
+
+function verdictOf(isLive: boolean, digests: number, lost: string | undefined): string {
+  if (lost !== undefined)
+    return `${lost} would be lost from the cluster${isLive ? '' : ' unless the node returns'}`
+  // The catalog drops the inventory of a node that stays down.
+  return isLive || digests > 0
+    ? 'all of its content is also on another live node'
+    : 'its content is unknown, because the node is down; no image that is available now depends on it'
 }
 
 /** Like `drainView`, but also finds the images of which other nodes hold only some parts. */
@@ -69,8 +77,8 @@ export async function thoroughDrainView(
 ): Promise<DrainView> {
   const view = drainView(node, sources)
   if (sources === undefined || view.onlyThereCount === 0) return view
-  const { peerId } = findMember(node, sources).record
-  return drainView(node, sources, await partialLosses(peerId, sources.catalog, sources.manifests))
+  const member = findMember(node, sources)
+  return drainView(node, sources, await partialLosses(member, sources.catalog, sources.manifests))
 }
 
 function findMember(node: string, { membership }: ViewSources): Member {
@@ -95,13 +103,13 @@ function findMember(node: string, { membership }: ViewSources): Member {
  * Lists the images whose only complete copy or only manifest is on this peer. An image may have no complete copy,
  * because containerd skips layers that it has already unpacked.
  */
-function imagesOnlyOn(peerId: string, { catalog }: ViewSources): CatalogTag[] {
+function imagesOnlyOn(peerId: PeerId, { catalog }: ViewSources): CatalogTag[] {
   const isAlone = (peers: readonly string[] = []) => peers.length === 1 && peers[0] === peerId
   return catalog
-    .allTags()
+    .allTags(peerId)
     .filter(
       ({ registry, digest, holders }) =>
-        isAlone(holders) || isAlone(catalog.completeHolders(registry, digest)),
+        holders.every((holder) => holder === peerId) || isAlone(catalog.completeHolders(registry, digest)),
     )
 }
 
