@@ -1,6 +1,6 @@
-import { existsSync, rmSync } from 'node:fs'
-import { mkdir, mkdtemp, readdir, rename, rm, writeFile } from 'node:fs/promises'
-import { delimiter, join } from 'node:path'
+import { existsSync, globSync, rmSync } from 'node:fs'
+import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
+import { basename, delimiter, join } from 'node:path'
 import { onEarlyExit, type RunOptions, runOrFail, runToEnd } from './processes.ts'
 import { findProgram } from './requirements.ts'
 import { installationFailed, mayFetch, testCache } from './test-cache.ts'
@@ -49,10 +49,10 @@ async function repositoryUri(): Promise<string> {
 }
 
 /**
- * Unpacks the programs of a suite's package into `target`, using separate package lists so that the system is unchanged. Concurrent
+ * Unpacks the programs of a suite's packages into `target`, using separate package lists so that the system is unchanged. Concurrent
  * runs are safe, because the directory appears atomically.
  */
-export async function fetchPrograms(name: string, suite: string, target: string): Promise<void> {
+export async function fetchPrograms(names: readonly string[], suite: string, target: string): Promise<void> {
   const uri = await repositoryUri()
   await mkdir(cacheDir, { recursive: true })
   const dir = await mkdtemp(join(cacheDir, '.fetch-'))
@@ -76,10 +76,14 @@ export async function fetchPrograms(name: string, suite: string, target: string)
     const flags = Object.entries(settings).flatMap(([key, value]) => ['-o', `${key}=${value}`])
     const options: RunOptions = { cwd: dir, timeoutMs: 3 * 60_000 }
     await runOrFail('apt-get', ['-qq', ...flags, '--error-on=any', 'update'], options)
-    await runOrFail('apt-get', ['-qq', ...flags, 'download', name], options)
-    const file = (await readdir(dir)).find((entry) => entry.endsWith('.deb')) ?? ''
-    await runOrFail('dpkg-deb', ['--extract', file, 'root'], options)
-    await rename(join(dir, 'root', 'usr', 'bin'), target).catch(async (error: unknown) => {
+    await runOrFail('apt-get', ['-qq', ...flags, 'download', ...names], options)
+    for (const file of globSync('*.deb', { cwd: dir }))
+      await runOrFail('dpkg-deb', ['--extract', file, 'root'], options)
+    const programs = join(dir, 'programs')
+    await mkdir(programs)
+    for (const file of globSync('root/usr/{bin,sbin,libexec/docker/cli-plugins}/*', { cwd: dir }))
+      await rename(join(dir, file), join(programs, basename(file)))
+    await rename(programs, target).catch(async (error: unknown) => {
       if (!existsSync(target)) throw error
     })
   } finally {
@@ -101,7 +105,7 @@ async function releaseOf(
   if (version === undefined) {
     if (!mayFetch()) return missing(`containerd ${series} was not fetched`)
     try {
-      await fetchPrograms('containerd', suite, binDir)
+      await fetchPrograms(['containerd'], suite, binDir)
     } catch (error) {
       const why = /^E: .*/m.exec(String(error))?.[0] ?? String(error)
       return missing(installationFailed(`containerd ${series} can't be fetched: ${why}`))

@@ -10,7 +10,7 @@ export async function skipWithoutSoci(): Promise<string | false> {
   if (!existsSync('/dev/fuse')) return 'needs FUSE'
   if (existsSync(sociDir)) return false
   if (!mayFetch()) return 'SOCI was not fetched'
-  return fetchPrograms('soci-snapshotter', 'trixie', sociDir).then(
+  return fetchPrograms(['soci-snapshotter'], 'trixie', sociDir).then(
     () => false,
     (error: unknown) => installationFailed(`SOCI can't be fetched: ${error}`),
   )
