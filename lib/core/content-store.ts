@@ -19,6 +19,8 @@ export interface StoreImage {
   readonly namespace: string
   readonly name: string
   readonly target: Digest
+  /** The label that `parseImportRecord` reads. */
+  readonly importRecord?: string
   /** Its labels show that Starling, K3s or RKE2 imported it. */
   readonly imported?: true
   /** It came from a registry or a peer, although a pin or the lack of source labels suggests an import. */

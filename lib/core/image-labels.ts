@@ -13,6 +13,10 @@ export const imageLabels = {
   pinnedUntil: 'starling.io/pinned-until',
   /** The file that the image was imported from. It outlasts the pin. */
   importedFrom: 'starling.io/imported-from',
+  /** An `ImportRecord` as JSON. */
+  importRecord: 'starling.io/import-record',
+  /** The tag that pointed to this image until an import replaced it. */
+  formerName: 'starling.io/former-name',
 } as const
 
 const maxSourceLength = 1024

@@ -89,6 +89,8 @@ export const problemCatalog = {
   IMPORT_FAILED: warning('Correct or remove the file in the images directory'),
   IMPORT_WAITING: warning('Pull the image on any node, or import an archive of it'),
   IMPORT_LOST: warning('Touch the file to import it again'),
+  IMPORT_LAST_COPY: warning('Run kubectl starling import --repair'),
+  IMPORT_OUTDATED: warning('Run kubectl starling import --repair'),
   COPIES_MISSING: warning('Add nodes or disk space, or lower the copies in keep'),
 } as const
 

@@ -26,6 +26,7 @@ import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import type { CopyGuard } from './copy-guard.ts'
 import type { ManifestReader } from './manifest-reader.ts'
 import type { AvoidedOf } from './status/avoided-peers.ts'
+import type { PinnedImports } from './status/pinned-imports.ts'
 
 export interface PeerNetworkOptions {
   readonly config: NodeConfig
@@ -83,6 +84,7 @@ export interface PeerNetwork extends Service {
   readonly manifests: Pick<ManifestReader, 'read'>
   /** Resolves tags for this machine's platform. */
   readonly machineTags: MachineTags
+  readonly pinnedImports: Pick<PinnedImports, 'problems'>
   /** Ranks members as a blob request would. */
   order(members: readonly Member[]): readonly Member[]
   /** Why and until when a peer is avoided as a source. */

@@ -44,6 +44,7 @@ import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createPortRecheck } from './port-recheck.ts'
 import { createSources, type NodeSources } from './sources.ts'
 import { avoidedView } from './status/avoided-peers.ts'
+import { PinnedImports } from './status/pinned-imports.ts'
 import { throttledAudit } from './store-audit.ts'
 
 const datagramVersions = { flights: flightsVersion, activity: loadVersion }
@@ -271,6 +272,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   })
   catalog.onRegistriesChanged((registries) => membership.setRegistries(registries))
 
+  const pinnedImports = new PinnedImports()
   async function onStoreChange(change: StoreChange): Promise<void> {
     imageAccess.storeChanged(change)
     await catalog.applyStoreChange(change)
@@ -278,6 +280,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     sources.storeChanged(change)
     flights.storeChanged(change)
     tagSource.storeChanged(change)
+    pinnedImports.storeChanged(change)
     options.observer.stored(change)
     if (change.type !== 'snapshot') return
     hasInventory = true
@@ -311,6 +314,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     heard,
     manifests,
     machineTags,
+    pinnedImports,
     applySettings(next) {
       transfer = next.config.transfer ?? normaliseTransfer()
       stallTimeoutMs = next.config.registry.stallTimeoutMs

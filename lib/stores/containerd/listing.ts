@@ -2,6 +2,7 @@ import { forEachBounded } from '../../core/bounded.ts'
 import type { StoreBlob, StoreImage } from '../../core/content-store.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
+import { imageLabels } from '../../core/image-labels.ts'
 import { treeBounds, walkImage } from '../../core/image-tree.ts'
 import { isNotCreatedYet, listFolder } from './content-folder.ts'
 import { awaitManifests, type SessionContext } from './context.ts'
@@ -22,7 +23,14 @@ export function toStoreImage(namespace: string, image: ImageMessage): StoreImage
   const target = image.target?.digest ?? ''
   if (!isDigest(target) || image.name === '' || image.name.length > listingBounds.maxNameLength)
     return undefined
-  return { namespace, name: image.name, target, ...provenanceOf(image) }
+  const importRecord = image.labels[imageLabels.importRecord]
+  return {
+    namespace,
+    name: image.name,
+    target,
+    ...(importRecord && { importRecord }),
+    ...provenanceOf(image),
+  }
 }
 
 /**

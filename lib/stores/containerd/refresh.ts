@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { StoreBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import { walkImage } from '../../core/image-tree.ts'
@@ -49,7 +50,7 @@ export async function refreshImage(
       'an image exceeds the traversal limits and is only partly shared',
     )
   }
-  const isSame = reported?.target === image.target && reported.imported === image.imported
+  const isSame = isDeepStrictEqual(reported, image)
   if (isSame && tree.blobs.every((blob) => isReported(context, blob))) return false
   await emit({ type: 'image-put', image, blobs: tree.blobs })
   return false
