@@ -116,22 +116,23 @@ export class BodyReader {
     const stop = isStriped(body, this.#job) ? new AbortController() : undefined
     const job = stop ? { ...this.#job, signal: AbortSignal.any([this.#job.signal, stop.signal]) } : this.#job
     const ahead: Part[] = []
+    let current: Part | undefined
     budget?.count(1)
     try {
       for (let next = offset; next <= body.end; ) {
-        const part = ahead.shift() ?? this.#firstPart(next, body, job)
-        for await (const chunk of part.bytes) {
+        budget?.release(current?.reservedBytes ?? 0)
+        current = ahead.shift() ?? this.#firstPart(next, body, job)
+        for await (const chunk of current.bytes) {
           const yieldedMs = now()
           yield chunk
           this.#clientMs += now() - yieldedMs
-          this.#readAhead(ahead, part.end, body, job)
+          this.#readAhead(ahead, current.end, body, job)
         }
-        budget?.release(part.reservedBytes)
-        next = part.end + 1
+        next = current.end + 1
       }
     } finally {
       stop?.abort(ended)
-      for (const { reservedBytes } of ahead) budget?.release(reservedBytes)
+      for (const part of [current, ...ahead]) budget?.release(part?.reservedBytes ?? 0)
       budget?.count(-1)
     }
   }

@@ -98,6 +98,8 @@ export class HolderAnswer {
       // The handshake and the response headers each have their own timeout.
       2 * this.#stallTimeoutMs,
     )
+    // `end` must release the connection even if the transfer has just been cancelled.
+    if (answer.ok) this.#body = answer.body
     signal.throwIfAborted()
     if (!answer.ok && this.#abandoned !== undefined) throw this.#abandoned
     if (!answer.ok && answer.isPoolFull === true) throw noDownloadSlot()
@@ -107,7 +109,6 @@ export class HolderAnswer {
         throw new HolderFailure('failed', answer.outcome, answer.reason)
       throw this.#timedOut('failed', answer.outcome, answer.reason)
     }
-    this.#body = answer.body
     const { status, headers } = answer.head
     this.#load = parseUploadLoad(headers[uploadLoadHeader])
     this.#holders.loaded(this.#load)
