@@ -50,10 +50,10 @@ export function createDiskWatch(disks: () => readonly WatchedDisk[]): DiskWatch 
 /** Returns undefined if the directory is missing or inaccessible. */
 export async function diskSpaceOf(watched: WatchedDisk): Promise<DiskSpace | undefined> {
   try {
-    const { bavail, blocks, bsize, files, ffree } = await statfs(watched.path)
+    const { bavail, blocks, bsize, frsize = bsize, files, ffree } = await statfs(watched.path)
     const { dev: device } = await stat(watched.path)
     const freeFiles = files === 0 ? undefined : ffree
-    return { ...watched, freeBytes: bavail * bsize, sizeBytes: blocks * bsize, freeFiles, device }
+    return { ...watched, freeBytes: bavail * frsize, sizeBytes: blocks * frsize, freeFiles, device }
   } catch {
     return undefined
   }
