@@ -90,10 +90,14 @@ function isWorthAnyBlob(
 ): boolean {
   const { suspect, waitedMs, remainingBytes, pullRate } = comparison
   if (reason === 'outdated') return false
+  // A suspect that uploads measurably faster than it has downloaded was limited by the registry, not by its own link.
+  const showsRegistry = (node: PeerId, bytesPerSecond: number) =>
+    node !== suspect.peerId ||
+    (suspect.kind === 'link' && bytesPerSecond * (1 + 1 / sourcePolicy.margin) <= suspect.uploadRate)
   // A trial of this pull that outlasted its overhead has shown that the registry is not far faster than required.
-  const isAnswer = ({ node, against, isMeasured, endMs, durationMs }: RateSample) =>
+  const isAnswer = ({ node, against, isMeasured, endMs, durationMs, bytesPerSecond }: RateSample) =>
     against === undefined
-      ? isMeasured && node !== suspect.peerId
+      ? isMeasured && showsRegistry(node, bytesPerSecond)
       : isMeasured || (endMs >= comparison.pullBeganMs && 2 * durationMs > overheadMs)
   if (reason === 'unknown') return unclear?.isClose !== true && !samples.some(isAnswer)
   const { lateMs, margin } = sourcePolicy
