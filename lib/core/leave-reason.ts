@@ -15,6 +15,7 @@ export const leaveReasons = {
   'late-metadata': 'the registry responds much sooner',
   trial: 'this layer measures the registry',
   rebalanced: 'another peer has a free uplink',
+  reassigned: 'the request needs a new place in the shared download',
   'slot-needed': 'another download needs the slot',
 } as const
 

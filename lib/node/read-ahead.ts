@@ -1,12 +1,10 @@
 import { statfs } from 'node:fs/promises'
 import type { CatalogService, MembershipService } from '../core/cluster.ts'
 import type { TransferConfig } from '../core/config.ts'
-import { parseManifest } from '../core/manifest.ts'
 import { mapsPathOf } from '../registry/integrity/service.ts'
 import { ReadAhead, type ReadAheadOptions } from '../routing/read-ahead.ts'
 import type { SpoolFile } from '../routing/spools.ts'
 import { createUnlinkedFile } from '../system/unlinked-file.ts'
-import type { ManifestReader } from './manifest-reader.ts'
 import type { PeerNetworkOptions } from './peer-network-parts.ts'
 
 /** `TMPFS_MAGIC` and `RAMFS_MAGIC`. Their files would count against the node's memory limit. */
@@ -15,16 +13,15 @@ const memoryFileSystems = [0x01021994, 0x858458f6]
 interface Parts extends Pick<ReadAheadOptions, 'sources' | 'flights'> {
   readonly catalog: CatalogService
   readonly membership: MembershipService
-  readonly manifests: ManifestReader
   readonly transfer: () => TransferConfig
 }
 
-/** Connects the read-ahead to the data directory and the store. */
+/** Connects the read-ahead to the data directory. */
 export function createReadAhead(
   { config, clock, log, metrics }: PeerNetworkOptions,
   parts: Parts,
 ): ReadAhead {
-  const { catalog, membership, manifests, transfer, sources, flights } = parts
+  const { catalog, membership, transfer, sources, flights } = parts
   const { dataDir } = config
   return new ReadAhead({
     sources,
@@ -36,10 +33,6 @@ export function createReadAhead(
     nameOf: (peerId) => membership.get(peerId)?.record.name,
     // A redirected request reports no progress, so its layer would seem to be queued.
     maxBytes: () => (transfer().mode === 'proxy' ? (transfer().readAheadBytes ?? 0) : 0),
-    async readManifest(digest) {
-      const bytes = await manifests.readLocal(digest).catch(() => undefined)
-      return bytes && parseManifest(bytes)
-    },
     async createFile(neededBytes) {
       const file = await createSpoolFile(dataDir, neededBytes).catch(() => undefined)
       if (file === undefined)

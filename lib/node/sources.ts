@@ -1,6 +1,7 @@
 import type { TransferConfig } from '../core/config.ts'
 import type { ContentStore, StoreChange } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
+import { parseManifest } from '../core/manifest.ts'
 import type { PeerRpc } from '../core/messaging.ts'
 import type { Service } from '../core/ports.ts'
 import type { FlightsService } from '../flights/service.ts'
@@ -56,15 +57,22 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
     isReachable: (registry) => upstream.isReachable(registry),
     sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
     checkAccess: (blob) => registryClient.blobAccess(blob),
+    async readManifest(digest) {
+      const bytes = await manifests.readLocal(digest).catch(() => undefined)
+      return bytes && parseManifest(bytes)
+    },
     log: log.child({ part: 'sources' }),
   })
-  const manifests = createManifestReader({ ...parts, clock, order: (members) => judge.order(members) })
+  const manifests: ManifestReader = createManifestReader({
+    ...parts,
+    clock,
+    order: (members) => judge.order(members),
+  })
   return {
     judge,
     manifests,
     readAhead: createReadAhead(options, {
       ...parts,
-      manifests,
       sources: judge.sources,
       flights: parts.downloads,
     }),

@@ -3,6 +3,7 @@ import type { Digest } from '../core/digest.ts'
 import type { LeaveReason } from '../core/leave-reason.ts'
 import type { RegistryControl, RequestReport, TransferReport } from '../core/lookup.ts'
 import type { Logger } from '../core/ports.ts'
+import type { RequestReason } from '../core/request-reason.ts'
 import type { FlightsService } from '../flights/service.ts'
 import { createLookups, type LookupOptions } from './lookups.ts'
 import type { QuarantineService } from './quarantine/service.ts'
@@ -50,14 +51,20 @@ const failureReasons: Readonly<Partial<Record<TransferReport['outcome'], LeaveRe
  */
 export function createRegistryControl(options: RegistryControlOptions): RegistryControl {
   const { membership, judge, flights, readAhead, quarantine, log, metrics } = options
-  const decide: RegistryControl['progressed'] = (progress) =>
-    judge.progressed(progress, flights.watch(progress, judge.sources.peers.of(progress.peerId).uploadRate))
   return {
     ...createLookups(options),
     flight: async (note) => flights.note(note),
     sendHeadersEarly: (blob) => flights.sendHeadersEarly(blob),
     isOffline: async (registry) => options.isOffline(registry),
-    progressed: (progress) => readAhead?.progressed(progress, decide) ?? decide(progress),
+    async progressed(reported) {
+      const { progress = reported, facts } = readAhead?.observe(reported) ?? {}
+      const { uploadRate } = judge.sources.peers.of(progress.peerId)
+      // The role of a dropped spool may belong to a direct transfer now.
+      const follower = facts?.isSpoolDropped ? undefined : flights.watch(progress, uploadRate)
+      const verdict = await judge.progressed(progress, follower, facts)
+      readAhead?.enforce(progress, verdict)
+      return verdict
+    },
     readAhead: async (blob) => readAhead?.plan(blob) ?? [],
     isLastSource: (request) => judge.isLastSource(request),
     transferStarted: (peerId) => judge.started(peerId),
@@ -102,7 +109,11 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
   }
 }
 
+/** A response that ends early for one of these reasons shows no fault. The node that has lost a source logs that itself. */
+const routineEnds: readonly RequestReason[] = ['requeued', 'disconnected', 'not-local']
+
 function logRequest({ running: _, sizeBytes: __, ...report }: RequestReport, log: Logger): void {
-  const level = report.incomplete || report.status >= 500 ? 'warn' : 'info'
+  const hasFailed = report.incomplete || report.status >= 500
+  const level = hasFailed && !routineEnds.includes(report.reasonCode) ? 'warn' : 'info'
   log[level]({ ...report, durationMs: Math.round(report.durationMs * 10) / 10 }, 'request')
 }

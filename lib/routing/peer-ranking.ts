@@ -146,13 +146,14 @@ export class PeerRanking {
     return this.candidatesFor(registry, digest).candidates.filter(({ peer }) => !this.isAvoided(peer.peerId))
   }
 
-  /** Runs `change`, and logs the penalty that it imposes. */
-  protected observe<T>(peerId: PeerId, change: () => T): T {
+  /** Runs `change`, and logs the penalty that it imposes. @param rule the rule that has decided on it */
+  protected observe<T>(peerId: PeerId, change: () => T, rule?: string): T {
     const before = this.penaltyOf(peerId)
     const result = change()
     const after = this.penaltyOf(peerId)
     if (after !== undefined && after.sinceMs !== before?.sinceMs) {
       const fields = {
+        rule,
         peer: this.member(peerId)?.record.name,
         cause: after.cause,
         forMs: after.untilMs - after.sinceMs,

@@ -13,11 +13,11 @@ import {
   type TransferReport,
   type TransferVerdict,
 } from '../core/lookup.ts'
-import type { ParsedManifest } from '../core/manifest.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Logger } from '../core/ports.ts'
 import type { Spool } from '../core/spool.ts'
 import type { Pull } from './ranking/pulls.ts'
+import type { SpoolFacts } from './ranking/rules.ts'
 import type { Sources } from './ranking/sources.ts'
 import { Spools, type SpoolsOptions } from './spools.ts'
 
@@ -33,8 +33,6 @@ export interface ReadAheadOptions extends SpoolsOptions {
   readonly nameOf: (peerId: PeerId) => string | undefined
   /** The limit on all spools together. */
   readonly maxBytes: () => number
-  /** Reads from the local store. Never rejects. */
-  readonly readManifest: (digest: Digest) => Promise<ParsedManifest | undefined>
 }
 
 /** Decides which layers are read ahead, and which requests are served from their spools. */
@@ -48,26 +46,32 @@ export class ReadAhead {
     this.spools = new Spools(options)
   }
 
-  /** Lets `judge` decide about a transfer, and adapts the facts and the verdict to spools. */
-  async progressed(
-    progress: TransferProgress,
-    judge: (progress: TransferProgress) => Promise<TransferVerdict>,
-  ): Promise<TransferVerdict> {
+  /** Records a transfer's progress. Returns it as containerd sees it, and the facts for the rules. */
+  observe(progress: TransferProgress): { readonly progress: TransferProgress; readonly facts: SpoolFacts } {
     const state = progress.isSpooled ? this.spools.named(progress) : undefined
-    const isDiskBound = this.#isDiskBound(this.#options.sources.pulls.of(progress))
-    if (progress.isSpooled && (state === undefined || isDiskBound))
-      return { action: 'release', reason: 'failed' }
     if (state !== undefined && progress.bytes > 0) this.spools.peersOf(progress.digest).add(progress.peerId)
-    const verdict = await judge(
-      state ? { ...progress, startOffset: state.spool.start, isAhead: !state.isAttached } : progress,
-    )
-    if (verdict.action === 'release' && progress.hasResponded) this.#options.sources.requeued(progress)
-    if (state !== undefined && verdict.action === 'release' && verdict.reason !== 'rebalanced') {
-      // Only the slot is needed, so the transfer continues.
-      state.isAttached = false
-      return { action: 'stay', isFlowing: progress.bytes > 0 }
+    return {
+      progress: state
+        ? { ...progress, startOffset: state.spool.start, isAhead: !state.isAttached }
+        : progress,
+      facts: {
+        isSpoolDropped: progress.isSpooled === true && state === undefined,
+        isDiskBound: this.#isDiskBound(this.#options.sources.pulls.of(progress)),
+        isReadAheadDue: () => this.#isDue(progress),
+      },
     }
-    return verdict.action === 'stay' && this.#isDue(progress) ? { ...verdict, readsAhead: true } : verdict
+  }
+
+  /** Performs the part of a verdict that concerns spools. */
+  enforce(progress: TransferProgress, verdict: TransferVerdict): void {
+    const { sources } = this.#options
+    const { action } = verdict
+    const state = this.spools.named(progress)
+    if ('readsAhead' in verdict) sources.pulls.of(progress).plannedMs = this.#nowMs
+    // A direct transfer may have taken over from a dropped spool.
+    if (progress.isSpooled && state === undefined) return
+    if (action === 'detach' && state !== undefined) state.isAttached = false
+    if (action === 'detach' || (action === 'release' && progress.hasResponded)) sources.requeued(progress)
   }
 
   finished({ peerId, bytes, outcome, rest }: TransferReport): void {
@@ -160,7 +164,7 @@ export class ReadAhead {
     this.#isPlanning = true
     try {
       const pull = this.#options.sources.pulls.of(blob)
-      pull.blobs ??= await this.#blobsOf(pull)
+      pull.plannedMs = this.#nowMs
       return await this.#begin(pull)
     } finally {
       this.#isPlanning = false
@@ -192,11 +196,10 @@ export class ReadAhead {
     if (!pull.isShared || progress.waitedMs < progressIntervalMs / 2 || !pull.hasQueue || pull.hasSpoolFailed)
       return false
     if (this.#nowMs - pull.plannedMs < 1.5 * progressIntervalMs || maxBytes() === 0) return false
-    if (pull.blobs?.keys().some((digest) => this.#isQueued(pull, digest)) === false) return false
-    pull.plannedMs = this.#nowMs
-    return true
+    return !pull.isPlanned || pull.blobs().some((digest) => this.#isQueued(pull, digest))
   }
 
+  /** Containerd's list also has the layers of other pulls, which must not be requested under this pull's name. */
   #isQueued(pull: Pull, digest: Digest): boolean {
     const { sources, hasLocal } = this.#options
     const { name, activeBlobs } = pull
@@ -205,17 +208,6 @@ export class ReadAhead {
     const isFree =
       this.spools.get(digest) === undefined || this.spools.named({ ...name, digest })?.phase === 'stopped'
     return isIdle && isFree && !sources.own.has(digest) && !hasLocal(name.registry, digest)
-  }
-
-  /** Containerd's list also has the layers of other pulls, which must not be requested under this pull's name. */
-  async #blobsOf({ manifests }: Pull): Promise<Pull['blobs']> {
-    const parsed = await Promise.all([...manifests].map(this.#options.readManifest))
-    if (parsed.includes(undefined) || parsed.length < manifests.size) return undefined
-    return new Map(
-      parsed.flatMap(
-        (one) => one?.children.map((digest, index) => [digest, one.childSizes?.[index] ?? 0]) ?? [],
-      ),
-    )
   }
 
   async #begin(pull: Pull): Promise<Spool[]> {

@@ -11,17 +11,21 @@ import {
   type TransferReport,
   type TransferVerdict,
 } from '../core/lookup.ts'
+import type { ParsedManifest } from '../core/manifest.ts'
 import { isReachable } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Metrics } from '../core/ports.ts'
 import type { SourceModel } from '../flights/planner/claimant-events.ts'
 import type { FollowerVerdict } from '../flights/planner/role-health.ts'
+import { defaultFlightSettings } from '../flights/planner/settings.ts'
+import { within } from '../system/within.ts'
 import { Fallback, type FallbackOptions } from './fallback.ts'
 import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
 import { assess } from './ranking/assessment.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import { isMetadata, PullStart } from './ranking/pull-start.ts'
-import { type Facts, mayUseRegistry, type Ruling, rules } from './ranking/rules.ts'
+import type { Pull } from './ranking/pulls.ts'
+import { decide, type Facts, mayUseRegistry, type SpoolFacts } from './ranking/rules.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from './registry-trials.ts'
@@ -32,8 +36,12 @@ export interface SourceJudgeOptions
     Pick<FallbackOptions, 'isReachable' | 'checkAccess'> {
   readonly rates: RegistryTrialsOptions['rates'] & Pick<RateService, 'askHolder'>
   readonly downloads: () => LocalDownloads
+  /** Reads from the local store. Never rejects. */
+  readonly readManifest: (digest: Digest) => Promise<ParsedManifest | undefined>
   readonly metrics: Metrics
 }
+
+const noSpools: SpoolFacts = { isSpoolDropped: false, isDiskBound: false, isReadAheadDue: () => false }
 
 /**
  * Applies the model of the sources (`ranking/`) to the lookups and running transfers of all threads. Workers replace a
@@ -94,34 +102,36 @@ export class SourceJudge extends PeerRanking implements SourceModel {
   }
 
   /** Decides whether a running transfer stays with its peer. @param follower undefined if the peer is a holder */
-  async progressed(progress: TransferProgress, follower: FollowerVerdict): Promise<TransferVerdict> {
+  async progressed(
+    progress: TransferProgress,
+    follower: FollowerVerdict,
+    spools = noSpools,
+  ): Promise<TransferVerdict> {
     const { log, metrics } = this.#options
     const { peerId, digest } = progress
-    const facts = this.#record(progress, follower)
+    const facts = { ...this.#record(progress, follower), ...spools }
     // The responses are cached, and may take as long over a slow link as the request for the peer's load.
     if (mayUseRegistry(facts)) void this.#fallback.mayTry(progress, this.#holderOf(facts))
-    for (const [rule, apply] of rules) {
-      const ruling = apply(facts)
-      const verdict = ruling && (await this.#enforce(ruling, facts))
-      if (!verdict) continue
-      if ('reason' in verdict) {
-        const { action, reason } = verdict
-        metrics.count('starling_sources_left_total', { reason })
-        log.info(
-          { rule, action, reason, digest, peer: this.member(peerId)?.record.name },
-          'a transfer leaves its peer',
-        )
-      }
-      return verdict
-    }
-    return { action: 'stay', isFlowing: this.#isFlowing(peerId) }
+    const { rule, verdict, penalty, comparison } = await decide(facts)
+    if (comparison !== undefined) this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
+    if (penalty !== undefined && !this.isSkipped(penalty.peerId))
+      this.observe(penalty.peerId, () => this.sources.avoid(penalty.peerId, penalty.cause, this.nowMs), rule)
+    if (verdict.action === 'ask-load') this.sources.peers.of(peerId).loadAskedMs = this.nowMs
+    const fields = { rule, action: verdict.action, digest, peer: this.member(peerId)?.record.name }
+    if ('reason' in verdict) {
+      metrics.count('starling_sources_left_total', { reason: verdict.reason })
+      const message =
+        verdict.action === 'detach' ? 'a transfer frees its download slot' : 'a transfer leaves its peer'
+      log.info({ ...fields, reason: verdict.reason }, message)
+    } else if (rule !== undefined) log.debug(fields, 'a transfer stays with its peer')
+    return verdict
   }
 
   /** Records a transfer's progress, and returns the facts for the rules. */
-  #record(progress: TransferProgress, follower: FollowerVerdict): Facts {
+  #record(progress: TransferProgress, follower: FollowerVerdict): Omit<Facts, keyof SpoolFacts> {
     const { sources, self, nowMs } = this
     const { peerId, registry } = progress
-    const { parent, lost, backTo, isMoved = false, blocksLead = false } = follower ?? {}
+    const { parent, lost, backTo, isMoved = false, blocksLead = false, isRoleEnded = false } = follower ?? {}
     const pull = sources.pulls.of(progress)
     const situation: Situation = {
       progress,
@@ -139,6 +149,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const isMetered = this.#options.settings().isMetered && pull.total.rate(sourcePolicy.meteredWaitMs) !== 0
     const assessment = isMetered || this.isSkipped(peerId) ? undefined : assess(situation, known, nowMs)
     const samples = this.#options.rates.samples(registry)
+    const silentMs = nowMs - sources.peers.of(peerId).receivedAtMs
     return {
       ...situation,
       known,
@@ -148,42 +159,18 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       backTo,
       isMoved,
       blocksLead,
+      isRoleEnded,
+      isDead: !isReachable(this.member(peerId)?.state ?? 'alive'),
+      isSilent: silentMs >= this.patienceMs(defaultFlightSettings.patienceMs),
+      isFlowing: silentMs <= 1.2 * progressIntervalMs,
+      candidateOf: (other) => this.parentOf(other),
+      isMetadataLate: () => this.#isLateMetadata(progress),
+      canRegistryReplace: () => this.#fallback.replaces(progress, [peerId]),
+      trialStep: () => this.#trials.progressed(progress),
       isMetered,
       self,
       nowMs,
     }
-  }
-
-  /** Performs a ruling. Undefined if it has no verdict, or one that cannot be followed. */
-  async #enforce(ruling: Ruling, facts: Facts): Promise<TransferVerdict | undefined> {
-    const { verdict, provided, penalty, comparison } = ruling
-    const { progress } = facts
-    const { peerId } = progress
-    if (provided === 'metadata-is-late' && !(await this.#isLateMetadata(progress))) return undefined
-    if (provided === 'registry-works' && !(await this.#fallback.replaces(progress, [peerId])))
-      return undefined
-    if (comparison !== undefined) this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
-    if (penalty !== undefined && !this.isSkipped(penalty.peerId))
-      this.observe(penalty.peerId, () => this.sources.avoid(penalty.peerId, penalty.cause, this.nowMs))
-    switch (verdict?.action) {
-      case 'trial': {
-        const step = await this.#trials.progressed(progress)
-        return step && { action: step === 'requeue' ? step : 'release', reason: 'trial' }
-      }
-      case 'ask-load':
-        this.sources.peers.of(peerId).loadAskedMs = this.nowMs
-        return { action: 'ask-load', isFlowing: this.#isFlowing(peerId) }
-      case 'switch': {
-        const to = this.parentOf(verdict.to)
-        return to && { ...verdict, to }
-      }
-      default:
-        return verdict
-    }
-  }
-
-  #isFlowing(peerId: PeerId): boolean {
-    return this.nowMs - this.sources.peers.of(peerId).receivedAtMs <= 1.2 * progressIntervalMs
   }
 
   /** The holder from which a transfer's data originates, or else any. Undefined if a leader is downloading the blob. */
@@ -241,7 +228,12 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     const { repository } = target
     if (head) {
       peers.relax(this.nowMs)
-      pulls.begin({ registry, repository }, this.nowMs, offered.found ? undefined : new PullStart(this.nowMs))
+      pulls.begin(
+        { registry, repository },
+        this.nowMs,
+        offered.found ? undefined : new PullStart(this.nowMs),
+        offered.found ? offered.digest : undefined,
+      )
     }
     const digest = offered.found ? offered.digest : target.kind === 'digest' ? target.digest : undefined
     if (digest === undefined) return share(offered)
@@ -249,7 +241,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     if (claim === undefined) return share(await this.#withoutAvoided(blob, offered, true))
     if (claim.isSpooled)
       return share(await this.#withoutAvoided(blob, this.#withAwaited(blob, offered), false))
-    const pull = pulls.of(blob)
+    const pull = await this.#pullOf(blob)
     pull.requested(digest, claim, this.nowMs)
     registries.requested(blob, pull.start !== undefined, this.nowMs)
     const isShareable = offered.found ? !offered.local : offered.miss === 'no-holder'
@@ -267,6 +259,17 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     if (!routed.found && offered.found && claim.lost.length === 0)
       registries.sentToRegistry(digest, this.nowMs)
     return routed
+  }
+
+  /** Containerd stores a manifest before it requests the blobs in it. A disk that hangs must not delay the request. */
+  async #pullOf(blob: BlobName): Promise<Pull> {
+    const { pulls } = this.sources
+    const reads = pulls.unread(blob, this.nowMs).map(async ({ pull, digest }) => {
+      const manifest = await this.#options.readManifest(digest)
+      if (manifest !== undefined) pull.manifestRead(digest, manifest)
+    })
+    if (reads.length > 0) await within(sourcePolicy.noiseMs, Promise.all(reads)).catch(() => {})
+    return pulls.assign(blob, this.nowMs)
   }
 
   /** @param isHead a slow holder still resolves a tag, which costs almost no data */

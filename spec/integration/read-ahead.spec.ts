@@ -10,7 +10,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { tempFolder } from '../support/temp-folder.ts'
-import { type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
+import { digestOnDisk, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 import { mib, rightEverywhere, sentByUpstream } from './flights-lab.ts'
 
@@ -18,7 +18,7 @@ async function skipWithoutSpace(): Promise<string | false> {
   await using directory = await tempFolder()
   const file = await createSpoolFile(directory.path, 1024 * mib)
   file?.close()
-  return file === undefined && `${tmpdir()} is in memory, or less than a fifth of it is free`
+  return file === undefined && `${tmpdir()} is in memory, or nearly full`
 }
 
 const skip = skipLab || (await containerdReleases()).at(-1)?.skip || (await skipWithoutSpace())
@@ -69,18 +69,30 @@ describe('followers that read a private image ahead', { skip }, () => {
     lab.proxy.setRate(8 * mib)
   }
 
-  it('share one copy, and keep no file afterwards', async () => {
+  it('share one copy for two replicas each, log no failed request, and keep no file afterwards', async () => {
     const { image, name, leading } = await lead('shared')
     const followers = lab.nodes.slice(1)
     await Promise.all([
       leading,
       speedUpWithSpools(lab.node(1)),
       ...followers.map((node) => kubeletPull(node, name)),
+      ...followers.map(async (node) => {
+        await eventually(() => digestOnDisk(node.containerd, image.host.root.digest), {
+          intervalMs: 20,
+          timeoutMs: 30_000,
+        })
+        await kubeletPull(node, name)
+      }),
     ])
     await rightEverywhere(lab.nodes, image.host)
     // A trial may repeat one of the nine layers.
     assert.ok(sentByUpstream(lab) < 1.15 * image.pulledBytes, `${sentByUpstream(lab)} bytes`)
     for (const node of followers) await untilSpools(node, false)
+    for (const { starling } of lab.nodes)
+      assert.deepEqual(
+        (await starling.requestLog()).filter(({ level }) => level === 'warn'),
+        [],
+      )
   })
 
   it("finish after the leader's Starling is killed, and delete the files of a cancelled pull", async () => {

@@ -30,7 +30,8 @@ async function start(t: TestContext, hasSpace = true) {
     ...fakeCatalog({ registries: [registry] }),
     expect: (_: string, one: string) => void seen.expected.push(one),
   }
-  const judge = testJudge({ catalog, clock })
+  const readManifest = async () => ({ mediaType: '', children: [digest], childSizes: [sizeBytes] })
+  const judge = testJudge({ catalog, clock, readManifest })
   const list = async () => [digest, foreign].map((one) => ({ digest: one, sizeBytes, reachedBytes: 0 }))
   const readAhead = new ReadAhead({
     sources: judge.sources,
@@ -38,7 +39,6 @@ async function start(t: TestContext, hasSpace = true) {
     hasLocal: (_, one) => node.stored.has(one),
     nameOf: () => undefined,
     maxBytes: () => 2 ** 30,
-    readManifest: async () => ({ mediaType: '', children: [digest], childSizes: [sizeBytes] }),
     async createFile() {
       if (!hasSpace) return undefined
       seen.openFiles++
@@ -67,9 +67,10 @@ async function start(t: TestContext, hasSpace = true) {
     return answer.found ? answer.flight : answer.miss
   }
   await lookup({ fromPeer: false, claim: { lost: [], isManifest: true } }, repository, fakeDigest('manifest'))
+  await lookup(containerd, repository, fakeDigest('config'))
   const plan = () => control.readAhead({ registry, repository, digest })
   const spools = (await plan()).map((spool) => Object.assign(new SpoolState(spool), { end: sizeBytes / 2 }))
-  return { spools, lookup, plan, seen, readAhead, node }
+  return { spools, lookup, plan, seen, readAhead, node, control }
 }
 
 test("only the layers of the pull's own manifest are read ahead", async (t) => {
@@ -93,7 +94,7 @@ test('a private spool is served only under its own repository, and not to an una
 test("a read-ahead does not make its repository the owner of containerd's download", async (t) => {
   const { lookup, seen } = await start(t)
   await lookup({ fromPeer: false, claim: { lost: [], isSpooled: true } })
-  assert.deepEqual(seen.expected, [fakeDigest('manifest')])
+  assert.deepEqual(seen.expected, [fakeDigest('manifest'), fakeDigest('config')])
 })
 
 test('containerd waits for an empty spool only if the blob has a holder, whose data may be arriving', async (t) => {
@@ -123,14 +124,13 @@ for (const [says, commitMs, transferMs, bytes, action] of [
   ['continues although containerd needs long to store small blobs', 2500, 500, 2000, 'stay'],
 ] as const) {
   test(`a read-ahead ${says}`, async (t) => {
-    const { readAhead, lookup, node } = await start(t)
+    const { readAhead, lookup, node, control } = await start(t)
     const progress = { registry, repository, digest, isParent: true, isSpooled: true, bytes: 0, waitedMs: 0 }
-    const stay = async () => ({ action: 'stay', isFlowing: true }) as const
     const actions = new Set<string>()
     async function pass(durationMs: number): Promise<void> {
       for (let passedMs = 0; passedMs < durationMs; passedMs += 500) {
         node.skippedMs += 500
-        actions.add((await readAhead.progressed(progress as TransferProgress, stay)).action)
+        actions.add((await control.progressed(progress as TransferProgress)).action)
       }
     }
     for (const layer of ['first', 'second', 'third'].map((one) => fakeDigest(one))) {

@@ -149,3 +149,56 @@ test("a node of another platform leads its own manifest, instead of waiting for 
   }
   assert.deepEqual(roles, ['lead', 'follow', 'lead'])
 })
+
+test('a holder that sends faster than it has downloaded keeps its only large layer', async () => {
+  const cluster = new Cluster(network(2, { nodeMbit: 4, registryMbit: 2.5, registry: 'private' }))
+  const layers = layersOf('a', 0.6, 8)
+  await cluster.start(({ index }) => (index === 0 ? layers : [])).finish()
+  await cluster.run(5000)
+  const { registryCopies } = await cluster.start(layers).finish()
+  assert.ok(registryCopies <= 0.1, `${registryCopies} copies`)
+})
+
+test('a holder that has downloaded as slowly as it sends is still compared with the registry', async () => {
+  const cluster = new Cluster(network(2, { registry: 'private' }))
+  for (const link of [cluster.node(0).up, cluster.node(0).down]) link.bytesPerSecond = 2 * mbit
+  const layers = layersOf('a', 8)
+  await cluster.start(({ index }) => (index === 0 ? layers : [])).finish()
+  await cluster.run(5000)
+  const { seconds } = await cluster.start(layers).finish()
+  assert.ok(seconds <= 10, `${seconds} s`)
+})
+
+for (const fault of ['frozen', 'isolated', 'hung', 'slow', undefined] as const) {
+  test(`a follower whose role has ended still finishes in time if its parent is ${fault ?? 'healthy'}`, async () => {
+    const cluster = new Cluster(network(2, { nodeMbit: 100, registryMbit: 40 }))
+    const layers = layersOf('a', 40)
+    await cluster.start(layers).run(2000)
+    const [leader, follower] = cluster.nodes.toSorted((a, b) => Number(b.isLeading) - Number(a.isLeading))
+    assert.ok(leader && follower)
+    for (const { digest } of layers) follower.flights.abandon({ ...imageName, digest })
+    if (fault !== undefined) cluster.inject(leader, fault)
+    const { seconds, registryCopies } = await cluster.finish()
+    const controlSeconds = (2 * 40 * mib) / (40 * mbit)
+    assert.ok(seconds <= controlSeconds + 10, `${seconds} s`)
+    assert.ok(registryCopies <= (fault ? 2 : 1.05), `${registryCopies} copies`)
+  })
+}
+
+test('no spool, role or request remains after any mix of completed, failed and cancelled pulls', async () => {
+  for (let seed = 1; seed <= 12; seed++) {
+    const cluster = new Cluster(network(5, { seed })).start(image('a', 10, 80 * mib, seed))
+    const { rng, nodes } = cluster
+    const anyNode = () => cluster.node(Math.floor(rng.next() * nodes.length))
+    await cluster.run(4000 * rng.next())
+    anyNode().containerd.abort('cancelled')
+    await cluster.run(2000 * rng.next())
+    cluster.inject(anyNode(), seed % 2 === 0 ? 'killed' : 'frozen')
+    await cluster.finish()
+    await cluster.run(10_000)
+    for (const { readAhead, flights, judge } of nodes.filter(({ fault }) => fault === undefined)) {
+      const requests = [...judge.sources.peers.all()].reduce((sum, [, { running }]) => sum + running, 0)
+      assert.deepEqual([readAhead.spools.all(), flights.hasRoles(), requests], [[], false, 0], `seed ${seed}`)
+    }
+  }
+})

@@ -34,6 +34,7 @@ export function testJudge(options: Partial<SourceJudgeOptions> = {}): SourceJudg
     settings: () => ({ stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs, isMetered: false }),
     isReachable: async () => false,
     checkAccess: async () => ({ access: 'absent', durationMs: 0 }),
+    readManifest: async () => undefined,
     rng: seededRng(1),
     log: recordingLog(),
     metrics: recordingMetrics(),

@@ -47,7 +47,7 @@ export class ParentMonitor {
     if (role?.role !== 'follow')
       // A request to a holder has its own timeout.
       return {
-        verdict: isParent ? { parent: unknownParent } : undefined,
+        verdict: isParent ? { parent: unknownParent, isRoleEnded: true } : undefined,
         isBusy: bytes > 0 || (isWaiting && !isParent),
       }
     noteSource(role, (progress.isStripe && !isParent && role.parent) || peerId, isParent, nowMs)

@@ -193,6 +193,8 @@ export type FollowerVerdict =
       readonly lost?: LeaveReason | undefined
       /** The transfer is idle, while a download that this node leads may be waiting for a slot. */
       readonly blocksLead?: boolean
+      /** The role has ended, for example while containerd was stalled, so the parent's status is unknown. */
+      readonly isRoleEnded?: boolean
       /** The steward has named another parent. */
       readonly isMoved?: boolean
       /** The transfer should return to this parent. */

@@ -22,12 +22,9 @@ export function beginBody(
 }
 
 /** Ends the body, and logs the reason if it is truncated. */
-export function finishBody(exchange: Exchange): void {
-  if (exchange.out.incomplete) {
-    const { signal } = exchange.out
-    const why = signal.aborted ? abortReason(signal) : noSourceLeft
-    exchange.reason = { code: why.code, text: `${exchange.reason.text}; ended early: ${why.text}` }
-  }
+export function finishBody(exchange: Exchange, ifTruncated = noSourceLeft): void {
+  const { incomplete, signal } = exchange.out
+  if (incomplete) exchange.endedEarly(signal.aborted ? abortReason(signal) : ifTruncated)
   exchange.out.finish()
 }
 

@@ -120,6 +120,11 @@ export class Exchange {
     this.out.truncate()
   }
 
+  /** Records why the body is incomplete. */
+  endedEarly({ code, text }: Reason): void {
+    this.reason = { code, text: [this.reason.text, `ended early: ${text}`].filter(Boolean).join('; ') }
+  }
+
   /** Sends an error response. For an aborted request, the reason for the abort replaces it. */
   fail(failure: OciFailure): void {
     const { signal } = this.out

@@ -5,6 +5,7 @@ import {
   resolveWanted,
   wholeBody,
 } from '../../core/byte-range.ts'
+import { leaveReasons } from '../../core/leave-reason.ts'
 import type { Candidate } from '../../core/lookup.ts'
 import type { RecentBytesWriter } from '../transfer/recent-bytes.ts'
 import { runTransfer } from '../transfer/transfer.ts'
@@ -145,7 +146,7 @@ function finish({ exchange, found }: BlobRequest, services: PeerDeps, result: Tr
     exchange.source = exchange.peers.length > 0 ? 'peer' : exchange.source
     const { code, text } = fromPeersReason(found, result.attempts)
     exchange.reason = { code, text: found.flight === 'follow' ? `in flight ${text}` : text }
-    finishBody(exchange)
+    finishBody(exchange, result.reason && { code: 'requeued', text: leaveReasons[result.reason] })
   } else if (result.outcome === 'unsatisfiable') unsatisfiable(exchange, result.sizeBytes)
   else exchange.fail(transferFailure(found, result, 'BLOB_UNKNOWN'))
 }

@@ -11,6 +11,8 @@ import { untilOnline } from './until-online.ts'
 
 export type SpoolDeps = Needs<'control' | 'limits' | 'now' | 'slabs' | 'store'>
 
+const spoolEnded = { code: 'requeued', text: 'containerd requests the rest again' } as const
+
 /**
  * Serves containerd a layer that was read ahead, and follows the spool while it grows. If it stops, the body ends with FIN,
  * and containerd resumes at another source. Returns false if nothing was sent, after which the spool is not offered again.
@@ -41,7 +43,7 @@ export async function fromSpool(request: BlobRequest, services: SpoolDeps, spool
   if (!out.headSent) reader.state.drop()
   else {
     if (out.incomplete) await untilOnline(services.control, found.registry, out.signal)
-    finishBody(exchange)
+    finishBody(exchange, reader.state.phase === 'corrupt' ? undefined : spoolEnded)
   }
   return out.headSent
 }

@@ -9,7 +9,7 @@ import { askAgain, type OciFailure } from '../http/oci-error.ts'
 import { hopHeader, parseRequest, type RegistryRequest, requestIdOf } from '../http/request.ts'
 import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { formatUploadLoad, uploadLoadHeader } from '../transfer/plan/upload-load.ts'
-import { Exchange, sendFailure, unavailable } from './exchange.ts'
+import { abortReason, Exchange, sendFailure, unavailable } from './exchange.ts'
 import { peerNames } from './reasons.ts'
 import { serveBlob } from './serve-blob.ts'
 import { serveList } from './serve-list.ts'
@@ -128,6 +128,7 @@ export class RegistryHandler {
     this.#active.set(out, active)
     response.once('close', () => {
       this.#active.delete(out)
+      if (out.isAbandoned) exchange?.endedEarly(abortReason(out.signal))
       if (this.#active.size === 0) this.#onIdle?.()
       this.#services.control.requested(report())
     })

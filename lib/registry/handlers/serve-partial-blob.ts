@@ -98,8 +98,9 @@ async function send(
       exchange.fail(unavailable(exchange.reason))
       return
     }
+    return finishBody(exchange)
   }
-  finishBody(exchange)
+  finishBody(exchange, { code: 'not-local', text: 'this node no longer downloads the blob' })
 }
 
 async function stream(

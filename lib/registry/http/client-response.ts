@@ -89,6 +89,11 @@ export class ClientResponse {
     return this.#status !== 0 && this.#sent < this.#expected
   }
 
+  /** Whether the client has disconnected from a body that this node was still sending. */
+  get isAbandoned(): boolean {
+    return this.signal.reason === 'gone' && this.headSent && !this.hasLeft && !this.#cut
+  }
+
   /** Whether the kernel has accepted the complete body. The client may disconnect before the response is ended. */
   get hasLeft(): boolean {
     return this.#status !== 0 && this.#left >= this.#expected

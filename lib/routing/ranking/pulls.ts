@@ -1,5 +1,6 @@
 import type { Digest } from '../../core/digest.ts'
 import { type BlobName, ingestStepBytes, type LookupQuery } from '../../core/lookup.ts'
+import type { ParsedManifest } from '../../core/manifest.ts'
 import { CommitBacklog } from './commit-backlog.ts'
 import { Meter } from './meter.ts'
 import { OwnLoad } from './own-load.ts'
@@ -23,9 +24,10 @@ export class Pull {
   readonly start: PullStart | undefined
   readonly load = new OwnLoad()
   readonly commits = new CommitBacklog()
-  readonly manifests = new Set<Digest>()
-  /** The blobs that the manifests list, and their sizes. They are read only if the pull lasts long enough to need them. */
-  blobs: ReadonlyMap<Digest, number> | undefined
+  /** The digest to which the mirror has resolved the image, if it did. */
+  readonly root: Digest | undefined
+  /** The pull's index and manifests, each with the sizes of its children once it has been read from the store. */
+  readonly manifests = new Map<Digest, ReadonlyMap<Digest, number> | undefined>()
   /** When each blob was last requested or in transfer. Infinite once it has arrived. */
   readonly activeBlobs = new Map<Digest, number>()
   /** Whether containerd queues its requests. Before 2.1, a request keeps its slot for the next host. */
@@ -47,10 +49,36 @@ export class Pull {
   readonly foreign = new Set<Digest>()
   unclearTrial: UnclearTrial | undefined
 
-  constructor({ registry, repository }: ImageName, beganMs: number, start?: PullStart) {
+  constructor({ registry, repository }: ImageName, beganMs: number, start?: PullStart, root?: Digest) {
     this.name = { registry, repository }
     this.beganMs = beganMs
     this.start = start
+    this.root = root
+  }
+
+  /** Whether containerd has only resolved the image. It requests nothing more if it has the image, or is pulling it already. */
+  get isUnused(): boolean {
+    return this.manifests.size + this.activeBlobs.size === 0
+  }
+
+  get isPlanned(): boolean {
+    return Number.isFinite(this.plannedMs)
+  }
+
+  /** The blobs that its manifests list. */
+  blobs(): Digest[] {
+    return [...this.manifests.values()].flatMap((sizes) => [...(sizes?.keys() ?? [])])
+  }
+
+  includes(digest: Digest): boolean {
+    return this.manifests.has(digest) || this.manifests.values().some((sizes) => sizes?.has(digest))
+  }
+
+  manifestRead(digest: Digest, { children, childSizes }: ParsedManifest): void {
+    const sizes = children
+      .slice(0, maxBlobs)
+      .map((child, index) => [child, childSizes?.[index] ?? 0] as const)
+    this.manifests.set(digest, new Map(sizes))
   }
 
   /** Containerd requests a blob or a manifest. */
@@ -65,14 +93,14 @@ export class Pull {
     this.load.requested(nowMs)
     // The list is older than the pull's layers.
     if (this.listed?.blobs.some((one) => one.digest === digest) === false) this.listed = undefined
-    if (!isManifest || this.manifests.size >= maxManifests) return
-    this.manifests.add(digest)
-    this.blobs = undefined
+    if (isManifest && this.manifests.size < maxManifests)
+      this.manifests.set(digest, this.manifests.get(digest))
   }
 
   /** Smaller blobs hardly delay a pull, and a leader shows none of their data before their end. */
   mayReadAhead(digest: Digest): boolean {
-    return !this.hasSpoolFailed && (this.blobs?.get(digest) ?? 0) >= ingestStepBytes
+    const isLarge = this.manifests.values().some((sizes) => (sizes?.get(digest) ?? 0) >= ingestStepBytes)
+    return isLarge && this.isPlanned && !this.hasSpoolFailed
   }
 
   recentlyListed(nowMs: number): readonly PendingBlob[] | undefined {
@@ -103,13 +131,14 @@ export class Pull {
   }
 }
 
-/** This node's recent pulls. */
+/** This node's recent pulls. A request names only its repository, so the manifest that lists its blob identifies the pull. */
 export class Pulls {
   /** Newest first. */
   #all: Pull[] = []
 
-  begin(name: ImageName, beganMs: number, start?: PullStart): Pull {
-    const pull = new Pull(name, beganMs, start)
+  /** Containerd resolves an image. */
+  begin(name: ImageName, beganMs: number, start?: PullStart, root?: Digest): Pull {
+    const pull = new Pull(name, beganMs, start, root)
     // A long pull outlasts any number of short ones.
     const idlest = this.#all.length < maxPulls ? undefined : this.#all.reduce(lessRecent)
     this.#all = [pull, ...this.#all.filter((one) => one !== idlest)]
@@ -117,12 +146,55 @@ export class Pulls {
     return pull
   }
 
-  /** The newest pull whose manifest lists the blob or has not been read. A request names only its repository. */
-  of({ registry, repository, digest }: BlobName): Pull {
-    const named = this.#all.filter(({ name }) => name.repository === repository && name.registry === registry)
-    const listing = named.find(({ blobs }) => blobs?.has(digest))
-    const [newest = this.begin({ registry, repository }, Number.NEGATIVE_INFINITY)] = named
-    return newest.blobs === undefined ? newest : (listing ?? newest)
+  /** The manifests that must be read before `assign` can tell whether they list a blob. */
+  unread(blob: BlobName, nowMs: number): { readonly pull: Pull; readonly digest: Digest }[] {
+    const active = this.active(nowMs)
+    return this.#named(blob)
+      .filter((pull) => !pull.isUnused)
+      .filter((pull, index) => (index === 0 || active.includes(pull)) && !pull.activeBlobs.has(blob.digest))
+      .flatMap((pull) => [...pull.manifests].flatMap(([digest, sizes]) => (sizes ? [] : { pull, digest })))
+  }
+
+  /**
+   * Finds the pull of a new request. A replica joins the running pull of its image. A retry gets a new record, which inherits the
+   * manifests, because containerd does not request those that it has stored.
+   */
+  assign(blob: BlobName, nowMs: number): Pull {
+    const { digest } = blob
+    const named = this.#named(blob)
+    const owner = named.find((pull) => pull.includes(digest))
+    const unused = this.active(nowMs).filter((pull) => pull.isUnused && named.includes(pull))
+    const next =
+      unused.find(({ root }) => root !== undefined && (root === digest || owner?.manifests.has(root))) ??
+      unused.find(({ root }) => root === undefined)
+    if (owner === undefined) return next ?? named[0] ?? this.of(blob)
+    const pauseMs = (next?.beganMs ?? Number.NEGATIVE_INFINITY) - owner.activeMs
+    const isRetry = pauseMs >= (owner.manifests.has(digest) ? 0 : sourcePolicy.measuredMs)
+    if (next === undefined || !isRetry) return owner
+    for (const entry of owner.manifests) next.manifests.set(...entry)
+    return next
+  }
+
+  /** The pull of a blob that has been requested or listed, or else the newest one of its repository. */
+  of(blob: BlobName): Pull {
+    const named = this.#named(blob)
+    return (
+      named.find((pull) => pull.activeBlobs.has(blob.digest) || pull.includes(blob.digest)) ??
+      named[0] ??
+      this.begin(blob, Number.NEGATIVE_INFINITY)
+    )
+  }
+
+  /** Whether this node is pulling other tags or platforms of the repository too, which other nodes may be leading. */
+  hasOtherImages(pull: Pull): boolean {
+    const isConcurrent = (other: Pull) =>
+      other !== pull && other.manifests.size > 0 && other.activeMs > pull.beganMs
+    const [, ...belowRoot] = pull.manifests.keys()
+    return belowRoot.length > 1 || this.#named(pull.name).some(isConcurrent)
+  }
+
+  #named({ registry, repository }: ImageName): Pull[] {
+    return this.#all.filter(({ name }) => name.repository === repository && name.registry === registry)
   }
 
   /** The pulls that may still be running. Containerd does not announce the end of one. */

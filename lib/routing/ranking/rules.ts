@@ -1,15 +1,26 @@
-/** The rules that move a running transfer, in the order of their precedence. The first verdict applies. */
+/** The rules for a running transfer, in the order of their precedence. The first ruling is final. */
 import type { LeaveReason } from '../../core/leave-reason.ts'
-import { progressIntervalMs } from '../../core/lookup.ts'
+import { type Candidate, progressIntervalMs, type TransferVerdict } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { type Assessment, starvedRate } from './assessment.ts'
 import { provenHolder } from './faster-holder.ts'
 import { isSevere } from './penalty.ts'
 import { type Comparison, isProvenSlow, provingTrial, trialReason } from './registry-verdict.ts'
 import type { Knowledge, Situation } from './situation.ts'
+import type { TrialStep } from './trial.ts'
 import type { RateSample } from './zone-rates.ts'
 
-export interface Facts extends Situation {
+/** The state of a pull's read-ahead. */
+export interface SpoolFacts {
+  /** The transfer fills a spool that has been deleted. */
+  readonly isSpoolDropped: boolean
+  /** Containerd waits for the disk, which therefore cannot write the data twice. */
+  readonly isDiskBound: boolean
+  readonly isReadAheadDue: () => boolean
+}
+
+/** Facts that are costly, or that need I/O, are functions. Only a rule that depends on one calls it. */
+export interface Facts extends Situation, SpoolFacts {
   readonly known: Knowledge
   readonly assessment: Assessment | undefined
   /** The zone's rates of the blob's registry. */
@@ -19,6 +30,18 @@ export interface Facts extends Situation {
   readonly backTo: PeerId | undefined
   readonly isMoved: boolean
   readonly blocksLead: boolean
+  readonly isRoleEnded: boolean
+  /** Membership has declared the peer dead, or the peer has left the cluster. */
+  readonly isDead: boolean
+  /** The peer has sent nothing to any request of this node for a parent's timeout. */
+  readonly isSilent: boolean
+  readonly isFlowing: boolean
+  /** Undefined if the peer cannot be used. */
+  readonly candidateOf: (peerId: PeerId) => Candidate | undefined
+  readonly isMetadataLate: () => Promise<boolean>
+  readonly canRegistryReplace: () => Promise<boolean>
+  /** Advances this node's open trial, and returns the step that it needs from the request. */
+  readonly trialStep: () => Promise<TrialStep | undefined>
   /** The link is metered and data has arrived recently, so neither a low rate nor a pause counts against the peer. */
   readonly isMetered: boolean
   readonly self: PeerId
@@ -26,24 +49,61 @@ export interface Facts extends Situation {
 }
 
 export interface Ruling {
-  /** Absent if later rules decide. With `trial`, this node's open trial does, if it needs the request. */
-  readonly verdict?:
-    | { readonly action: 'ask-load' | 'trial' }
-    | { readonly action: 'leave' | 'release'; readonly reason: LeaveReason }
-    | { readonly action: 'switch'; readonly reason: LeaveReason; readonly to: PeerId }
-  /** A condition that needs I/O. The ruling is void unless it holds. */
-  readonly provided?: 'metadata-is-late' | 'registry-works'
+  readonly verdict: TransferVerdict
   readonly penalty?: { readonly peerId: PeerId; readonly cause: 'slower-than-peer' | 'slower-than-registry' }
   /** Begins, updates or concludes a trial. */
   readonly comparison?: Comparison
 }
 
-type Rule = (facts: Facts) => Ruling | false | undefined
+type Outcome = Ruling | false | undefined
+type Rule = (facts: Facts) => Outcome | Promise<Outcome>
 
 const leave = (reason: LeaveReason): Ruling => ({ verdict: { action: 'leave', reason } })
-const switchTo = (to: PeerId, reason: LeaveReason = 'slower-than-peer'): Ruling => ({
-  verdict: { action: 'switch', reason, to },
-})
+const release = (reason: LeaveReason): Ruling => ({ verdict: { action: 'release', reason } })
+
+function stay({ isFlowing, isReadAheadDue }: Facts): Ruling {
+  return { verdict: { action: 'stay', isFlowing, ...(isReadAheadDue() && { readsAhead: true }) } }
+}
+
+function switchTo(
+  facts: Facts,
+  peerId: PeerId,
+  reason: LeaveReason = 'slower-than-peer',
+): Ruling | undefined {
+  const to = facts.candidateOf(peerId)
+  return to && { verdict: { action: 'switch', reason, to } }
+}
+
+/** Ends containerd's request. A spool needs no slot, so its transfer continues. */
+function freeSlot({ progress: { isSpooled, bytes } }: Facts, reason: LeaveReason): Ruling {
+  return isSpooled ? { verdict: { action: 'detach', reason, isFlowing: bytes > 0 } } : release(reason)
+}
+
+/** Leaves a peer to which the registry is preferred. Undefined if no other source works. */
+async function avoid(
+  facts: Facts,
+  cause: 'unresponsive' | 'slower-than-registry',
+): Promise<Ruling | undefined> {
+  const { parent, progress, known, isMetered } = facts
+  const holders = facts.holders().filter((peerId) => peerId !== progress.peerId)
+  const near = holders.find((peerId) => known.zoneOf(peerId) === undefined)
+  if (near !== undefined && (parent === undefined || isMetered)) return switchTo(facts, near, cause)
+  if (isMetered && cause === 'unresponsive') return undefined
+  // A follower's steward knows other sources, even if the registry is unusable.
+  if (parent !== undefined || holders.length > 0) return leave(cause)
+  return progress.canFallBack && (await facts.canRegistryReplace()) ? leave(cause) : undefined
+}
+
+/** Penalizes the peer or its root after a trial. A parent gets time to leave that root first: see `avoided-root`. */
+async function preferRegistry(facts: Facts, peerId: PeerId): Promise<Ruling> {
+  const cause = 'slower-than-registry'
+  const left = peerId === facts.progress.peerId ? await avoid(facts, cause) : undefined
+  return { ...(left ?? stay(facts)), penalty: { peerId, cause } }
+}
+
+const isWaiting = ({ progress }: Facts) => progress.waitedMs >= progressIntervalMs / 2
+/** Containerd repeats a request whose response ends after some data. */
+const canResume = ({ progress }: Facts) => progress.hasResponded && progress.offset > progress.startOffset
 const causeOf = ({ known, progress, nowMs }: Facts) => known.peers.penaltyOf(progress.peerId, nowMs)?.cause
 
 function isRateJudged(facts: Facts): boolean {
@@ -98,17 +158,32 @@ function loadState(facts: Facts): 'known' | 'requested' | 'outdated' {
   return nowMs - loadAskedMs > 2 * timeoutMs ? 'outdated' : 'known'
 }
 
-export const rules: readonly (readonly [name: string, rule: Rule])[] = Object.entries<Rule>({
+export const rules = {
+  'dropped-spool': ({ isSpoolDropped }) => isSpoolDropped && release('reassigned'),
+
+  'slow-disk': ({ isDiskBound, progress }) => isDiskBound && progress.isSpooled && release('reassigned'),
+
   'lost-parent': ({ lost, isMetered }) => lost && !(isMetered && lost === 'unresponsive') && leave(lost),
 
-  'late-metadata': ({ progress }) =>
-    progress.canFallBack &&
-    !progress.hasResponded && {
-      verdict: { action: 'release', reason: 'late-metadata' },
-      provided: 'metadata-is-late',
-    },
+  // A peer that still delivers is kept, because it may be shutting down, or wrongly suspected.
+  'dead-peer': (facts) =>
+    facts.isDead && facts.isSilent && isWaiting(facts) && !facts.isMetered && leave('unresponsive'),
 
-  'open-trial': () => ({ verdict: { action: 'trial' } }),
+  // No rule can judge a parent without its status. A repeated request claims a new role, and blames no peer.
+  'ended-role'(facts) {
+    if (!facts.isRoleEnded || !isWaiting(facts)) return undefined
+    return canResume(facts) ? release('reassigned') : facts.isSilent && leave('reassigned')
+  },
+
+  'late-metadata': async ({ progress, isMetadataLate }) =>
+    progress.canFallBack && !progress.hasResponded && (await isMetadataLate()) && release('late-metadata'),
+
+  async 'open-trial'(facts) {
+    const step = await facts.trialStep()
+    return step === 'requeue'
+      ? { verdict: { action: step, reason: 'trial' } }
+      : step && freeSlot(facts, 'trial')
+  },
 
   // A parent's own link is compared with the holders by `faster-holder`.
   'proven-holder'(facts) {
@@ -117,32 +192,30 @@ export const rules: readonly (readonly [name: string, rule: Rule])[] = Object.en
       parent && assessment?.kind !== 'link' && known.zoneOf(progress.peerId) === undefined
     const to =
       waitsForNearParent && isRateJudged(facts) && provenHolder(facts, starvedRate(facts, known), known)
-    return to ? switchTo(to) : undefined
+    return to ? switchTo(facts, to) : undefined
   },
 
   // A relay is as slow as its root, so it needs no trial of its own.
   'proven-slow'(facts) {
     const peerId = isRateJudged(facts) ? provenSlow(facts) : undefined
-    return peerId === undefined ? undefined : { penalty: { peerId, cause: 'slower-than-registry' } }
+    const isNew = peerId !== undefined && !isSevere(facts.known.peers.penaltyOf(peerId, facts.nowMs)?.cause)
+    return isNew && preferRegistry(facts, peerId)
   },
 
   'faster-registry': byRate(
-    ({ comparison }, { progress: { peerId }, samples, nowMs }) =>
+    async ({ comparison }, facts) =>
       comparison &&
-      provingTrial(comparison, samples, nowMs) && {
+      provingTrial(comparison, facts.samples, facts.nowMs) && {
+        ...(await preferRegistry(facts, facts.progress.peerId)),
         comparison,
-        penalty: { peerId, cause: 'slower-than-registry' },
       },
   ),
 
-  'faster-holder': byRate(({ faster }, { progress: { peerId }, parent }) => {
-    const isBlamed = faster?.isMeasured === true && (parent?.bottleneck ?? 'link') === 'link'
-    return (
-      faster && {
-        ...switchTo(faster.to),
-        ...(isBlamed && { penalty: { peerId, cause: 'slower-than-peer' } }),
-      }
-    )
+  'faster-holder': byRate(({ faster }, facts) => {
+    const { peerId } = facts.progress
+    const isBlamed = faster?.isMeasured === true && (facts.parent?.bottleneck ?? 'link') === 'link'
+    const ruling = faster && switchTo(facts, faster.to)
+    return ruling && { ...ruling, ...(isBlamed && { penalty: { peerId, cause: 'slower-than-peer' } }) }
   }),
 
   'slow-relay': byRate(
@@ -153,18 +226,9 @@ export const rules: readonly (readonly [name: string, rule: Rule])[] = Object.en
       },
   ),
 
-  'slow-source': byRate(({ comparison }) => comparison && { comparison }),
-
   'avoided-peer'(facts) {
-    const { parent, progress, holders, known, isMetered } = facts
     const cause = causeOf(facts)
-    if (!isSevere(cause)) return undefined
-    const near = holders().find((peerId) => known.zoneOf(peerId) === undefined)
-    if (near !== undefined && (parent === undefined || isMetered)) return switchTo(near, cause)
-    if (isMetered && cause === 'unresponsive') return undefined
-    // A follower's steward knows other sources, even if the registry is unusable.
-    if (parent !== undefined || holders().length > 0) return leave(cause)
-    return progress.canFallBack && { ...leave(cause), provided: 'registry-works' }
+    return isSevere(cause) && avoid(facts, cause)
   },
 
   // A parent that learns of the same trial gets time to leave its source first.
@@ -179,19 +243,32 @@ export const rules: readonly (readonly [name: string, rule: Rule])[] = Object.en
   },
 
   // A transfer from holders cannot change to a parent, so it ends, and a spool or containerd continues the blob.
-  'next-parent'({ isMoved, parent, pull, progress }) {
+  'next-parent'(facts) {
+    const { isMoved, parent, pull, progress } = facts
     if (!isMoved || parent !== undefined) return isMoved && leave('rebalanced')
-    const canResume =
-      progress.hasResponded && progress.offset > progress.startOffset && pull.mayReadAhead(progress.digest)
-    return canResume && { verdict: { action: 'release', reason: 'rebalanced' } }
+    return canResume(facts) && pull.mayReadAhead(progress.digest) && release('rebalanced')
   },
 
-  // A spool needs no slot.
-  'idle-slot': ({ blocksLead, progress: { isSpooled, isAhead } }) =>
-    blocksLead && isSpooled && !isAhead && { verdict: { action: 'release', reason: 'slot-needed' } },
+  'idle-slot': (facts) =>
+    facts.blocksLead && facts.progress.isSpooled && !facts.progress.isAhead && freeSlot(facts, 'slot-needed'),
 
-  'back-to-parent': ({ backTo }) => (backTo === undefined ? undefined : switchTo(backTo)),
+  'back-to-parent': (facts) => facts.backTo !== undefined && switchTo(facts, facts.backTo),
 
   'outdated-load': (facts) =>
-    isRateJudged(facts) && loadState(facts) === 'outdated' && { verdict: { action: 'ask-load' } },
-})
+    isRateJudged(facts) &&
+    loadState(facts) === 'outdated' && { verdict: { action: 'ask-load', isFlowing: facts.isFlowing } },
+
+  'slow-source': byRate(({ comparison }, facts) => comparison && { ...stay(facts), comparison }),
+} satisfies Record<string, Rule>
+
+export type RuleName = keyof typeof rules
+
+/** The first ruling, and the name of its rule. If no rule applies, the transfer stays. */
+export async function decide(facts: Facts): Promise<Ruling & { readonly rule?: RuleName }> {
+  for (const [rule, apply] of Object.entries(rules) as [RuleName, Rule][]) {
+    const outcome = apply(facts)
+    const ruling = outcome && (await outcome)
+    if (ruling) return { ...ruling, rule }
+  }
+  return stay(facts)
+}

@@ -13,7 +13,7 @@ import { RateService } from '../../../lib/routing/rates/service.ts'
 import { ReadAhead } from '../../../lib/routing/read-ahead.ts'
 import { SourceJudge } from '../../../lib/routing/source-judge.ts'
 import type { BlobAccess } from '../../../lib/upstream/registry-client.ts'
-import { peer } from '../../flights/planner/support.ts'
+import { digestOf, peer } from '../../flights/planner/support.ts'
 import { testControl } from '../../support/registry-control.ts'
 import { Containerd } from './containerd.ts'
 import { Connection, Link } from './links.ts'
@@ -110,6 +110,11 @@ export class SimNode implements Machine {
       }),
       isReachable: async () => network.registry !== 'unreachable',
       sampleBlob: (_, limits) => this.#sampleBlob(limits),
+      readManifest: async () => ({
+        mediaType: '',
+        children: this.#layers.map(({ digest }) => digest),
+        childSizes: this.#layers.map(({ sizeBytes }) => sizeBytes),
+      }),
       checkAccess: () => this.#checkAccess(),
     })
     const reader = {
@@ -128,11 +133,6 @@ export class SimNode implements Machine {
       nameOf: (peerId) => cluster.node(peerId).name,
       maxBytes: () => network.readAheadBytes,
       createFile: async () => ({ path: '', close: ignore }),
-      readManifest: async () => ({
-        mediaType: '',
-        children: this.#layers.map(({ digest }) => digest),
-        childSizes: this.#layers.map(({ sizeBytes }) => sizeBytes),
-      }),
     })
     this.flights = createFlightsService({
       ...common,
@@ -191,9 +191,13 @@ export class SimNode implements Machine {
       repository: imageName.repository,
       digest: first?.digest as Digest,
     } as const
+    // The manifest's own download is not modelled.
+    const manifest = digestOf(`manifest at ${this.cluster.time.nowMs}`)
     void this.control
       .lookup({ registry: imageName.registry, target, fromPeer: false, head: true })
-      .then(() => this.judge.sources.pulls.of({ ...imageName, ...target }).manifests.add(target.digest))
+      .then(() =>
+        this.judge.sources.pulls.of({ ...imageName, digest: manifest }).manifests.set(manifest, undefined),
+      )
     this.#layers = layers
     this.containerd.pull(layers, config)
   }

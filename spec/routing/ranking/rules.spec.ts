@@ -1,0 +1,216 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { AvoidCause, Candidate, ParentView, TransferProgress } from '../../../lib/core/lookup.ts'
+import type { PeerId } from '../../../lib/core/peer-id.ts'
+import { unknownParent } from '../../../lib/flights/planner/role-health.ts'
+import type { Assessment } from '../../../lib/routing/ranking/assessment.ts'
+import { PeerRecords } from '../../../lib/routing/ranking/peer-records.ts'
+import { Pull } from '../../../lib/routing/ranking/pulls.ts'
+import type { Comparison } from '../../../lib/routing/ranking/registry-verdict.ts'
+import { decide, type Facts, type RuleName } from '../../../lib/routing/ranking/rules.ts'
+import { fakeDigest, fakeMember, fakeMembership, recordingLog } from '../../support/fake-cluster.ts'
+import { testJudge } from '../../support/source-judge.ts'
+
+const [self, peer, other] = ['self', 'peer', 'other'] as [PeerId, PeerId, PeerId]
+const nowMs = 10_000
+const rate = 1000
+const progress: TransferProgress = {
+  registry: 'registry.test',
+  repository: 'team/app',
+  digest: fakeDigest('layer'),
+  peerId: peer,
+  offset: 10 * rate,
+  sizeBytes: 100 * rate,
+  bytes: rate / 2,
+  waitedMs: 500,
+  isParent: false,
+  canFallBack: true,
+  startOffset: 0,
+  hasResponded: true,
+}
+const spooled = { ...progress, isSpooled: true }
+const unanswered = { ...progress, hasResponded: false }
+const parent: ParentView = { ...unknownParent, root: other }
+const comparison: Comparison = {
+  suspect: {
+    peerId: peer,
+    bytesPerSecond: rate,
+    kind: 'link',
+    uploadRate: rate,
+    averageRate: 0,
+    isReplacement: false,
+  },
+  requiredRate: 2 * rate,
+  waitedMs: nowMs,
+  remainingBytes: 90 * rate,
+  pullRate: rate,
+  pullBeganMs: 0,
+  isInconclusive: false,
+}
+const healthy: Assessment = { kind: 'link', faster: undefined, isSlowRelay: false, comparison: undefined }
+const slow = { ...healthy, comparison }
+const trial = {
+  node: self,
+  against: peer,
+  bytesPerSecond: 9 * rate,
+  isMeasured: true,
+  endMs: nowMs,
+  durationMs: 1000,
+}
+
+type Change = Partial<Facts> & { readonly prepare?: (peers: PeerRecords) => unknown }
+
+const penalize =
+  (peerId: PeerId, cause: AvoidCause, agoMs = 0) =>
+  (peers: PeerRecords) =>
+    peers.of(peerId).penalty.impose(cause, nowMs - agoMs)
+
+/** The facts of a transfer that has run steadily for ten seconds, with a change. */
+function factsWith({ prepare, ...change }: Change): Facts {
+  const peers = new PeerRecords()
+  const pull = new Pull(progress, 0)
+  for (let atMs = 500; atMs <= nowMs; atMs += 500) pull.received(rate / 2, 500, atMs)
+  peers.of(peer).loadAtMs = nowMs
+  prepare?.(peers)
+  return {
+    progress,
+    pull,
+    self,
+    nowMs,
+    parent: undefined,
+    timeoutMs: 2000,
+    distanceMs: 0,
+    isOverloaded: false,
+    holders: () => [peer],
+    known: { peers, zoneOf: () => undefined, peakRate: rate, remainingBytes: 90 * rate },
+    assessment: undefined,
+    samples: [],
+    lost: undefined,
+    backTo: undefined,
+    isMoved: false,
+    blocksLead: false,
+    isRoleEnded: false,
+    isDead: false,
+    isSilent: false,
+    isFlowing: true,
+    isMetered: false,
+    isSpoolDropped: false,
+    isDiskBound: false,
+    isReadAheadDue: () => false,
+    candidateOf: (peerId) => ({ peer: { peerId } }) as Candidate,
+    isMetadataLate: async () => false,
+    canRegistryReplace: async () => true,
+    trialStep: async () => undefined,
+    ...change,
+  }
+}
+
+/** For each rule: facts that trigger it, its ruling, and variations with their rulings. Without a ruling, no rule may apply. */
+const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
+  'dropped-spool': [{ isSpoolDropped: true }, 'release reassigned'],
+  'slow-disk': [{ isDiskBound: true, progress: spooled }, 'release reassigned', [{ progress }]],
+  'lost-parent': [{ lost: 'unresponsive' }, 'leave unresponsive', [{ isMetered: true }]],
+  'dead-peer': [
+    { isDead: true, isSilent: true },
+    'leave unresponsive',
+    [{ parent }, 'leave unresponsive'],
+    [{ isSilent: false }],
+    [{ isMetered: true }],
+  ],
+  'ended-role': [
+    { isRoleEnded: true },
+    'release reassigned',
+    [{ progress: unanswered, isSilent: true }, 'leave reassigned'],
+    [{ progress: unanswered }],
+    [{ progress: { ...progress, waitedMs: 0 } }],
+  ],
+  'late-metadata': [
+    { progress: unanswered, isMetadataLate: async () => true },
+    'release late-metadata',
+    [{ progress }],
+  ],
+  'open-trial': [
+    { trialStep: async () => 'truncate' },
+    'release trial',
+    [{ progress: spooled }, 'detach trial'],
+    [{ trialStep: async () => 'requeue' }, 'requeue trial'],
+  ],
+  'proven-holder': [
+    { parent, holders: () => [other], prepare: (peers) => peers.of(other).meter.add(99 * rate, 2000, nowMs) },
+    'switch slower-than-peer to other',
+    [{ prepare() {} }],
+  ],
+  'proven-slow': [
+    { assessment: slow, samples: [{ ...trial, isFaster: true }] },
+    'leave slower-than-registry avoiding peer',
+    [{ parent, samples: [{ ...trial, against: other, isFaster: true }] }, 'stay avoiding other'],
+  ],
+  'faster-registry': [
+    { assessment: slow, samples: [trial] },
+    'leave slower-than-registry avoiding peer',
+    [{ holders: () => [peer, other] }, 'switch slower-than-registry to other avoiding peer'],
+    [{ canRegistryReplace: async () => false }, 'stay avoiding peer'],
+  ],
+  'faster-holder': [
+    { assessment: { ...healthy, faster: { to: other, isMeasured: true } } },
+    'switch slower-than-peer to other avoiding peer',
+    [{ parent }, 'switch slower-than-peer to other'],
+    [{ candidateOf: () => undefined }],
+  ],
+  'slow-relay': [
+    { assessment: { ...healthy, isSlowRelay: true } },
+    'leave slower-than-peer avoiding peer',
+    [{ isMetered: true }],
+  ],
+  'avoided-peer': [
+    { prepare: penalize(peer, 'unresponsive') },
+    'leave unresponsive',
+    [{ canRegistryReplace: async () => false }],
+    [{ prepare: penalize(peer, 'failed') }],
+  ],
+  'avoided-root': [
+    { parent, prepare: penalize(other, 'slower-than-registry', 500) },
+    'leave source-avoided',
+    [{ prepare: penalize(other, 'slower-than-registry') }],
+  ],
+  'next-parent': [{ parent, isMoved: true }, 'leave rebalanced', [{ parent: undefined }]],
+  'idle-slot': [
+    { blocksLead: true, progress: spooled },
+    'detach slot-needed',
+    [{ progress: { ...spooled, isAhead: true } }],
+  ],
+  'back-to-parent': [{ backTo: other }, 'switch slower-than-peer to other'],
+  'outdated-load': [
+    { assessment: slow, prepare: (peers) => Object.assign(peers.of(peer), { loadAtMs: 0 }) },
+    'ask-load',
+    [{ assessment: healthy }],
+  ],
+  'slow-source': [{ assessment: slow }, 'stay', [{ assessment: healthy }]],
+}
+
+for (const [name, [trigger, ruling, ...variations]] of Object.entries(cases)) {
+  test(`${name} decides: ${ruling}`, async () => {
+    for (const [change, expected] of [[{}, ruling] as const, ...variations]) {
+      const { rule, verdict, penalty } = await decide(factsWith({ ...trigger, ...change }))
+      const words = [
+        verdict.action,
+        'reason' in verdict && verdict.reason,
+        'to' in verdict && `to ${verdict.to.peer.peerId}`,
+        penalty && `avoiding ${penalty.peerId}`,
+      ]
+      assert.deepEqual([rule, words.filter(Boolean).join(' ')], [expected && name, expected ?? 'stay'])
+    }
+  })
+}
+
+test('a transfer leaves a dead member, and the log names the rule', async () => {
+  const dead = fakeMember('dead', { state: 'dead' })
+  const log = recordingLog()
+  const judge = testJudge({ membership: fakeMembership([dead]), log })
+  const { action } = await judge.progressed(
+    { ...progress, peerId: dead.record.peerId, bytes: 0 },
+    { parent: unknownParent },
+  )
+  assert.equal(action, 'leave')
+  assert.partialDeepStrictEqual(log.lines, [{ level: 'info', fields: { rule: 'dead-peer' } }])
+})
