@@ -104,6 +104,20 @@ export interface Member {
   readonly self: boolean
 }
 
+/** A node that should be a member. */
+export interface ExpectedNode {
+  readonly name: string
+  readonly addresses: readonly string[]
+}
+
+/** An external list of the nodes that should be members. */
+export interface ExpectedNodes {
+  /** Names the list. Only nodes with the same source share their results. */
+  readonly source: string
+  /** @throws if the complete list is unavailable */
+  list(): Promise<readonly ExpectedNode[]>
+}
+
 /** A change of a member's state. `from` is undefined for a new member. */
 export interface MemberChange {
   readonly member: Member
