@@ -17,6 +17,7 @@ import { CatalogContext, type CatalogOptions, type MirroredRegistry } from './co
 import { createEpochFile } from './epoch.ts'
 import { CatalogPublisher } from './publisher.ts'
 import { CatalogReceiver } from './receiver.ts'
+import { pairText, type TagPair } from './replica/elements.ts'
 import type { ElementsByText } from './replica/local-inventory.ts'
 import { forgetOrigin } from './replica/replace.ts'
 import { maxRegistries } from './replica/sync-request.ts'
@@ -48,6 +49,8 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   let started = false
   /** Members by whether they understand reserved tags. A node before 0.3.0 would list and replicate them as real tags. */
   const membersByVersion = { current: new Set<PeerId>(), older: new Set<PeerId>() }
+  /** The live members that would take grants for tags. */
+  const withoutGrants = new Set<PeerId>()
 
   function join(name: string): MirroredRegistry {
     const mirrored = context.open(name)
@@ -128,6 +131,13 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
       membersByVersion.older.size === 0 && membersByVersion.current.size > 0,
     )
     if (touched.size > 0) announce(touched)
+    if (state === 'live' && !(features & memberFeatures.grants)) withoutGrants.add(origin)
+    else withoutGrants.delete(origin)
+    announcePairs(context.local.grants.offer(withoutGrants.size === 0))
+  }
+
+  function announcePairs(pairs: readonly TagPair[]): void {
+    if (pairs.length > 0) announce(new Map(pairs.map((pair) => [pairText(pair), pair])))
   }
 
   function setOriginState(
@@ -202,6 +212,8 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
       announce(touched)
     },
     reconsider: (digest) => announce(context.local.reconsider(digest)),
+    setGrants: (grants) => announcePairs(context.local.grants.replace(grants)),
+    carriesGrants: () => withoutGrants.size === 0,
     leftOut: () => [...leftOut],
     setMirrors,
     setOriginState,

@@ -1,10 +1,10 @@
+import { imageAccess, modeOf } from '../access/rules/image-access.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
 import { forEachBounded } from '../core/bounded.ts'
 import { type Verdict, warning } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { isDigest } from '../core/digest.ts'
 import type { ImageView } from '../core/ops-view.ts'
-import { isUnderPrefix } from '../core/prefixes.ts'
 import { someOf } from '../core/some-of.ts'
 import type { NodeQuestions } from './node-facts.ts'
 import { openRegistryClient } from './registry-client.ts'
@@ -27,11 +27,11 @@ export async function exposedImagesVerdict(
   plan: RegistriesPlan,
   ops: Pick<NodeQuestions, 'listImages'>,
 ): Promise<Verdict | undefined> {
-  const { private: entries = [] } = config
-  if (entries === 'auto') return undefined
-  const declared = [...entries, ...(config.public?.repositories ?? [])]
+  if (modeOf(config) !== 'list') return undefined
+  // These images are open only because the list omits them.
+  const withoutList = { ...config, private: 'auto' } as const
   const images = (await oneImagePerRepository(ops)).filter(
-    ({ registry, repository }) => !isUnderPrefix(declared, registry, repository),
+    (image) => imageAccess(config, image).isOpen && !imageAccess(withoutList, image).isOpen,
   )
   const deadline = AbortSignal.timeout(timeoutMs)
   using client = openRegistryClient(config, plan)
@@ -55,7 +55,7 @@ export async function exposedImagesVerdict(
   if (exposed.length === 0) return undefined
   return warning(
     'PRIVATE_EXPOSED',
-    `any pod can pull ${someOf(exposed.sort(), 3)} from the cluster, although the registry requires credentials; set private to auto, or list these images in it`,
+    `any pod can pull ${someOf(exposed.sort(), 3)} from the cluster, although the registry requires credentials; set private to credentials, or list these images in it`,
   )
 }
 

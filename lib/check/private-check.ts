@@ -1,3 +1,4 @@
+import { imageAccess } from '../access/rules/image-access.ts'
 import { registryUrl } from '../config/hosts/configured-hosts.ts'
 import { unknownHostsProblem } from '../config/hosts/upstream-hosts.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
@@ -6,9 +7,9 @@ import { type CheckLine, ok, type Verdict, warning, wrong } from '../core/check-
 import { isMirrored } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { ImageView, StatusView } from '../core/ops-view.ts'
-import { isUnderPrefix } from '../core/prefixes.ts'
 import { privateProblemCodes } from '../core/private-problem.ts'
 import { withoutPassword } from '../core/secret-text.ts'
+import { obstructionAdvice } from '../upstream/obstruction-advice.ts'
 import { ignoredProxyProblem } from '../upstream/proxy-for.ts'
 import type { RegistryClient } from '../upstream/registry-client.ts'
 import { exposedImagesVerdict } from './exposed-images.ts'
@@ -17,9 +18,9 @@ import { openRegistryClient } from './registry-client.ts'
 
 const concurrency = 32
 const maxImages = 100
+/** The images that are requested from a registry behind an open cache. */
+const maxSamples = 8
 const what = 'private'
-const networkAdvice =
-  'configure Starling with the same proxy (HTTPS_PROXY) and CA (NODE_EXTRA_CA_CERTS) as containerd'
 
 /** Checks that registries authorize pulls of private images, and that no setting exposes images or credentials. */
 export async function privateLines(
@@ -48,7 +49,7 @@ export async function privateLines(
       return
     }
     const hosts = await client.hostsOf(registry)
-    if (isUnderPrefix(config.public?.repositories ?? [], registry, name.slice(registry.length + 1)))
+    if (imageAccess(config, { registry, repository: name.slice(registry.length + 1) }).isOpen)
       return void verdicts.push(ok(`any pod can pull images of ${name}: it matches public.repositories`))
     if (hosts?.some(({ hasCredentials }) => hasCredentials) && !config.public?.duringOutage)
       verdicts.push(nodeCredentialsVerdict(name))
@@ -58,7 +59,7 @@ export async function privateLines(
     } else if (hosts.length === 0) verdicts.push(noUpstreamVerdict(name, isAuto))
     else
       verdicts.push(
-        await (isAuto ? autoVerdict(registry, client) : entryVerdict(name, registry, client, ops)),
+        await (isAuto ? autoVerdict(registry, client, ops) : entryVerdict(name, registry, client, ops)),
       )
   })
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
@@ -69,7 +70,7 @@ export async function privateLines(
     verdicts.push(
       warning(
         'PRIVATE_UNVERIFIED',
-        'private is auto, but no registry is in use yet; check again after the first pull',
+        'private is set, but no registry is in use yet; check again after the first pull',
       ),
     )
   if (names.size > 0 && config.registry.plainListen !== undefined)
@@ -110,14 +111,43 @@ function noUpstreamVerdict(name: string, isAuto: boolean): Verdict {
       )
 }
 
-async function autoVerdict(registry: string, client: RegistryClient): Promise<Verdict> {
+async function autoVerdict(
+  registry: string,
+  client: RegistryClient,
+  ops: Pick<NodeQuestions, 'listImages'>,
+): Promise<Verdict> {
   const { bypass, failure } = await probe(registry, client, undefined)
-  if (bypass !== undefined) return warning('PRIVATE_EXPOSED', bypassDetail(registry, bypass))
+  if (bypass !== undefined && (await mayProtectImages(registry, client, ops)))
+    return warning('PRIVATE_EXPOSED', bypassDetail(registry, bypass))
   if (failure === undefined) return ok(`${registry} determines which of its images are public`)
   return warning(
     'PRIVATE_UNVERIFIED',
-    `cannot query ${registry} (${failure}), so images pulled from it are private unless already known to be public; outside an air gap, ${networkAdvice}`,
+    `cannot query ${registry} (${failure}), so images pulled from it are private unless already known to be public; outside an air gap, ${obstructionAdvice(failure)}`,
   )
+}
+
+/** An open cache exposes nothing if the registry behind it serves the same images anonymously. */
+async function mayProtectImages(
+  registry: string,
+  client: RegistryClient,
+  ops: Pick<NodeQuestions, 'listImages'>,
+): Promise<boolean> {
+  const itself = (await client.hostsOf(registry))?.filter(({ url }) => isRegistryItself(registry, url)) ?? []
+  const { items } = await ops
+    .listImages({ search: `${registry}/`, limit: maxImages })
+    .catch(() => ({ items: [] }))
+  const served = items.filter(
+    (item) => item.registry === registry && item.withoutRegistry?.reason === 'public',
+  )
+  const samples = [...new Map(served.map((item) => [item.repository, item])).values()].slice(0, maxSamples)
+  const requests = samples.map(({ repository, digest }) => ({ repository, reference: digest }))
+  for (const request of requests.length > 0 ? requests : [undefined])
+    if ((await client.findOpenHost(registry, request, itself)).at(-1)?.status !== 200) return true
+  return false
+}
+
+function isRegistryItself(registry: string, url: string): boolean {
+  return URL.parse(url)?.host === URL.parse(registryUrl(registry))?.host
 }
 
 async function entryVerdict(
@@ -138,7 +168,7 @@ async function entryVerdict(
   if (failure !== undefined)
     return warning(
       'PRIVATE_UNVERIFIED',
-      `cannot query ${registry} (${failure}); check the spelling of ${name} in private, or ${networkAdvice}`,
+      `cannot query ${registry} (${failure}); check the spelling of ${name} in private, or ${obstructionAdvice(failure)}`,
     )
   return ok(
     `${registry} authorizes pulls of ${name}${image === undefined ? ' (no matching image in the cluster yet)' : ''}`,
@@ -146,7 +176,7 @@ async function entryVerdict(
 }
 
 function bypassDetail(name: string, url: string): string {
-  return `any pod can pull images of ${name} from ${withoutPassword(url)}, which requires no credentials; remove or protect that endpoint`
+  return `any pod can pull images of ${name} from ${withoutPassword(url)}, which requires no credentials; if it serves private images, remove or protect that endpoint`
 }
 
 /** `bypass` is an open endpoint other than the registry itself. `failure` is set if no host responded like a registry. */
@@ -155,12 +185,11 @@ async function probe(registry: string, client: RegistryClient, image: ImageView 
   const responses = await client.findOpenHost(registry, request)
   const results = responses.map(({ status }) => status)
   const open = responses.flatMap(({ host, status }) => (status === 200 ? [host] : []))
-  const itself = URL.parse(registryUrl(registry))?.host
   const hasResponded = results.some((result) => result === 200 || result === 401 || result === 403)
   const reasons = results.map((result) => (typeof result === 'number' ? `HTTP ${result}` : result))
   return {
     isOpen: open.length > 0,
-    bypass: open.find(({ url }) => URL.parse(url)?.host !== itself)?.url,
+    bypass: open.find(({ url }) => !isRegistryItself(registry, url))?.url,
     failure: hasResponded ? undefined : [...new Set(reasons)].join(', '),
   }
 }

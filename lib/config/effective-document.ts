@@ -15,7 +15,7 @@ import { defaultPorts, endpoints, hostPort, toList } from './config-values.ts'
 import { type Filled, fillDefaults } from './fill-defaults.ts'
 import { hostOfKey } from './host-key.ts'
 import { isJoined, type NodeRole } from './join-config.ts'
-import { privateNameOf } from './private-names.ts'
+import { isPrivateMode, privateNameOf } from './private-names.ts'
 import type { Schema } from './schema-parts.ts'
 import { defaultTrustFolder, issuedTrustFolder, joinedTrustFolder, trustFilesIn } from './trust-files.ts'
 
@@ -24,7 +24,7 @@ export type EffectiveDocument = Filled<
   Omit<ConfigDocument, 'token' | 'trust' | 'private' | 'resolveTags' | 'flights' | 'disable-default-endpoint'>
 > & {
   readonly trust: Required<TrustFiles> & { readonly authority?: string; readonly kubelet?: KubeletFiles }
-  readonly private: 'auto' | readonly string[]
+  readonly private: 'auto' | 'credentials' | readonly string[]
   readonly resolveTags: Readonly<Record<string, ResolveTags>>
   readonly flights: Readonly<Record<string, boolean>>
 }
@@ -67,8 +67,12 @@ export function effectiveDocument(
     }),
     trust: trustFiles(document, dataDir, role),
     images: { dir: posix.join(dataDir, 'images'), ...given.images },
-    private: given.private === 'auto' ? 'auto' : canonicalNames(given.private),
-    public: { ...given.public, repositories: canonicalNames(given.public?.repositories) },
+    private: isPrivateMode(given.private) ? given.private : canonicalNames(given.private),
+    public: {
+      ...given.public,
+      imports: given.public?.imports ?? given.private === 'credentials',
+      repositories: canonicalNames(given.public?.repositories),
+    },
     resolveTags: byRegistry(given.resolveTags),
     flights: byRegistry(given.flights),
   }) as EffectiveDocument

@@ -1,6 +1,5 @@
 import { hash } from 'node:crypto'
 import type { NodeConfig } from '../core/config.ts'
-import { isUnderPrefix } from '../core/prefixes.ts'
 import { canonicalRegistry, isRepository } from '../core/reference.ts'
 import { hostOfKey } from './host-key.ts'
 import { editDistance } from './suggest.ts'
@@ -13,9 +12,13 @@ export const privateSchema = {
   maxItems: 256,
   uniqueItems: true,
   description:
-    'Registries or repository prefixes whose pulls the upstream registry must authorize; auto: every image that is not known to be public',
+    'Registries or repository prefixes whose pulls the upstream registry must authorize; credentials: every image that was neither imported nor served anonymously; auto: every image that is not public now',
   default: [],
-  examples: ['auto', '[registry.example.com, docker.io/mycompany]'],
+  examples: ['credentials', '[registry.example.com, docker.io/mycompany]'],
+}
+
+export function isPrivateMode(value: unknown): value is 'auto' | 'credentials' {
+  return value === 'auto' || value === 'credentials'
 }
 
 /**
@@ -35,30 +38,26 @@ export function privateNameOf(text: string): string | undefined {
 
 /** Returns why an entry is invalid, or undefined if it is valid. */
 export function privateNameProblem(text: string): string | undefined {
-  if (text === 'auto') return 'auto cannot be a list entry; write private: auto'
+  if (isPrivateMode(text)) return `${text} cannot be a list entry; write private: ${text}`
   if (privateNameOf(text) !== undefined) return undefined
   const name = text.toLowerCase()
+  const mode = ['auto', 'credentials'].find((one) => editDistance(name, one) <= 1)
+  if (mode !== undefined) return `did you mean private: ${mode}?`
   return isRepository(name) ? `it has no registry; on Docker Hub it is docker.io/${name}` : ''
-}
-
-/** Returns a predicate for the registry's listed repositories, or undefined if none is listed. */
-export function namedPrivate(
-  names: readonly string[],
-  registry: string,
-): ((repository: string) => boolean) | undefined {
-  const own = names.filter((name) => `${name}/`.startsWith(`${registry}/`))
-  if (own.length === 0) return undefined
-  return (repository) => isUnderPrefix(own, registry, repository)
 }
 
 /**
  * Identifies a `private` setting and its exceptions in 16 hex digits. Order and redundant entries make no difference. Without
  * exceptions, the value is that of earlier releases.
  */
-export function hashPrivate(setting: NodeConfig['private'] = [], exceptions?: NodeConfig['public']): string {
+export function hashPrivate(
+  setting: NodeConfig['private'] = [],
+  exceptions?: NodeConfig['public'],
+  mode?: NodeConfig['privateMode'],
+): string {
   const effective = (entries: readonly string[]) =>
     [...new Set(entries)].filter((entry) => !entries.some((other) => entry.startsWith(`${other}/`))).sort()
-  const lines = effective(setting === 'auto' ? [setting] : setting)
+  const lines = effective(setting === 'auto' ? [mode ?? setting] : setting)
   if (lines.length > 0 && exceptions !== undefined) {
     lines.push(...effective(exceptions.repositories).map((entry) => `public ${entry}`))
     if (exceptions.imports && setting === 'auto') lines.push('public imports')

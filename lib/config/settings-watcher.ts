@@ -10,7 +10,7 @@ import { Poll } from '../system/poll.ts'
 import { keysByEffect, keysNeedingRestart } from './change-effects.ts'
 import { readConfig, readRegistries } from './config-files.ts'
 import { emptyRegistries, type RegistriesPlan } from './registries-file.ts'
-import { flightRules, privateRules, tagRules } from './tag-policy.ts'
+import { accessSettings, flightRules, tagRules } from './tag-policy.ts'
 
 /** Changes are applied at this interval, so that files which belong together are usually read together. */
 const pollIntervalMs = 2_000
@@ -191,7 +191,7 @@ function settingsOf(config: NodeConfig, registries: RegistriesPlan): NodeSetting
     registries,
     mirrors: registries.mirrors,
     tagRules: tagRules(config, registries),
-    privateRule: privateRules(config, registries),
+    access: accessSettings(config, registries),
     flights: flightRules(config),
   }
 }

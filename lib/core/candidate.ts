@@ -15,10 +15,14 @@ export function toCandidate(member: Member): Candidate {
   }
 }
 
+/** Marks a request to a peer: see `LookupQuery.isListedLayer`. It is valid only in the registry of the client's pull. */
+export const listedLayerParameter = 'listed-layer'
+
 /** Rewrites the path and query of a content request to the name under which the peer holds that content. */
 export function pathAt({ heldAs }: CandidatePeer, path: string): string {
   if (heldAs === undefined) return path
   return path
+    .replace(`&${listedLayerParameter}=1`, '')
     .replace(/^\/v2\/[^?]+(?=\/(?:manifests|blobs)\/[^/?]+\?)/, `/v2/${heldAs.repository}`)
     .replace(/(?<=[?&]ns=)[^&]*/, encodeURIComponent(heldAs.registry))
 }

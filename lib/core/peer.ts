@@ -74,6 +74,8 @@ export const memberFeatures = {
   listedNames: 1,
   /** The node opens paired datagrams. */
   pairedDatagrams: 2,
+  /** The node understands the catalog's grants. */
+  grants: 4,
 } as const
 
 /**

@@ -6,6 +6,19 @@ export function imageKey(namespace: string, name: string): string {
   return `${namespace}\n${name}`
 }
 
+/** The containerd namespace of Docker's images. */
+export const dockerNamespace = 'moby'
+
+/**
+ * The blobs whose source labels reveal that an image was pushed: its target, and its top layer, because BuildKit labels only layers.
+ * Lower layers may be those of a pulled base image.
+ */
+export function pushMarkers(target: Digest, blobs: ReadonlyMap<Digest, StoreBlob>): Digest[] {
+  const children = blobs.get(target)?.children ?? []
+  const platform = children.map((digest) => blobs.get(digest)?.children).find(Boolean)
+  return [target, ...(platform ?? children).slice(-1)]
+}
+
 function sameList(a: readonly string[] | undefined, b: readonly string[] | undefined): boolean {
   if (a === b) return true
   return a?.length === b?.length && a?.every((value, index) => value === b?.[index]) === true

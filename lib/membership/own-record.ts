@@ -56,7 +56,8 @@ export class OwnRecord {
       ...this.#facts,
       sequence: this.#sequence,
       // Paired datagrams need X25519, which FIPS mode lacks. Peers then sign their datagrams.
-      features: memberFeatures.listedNames | (getFips() ? 0 : memberFeatures.pairedDatagrams),
+      features:
+        memberFeatures.listedNames | memberFeatures.grants | (getFips() ? 0 : memberFeatures.pairedDatagrams),
       registriesCount: this.#registries.length,
       registriesHash: hashRegistries(this.#registries),
     }

@@ -1,10 +1,10 @@
 import { LRUCache } from 'lru-cache'
-import { namedPrivate } from '../config/private-names.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import type { CatalogService } from '../core/cluster.ts'
 import type { KeepConfig } from '../core/config.ts'
 import type { Digest } from '../core/digest.ts'
 import type { Clock, Logger, Subscribable } from '../core/ports.ts'
+import { isUnderPrefix } from '../core/prefixes.ts'
 import { formatReference, parseReference, type Reference } from '../core/reference.ts'
 import { hostPlatform } from '../import/platform.ts'
 import { CopyReconciler } from '../spread/copy-reconciler.ts'
@@ -79,11 +79,15 @@ export function keptImages(
   const found = new Map<string, KeptImage>()
   for (const { images, copies } of rules) {
     for (const [registry, all] of held) {
-      const isSelected = namedPrivate([images], registry)
-      if (isSelected === undefined) continue
+      if (images.split('/')[0] !== registry) continue
       for (const { reference, digest } of all) {
         const name = formatReference(reference)
-        if (!isSelected(reference.repository) || found.has(name) || isPrivate(reference)) continue
+        if (
+          !isUnderPrefix([images], registry, reference.repository) ||
+          found.has(name) ||
+          isPrivate(reference)
+        )
+          continue
         found.set(name, { name, digest, copies, holders: new Set(holdersOf(catalog, registry, digest)) })
       }
     }

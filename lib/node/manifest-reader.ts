@@ -40,6 +40,8 @@ export interface BlobPlace {
   readonly digest: Digest
   /** The route of the request. Default `manifests`. */
   readonly kind?: 'manifests' | 'blobs'
+  /** Ignores the local store. */
+  readonly isRemote?: boolean
 }
 
 export interface ManifestReader {
@@ -131,7 +133,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
     readLocal,
     async read(place) {
       const { registry, repository, digest } = place
-      if (catalog.hasLocal(registry, digest)) {
+      if (place.isRemote !== true && catalog.hasLocal(registry, digest)) {
         const bytes = await readLocal(digest).catch(() => undefined)
         if (bytes !== undefined) return bytes
       }

@@ -47,7 +47,7 @@ export function createNodeMembership(
       version,
       certificateKeyHash: certificateKeyHashOf(set.serving.certPem),
       startedMs: options.copies.startedMs,
-      privateHash: hashPrivate(config.private, config.public),
+      privateHash: hashPrivate(config.private, config.public, config.privateMode),
     },
     onDuplicateIdentity: (record) => void checkForClone(record, { copies: options.copies, host, addresses }),
     registries: settings.current().mirrors.names,

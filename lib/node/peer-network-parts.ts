@@ -1,3 +1,4 @@
+import type { ImageAccessService } from '../access/service.ts'
 import type { LoadNetwork } from '../activity/cluster-load.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import type { CatalogService } from '../core/cluster.ts'
@@ -21,7 +22,6 @@ import type { MachineTags } from '../routing/machine-tags.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
 import type { SilenceView } from '../routing/ranking/peer-records.ts'
 import type { RegistryClient } from '../upstream/registry-client.ts'
-import type { ImageAccessService } from '../upstream/service.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import type { CopyGuard } from './copy-guard.ts'
 import type { ManifestReader } from './manifest-reader.ts'
@@ -75,7 +75,10 @@ export interface PeerNetwork extends Service {
   readonly quarantine: QuarantineService
   readonly flights: FlightsService
   /** Classifies repositories for `private: auto`. */
-  readonly imageAccess: Pick<ImageAccessService, 'absent' | 'images' | 'unverified' | 'neverResponded'>
+  readonly imageAccess: Pick<
+    ImageAccessService,
+    'absent' | 'images' | 'requests' | 'unverified' | 'neverResponded'
+  >
   /** Handles the lookups of the registry API. */
   readonly control: RegistryControl
   /** Tags that `control` leaves to the registry while `starling spread` resolves them. */

@@ -14,7 +14,6 @@ import type { Reference } from '../core/reference.ts'
 import { splitDatagrams } from '../core/split-datagrams.ts'
 import { createNodeFlights } from '../flights/create.ts'
 import { flightsVersion } from '../flights/planner/messages.ts'
-import { hostPlatform } from '../import/platform.ts'
 import type { RunningMembership } from '../membership/options.ts'
 import { othersIn } from '../network/addresses.ts'
 import { ConnectionFailures } from '../network/connection-failures.ts'
@@ -26,10 +25,8 @@ import { createUdpTransport } from '../network/udp-transport.ts'
 import { createIntegrityService } from '../registry/integrity/service.ts'
 import { createRegistryControl } from '../routing/control.ts'
 import { LastSeen } from '../routing/last-seen.ts'
-import { MachineTags } from '../routing/machine-tags.ts'
 import { watchOffline } from '../routing/offline.ts'
 import { createQuarantine } from '../routing/quarantine/service.ts'
-import { TagSource } from '../routing/tag-source.ts'
 import { createStore } from '../stores/create-store.ts'
 import { ServiceStack } from '../system/service-stack.ts'
 import { every } from '../system/ticker.ts'
@@ -37,8 +34,8 @@ import { AttestationStore } from '../trust/attestation-store.ts'
 import { certificateKeyHashOf } from '../trust/certificate-chain.ts'
 import { createExpulsion } from '../trust/expulsion.ts'
 import { createRevocationGossip } from '../trust/revocation-gossip.ts'
-import { createImageAccess } from '../upstream/service.ts'
 import { GoneMembers } from './gone-members.ts'
+import { createImageNames } from './image-names.ts'
 import { createNodeMembership, refreshAddresses } from './node-membership.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createPortRecheck } from './port-recheck.ts'
@@ -186,26 +183,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     spoolOf: (digest) => readAhead.spools.get(digest),
     sources: judge,
   })
-  const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
-  const tagSource = new TagSource({
-    catalog,
-    machineTags,
-    quarantine,
-    clock,
-    probe: ({ registry, repository, tag }) => options.registryClient.probeAccess(registry, repository, tag),
-  })
-  const imageAccess = createImageAccess({
-    config,
-    rpc,
-    membership,
-    catalog,
-    clock,
-    rng,
-    mirrors: () => settings.current().mirrors,
-    client: options.registryClient,
-    upstream: options.upstream,
-    log: log.child({ part: 'registry' }),
-  })
+  const names = createImageNames(options, { catalog, membership, manifests, quarantine, rpc })
+  const { tagRules, machineTags, tagSource, imageAccess } = names
   const createdMs = clock.monotonicMs()
   const bypassedTags = new Set<Reference>()
   const control = createRegistryControl({
@@ -216,9 +195,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     catalog,
     membership,
     mirrors: () => settings.current().mirrors,
-    tagRules: (registry) => settings.current().tagRules?.(registry) ?? { resolve: true, disputed: 'refuse' },
-    imageAccess: imageAccess.images,
-    privateRule: (registry) => settings.current().privateRule?.(registry),
+    tagRules,
+    access: imageAccess.requests,
     machineTags,
     tagSource,
     filter,
@@ -319,8 +297,10 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       transfer = next.config.transfer ?? normaliseTransfer()
       stallTimeoutMs = next.config.registry.stallTimeoutMs
       catalog.setMirrors(next.mirrors)
-      imageAccess.applySettings(next.config)
-      membership.setFacts({ privateHash: hashPrivate(next.config.private, next.config.public) })
+      imageAccess.settingsChanged()
+      membership.setFacts({
+        privateHash: hashPrivate(next.config.private, next.config.public, next.config.privateMode),
+      })
     },
     order: (members) => judge.order(members),
     avoidedOf: (peerId) => avoidedView(judge.penaltyOf(peerId), clock),

@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { isListedPrivate } from '../access/rules/image-access.ts'
 import { contentRequestOf } from '../activity/content-request.ts'
 import type { NewEvent } from '../activity/event-log.ts'
 import type { Transfers } from '../activity/transfers.ts'
@@ -155,12 +156,11 @@ export function holdersOf(
 }
 
 /** Returns a predicate for the images that require `--private`. */
-export function privateImages({ config, privateRule }: NodeSettings): (reference: Reference) => boolean {
+export function privateImages({ config }: NodeSettings): (reference: Reference) => boolean {
   const filter = offerFilter(config)
   return ({ registry, repository, tag }) => {
-    const rule = privateRule?.(registry)
-    // With `private: auto`, the registry decides. An order has no more access than a pod without a pull secret.
-    const isNamed = rule !== undefined && rule !== 'ask' && rule(repository)
+    // Without a list, the registry decides. An order has no more access than a pod without a pull secret.
+    const isNamed = isListedPrivate(config, { registry, repository })
     return isNamed || filter.excludes(registry, repository, tag)
   }
 }

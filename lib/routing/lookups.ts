@@ -1,6 +1,7 @@
 // Decides on the main thread where a request is served from: the local store, ranked peers, a shared download or the
 // upstream registry. Rules for tags and private images apply here.
 
+import type { RequestAccess } from '../access/request-access.ts'
 import { type CatalogService, isMirrored, type MembershipService, type MirrorSet } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
 import type {
@@ -13,14 +14,14 @@ import type {
 } from '../core/lookup.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { canonicalRegistry, type OfferFilter, type Reference } from '../core/reference.ts'
-import type { PrivateRule, TagRules } from '../core/settings.ts'
+import type { TagRules } from '../core/settings.ts'
 import { type LookupFlights, withSharedDownload } from '../flights/lookup.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
 import type { MachineTags } from './machine-tags.ts'
 import { majorityDigest } from './majority.ts'
+import { originalNamesIn } from './original-names.ts'
 import { findInOtherRegistries } from './other-registries.ts'
-import { type ImageAccess, PrivateImages } from './private-images.ts'
 import type { ReadAhead } from './read-ahead.ts'
 import { registryOfDigest } from './registry-of-digest.ts'
 import type { SourceJudge } from './source-judge.ts'
@@ -31,9 +32,7 @@ export interface LookupOptions {
   readonly membership: MembershipService
   readonly mirrors: () => MirrorSet
   readonly tagRules: (registry: string) => TagRules
-  /** Returns undefined if all of the registry's images are public. */
-  readonly privateRule: (registry: string) => PrivateRule | undefined
-  readonly imageAccess: ImageAccess
+  readonly access: RequestAccess
   /** Used by `resolveTags: fresh`. */
   readonly upstream: Pick<UpstreamReach, 'decidesTag'>
   readonly machineTags: Pick<MachineTags, 'find'>
@@ -55,15 +54,15 @@ export interface LookupOptions {
 export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lookup' | 'list'> {
   const { catalog, membership, mirrors, filter, judge, flights, readAhead, clock, log, metrics } = options
   const pulls = new ExcludedPulls(filter, clock)
-  const privates = new PrivateImages({
-    catalog,
-    ruleOf: options.privateRule,
-    originalsOf,
-    imageAccess: options.imageAccess,
-  })
+  const { access } = options
+  const originalsOf = originalNamesIn(catalog, options.tagRules)
 
-  async function lookup(query: LookupQuery): Promise<LookupAnswer> {
-    const left = await leftToUpstream(query)
+  async function lookup(asked: LookupQuery): Promise<LookupAnswer> {
+    const left = await leftToUpstream(asked)
+    const named = registryOfQuery(asked)
+    const isListedLayer =
+      left === undefined && typeof named === 'string' && (await access.isListedLayer(named, asked))
+    const query = isListedLayer === (asked.isListedLayer ?? false) ? asked : { ...asked, isListedLayer }
     const started = clock.monotonicMs()
     const answer = left ?? (await findInCatalog(query))
     const result = answer.found ? (answer.local ? 'local' : 'peer') : answer.miss
@@ -77,8 +76,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       return readAhead === undefined || isHidden ? join(query) : readAhead.route(query, known, join)
     }
     const all = await withOtherRegistries(query, await judge.route(query, answer, share))
-    if (!all.found || all.local || query.fromPeer) return all
-    return privates.guards(registry) ? { ...all, guarded: true } : all
+    if (!all.found || query.fromPeer || !access.guards(registry)) return all
+    return { ...all, ...(!all.local && { guarded: true }), ...(isListedLayer && { isListedLayer }) }
   }
 
   /** Replaces a miss with the holders under other registries, unless the registry is the better source. */
@@ -86,7 +85,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const other = findInOtherRegistries(query, answer, {
       catalog,
       membership,
-      privates,
+      access,
       candidatesFor: (registry, digest) => judge.candidatesFor(registry, digest).candidates,
     })
     if (other === undefined) return answer
@@ -103,7 +102,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const share = () => withSharedDownload(query, known, flights, judge)
     if (!fromPeer) return isExcluded(registry, target.repository) ? known : share()
     if (known.found || target.kind !== 'digest') return known
-    const canServe = () => privates.canServe(registry, target.repository, target.digest)
+    const canServe = () => access.canServe({ registry, ...target }, query)
     // Containerd does not request a stored blob, so waiting cannot change this refusal.
     if (catalog.hasLocal(registry, target.digest) && !canServe()) return known
     // A follower's request may wait for that of this node's containerd, which determines the download's repository.
@@ -121,7 +120,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const isLocalTag = target.kind === 'tag' && !fromPeer && !exact
     // Both checks may wait for the registry, so they run concurrently.
     const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
-    const refusal = await privates.refusal(registry, query)
+    const refusal = await access.refusal(registry, query)
     if (refusal !== undefined) return miss(registry, 'private', refusal)
     if (!isLocalTag) return undefined
     const isRequested = (other: Reference) =>
@@ -141,10 +140,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (options.tagRules(registry).resolve !== 'fresh') return false
     const [repository, ...others] = originalsOf(registry, asked)
     if (repository === undefined || others.length > 0) return true
-    const rule = options.privateRule(registry)
-    const isListedPrivate = rule !== 'ask' && rule?.(repository) === true
     // Other rules decline such a tag in an outage too, so a request would only delay the pull.
-    if (isListedPrivate || !filter.offers(registry, repository, tag)) return false
+    if (access.isListed({ registry, repository }) || !filter.offers(registry, repository, tag)) return false
     return options.upstream.decidesTag(registry, repository, tag)
   }
 
@@ -156,7 +153,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       target.kind === 'digest' ? target.digest : await findTag(registry, target.repository, target.tag, query)
     if (typeof digest !== 'string') return digest
     const isLocal = catalog.hasLocal(registry, digest)
-    const local = isLocal && privates.canServe(registry, target.repository, digest)
+    const local = isLocal && access.canServe({ registry, repository: target.repository, digest }, query)
     if (fromPeer) {
       if (!local && options.isListing())
         return miss(registry, 'still-listing', 'this node has just started and is still scanning its store')
@@ -164,10 +161,10 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
         ? { found: true, registry, digest, local, candidates: [], holders: 0 }
         : miss(registry, 'not-local', `this node does not hold ${digest} of ${registry}/${target.repository}`)
     }
-    // Containerd may be downloading a spool's blob for another repository, which must remain its owner.
+    // A spool is no download of containerd.
     if (!isLocal && query.claim?.isSpooled !== true) {
-      const isNamed = privates.guards(registry) && query.anonymous !== true
-      const repository = isNamed ? target.repository : undefined
+      const isDownload = query.head !== true && query.anonymous !== true
+      const repository = isDownload && access.guards(registry) ? target.repository : undefined
       catalog.expect(registry, digest, { isExcluded: isExcluded(registry, target.repository), repository })
     }
     const { candidates, holders } = judge.candidatesFor(registry, digest)
@@ -192,7 +189,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   function registryOfQuery({ registry, target }: LookupQuery) {
     const byDigest =
       registry === undefined && target.kind === 'digest'
-        ? registryOfDigest(target.repository, target.digest, { catalog, privates, originalsOf })
+        ? registryOfDigest(target.repository, target.digest, { catalog, access, originalsOf })
         : undefined
     const found = findRegistry(registry ?? byDigest, target.repository)
     if (registry !== undefined || target.kind !== 'tag' || typeof found !== 'string') return found
@@ -281,12 +278,6 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     return miss(registry, 'tag-disputed', `the nodes disagree on ${name} (${sides}), so upstream decides`)
   }
 
-  /** The original repositories that a rewritten name may stand for. */
-  function originalsOf(registry: string, asked: string): readonly string[] {
-    const originals = options.tagRules(registry).originals
-    return originals?.(asked, catalog.repositories(registry)) ?? [asked]
-  }
-
   /** Whether the blob may belong to an excluded image. An ambiguous repository counts as excluded. */
   function isExcluded(registry: string, asked: string): boolean {
     if (!filter.excludesAny) return false
@@ -297,7 +288,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   async function list(query: RegistryListQuery): Promise<ListAnswer> {
     const registry = findRegistry(query.registry, query.repository)
     if (typeof registry !== 'string') return registry
-    const isHidden = (name: string) => query.anonymous === true && privates.isPrivate(registry, name)
+    const isHidden = (name: string) => query.anonymous === true && access.isPrivate(registry, name)
     if (query.repository === undefined) {
       const names = catalog.repositories(registry).filter((name) => !isHidden(name))
       return { found: true, registry, names }

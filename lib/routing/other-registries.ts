@@ -1,14 +1,14 @@
+import type { RequestAccess } from '../access/request-access.ts'
 import type { CatalogService, MembershipService } from '../core/cluster.ts'
 import { type Digest, digestHex } from '../core/digest.ts'
 import type { Candidate, LookupAnswer, LookupQuery } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
-import type { PrivateImages } from './private-images.ts'
 import { maxCandidates } from './ranking/order-candidates.ts'
 
 export interface OtherRegistriesOptions {
   readonly catalog: Pick<CatalogService, 'registries' | 'hasLocal'>
   readonly membership: Pick<MembershipService, 'get' | 'self'>
-  readonly privates: Pick<PrivateImages, 'guards' | 'canServe'>
+  readonly access: Pick<RequestAccess, 'guards' | 'canServe'>
   /** The ranked holders of a digest in one registry. */
   readonly candidatesFor: (registry: string, digest: Digest) => readonly Candidate[]
 }
@@ -28,7 +28,7 @@ export function findInOtherRegistries(
   if (fromPeer || target.kind !== 'digest' || miss.found || miss.miss !== 'no-holder') return undefined
   const { registry } = miss
   if (registry === undefined) return undefined
-  const { catalog, membership, privates, candidatesFor } = options
+  const { catalog, membership, access, candidatesFor } = options
   const { digest } = target
   // The client is not authorized for any repository of the other registry, even one with the same name as its own. This
   // repository name does not exist, so a holder serves only public content under it.
@@ -38,8 +38,8 @@ export function findInOtherRegistries(
   let isGuarded = false
   for (const other of catalog.registries()) {
     if (other === registry) continue
-    local ||= catalog.hasLocal(other, digest) && privates.canServe(other, repository, digest)
-    const guards = privates.guards(other)
+    local ||= catalog.hasLocal(other, digest) && access.canServe({ registry: other, repository, digest })
+    const guards = access.guards(other)
     for (const candidate of candidatesFor(other, digest)) {
       const { peerId } = candidate.peer
       if (!enforcesRules(peerId, guards, membership)) continue

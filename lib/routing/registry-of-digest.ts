@@ -1,13 +1,13 @@
+import type { RequestAccess } from '../access/request-access.ts'
 import type { CatalogService } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
-import type { PrivateImages } from './private-images.ts'
 
 export interface RegistryOfDigestOptions {
   readonly catalog: Pick<
     CatalogService,
     'registries' | 'hasLocal' | 'findHolders' | 'localAncestors' | 'localRepositories' | 'tags'
   >
-  readonly privates: Pick<PrivateImages, 'guards' | 'isPrivate'>
+  readonly access: Pick<RequestAccess, 'guards' | 'isPrivate'>
   /** The original repositories that a rewritten name may stand for. */
   readonly originalsOf: (registry: string, asked: string) => readonly string[]
 }
@@ -24,7 +24,7 @@ export interface RegistryOfDigestOptions {
 export function registryOfDigest(
   asked: string,
   digest: Digest,
-  { catalog, privates, originalsOf }: RegistryOfDigestOptions,
+  { catalog, access, originalsOf }: RegistryOfDigestOptions,
 ): string | undefined {
   const registries = catalog.registries()
   const ancestors = catalog.localAncestors(digest)
@@ -36,11 +36,11 @@ export function registryOfDigest(
     (registry) => catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0,
   )
   // In a registry with private images, the holder may have the digest only under another, private repository.
-  const isPublic = (registry: string) => !privates.isPrivate(registry, asked)
+  const isPublic = (registry: string) => !access.isPrivate(registry, asked)
   const hasRepository = (registry: string) =>
     pulledHere.includes(registry) || catalog.tags(registry, asked).length > 0
   return (
-    held.find((registry) => !privates.guards(registry)) ??
+    held.find((registry) => !access.guards(registry)) ??
     held.find((registry) => hasRepository(registry) && isPublic(registry)) ??
     pulledHere[0] ??
     held.find(isPublic)

@@ -19,7 +19,7 @@ const connectTimeoutMs = 3_000
 /** On a slow link, a step may take this multiple of the slowest earlier step. */
 const stepMargin = 4
 /** Containerd's timeout for response headers. */
-const maxStepTimeoutMs = 30_000
+export const maxStepTimeoutMs = 30_000
 const tunnelGraceMs = 1_000
 /** The codes of OpenSSL's certificate verification. */
 export const certificateError = /CERT|^UNABLE_TO_|^INVALID_(?:CA|PURPOSE)$|^PATH_LENGTH_|^UNSPECIFIED$/
@@ -186,8 +186,12 @@ function failureOf(error: Error, url: URL, proxy: URL | undefined): RequestFailu
   }
   const code = systemErrorCode(error) ?? 'connection failed'
   const isProtocolError = /^(?:ERR_SSL_|EPROTO$)/.test(code)
-  if (certificateError.test(code) || (isProtocolError && /alert/i.test(error.message)))
-    return new RequestFailure('tls', code, `the TLS handshake with ${url.host} failed (${code})`)
+  if (certificateError.test(code) || (isProtocolError && /alert/i.test(error.message))) {
+    // EPROTO hides the alert, which tells a demand for a client certificate from other failures.
+    const alert = code === 'EPROTO' ? /alert [a-z ]+/.exec(error.message)?.[0] : undefined
+    const cause = alert?.trim().replaceAll(' ', '_').toUpperCase() ?? code
+    return new RequestFailure('tls', cause, `the TLS handshake with ${url.host} failed (${cause})`)
+  }
   if (isProtocolError) return new RequestFailure('unreachable', 'EPROTO', `${url.host} does not use TLS`)
   if (proxy === undefined) {
     const advice = 'if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'

@@ -4,11 +4,12 @@ import { parseManifest } from '../core/manifest.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../core/media-types.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
 import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
+import { maxStepTimeoutMs } from './connections.ts'
 import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
 import { isBareNotFound, lacksRegistry } from './root-request.ts'
 
 /** A pull-through cache may have to query its own upstream first. */
-const stepTimeoutMs = 10_000
+const usualStepTimeoutMs = 10_000
 const accept = Object.values(mediaTypes)
   .filter((type) => type !== mediaTypes.octetStream)
   .join(', ')
@@ -19,6 +20,8 @@ export interface ManifestRequest extends Pick<AnonymousRequest, 'needsNewToken' 
   readonly reference: string
   /** Defaults to HEAD, because registries such as Docker Hub count only GET requests as pulls. */
   readonly method?: 'GET' | 'HEAD'
+  /** Waits as long as containerd would. */
+  readonly isPatient?: boolean | undefined
 }
 
 /** Requests a manifest from one host. The status is 200 only for the requested manifest, and 401 for anything else in its place. */
@@ -28,6 +31,7 @@ export async function requestManifest(
   request: ManifestRequest,
 ): Promise<HostResponse> {
   const { reference, method = 'HEAD' } = request
+  const stepTimeoutMs = request.isPatient ? maxStepTimeoutMs : usualStepTimeoutMs
   const repository = host.rewrite?.(request.repository) ?? request.repository
   const path = `/${repository}/manifests/${reference}`
   let finalPath = path

@@ -15,13 +15,20 @@ import {
   tryInOrder,
 } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
+import { checkOutage, type OutageCheck } from './outage-check.ts'
 import { lacksRegistry, probeRoot, requestChallenge, requestRoot } from './root-request.ts'
-import type { ManifestName } from './verdict.ts'
 
 /** The most digests of a disputed tag that one probe verifies. */
 const maxDisputedDigests = 4
 const followUpMs = 1_000
 const maxRegistries = 1_024
+
+/** A tag or a digest in a repository. */
+export interface ManifestName {
+  readonly registry: string
+  readonly repository: string
+  readonly reference: string
+}
 
 /**
  * What an anonymous request shows about an image:
@@ -51,6 +58,8 @@ export interface ImageProbe {
   readonly withheld?: readonly string[]
   /** Identifies the host that has served or refused them. */
   readonly source?: string | undefined
+  /** The refusal was a 403. */
+  readonly isForbidden?: true
   /** Set for `unknown`. */
   readonly cause?: OutageCause
   readonly problem?: string | undefined
@@ -58,13 +67,11 @@ export interface ImageProbe {
 
 /** Updated while a probe runs, for a caller that cannot wait for its end. */
 export interface ProbeProgress {
-  /** Any response has arrived, such as a challenge. */
-  isResponding: boolean
   /** The responses of the hosts that have finished. */
   readonly responses: HostResponse[]
 }
 
-export interface ImageProbeOptions {
+export interface ImageProbeOptions extends Pick<ManifestRequest, 'isPatient'> {
   /** The digests that the cluster would serve for the name. */
   readonly held: readonly Digest[]
   /** Returns the `source` of each held digest. It is called only if one host fails and another responds 404. */
@@ -106,9 +113,15 @@ export class RegistryClient implements Disposable {
 
   /** The hosts that containerd tries for a reference, or for any tag if it is omitted. Undefined if they are unknown. */
   async hostsOf(registry: string, reference = ''): Promise<readonly UpstreamHost[] | undefined> {
+    const hosts = await this.allHostsOf(registry)
+    return isDigest(reference) ? hosts : hosts?.filter(({ isPullOnly }) => isPullOnly !== true)
+  }
+
+  /** Includes the hosts that resolve no tags. */
+  async allHostsOf(registry: string): Promise<readonly UpstreamHost[] | undefined> {
     const hosts = await this.#lookUpHosts(registry)
     this.#withUnknownHosts.set(registry, hosts === undefined || undefined)
-    return isDigest(reference) ? hosts : hosts?.filter(({ isPullOnly }) => isPullOnly !== true)
+    return hosts
   }
 
   /** The registries whose hosts were unknown at their last lookup, sorted. Repeats those lookups in the background. */
@@ -144,7 +157,7 @@ export class RegistryClient implements Disposable {
   /** Like `probeAccess`, with the evidence for each tag and digest. */
   async probeImage(
     name: ManifestName,
-    { held, sources, progress = { isResponding: false, responses: [] } }: ImageProbeOptions,
+    { held, sources, progress, isPatient }: ImageProbeOptions,
   ): Promise<ImageProbe> {
     const { registry, repository, reference } = name
     const hosts = await this.hostsOf(registry, reference)
@@ -152,39 +165,40 @@ export class RegistryClient implements Disposable {
     // Hosts that resolve no tags still serve private images by digest.
     if (hosts.length === 0 && (await this.#lookUpHosts(registry))?.length === 0)
       return { result: 'no-upstream' }
-    const onResponse = () => {
-      progress.isResponding = true
-    }
     const responses = await this.#resolve(
       registry,
       hosts,
-      { repository, reference, onResponse },
+      { repository, reference, isPatient },
       (response) => {
-        progress.responses.push(response)
+        progress?.responses.push(response)
         return response.status === 200
       },
     )
     const outcomes = responses.map(outcomeOf)
     const known =
       outcomes.includes('missing') && outcomes.includes('outage') ? ((await sources?.()) ?? []) : []
-    const found = classify(
-      responses,
-      ({ host }) => known.length > 0 && known.every((id) => id === hostId(host)),
-    )
+    // Hosts that differ only in their scheme share an ID, and the source's own 404 is a refusal.
+    const lacking = responses.filter((one) => outcomeOf(one) === 'missing').map(({ host }) => hostId(host))
+    const isSource = (id: string) =>
+      known.length > 0 && known.every((one) => one === id) && !lacking.includes(id)
+    const found = classify(responses, ({ host }) => isSource(hostId(host)))
     if (found.outcome === 'outage')
       return { result: 'unknown', cause: found.cause, problem: found.by?.problem }
     const { outcome, by } = found
     const source = hostId(by.host)
     const names = [...new Set([reference, ...held])]
-    if (outcome === 'refused') return { result: outcome, withheld: names, source }
+    if (outcome === 'refused')
+      return { result: outcome, withheld: names, source, ...(by.status === 403 && { isForbidden: true }) }
     // A manifest that the tag does not resolve to needs its own request.
     const others = held.filter((digest) => digest !== reference && digest !== by.digest)
     if (outcome === 'missing') {
       // Other tags may still name the manifest. The wait is short, so that it cannot turn this 404 into a timeout.
       const checks = others
         .slice(0, maxDisputedDigests)
-        .map((digest) => this.probeImage({ ...name, reference: digest }, { held: [] }))
-      const probes = await within(followUpMs, Promise.all(checks)).catch(() => [])
+        .map((digest) => this.probeImage({ ...name, reference: digest }, { held: [], isPatient }))
+      const probes = await (isPatient ? Promise.all(checks) : within(followUpMs, Promise.all(checks))).catch(
+        () => [],
+      )
       const served = probes.flatMap((probe) => probe.served ?? [])
       return {
         result: outcome,
@@ -195,7 +209,7 @@ export class RegistryClient implements Disposable {
     }
     if (by.host.isPullOnly || others.length > maxDisputedDigests) return { result: 'inconclusive' }
     const request = (digest: Digest) =>
-      requestManifest(this.#session, by.host, { repository, reference: digest })
+      requestManifest(this.#session, by.host, { repository, reference: digest, isPatient })
     const results = (await Promise.all(others.map(request))).map(outcomeOf)
     const {
       served = [],
@@ -245,6 +259,12 @@ export class RegistryClient implements Disposable {
     return availabilityOf(found.by === undefined ? [] : [found.by])
   }
 
+  /** Finds out within three seconds whether every host fails to respond about an image. Never rejects. */
+  async checkOutage({ registry, repository, reference }: ManifestName): Promise<OutageCheck> {
+    const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
+    return checkOutage(this.#session, hosts ?? [], { repository, reference })
+  }
+
   /** Finds out whether any host of the registry is up, without naming a repository. */
   async probeRegistry(registry: string): Promise<Availability> {
     const hosts = await this.hostsOf(registry)
@@ -287,8 +307,12 @@ export class RegistryClient implements Disposable {
   }
 
   /** Requests the manifest, or the API root if there is no image or the host lacks it, until a host serves it anonymously. */
-  async findOpenHost(registry: string, image?: ManifestRequest): Promise<HostResponse[]> {
-    return tryInOrder((await this.hostsOf(registry)) ?? [], async (host) => {
+  async findOpenHost(
+    registry: string,
+    image?: ManifestRequest,
+    hosts?: readonly UpstreamHost[],
+  ): Promise<HostResponse[]> {
+    return tryInOrder(hosts ?? (await this.hostsOf(registry)) ?? [], async (host) => {
       const response = image && (await requestManifest(this.#session, host, image))
       return response && (response.status === 200 || isRefusal(response))
         ? response

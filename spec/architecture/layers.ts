@@ -11,6 +11,7 @@ const layers: readonly (readonly string[])[] = [
   ['core'],
   ['system'],
   ['config', 'upstream', 'archive', 'stores', 'flights', 'catalog', 'membership', 'activity'],
+  ['access'],
   ['trust', 'routing', 'containerd-config'],
   ['network', 'registry', 'ops', 'pull', 'spread', 'kubernetes'],
   ['import', 'supervisor'],
@@ -22,6 +23,7 @@ const layers: readonly (readonly string[])[] = [
 
 const pureFolders = [
   'lib/core/',
+  'lib/access/rules/',
   'lib/membership/machine/',
   'lib/catalog/replica/',
   'lib/flights/planner/',

@@ -2,6 +2,7 @@
 export const securityClaims: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   'private-images': {
     'The registry authorizes each pull, and layers come from peers': ['integration/private-images'],
+    'Each mode follows its rules in any history': ['access/histories'],
     'Private content is served only under its own name': [
       'routing/private-images',
       'routing/registry-of-digest',
@@ -10,16 +11,16 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   'automatic-detection': {
     'An image is private without evidence that it is public': [
       'integration/private-auto',
-      'upstream/open-images',
+      'access/open-images',
       'upstream/registry-client',
     ],
-    'Held images are classified in the background': ['upstream/held-images'],
+    'Held images are classified in the background': ['access/held-images'],
     "Only containerd's hosts are contacted": ['integration/registry-hosts'],
   },
   'registry-outages': {
     'Each image shows whether it needs its registry': ['integration/private-auto'],
     'Private images are served only by choice, and only while the registry is down': [
-      'upstream/open-images',
+      'access/open-images',
       'upstream/classify',
     ],
   },

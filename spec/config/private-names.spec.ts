@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { imageAccess, isGuarded, modeOf } from '../../lib/access/rules/image-access.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
-import { privateRules } from '../../lib/config/tag-policy.ts'
+import { accessSettings } from '../../lib/config/tag-policy.ts'
 import type { StarlingError } from '../../lib/core/errors.ts'
 
 const configOf = (text: string) => parseConfig(text, 'c.yaml', { hostname: 'h' })
@@ -22,23 +23,32 @@ describe('private', () => {
     ['[]', 'docker.io', 'mycompany/app', false],
   ] as const) {
     it(`${written}: ${registry}/${repository} is ${expected ? 'private' : 'public'}`, () => {
-      const rule = privateRules(configOf(`private: ${written}\n`), parseRegistries('', 'r'))(registry)
-      assert.equal(rule !== 'ask' && rule?.(repository) === true, expected)
+      assert.equal(imageAccess(configOf(`private: ${written}\n`), { registry, repository }).isOpen, !expected)
     })
   }
+
+  it('credentials shares imports unless public.imports is false, and keeps the released type of the setting', () => {
+    const read = (text: string) => {
+      const config = configOf(`private: ${text}`)
+      return [modeOf(config), config.private, config.public?.imports]
+    }
+    assert.deepEqual(read('credentials\npublic: {duringOutage: true}'), ['credentials', 'auto', true])
+    assert.deepEqual(read('credentials\npublic: {imports: false}'), ['credentials', 'auto', false])
+    assert.deepEqual(read('auto'), ['auto', 'auto', false])
+  })
 
   it('auto queries every registry that has an upstream endpoint', () => {
     const off = 'private: auto\ndisable-default-registry-endpoint: true\n'
     const registries = parseRegistries('mirrors: {a.io: , b.io: {endpoint: [e.test]}}', 'r')
     const rules = [
-      privateRules(configOf('private: auto'), registries),
-      privateRules(configOf(off), registries),
+      accessSettings(configOf('private: auto'), registries),
+      accessSettings(configOf(off), registries),
     ]
     assert.deepEqual(
-      rules.map((ruleOf) => [ruleOf('a.io'), ruleOf('b.io')]),
+      rules.map((settings) => [isGuarded(settings, 'a.io'), isGuarded(settings, 'b.io')]),
       [
-        ['ask', 'ask'],
-        [undefined, 'ask'],
+        [true, true],
+        [false, true],
       ],
     )
   })

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { readmeSettings } from '../robustness/testbed.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
@@ -232,8 +231,8 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await assert.rejects(pull(current, closed))
   })
 
-  describe("with the README's settings", () => {
-    before(() => setPublic(lab, readmeSettings.public))
+  describe('with public.imports', () => {
+    before(() => setPublic(lab, { imports: true }))
     after(() => setPublic(lab, {}))
 
     it('shares a pulled image, and leaves latest to the registry', async () => {
@@ -302,7 +301,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     it('serves private images as public.repositories and public.duringOutage specify', async () => {
       const [holder, second, third] = [lab.node(0), lab.node(1), lab.node(2)]
       await setPublic(lab, {
-        ...readmeSettings.public,
+        imports: true,
         repositories: [`${registry}/team/declared`],
         duringOutage: true,
       })

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { readConfig } from '../../lib/config/config-files.ts'
-import { privateRules } from '../../lib/config/tag-policy.ts'
 import type { Digest } from '../../lib/core/digest.ts'
 import { imageSize, keptImages } from '../../lib/node/keep.ts'
 import { startNode } from '../../lib/node/node.ts'
@@ -39,7 +38,7 @@ excludeReferences: [':dev$']
     },
     holders: { [`r.test ${digest}`]: [holder] },
   })
-  const settings = { config, privateRule: privateRules(config, {} as never) }
+  const settings = { config }
   const kept = keptImages(config.keep?.rules ?? [], settings as never, { catalog })
   assert.deepEqual(
     kept.map(({ name, copies, holders }) => [name, copies, [...holders]]),

@@ -21,9 +21,9 @@ export const workerCount = 2
 /** Slow enough that a fault can hit a layer of a few MiB in mid-transfer. */
 export const linkRate = '200mbit'
 /** The settings of the README's install command. */
-export const readmeSettings = { private: 'auto', public: { imports: true } } as const
+export const readmeSettings = { private: 'credentials' } as const
 /** With those settings, images that need credentials survive an outage only by the operator's choice. */
-export const outageSettings = { public: { ...readmeSettings.public, duringOutage: true } } as const
+export const outageSettings = { public: { duringOutage: true } } as const
 const distantLinkMbit = 20
 const startTimeoutMs = 90_000
 

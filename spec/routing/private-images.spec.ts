@@ -8,7 +8,6 @@ import { fakeCatalog, fakeDigest, fakeMember, fakeMembership } from '../support/
 import { noFlights, testControl } from '../support/registry-control.ts'
 
 const hub = 'docker.io'
-const isSecret = (repository: string) => repository.startsWith('secret/')
 
 /** A node whose containerd is downloading the digests in `growing`. Another node holds `elsewhere`. */
 function setUp(growing: readonly string[] = [], expect = async () => {}) {
@@ -27,12 +26,12 @@ function setUp(growing: readonly string[] = [], expect = async () => {}) {
     catalog: {
       ...catalog,
       hasLocal: (registry, digest) => local.hasDigest(registry, digest),
-      localRepositories: (registry, digest) => local.repositoriesOf(registry, digest),
+      localOrigin: (registry, digest) => local.originOf(registry, digest),
       expect: (registry, digest, wanted) => local.expect(registry, digest, wanted),
     },
     membership,
     mirrors: () => ({ names: [hub, 'a.io'], wildcard: false }),
-    privateRule: (registry) => (registry === hub ? isSecret : undefined),
+    private: [`${hub}/secret`],
     tagRules: () => ({
       resolve: true,
       disputed: 'refuse',
@@ -155,7 +154,7 @@ describe('access to private blobs on a holder', () => {
     )
   })
 
-  it('serves a download in progress only under the repository that containerd last requested', async () => {
+  it('serves a download in progress only under the private repository that containerd requested', async () => {
     const { ask } = setUp(['layer'])
     assert.equal(await ask('secret/app', 'layer'), 'not-local', 'nobody knows whose it is')
     await ask('open/trap', 'layer', {})
@@ -167,6 +166,22 @@ describe('access to private blobs on a holder', () => {
     ] as const)
       assert.equal(await ask(repository, 'layer'), answer, repository)
   })
+
+  for (const more of [{}, { head: true }])
+    it(`does not let a later ${more.head ? 'HEAD' : 'GET'} take over a private download`, async () => {
+      const { ask } = setUp(['layer'])
+      await ask('secret/app', 'layer', {})
+      await ask('open/trap', 'layer', more)
+      await ask('trap', 'layer', more, 'a.io')
+      assert.deepEqual(
+        [
+          await ask('secret/app', 'layer'),
+          await ask('open/trap', 'layer'),
+          await ask('trap', 'layer', { fromPeer: true }, 'a.io'),
+        ],
+        ['serve', 'not-local', 'not-local'],
+      )
+    })
 
   for (const [requested, answer] of [
     ['secret/app', 'serve'],

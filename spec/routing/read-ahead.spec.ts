@@ -55,7 +55,7 @@ async function start(t: TestContext, hasSpace = true) {
     readAhead,
     membership: fakeMembership([]),
     mirrors: () => ({ names: [registry], wildcard: false }),
-    privateRule: () => () => true,
+    private: [registry],
     flights: { ...noFlights, serves: () => true },
   })
   async function lookup(query: Omit<LookupQuery, 'registry' | 'target'>, name = repository, of = digest) {

@@ -44,10 +44,7 @@ async function read({
     },
     membership: fakeMembership([self, peer]),
     mirrors: () => ({ names: registries, wildcard: false }),
-    privateRule: (registry) => {
-      const entries = cluster.private?.filter((entry) => entry.startsWith(registry)) ?? []
-      return entries.length === 0 ? undefined : (repository) => entries.includes(`${registry}/${repository}`)
-    },
+    private: cluster.private ?? [],
   })
   const target = { kind: 'digest', repository: 'team/app', digest: layer } as const
   const answer = await control.lookup({ registry: undefined, target, fromPeer: false, anonymous })

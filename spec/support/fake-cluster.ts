@@ -104,6 +104,11 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
     expect: () => {},
     localAncestors: (digest) => [digest],
     localRepositories: () => [],
+    localOrigin: () => ({ labelled: [], heldIn: [], roles: [], requestedFrom: [] }),
+    tagHolders: () => [],
+    setGrants: () => {},
+    peerGrants: () => [],
+    carriesGrants: () => false,
     hasCompared: () => state.compared !== false,
     hasLocal: (registry, digest) => holdersOf(registry, digest).some((member) => member.self),
     registryOf: (repository) => {

@@ -1,14 +1,16 @@
+import { RequestAccess } from '../../lib/access/request-access.ts'
 import type { RegistryControl } from '../../lib/core/lookup.ts'
 import { OfferFilter } from '../../lib/core/reference.ts'
 import { createRegistryControl, type RegistryControlOptions } from '../../lib/routing/control.ts'
 import { MachineTags } from '../../lib/routing/machine-tags.ts'
+import { originalNamesIn } from '../../lib/routing/original-names.ts'
 import { TagSource } from '../../lib/routing/tag-source.ts'
 import { systemClock } from '../../lib/system/clock.ts'
 import { recordingLog, recordingMetrics } from './fake-cluster.ts'
 import { testJudge } from './source-judge.ts'
 
 type TestControlOptions = Pick<RegistryControlOptions, 'catalog' | 'membership' | 'mirrors'> &
-  Partial<RegistryControlOptions>
+  Partial<RegistryControlOptions> & { readonly private?: readonly string[] }
 
 /** No download is in progress, and a claim gets the known holders. */
 export const noFlights: RegistryControlOptions['flights'] = {
@@ -33,16 +35,22 @@ export function testControl(options: TestControlOptions): RegistryControl {
   const { catalog, membership, clock = systemClock } = options
   const machine = { os: 'linux', architecture: 'amd64', variant: undefined }
   const machineTags = new MachineTags({ catalog, membership, machine, read: async () => artifact })
+  const { tagRules = () => ({ resolve: true, disputed: 'refuse' }) as const } = options
   return createRegistryControl({
-    tagRules: () => ({ resolve: true, disputed: 'refuse' }),
-    privateRule: () => undefined,
-    imageAccess: {
-      isOpen: async () => false,
-      isOpenToAnyClient: async () => false,
-      isOpenRepository: () => false,
-      isKnownOpen: () => false,
-      isOpenImport: () => false,
-    },
+    tagRules,
+    access: new RequestAccess({
+      catalog,
+      settings: () => ({ private: options.private ?? [] }),
+      originalsOf: originalNamesIn(catalog, tagRules),
+      images: {
+        isOpen: async () => false,
+        isOpenToAnyClient: async () => false,
+        isOpenRepository: () => false,
+        accessOf: () => ({ isOpen: false, reason: 'private' }),
+      },
+      isImport: () => false,
+      readLocal: async () => undefined,
+    }),
     upstream: { decidesTag: async () => false },
     machineTags,
     tagSource: new TagSource({

@@ -1,12 +1,24 @@
 // Images that are named by digest or as `latest` have no tag that peers may resolve. Their names travel as tag pairs with
 // a reserved tag, so they are replicated, signed and withdrawn like tags. Lookups by tag never return these pairs.
 
+import type { GrantKind } from '../../core/cluster.ts'
 import type { Reference } from '../../core/reference.ts'
 
 export const reservedTags = { digest: '_starling.digest', latest: '_starling.latest' } as const
 
+/** Grants travel in the same way. */
+export const grantTags: Readonly<Record<GrantKind, string>> = {
+  served: '_starling.served',
+  confirmed: '_starling.import',
+  presumed: '_starling.presumed-import',
+}
+
+export function isGrantTag(tag: string): boolean {
+  return tag === grantTags.served || tag === grantTags.confirmed || tag === grantTags.presumed
+}
+
 export function isReserved(tag: string): boolean {
-  return tag === reservedTags.digest || tag === reservedTags.latest
+  return tag === reservedTags.digest || tag === reservedTags.latest || isGrantTag(tag)
 }
 
 /** The tag that users see: `latest`, or an empty string for a name by digest. */

@@ -1,9 +1,9 @@
-import type { HolderSample, TagLookup } from '../../core/cluster.ts'
+import type { GrantKind, HolderSample, TagLookup } from '../../core/cluster.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Rng } from '../../core/ports.ts'
 import type { TagPair } from './elements.ts'
-import { isReserved, reservedTags } from './listed-names.ts'
+import { grantTags, isReserved, reservedTags } from './listed-names.ts'
 import type { ReplicaState } from './replica-state.ts'
 
 const keyBuffer = Buffer.alloc(32)
@@ -46,6 +46,24 @@ export function findTag(state: ReplicaState, repository: string, tag: string): T
 /** Finds the digests that live nodes hold as `latest` without sharing that tag. */
 export function findLatest(state: ReplicaState, repository: string): TagLookup {
   return findPairs(state, repository, reservedTags.latest)
+}
+
+/** The kinds of grant that live peers announce for a manifest. */
+export function findGrants({ tags, origins }: ReplicaState, repository: string, digest: Digest): GrantKind[] {
+  const isAnnounced = (id: number) =>
+    tags.pair(id).digest === digest && tags.postings.countIn(id, origins.othersMask) > 0
+  return (Object.keys(grantTags) as GrantKind[]).filter((kind) =>
+    [...tags.named(repository, grantTags[kind])].some(isAnnounced),
+  )
+}
+
+/** Implements `CatalogService.tagHolders`. */
+export function tagHolders({ tags, origins }: ReplicaState, repository: string, tag: string): PeerId[][] {
+  return (tag === 'latest' ? [tag, reservedTags.latest] : [tag])
+    .flatMap((announced) => [...tags.named(repository, announced)])
+    .map((id) => [...tags.postings.holders(id)].map((index) => origins.at(index)))
+    .map((side) => side.flatMap(({ live, peerId }) => (live ? [peerId] : [])))
+    .filter((side) => side.length > 0)
 }
 
 function findPairs(state: ReplicaState, repository: string, tag: string): TagLookup {

@@ -1,4 +1,4 @@
-import type { Expectation } from '../../core/cluster.ts'
+import type { Expectation, LocalOrigin } from '../../core/cluster.ts'
 import type { StoreBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import { createLru } from '../../core/lru.ts'
@@ -7,9 +7,18 @@ import { canonicalRegistry } from '../../core/reference.ts'
 /** Maximum number of tracked blob requests. After eviction, only images and labels attribute a blob to a registry. */
 const maxExpected = 16_384
 
+/** Beyond this many repositories, the source of a download counts as unknown until the blob is stored. */
+const maxSources = 64
+
 /** The host of a registry without its port, as containerd's source label has it. */
 function hostOf(registry: string): string {
   return registry.replace(/:\d+$/, '')
+}
+
+/** The repositories of a registry in a blob's source labels. */
+export function labelledRepositories(registry: string, { repositories = [] }: StoreBlob): string[] {
+  const prefix = `${hostOf(registry)}/`
+  return repositories.flatMap((name) => (name.startsWith(prefix) ? name.slice(prefix.length) : []))
 }
 
 /**
@@ -23,18 +32,18 @@ export class SourceLabels {
   #withPort: ReadonlySet<string> = new Set()
   /** The registry from which each blob was requested, recorded only if it has a port. */
   readonly #expected = createLru<Digest, string>(maxExpected)
-  /**
-   * The repository of the latest request for each blob. Containerd runs one download per blob, so that request is its
-   * source.
-   */
-  readonly #repositories = createLru<Digest, string>(maxExpected)
+  /** A request never replaces an earlier one, whose download may still be running. */
+  readonly #requested = createLru<Digest, LocalOrigin['requestedFrom']>(maxExpected)
   /** Blobs requested for excluded images. Their source labels are ignored. */
   readonly #excluded = createLru<Digest, true>(maxExpected)
 
   /** Records that a local client requested a blob from this registry, before the blob is stored. */
   expect(registry: string, digest: Digest, { isExcluded = false, repository }: Expectation): void {
     if (isExcluded) this.#excluded.set(digest, true)
-    if (repository !== undefined) this.#repositories.set(digest, `${registry}/${repository}`)
+    const known = this.#requested.get(digest) ?? []
+    const isKnown = known.some((name) => name.registry === registry && name.repository === repository)
+    if (repository !== undefined && !isKnown && known.length <= maxSources)
+      this.#requested.set(digest, [...known, { registry, repository }])
     if (hostOf(registry) !== registry) this.#expected.set(digest, registry)
   }
 
@@ -46,21 +55,14 @@ export class SourceLabels {
     return changed
   }
 
-  /**
-   * Returns the repositories from which this node pulled, or is pulling, a blob. Returns undefined if no label or
-   * request identifies one, as after an import.
-   */
-  repositoriesOf(
-    registry: string,
-    digest: Digest,
-    blob: StoreBlob | undefined,
-  ): readonly string[] | undefined {
-    const of = (place: string, names: readonly string[] = []) =>
-      names.filter((name) => name.startsWith(`${place}/`)).map((name) => name.slice(place.length + 1))
-    const labelled = of(hostOf(registry), blob?.repositories)
-    if (labelled.length > 0) return labelled
-    const wanted = of(registry, [this.#repositories.peek(digest) ?? ''])
-    return wanted.length > 0 ? wanted : undefined
+  requestedFrom(digest: Digest): LocalOrigin['requestedFrom'] {
+    const known = this.#requested.peek(digest) ?? []
+    return known.length > maxSources ? [] : known
+  }
+
+  /** The blob's own labels now name its source. */
+  stored(digest: Digest): void {
+    this.#requested.delete(digest)
   }
 
   registriesOf({ digest, sources }: StoreBlob): string[] {

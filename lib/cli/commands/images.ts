@@ -68,6 +68,8 @@ export function addImagesCommand(program: Command, context: CliContext): void {
 }
 
 function imagesText(images: readonly ImageView[]): string {
+  // Nodes up to 0.4.0 do not report it.
+  const offline = images.some(({ withoutRegistry }) => withoutRegistry) ? ['offline'] : []
   const rows = images.map((image) => [
     image.reference.replace(image.digest, shortDigest),
     shortDigest(image.digest),
@@ -75,16 +77,14 @@ function imagesText(images: readonly ImageView[]): string {
     String(holdersOf(image)),
     image.whole === null ? '-' : String(copies(image)),
     listSome(image.holders, holdersOf(image)),
-    ...offlineCell(image),
+    ...offline.map(() => offlineCell(image)),
   ])
-  // Nodes up to 0.4.0 do not report it.
-  const offline = images[0]?.withoutRegistry === undefined ? [] : ['offline']
   return formatTable(['reference', 'digest', 'local', 'nodes', 'complete', 'held by', ...offline], rows)
 }
 
-function offlineCell({ withoutRegistry }: ImageView): string[] {
-  if (withoutRegistry === undefined) return []
-  return [withoutRegistry.pullable ? 'yes' : `no: ${withoutRegistry.reason}`]
+function offlineCell({ withoutRegistry }: ImageView): string {
+  if (withoutRegistry === undefined) return '?'
+  return withoutRegistry.pullable ? 'yes' : `no: ${withoutRegistry.reason}`
 }
 
 /** Counts complete copies, or all holders if completeness is unknown. */

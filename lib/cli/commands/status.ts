@@ -134,8 +134,9 @@ function tagFacts(rules: StatusView['resolveTags'] = {}): readonly (readonly [st
 
 function privateFacts(rule: StatusView['private']): readonly (readonly [string, readonly string[]])[] {
   if (rule === undefined) return []
-  const { images, open } = rule
-  const what = images === 'auto' ? 'images not known to be public' : listSome(images)
+  const { images, mode, open } = rule
+  const detected = mode === 'credentials' ? 'images that needed credentials' : 'images not known to be public'
+  const what = images === 'auto' ? detected : listSome(images)
   const airGapped =
     open.length === 0 ? [] : [`${listSome(open)} counts as air-gapped: any pod can pull its imported images`]
   return [['private', [`${what}: the registry authorizes each pull`, ...airGapped]]]

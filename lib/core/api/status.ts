@@ -157,8 +157,10 @@ export const status = object(
     sharing: object({ active: flag, reason: text }),
     /** The `resolveTags` setting by registry, with `*` for the rest. Absent if peers resolve all tags. */
     resolveTags: optional(record(resolveTags)),
-    /** The `private` setting, if any. `open` lists the air-gapped registries, which cannot authorize pulls. */
-    private: optional(object({ images: privateImages, open: list(text) })),
+    /** The `private` setting, if any; `credentials` appears as `auto` with a `mode`. `open` lists the air-gapped registries, which cannot authorize pulls. */
+    private: optional(
+      object({ images: privateImages, mode: optional(choice('credentials')), open: list(text) }),
+    ),
     /** The subset of `problems` that concerns private images; absent if there are none. */
     privateProblems: optional(list(privateProblemSchema)),
     registryListen: list(text),

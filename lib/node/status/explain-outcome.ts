@@ -13,6 +13,8 @@ export interface PullFacts {
   readonly steps: readonly Step[]
   readonly content: ExplainView['content']
   readonly asksMirror: boolean
+  /** The image counts as private only because Starling has no response about it. */
+  readonly isUnverified?: boolean
 }
 
 export interface Conclusion {
@@ -49,6 +51,14 @@ function planOf(facts: PullFacts): Plan {
     // A warning marks an import, for which a pull secret may not help.
     if (rule.state === 'warning')
       return { outcome: 'credentials-required', verdict: rule.text, needs: rule.text }
+    if (facts.isUnverified) {
+      const outcome = plan.outcome === 'cluster' ? 'tag-from-registry' : plan.outcome
+      return {
+        outcome,
+        verdict: `${rule.text}; then ${plan.verdict}`,
+        needs: `${registry} must authorize it`,
+      }
+    }
     return {
       outcome: 'credentials-required',
       verdict: `${registry} requires credentials: ${refusal}; with them, ${plan.verdict}`,

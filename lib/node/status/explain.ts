@@ -1,3 +1,4 @@
+import { isGuarded } from '../../access/rules/image-access.ts'
 import type { Transfers } from '../../activity/transfers.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
 import { isMirrored } from '../../core/cluster.ts'
@@ -50,7 +51,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
       : await adjustForConfigPath(await explainHosts(settings.config, registry), sources.containerd, registry)
   const fallback = hosts && registry !== undefined ? fallbackStep(hosts, registry, sources) : undefined
   const hasFallback = fallback?.code === 'available'
-  const rule = reference && (await ruleStep(reference, hosts, sources))
+  const { rule, isUnverified = false } = reference ? await ruleStep(reference, hosts, sources) : {}
   const isLocated = network !== undefined && registry !== undefined && digest !== null
   const content = isLocated
     ? await contentOf({ registry, repository: reference?.repository ?? 'unknown', digest }, network, sources)
@@ -70,7 +71,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     fallback,
   ].filter((step) => step !== undefined)
   const asksMirror = hosts?.asksMirror !== false
-  const { outcome, verdict } = conclude({ reference, found, steps, content, asksMirror })
+  const { outcome, verdict } = conclude({ reference, found, steps, content, asksMirror, isUnverified })
   const last = lastOf(reference, digest, content, sources)
   const view = { query, digest, code: found.code, outcome, verdict, steps, content, last }
   if (reference === undefined || outcome === 'cluster' || !hasFallback || !asksMirror) return view
@@ -80,7 +81,8 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   return {
     ...view,
     outcome: needsCredentials ? 'credentials-required' : outcome,
-    verdict: needsCredentials && rule?.code === 'private' ? verdict : `${verdict}; ${refusal.text}`,
+    verdict:
+      needsCredentials && rule?.code === 'private' && !isUnverified ? verdict : `${verdict}; ${refusal.text}`,
     steps: [...steps, refusal],
   }
 }
@@ -98,12 +100,21 @@ async function locate(query: string, reference: Reference | undefined, sources: 
 }
 
 /** Authorization comes first, because the mirror declines a private image whatever the other rules specify. */
-async function ruleStep(reference: Reference, hosts: ExplainedHosts | undefined, sources: ExplainSources) {
+async function ruleStep(
+  reference: Reference,
+  hosts: ExplainedHosts | undefined,
+  sources: ExplainSources,
+): Promise<{ rule?: ExplainView['steps'][number]; isUnverified?: boolean }> {
   const rule = explainRule(reference, sources.settings.current())
-  if (rule.code === 'not-mirrored') return rule
-  const access = await explainPrivate(reference, hosts?.next.length === 0, sources)
-  if (access === undefined || rule.code !== 'excluded') return access ?? rule
-  return access.code === 'private' ? { ...access, text: `${access.text}; ${rule.text}` } : rule
+  if (rule.code === 'not-mirrored') return { rule }
+  const explained = await explainPrivate(reference, hosts?.next.length === 0, sources)
+  if (explained === undefined) return { rule }
+  const { isUnverified = false, ...access } = explained
+  if (rule.code !== 'excluded') return { rule: access, isUnverified }
+  return {
+    rule: access.code === 'private' ? { ...access, text: `${access.text}; ${rule.text}` } : rule,
+    isUnverified,
+  }
 }
 
 /** The requested registry, or another one if the cluster holds the digest only there. */
@@ -113,14 +124,14 @@ function holdingRegistry(
   { catalog, membership }: PeerNetwork,
   { settings }: ExplainSources,
 ): string {
-  const { mirrors, privateRule } = settings.current()
+  const { mirrors, access = {} } = settings.current()
   const holders = (name: string) => catalog.findHolders(name, digest, maxHolders).peers
   if (!isMirrored(mirrors, registry) || catalog.hasLocal(registry, digest) || holders(registry).length > 0)
     return registry
   const isHeld = (name: string) =>
     catalog.hasLocal(name, digest) || holders(name).some((peerId) => enforcesRules(peerId, false, membership))
   // Only a holder knows whether it shares content of a registry that has private images.
-  return catalog.registries().find((name) => !privateRule?.(name) && isHeld(name)) ?? registry
+  return catalog.registries().find((name) => !isGuarded(access, name) && isHeld(name)) ?? registry
 }
 
 /** Lists the parts of an image with their holders, except those in quarantine. */

@@ -1,3 +1,4 @@
+import { isGuarded } from '../../access/rules/image-access.ts'
 import { resolveTagsOf } from '../../config/tag-policy.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import type { CredentialSet } from '../../core/credentials.ts'
@@ -78,16 +79,15 @@ function tagsOf(config: NodeConfig): Pick<StatusView, 'resolveTags'> {
 
 /** The `private` setting. `open` lists the air-gapped registries, which cannot authorize pulls. */
 function privateOf({ settings, mirror }: StatusSources): Pick<StatusView, 'private'> {
-  const { config, privateRule } = settings.current()
+  const { config, access = config } = settings.current()
   const { private: images = [] } = config
   if (images !== 'auto') return images.length === 0 ? {} : { private: { images, open: [] } }
   const network = mirror.network()
-  const withoutRule = (network?.catalog.registries() ?? []).filter(
-    (name) => privateRule?.(name) === undefined,
-  )
+  const withoutRule = (network?.catalog.registries() ?? []).filter((name) => !isGuarded(access, name))
   return {
     private: {
       images,
+      ...(config.privateMode && { mode: config.privateMode }),
       open: [...new Set([...withoutRule, ...(network?.imageAccess.absent() ?? [])])].sort(),
     },
   }

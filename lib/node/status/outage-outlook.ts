@@ -1,3 +1,5 @@
+import { imageAccess, modeOf } from '../../access/rules/image-access.ts'
+import { type HeldImage, keyOf } from '../../access/verdict.ts'
 import { resolveTagsOf } from '../../config/tag-policy.ts'
 import { forEachBounded } from '../../core/bounded.ts'
 import type { Digest } from '../../core/digest.ts'
@@ -5,16 +7,15 @@ import { createLru } from '../../core/lru.ts'
 import type { ImageView, NodeView } from '../../core/ops-view.ts'
 import { majorityDigest } from '../../routing/majority.ts'
 import { within } from '../../system/within.ts'
-import { allowsAnyPod } from '../../upstream/open-images.ts'
-import { type HeldImage, keyOf } from '../../upstream/verdict.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
+import { PullParts } from './pull-parts.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Outlook = NonNullable<ImageView['withoutRegistry']>
 type Sources = Pick<StatusSources, 'settings' | 'mirror' | 'clock'>
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
 
-/** A listing waits this long for the holders' evidence. The next listing continues with the remaining images. */
+/** A listing waits this long for the holders' evidence and manifests. The next listing continues with the remaining images. */
 const learnMs = 2_000
 const concurrentQueries = 16
 const maxTracked = 8_192
@@ -26,7 +27,7 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   unrestricted: 'the private setting does not cover it',
   public: 'the registry has served it without credentials',
   'public-repository': 'it matches public.repositories',
-  'public-import': 'it was imported, and public.imports is set',
+  'public-import': 'it was imported, and public.imports is true',
   'public-during-outage': 'it is private, and public.duringOutage is set',
   'air-gapped': 'its registry counts as air-gapped',
   private: 'it is private, or deleted from the registry; see public.repositories and public.duringOutage',
@@ -35,37 +36,55 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   'hosts-unknown': "Starling cannot read containerd's hosts for the registry; run starling configure",
   'tag-not-shared': 'only the registry resolves this tag; pull by digest, or see shareLatest and resolveTags',
   'tag-disputed': 'nodes hold different images under this tag; pull by digest, or see disputedTags',
-  incomplete: 'no node holds all of its layers',
+  incomplete: "no node serves all of its layers for this node's platform",
 }
 
-/** Adds to each listed image whether it could be pulled without its registry. It sends no request to a registry. */
+/**
+ * Adds to each listed image whether it could be pulled without its registry, unless that depends on manifests that no holder has
+ * sent yet. It sends no request to a registry.
+ */
 export function withOutageOutlook(views: ImageViews, sources: Sources): ImageViews {
   const { mirror, settings, clock } = sources
   const learnedMs = createLru<string, number>(maxTracked)
+  const parts = new PullParts(clock)
 
-  async function learn(items: readonly ImageView[], { imageAccess: { images } }: PeerNetwork): Promise<void> {
+  async function learn(items: readonly ImageView[], network: PeerNetwork): Promise<void> {
     const endMs = clock.monotonicMs() + learnMs
-    const guarded = items.filter((item) => isGuarded(item, sources)).map(heldImageOf)
-    await forEachBounded(guarded, concurrentQueries, async (image) => {
-      const key = `${keyOf(image)} ${image.digest}`
-      const nowMs = clock.monotonicMs()
-      const forMs = images.accessStatusOf(image) === 'unverified' ? validMs.unverified : validMs.settled
-      if (nowMs > endMs || nowMs - (learnedMs.get(key) ?? Number.NEGATIVE_INFINITY) < forMs) return
-      learnedMs.set(key, nowMs)
-      await images.peers.learn(image, 'holders')
+    await forEachBounded(items.map(heldImageOf), concurrentQueries, async (image) => {
+      if (clock.monotonicMs() > endMs) return
+      await learnEvidence(image, network)
+      if (network.imageAccess.images.accessOf(image, 'down').isOpen) await parts.read(image, network)
     })
   }
 
-  function annotated(items: readonly ImageView[]): readonly ImageView[] {
-    const network = mirror.network()
-    if (network === undefined) return items
+  async function learnEvidence(
+    image: HeldImage,
+    { imageAccess: { images }, catalog }: PeerNetwork,
+  ): Promise<void> {
+    const { access = {} } = settings.current()
+    const mode = modeOf(access)
+    const known = images.accessOf(image)
+    const isGranted = mode === 'credentials' && known.isOpen && catalog.carriesGrants()
+    if (isGranted || imageAccess(access, image).isOpen || (mode === 'list' && !access.public?.duringOutage))
+      return
+    const key = `${keyOf(image)} ${image.digest}`
+    const forMs = known.reason === 'unverified' ? validMs.unverified : validMs.settled
+    if (clock.monotonicMs() - (learnedMs.get(key) ?? Number.NEGATIVE_INFINITY) < forMs) return
+    learnedMs.set(key, clock.monotonicMs())
+    await images.refresh(image, [image])
+  }
+
+  function annotated(items: readonly ImageView[], network: PeerNetwork): readonly ImageView[] {
     return items.map((item) => {
-      const accessStatus = isGuarded(item, sources)
-        ? network.imageAccess.images.accessStatusOf(heldImageOf(item))
-        : undefined
-      const isOpen = accessStatus === undefined || allowsAnyPod(accessStatus)
-      const obstacle = isOpen ? obstacleOf(item, network, sources) : accessStatus
-      const reason = obstacle ?? accessStatus ?? 'unrestricted'
+      const image = heldImageOf(item)
+      const access = network.imageAccess.images.accessOf(image, 'down')
+      let obstacle = access.isOpen ? obstacleOf(item, network, sources) : access.reason
+      const isComplete =
+        obstacle === undefined &&
+        (parts.isComplete(image, network) ?? (item.local && item.wholeCount ? true : undefined))
+      if (isComplete === undefined) return item
+      if (!isComplete) obstacle ??= 'incomplete'
+      const reason = obstacle ?? access.reason
       return {
         ...item,
         withoutRegistry: { pullable: obstacle === undefined, reason, detail: outlookDetails[reason] },
@@ -74,21 +93,21 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
   }
 
   return {
-    images: () => annotated(views.images()),
-    async listImages(query) {
-      const { total, items } = await views.listImages(query)
+    images() {
+      const items = views.images()
       const network = mirror.network()
-      const { config } = settings.current()
-      if (network !== undefined && (config.private === 'auto' || config.public?.duringOutage))
-        await within(learnMs, learn(items, network)).catch(() => {})
-      return { total, items: annotated(items) }
+      if (network === undefined) return items
+      void learn(items, network).catch(() => {})
+      return annotated(items, network)
+    },
+    async listImages(query) {
+      const page = await views.listImages(query)
+      const network = mirror.network()
+      if (network === undefined) return page
+      await within(learnMs, learn(page.items, network)).catch(() => {})
+      return { total: page.total, items: annotated(page.items, network) }
     },
   }
-}
-
-function isGuarded({ registry, repository }: ImageView, { settings }: Sources): boolean {
-  const rule = settings.current().privateRule?.(registry)
-  return rule === 'ask' || rule?.(repository) === true
 }
 
 function heldImageOf({ registry, repository, tag, digest }: ImageView): HeldImage {
@@ -98,7 +117,7 @@ function heldImageOf({ registry, repository, tag, digest }: ImageView): HeldImag
 /** The reason, other than authorization, why peers cannot serve an image. */
 function obstacleOf(
   { registry, repository, tag, digest, wholeCount }: ImageView,
-  { catalog, machineTags }: PeerNetwork,
+  { catalog, machineTags, imageAccess: { images } }: PeerNetwork,
   { settings }: Sources,
 ): Outlook['reason'] | undefined {
   const { config, tagRules } = settings.current()
@@ -107,6 +126,8 @@ function obstacleOf(
   if ((tag === 'latest' && !config.shareLatest) || resolveTagsOf(config, registry) === false)
     return 'tag-not-shared'
   if (catalog.findTag(registry, repository, tag).state !== 'disputed') return undefined
+  // A pull by tag is open only if every image under that tag is.
+  if (!images.accessOfName({ registry, repository, reference: tag }, 'down').isOpen) return 'tag-disputed'
   const found = machineTags.known({ registry, repository, tag })
   if (found.state !== 'disputed') return undefined
   const wins = tagRules?.(registry).disputed === 'majority' && majorityDigest(found.sides) === digest

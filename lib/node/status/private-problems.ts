@@ -1,11 +1,12 @@
+import type { ImageAccessService } from '../../access/service.ts'
 import { findLikelyTypo, hashPrivate } from '../../config/private-names.ts'
 import { type CatalogService, isMirrored, type MirrorSet } from '../../core/cluster.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { isReachable, type Member } from '../../core/peer.ts'
 import type { PrivateProblem } from '../../core/private-problem.ts'
 import { someOf } from '../../core/some-of.ts'
+import { obstructionAdvice } from '../../upstream/obstruction-advice.ts'
 import { ignoredProxyProblem } from '../../upstream/proxy-for.ts'
-import type { ImageAccessService } from '../../upstream/service.ts'
 
 interface Settings {
   readonly config: Pick<NodeConfig, 'private' | 'public'>
@@ -45,7 +46,7 @@ function unverifiedProblem(unverified: ReturnType<ImageAccessService['unverified
   const condition = example.isUpForContainerd
     ? `containerd reaches ${example.registry}, so`
     : 'unless this is an outage,'
-  return `cannot determine which images of ${names} are public${cause}, so pulls of them need the registry; ${condition} configure Starling with the same proxy (HTTPS_PROXY) and CA (NODE_EXTRA_CA_CERTS) as containerd`
+  return `cannot determine which images of ${names} are public${cause}, so pulls of them need the registry; ${condition} ${obstructionAdvice(example.problem)}`
 }
 
 /**

@@ -60,7 +60,7 @@ export class Exchange {
     target: LookupTarget,
     subject: MissSubject,
   ): Promise<Found | undefined> {
-    const { registry, fromPeer, head, exact, anonymous, platform } = this.request
+    const { registry, fromPeer, head, exact, anonymous, platform, isListedLayer } = this.request
     const wanted = !head && !fromPeer && target.kind === 'digest'
     const answer = await services.control.lookup({
       registry,
@@ -69,6 +69,7 @@ export class Exchange {
       ...(exact ? { exact } : {}),
       ...(head ? { head } : {}),
       ...(anonymous ? { anonymous } : {}),
+      ...(isListedLayer && { isListedLayer }),
       ...(platform === undefined ? {} : { platform }),
       ...(wanted
         ? {

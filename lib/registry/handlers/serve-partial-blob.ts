@@ -23,7 +23,9 @@ export async function fromOwnDownload(
 ): Promise<boolean> {
   if (found.flight !== 'serve' && found.flight !== 'spool') return false
   const target = { kind: 'digest', repository: name, digest: found.digest } as const
-  const lookup = () => services.control.lookup({ registry: found.registry, target, fromPeer: true })
+  const { anonymous, isListedLayer = false } = exchange.request
+  const lookup = () =>
+    services.control.lookup({ registry: found.registry, target, fromPeer: true, anonymous, isListedLayer })
   const growth = new PartialBlob(found.digest, services, { found, lookup })
   try {
     await send(exchange, services, found, growth, rangeHeader)

@@ -1,4 +1,5 @@
 import type { ByteRange } from '../../core/byte-range.ts'
+import { listedLayerParameter } from '../../core/candidate.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import type { Exchange, Found } from './exchange.ts'
 import { storeFailed } from './reasons.ts'
@@ -23,9 +24,10 @@ export type BlobResponder<Deps> = (request: BlobRequest, deps: Deps) => Promise<
 export function peerPath(
   kind: 'blobs' | 'manifests',
   name: string,
-  found: Pick<Found, 'digest' | 'registry'>,
+  found: Pick<Found, 'digest' | 'registry' | 'isListedLayer'>,
 ): string {
-  return `/v2/${name}/${kind}/${found.digest}?ns=${encodeURIComponent(found.registry)}`
+  const mark = found.isListedLayer ? `&${listedLayerParameter}=1` : ''
+  return `/v2/${name}/${kind}/${found.digest}?ns=${encodeURIComponent(found.registry)}${mark}`
 }
 
 /**

@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
 import { lastPath } from '../../config/hosts/fresh-tags.ts'
+import { listedLayerParameter } from '../../core/candidate.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { formatEndpoint, parseHostPort } from '../../core/peer.ts'
 import { type Platform, parsePlatform } from '../../core/platform.ts'
@@ -36,6 +37,8 @@ export interface RegistryRequest {
   readonly exact: boolean
   /** The client has shown no certificate. */
   readonly anonymous: boolean
+  /** See `LookupQuery.isListedLayer`. */
+  readonly isListedLayer?: true
   /** The platform to resolve a tag for. Defaults to this machine's. */
   readonly platform?: Platform
   /** The 0.1.0 node that relayed this request. A failure redirects containerd back to that `host:port`. */
@@ -126,6 +129,7 @@ export function parseRequest(
       exact,
       anonymous,
       back,
+      ...(headers[hopHeader] === '1' && query.has(listedLayerParameter) && { isListedLayer: true }),
       ...(platform === undefined || platform === 'all' ? {} : { platform }),
     },
   }

@@ -1,6 +1,6 @@
+import { importedImages } from '../../access/imported-images.ts'
 import type { StoreChange } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
-import { importedImages } from '../../upstream/imported-images.ts'
 
 /** The local blobs of imported images. Their registry may lack them, so peers must not try it. */
 export class ImportedBlobs {
@@ -13,7 +13,7 @@ export class ImportedBlobs {
   storeChanged(change: StoreChange): void {
     if (change.type === 'snapshot') this.#digests.clear()
     if (change.type === 'blob-deleted') this.#digests.delete(change.digest)
-    const reached = new Set([...importedImages(change)].map(({ digest }) => digest))
+    const reached = new Set(importedImages(change).map(({ digest }) => digest))
     if (reached.size === 0 || !('blobs' in change)) return
     const childrenOf = new Map(change.blobs.map(({ digest, children = [] }) => [digest, children]))
     for (const digest of reached) {

@@ -1,11 +1,7 @@
-import { stat } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
 import { imageKey } from '../../core/store-view.ts'
 import type { SessionContext } from './context.ts'
 import { toStoreImage } from './listing.ts'
-
-/** Two writes within one clock tick can leave the same mtime. */
-const clockTickMs = 100
+import { MetadataChanges } from './metadata-changes.ts'
 
 /**
  * Polls for image changes made by containerd 1.7's transfer service (used by nerdctl and optionally `ctr`), which emits
@@ -13,10 +9,11 @@ const clockTickMs = 100
  */
 export class ImageNamePoller {
   readonly #context: SessionContext
-  #seenMs: number | undefined
+  readonly #metadata: MetadataChanges
 
   constructor(context: SessionContext) {
     this.#context = context
+    this.#metadata = new MetadataChanges(context.contentPath)
   }
 
   static isNeeded(version: string): boolean {
@@ -29,9 +26,7 @@ export class ImageNamePoller {
    */
   async changed(): Promise<{ readonly namespace: string; readonly name: string }[]> {
     const { client, namespaces, view } = this.#context
-    const changedMs = await this.#changedMs()
-    if (changedMs !== undefined && changedMs === this.#seenMs) return []
-    this.#seenMs = Date.now() - (changedMs ?? 0) > clockTickMs ? changedMs : undefined
+    if (!(await this.#metadata.take())) return []
     const existing = new Map<string, { namespace: string; name: string; target: string }>()
     for (const namespace of namespaces) {
       for (const message of await client.images(namespace)) {
@@ -42,13 +37,5 @@ export class ImageNamePoller {
     const gone = [...view.images].filter(([key]) => !existing.has(key)).map(([, image]) => image)
     const fresh = [...existing].filter(([key, image]) => view.images.get(key)?.target !== image.target)
     return [...gone, ...fresh.map(([, image]) => image)]
-  }
-
-  /** Returns the mtime of containerd's metadata database, or undefined if it is inaccessible. */
-  async #changedMs(): Promise<number | undefined> {
-    const { contentPath } = this.#context
-    if (contentPath === undefined) return undefined
-    const file = join(dirname(contentPath), 'io.containerd.metadata.v1.bolt', 'meta.db')
-    return (await stat(file).catch(() => undefined))?.mtimeMs
   }
 }

@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache'
 import type { StoreBlob, StoreImage } from '../../core/content-store.ts'
 import { imageLabels, isFromArchive } from '../../core/image-labels.ts'
 import { canonicalRegistry, isRegistryHost, type OfferFilter } from '../../core/reference.ts'
+import { dockerNamespace } from '../../core/store-view.ts'
 import { nameAnnotations } from '../oci-layout/layout.ts'
 import type { ImageMessage } from './protocol.ts'
 
@@ -67,12 +68,19 @@ function mergeSources(a: readonly string[], b: readonly string[]): readonly stri
 
 /**
  * Tells imports from pinned pulls. A reference list is no import, because it copies images that other nodes pulled. K3s and RKE2 pin
- * the images of archives and of lists alike, but only an archive's index puts a name annotation on the target.
+ * the images of archives and of lists alike, and drop the pin with the file. Only an archive's index puts a name annotation on the target.
  */
-export function provenanceOf({ labels, target }: ImageMessage): Pick<StoreImage, 'imported' | 'pulled'> {
+export function provenanceOf(
+  namespace: string,
+  { labels, target }: ImageMessage,
+): Pick<StoreImage, 'imported' | 'pulled'> {
   const file = labels[imageLabels.importedFrom]
   if (file !== undefined && file !== '') return isFromArchive(labels) ? { imported: true } : {}
-  if (!['k3s', 'rke2'].some((name) => labels[`io.cattle.${name}.pinned`] === 'pinned')) return {}
-  const isNamed = Object.values(nameAnnotations).some((key) => target?.annotations?.[key] !== undefined)
-  return isNamed ? { imported: true } : { pulled: true }
+  // Docker keeps the annotation when it pushes the image, so only the source labels can tell.
+  if (namespace === dockerNamespace) return {}
+  if (Object.values(nameAnnotations).some((key) => target?.annotations?.[key] !== undefined))
+    return { imported: true }
+  return ['k3s', 'rke2'].some((name) => labels[`io.cattle.${name}.pinned`] === 'pinned')
+    ? { pulled: true }
+    : {}
 }

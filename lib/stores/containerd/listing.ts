@@ -29,7 +29,7 @@ export function toStoreImage(namespace: string, image: ImageMessage): StoreImage
     name: image.name,
     target,
     ...(importRecord && { importRecord }),
-    ...provenanceOf(image),
+    ...provenanceOf(namespace, image),
   }
 }
 

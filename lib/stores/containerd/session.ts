@@ -6,6 +6,7 @@ import { FolderWatch } from './folder-watch.ts'
 import { ImageNamePoller } from './image-name-poller.ts'
 import { inspectBlobs } from './inspect.ts'
 import type { EnvelopeMessage } from './protocol.ts'
+import { PushPoller } from './push-poller.ts'
 import { refreshAll, refreshDigest, refreshImage, type WalkedImages } from './refresh.ts'
 import { queueBounds, type Work, WorkQueue } from './work-queue.ts'
 
@@ -31,10 +32,13 @@ export class Session {
   readonly #subscriptions: { cancel(): void }[] = []
   #watch: FolderWatch | undefined
   #watching = false
+  readonly #pushes: PushPoller
+  #isPollingPushes = false
 
   constructor(context: SessionContext, emit: EmitChange) {
     this.#context = context
     this.#emit = emit
+    this.#pushes = new PushPoller(context)
   }
 
   /**
@@ -85,6 +89,7 @@ export class Session {
   async #work(): Promise<void> {
     const { signal } = this.#ended
     while (!signal.aborted) {
+      this.#followPushes()
       const work = this.#queue.take()
       if (work === undefined) await this.#queue.wait(signal)
       else await this.#do(work)
@@ -225,13 +230,32 @@ export class Session {
     names.changed().then(
       (images) => {
         for (const { namespace, name } of images) this.#queue.markImage(namespace, name)
-        // Poll large stores less often, so that listing takes at most about 5% of the time.
-        const tookMs = performance.now() - startedMs
-        const delayMs = Math.max(this.#context.timing.namesIntervalMs, 20 * tookMs)
-        this.#later(delayMs, () => this.#followNames(names))
+        this.#later(this.#pollDelayMs(startedMs), () => this.#followNames(names))
       },
       (error: unknown) => this.#end(toUnavailable(error)),
     )
+  }
+
+  /** Polls only while the store has builds. */
+  #followPushes(delayMs = this.#context.timing.namesIntervalMs): void {
+    if (this.#isPollingPushes || this.#timers.size >= maxTimers || !this.#pushes.hasBuilds) return
+    this.#isPollingPushes = true
+    this.#later(delayMs, () => {
+      const startedMs = performance.now()
+      this.#pushes.changed().then(
+        (digests) => {
+          for (const digest of digests) this.#queue.markDigest(digest)
+          this.#isPollingPushes = false
+          this.#followPushes(this.#pollDelayMs(startedMs))
+        },
+        (error: unknown) => this.#end(toUnavailable(error)),
+      )
+    })
+  }
+
+  /** Large stores are polled less often, so that polling takes at most about 5% of the time. */
+  #pollDelayMs(startedMs: number): number {
+    return Math.max(this.#context.timing.namesIntervalMs, 20 * (performance.now() - startedMs))
   }
 
   /** Schedules `action` unless the session has ended. At the timer limit, it requests a full rescan instead. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { hasExternalUrls } from '../../../lib/registry/handlers/external-urls.ts'
+import { hasExternalUrls } from '../../lib/core/external-urls.ts'
 
 for (const [json, expected] of [
   ['{"layers":[{"urls":["https://a.test"]}]}', true],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { stepIntervalMs } from '../../lib/upstream/held-images.ts'
+import { stepIntervalMs } from '../../lib/access/held-images.ts'
 import { digestOf, startWorld, storeImage } from './access-world.ts'
 
 describe('background classification of held images', () => {
@@ -65,12 +65,12 @@ describe('background classification of held images', () => {
 
   it('names no excluded, deleted, imported or locally tagged image to the registry', async () => {
     await using world = await startWorld(200)
-    const { held, evidence } = await world.start({
+    const { held, evidence, add } = await world.start({
       holds: ['app:excluded', 'app:deleted', 'app:built', 'retagged:1'],
     })
     held.storeChanged({ type: 'image-deleted', ...storeImage('app:deleted') })
     evidence.addReached('a.io')
-    evidence.addImported('a.io', digestOf('built'))
+    add('app:built', { imported: true })
     await world.run(60_000)
     assert.deepEqual(world.state.requests, [])
   })

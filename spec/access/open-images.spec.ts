@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { eventually } from '../support/eventually.ts'
 import { fc } from '../support/fast-check.ts'
-import { digestOf, layerOf, nameOf, type Reply, startWorld, storeImage } from './access-world.ts'
+import { digestOf, layerOf, nameOf, type Reply, startWorld } from './access-world.ts'
 
-const blobOf = (tag: string) => ({ registry: 'a.io', repository: 'app', digest: layerOf(tag) })
 /** Replies to tag `2` and its manifest, and serves everything else. */
 const second = (reply: Reply) => (image: string) =>
   image === 'app:2' || image.endsWith(digestOf('2')) ? reply : 200
@@ -33,12 +33,12 @@ describe('private: auto', () => {
 
   it('opens nothing while the hosts are unknown, whatever the earlier evidence', async () => {
     await using world = await startWorld(200)
-    const { images, isOpen, unverified } = await world.start({ holds: ['app:1'] })
+    const { isKnownOpen, isOpen, unverified } = await world.start({ holds: ['app:1'] })
     await isOpen()
     world.later(200).hostCount = undefined
-    assert.deepEqual([await isOpen(), images.isKnownOpen(blobOf('1')), unverified()], [false, false, []])
+    assert.deepEqual([await isOpen(), isKnownOpen('1'), unverified()], [false, false, []])
     world.later(200).hostCount = 1
-    assert.deepEqual([await isOpen(), images.isKnownOpen(blobOf('1'))], [true, true])
+    assert.deepEqual([await isOpen(), isKnownOpen('1')], [true, true])
   })
 
   it('opens the old manifest of a moved tag only if the registry has served that manifest', async () => {
@@ -146,7 +146,7 @@ describe('private: auto', () => {
     const holder = await world.start({ holds: ['app:1', 'app:2'] })
     await world.run(2_000)
     assert.deepEqual(
-      ['1', '2'].map((tag) => holder.images.isKnownOpen(blobOf(tag))),
+      ['1', '2'].map((tag) => holder.isKnownOpen(tag)),
       [true, false],
     )
     for (const { isOpen, images } of [holder, await world.start()])
@@ -158,15 +158,16 @@ describe('private: auto', () => {
   it('opens only the imports of a registry that has never responded, even after the importing node has left', async () => {
     await using world = await startWorld('reset')
     const [importer, other] = [await world.start(), await world.start()]
-    importer.evidence.addImported('a.io', digestOf('1'))
+    importer.add('app:1', { imported: true })
     assert.deepEqual(await Promise.all(['1', '2'].map(other.isOpen)), [true, false])
     assert.equal(await other.images.isOpen(nameOf('1', 'disputed')), false)
     assert.deepEqual(other.images.absent(), ['a.io'])
     assert.deepEqual(
-      ['1', '2'].map((tag) => importer.images.isOpenImport('a.io', digestOf(tag))),
+      ['1', '2'].map((tag) => importer.isKnownOpen(tag)),
       [true, false],
     )
-    assert.equal(await (await world.restartAlone(other)).isOpen(), true)
+    other.add('app:1')
+    assert.equal(await (await world.restartAlone(other, ['app:1'])).isOpen(), true)
   })
 
   it('keeps an imported image private if a peer has ever reached its registry', async () => {
@@ -174,8 +175,8 @@ describe('private: auto', () => {
     await world.start({
       files: { registries: { version: 1, registries: ['a.io'] }, 'public-images': 'damaged' },
     })
-    const { evidence, isOpen } = await world.start()
-    evidence.addImported('a.io', digestOf('1'))
+    const { add, isOpen } = await world.start()
+    add('app:1', { imported: true })
     assert.equal(await isOpen(), false)
   })
 
@@ -239,11 +240,8 @@ describe('the stored evidence of earlier releases', () => {
   it('covers the images that were held at the upgrade, and only in an outage that no pod can provoke', async () => {
     await using world = await startWorld('reset')
     const upgraded = await world.start({ files: saved(true), holds: ['app:1'] })
-    const { isOpen, images } = await world.restartAlone(upgraded, ['app:1', 'app:2'])
-    assert.deepEqual(
-      [await isOpen('1'), await isOpen('2'), images.isKnownOpen(blobOf('1'))],
-      [true, false, false],
-    )
+    const { isOpen, isKnownOpen } = await world.restartAlone(upgraded, ['app:1', 'app:2'])
+    assert.deepEqual([await isOpen('1'), await isOpen('2'), isKnownOpen('1')], [true, false, false])
     world.later(429)
     assert.equal(await isOpen(), false)
   })
@@ -267,8 +265,8 @@ describe('the stored evidence of earlier releases', () => {
   it('keeps imports open in an air gap, except for images that K3s has pulled', async () => {
     await using world = await startWorld('reset', { imports: true })
     const imported = ['1', '2'].map((tag) => `a.io@${digestOf(tag)}`)
-    const { held, isOpen } = await world.start({ files: { 'public-images': { version: 1, imported } } })
-    held.storeChanged({ type: 'snapshot', images: [{ ...storeImage('app:2'), pulled: true }], blobs: [] })
+    const files = { 'public-images': { version: 1, imported } }
+    const { isOpen } = await world.start({ files, holds: ['app:1', 'app:2'], pinned: ['app:2'] })
     assert.deepEqual([await isOpen('1'), await isOpen('2')], [true, false])
     world.later(401)
     assert.equal(await isOpen('1'), false)
@@ -279,9 +277,10 @@ describe('the public settings', () => {
   it('imports: opens an import on any node without naming it to the registry', async () => {
     await using world = await startWorld(401, { imports: true })
     const [importer, other] = [await world.start(), await world.start()]
-    importer.evidence.addImported('a.io', digestOf('1'))
+    importer.add('app:1', { imported: true })
     assert.deepEqual([await other.isOpen('2'), await other.isOpen('1')], [false, true])
-    assert.equal(await (await world.restartAlone(other)).isOpen(), true)
+    other.add('app:1')
+    assert.equal(await (await world.restartAlone(other, ['app:1'])).isOpen(), true)
     assert.deepEqual(world.state.requests, ['app:2'])
   })
 
@@ -305,6 +304,48 @@ describe('the public settings', () => {
       }
       assert.deepEqual([opening, log.lines.length], [[503, 'reset', 'ingress'], 3])
     })
+
+  it('duringOutage: opens nothing while the registry responds behind a failing or unresponsive cache', async () => {
+    const isOpenBehind = async (cache: Reply) => {
+      await using world = await startWorld(401, { duringOutage: true })
+      world.state.hostCount = 2
+      const { isOpen } = await world.start()
+      await isOpen()
+      world.later((_, host) => (host === 0 ? cache : 401))
+      return await isOpen()
+    }
+    assert.deepEqual(await Promise.all((['hang', 'reset', 503] as const).map(isOpenBehind)), [
+      false,
+      false,
+      false,
+    ])
+  })
+
+  it('duringOutage: opens nothing if a peer reaches the registry slowly, or sends no report', async () => {
+    await using world = await startWorld(401, { duringOutage: true })
+    const holder = await world.start()
+    await holder.isOpen()
+    const cutOff = await world.start({ isCutOff: true })
+    world.state.delay = delay(1500)
+    assert.equal(await cutOff.isOpen(), false)
+    holder.images.report = () => Promise.reject(new Error('unreachable'))
+    assert.equal(await cutOff.isOpen(), false)
+  })
+
+  it('duringOutage: knows after a restart that containerd reaches the registry, until Starling does too', async () => {
+    await using world = await startWorld(401, { duringOutage: true })
+    const before = await world.start()
+    await before.isOpen()
+    world.later('reset')
+    await before.isOpen('2')
+    await before.images.pulled({ ...nameOf('2'), digest: digestOf('2') })
+    const { images, isOpen } = await world.restartAlone(before)
+    assert.equal(await isOpen(), false)
+    world.later(401)
+    await images.recheckUnverified()
+    world.later('reset')
+    assert.equal(await isOpen(), true)
+  })
 
   it('duringOutage: opens nothing if only Starling cannot reach the registry', async () => {
     await using world = await startWorld(401, { duringOutage: true })

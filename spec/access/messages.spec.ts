@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { decodeQuery, decodeReport, encodeReport } from '../../lib/access/messages.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { FieldWriter } from '../../lib/core/wire.ts'
-import { decodeQuery, decodeReport, encodeReport } from '../../lib/upstream/messages.ts'
 import { fc } from '../support/fast-check.ts'
 import { layerOf, startWorld } from './access-world.ts'
 

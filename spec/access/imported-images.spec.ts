@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { importedImages } from '../../lib/access/imported-images.ts'
 import { pinnedLabels } from '../../lib/core/image-labels.ts'
 import type { Labels } from '../../lib/core/image-writer.ts'
 import { originOf } from '../../lib/stores/containerd/labels.ts'
 import { toStoreImage } from '../../lib/stores/containerd/listing.ts'
-import { importedImages } from '../../lib/upstream/imported-images.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
 
 const digest = fakeDigest('image')

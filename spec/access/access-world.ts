@@ -4,13 +4,14 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
+import { Evidence } from '../../lib/access/evidence.ts'
+import { Grants } from '../../lib/access/grants.ts'
+import { HeldImages, stepIntervalMs } from '../../lib/access/held-images.ts'
+import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../lib/access/messages.ts'
+import { OpenImages } from '../../lib/access/open-images.ts'
 import type { NodeConfig, PublicConfig } from '../../lib/core/config.ts'
 import { type Digest, isDigest } from '../../lib/core/digest.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
-import { Evidence } from '../../lib/upstream/evidence.ts'
-import { HeldImages, stepIntervalMs } from '../../lib/upstream/held-images.ts'
-import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../lib/upstream/messages.ts'
-import { OpenImages } from '../../lib/upstream/open-images.ts'
 import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { fakeCatalog, fakeDigest, recordingLog } from '../support/fake-cluster.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -29,6 +30,8 @@ const side = (tag: string) => ({ digest: digestOf(tag), holders: 1 })
 interface NodeOptions {
   /** The `repository:tag` or `repository@digest` of each local image. */
   readonly holds?: readonly string[]
+  /** The images that K3s has pulled and pinned. */
+  readonly pinned?: readonly string[]
   readonly dir?: string
   readonly files?: Readonly<Record<string, unknown>>
   readonly skewMs?: number
@@ -36,14 +39,17 @@ interface NodeOptions {
   readonly isCutOff?: boolean
 }
 
-/** Nodes with a real client and real evidence, a scripted registry and a manual clock. The first node leads every image. */
+/**
+ * Nodes with a real client and real evidence, a scripted registry and a manual clock. The first node leads every image, and
+ * grants travel in reports, as they do beside nodes of an earlier release.
+ */
 export async function startWorld(script: Script, exceptions: Partial<PublicConfig> = {}) {
   const cleanup = new AsyncDisposableStack()
   const state = {
     script,
     ms: 0,
     hostCount: 1 as number | undefined,
-    private: 'auto' as NonNullable<NodeConfig['private']>,
+    private: 'auto' as NonNullable<NodeConfig['private']> | 'credentials',
     requests: [] as string[],
     delay: Promise.resolve(),
     nodes: [] as { images: OpenImages; held: HeldImages }[],
@@ -90,16 +96,21 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
     const hostOf = (_: unknown, index: number) => ({ url: `${origin}/${isCutOff ? 'cut' : index}/v2` })
     const hosts = async () =>
       state.hostCount === undefined ? undefined : Array.from({ length: state.hostCount }, hostOf)
+    const settings = () => ({
+      ...(state.private === 'credentials'
+        ? ({ private: 'auto', privateMode: state.private } as const)
+        : { private: state.private }),
+      public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
+    })
+    const grants = new Grants({ catalog, evidence, settings, clock })
     const images: OpenImages = new OpenImages({
       catalog,
       evidence,
       log,
       clock,
       client: cleanup.use(new ObservedClient(hosts)),
-      settings: () => ({
-        private: state.private,
-        public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
-      }),
+      settings,
+      grants,
       askPeers: (query, audience) =>
         (audience === 'leader' ? state.nodes.slice(0, 1) : state.nodes)
           .filter((peer) => peer.images !== images)
@@ -107,8 +118,23 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
             decodeReport(encodeReport(await peer.images.report(decodeQuery(encodeQuery(query))))),
           ),
     })
-    const held = new HeldImages({ images, evidence, catalog, clock, needsVerdict: () => true })
-    held.storeChanged({ type: 'snapshot', images: holds.map(storeImage), blobs: [] })
+    const held = new HeldImages({
+      images,
+      evidence,
+      grants,
+      settings,
+      catalog,
+      clock,
+      needsVerdict: () => true,
+    })
+    held.storeChanged({
+      type: 'snapshot',
+      images: holds.map((image) => ({
+        ...storeImage(image),
+        ...(options.pinned?.includes(image) && { pulled: true }),
+      })),
+      blobs: [],
+    })
     state.nodes.push({ images, held })
     return {
       images,
@@ -117,6 +143,17 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
       dir,
       log,
       isOpen: (reference = '1') => images.isOpen(nameOf(reference)),
+      /** Adds an image to the store, as a pull or an import does. */
+      add(image: string, marks: { imported?: true } = {}) {
+        const stored = { ...storeImage(image), ...marks }
+        const labels = { sources: ['a.io'], repositories: [stored.name.split(/[:@]/)[0] ?? ''] }
+        const blobs = [{ digest: stored.target, sizeBytes: 1, children: [], ...labels }]
+        held.storeChanged({ type: 'image-put', image: stored, blobs })
+      },
+      remove: (image: string) => held.storeChanged({ type: 'image-deleted', ...storeImage(image) }),
+      /** Whether the tag's image is open without a further request. */
+      isKnownOpen: (tag: string) =>
+        images.accessOf({ ...nameOf(digestOf(tag)), digest: digestOf(tag) }).isOpen,
       isPublic(image: string) {
         return evidence.verdict(nameOf(storeImage(image).target, image.split(/[:@]/)[0]))?.isPublic
       },

@@ -1,11 +1,7 @@
 import type { Digest } from '../core/digest.ts'
+import type { ManifestName } from '../upstream/registry-client.ts'
 
-/** A tag or a digest in a repository. */
-export interface ManifestName {
-  readonly registry: string
-  readonly repository: string
-  readonly reference: string
-}
+export type { ManifestName }
 
 /** A name, and one digest that the cluster holds for it. */
 export interface HeldImage extends ManifestName {
@@ -17,14 +13,25 @@ export interface AccessVerdict {
   readonly isPublic: boolean
   /** Wall clock time of the response. */
   readonly atMs: number
-  /** False if it derives from a verdict of version 0.4.0 or earlier, which may concern another image of the repository. */
+  /** False if the response may concern another image of the repository, another node or an earlier time. */
   readonly isVerified: boolean
   /** Identifies the host that served or refused the image. Absent after a 404. */
   readonly source?: string | undefined
+  /** The refusal was a 403, with which registries also block single addresses. */
+  readonly isForbidden?: boolean | undefined
 }
 
 export function keyOf({ registry, repository, reference }: ManifestName): string {
   return `${registry}/${repository} ${reference}`
+}
+
+/** The `keyOf` of a manifest's name by digest. */
+export function manifestKey({
+  registry,
+  repository,
+  digest,
+}: Record<'registry' | 'repository' | 'digest', string>): string {
+  return keyOf({ registry, repository, reference: digest })
 }
 
 export function byDigest(

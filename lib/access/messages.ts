@@ -1,6 +1,6 @@
 import { type Digest, isDigest } from '../core/digest.ts'
 import { FieldWriter, readVersioned } from '../core/wire.ts'
-import type { ImportProof } from './evidence.ts'
+import type { ImportProof } from './rules/image-access.ts'
 import type { AccessVerdict } from './verdict.ts'
 
 /**
@@ -33,6 +33,8 @@ export interface EvidenceReport {
   readonly partOf?: Digest | undefined
   /** The response to `recheck`: the peer or its containerd reaches the registry. */
   readonly isRegistryUp?: boolean
+  /** The response to `recheck`: every host has failed for the peer. Version 0.5.0 and earlier never send it. */
+  readonly isRegistryDown?: boolean
 }
 
 const queryField = { registry: 1, repository: 2, digest: 3, reference: 4, purpose: 5 } as const
@@ -44,6 +46,7 @@ const reportField = {
   isImportConfirmed: 14,
   partOf: 15,
   isRegistryUp: 16,
+  isRegistryDown: 17,
 } as const
 const manifestField = { isPresent: 3, isPublic: 4, age: 5, isVerified: 7, source: 8 }
 const tagField = { isPresent: 9, isPublic: 10, age: 11, isVerified: 12, source: 13 }
@@ -81,6 +84,7 @@ export function encodeReport(report: EvidenceReport): Uint8Array {
     .bool(reportField.isImportConfirmed, report.importProof === 'confirmed')
     .string(reportField.partOf, report.partOf)
     .bool(reportField.isRegistryUp, report.isRegistryUp)
+    .bool(reportField.isRegistryDown, report.isRegistryDown)
   const write = (fields: typeof tagField, verdict: ReportedVerdict | undefined) =>
     writer
       .bool(fields.isPresent, verdict !== undefined)
@@ -99,7 +103,7 @@ export function decodeReport(frame: Uint8Array): EvidenceReport {
   const numbers = new Map<number, number>()
   readVersioned(frame, (field) => {
     if (textFields.includes(field.number)) texts.set(field.number, field.string(150))
-    else if (field.number <= reportField.isRegistryUp) numbers.set(field.number, field.uint())
+    else if (field.number <= reportField.isRegistryDown) numbers.set(field.number, field.uint())
   })
   const isSet = (field: number) => (numbers.get(field) ?? 0) > 0
   const verdictOf = ({ isPresent, isPublic, isVerified, age, source }: typeof tagField) => {
@@ -116,5 +120,6 @@ export function decodeReport(frame: Uint8Array): EvidenceReport {
     tagVerdict: verdictOf(tagField),
     partOf: isDigest(partOf) ? partOf : undefined,
     isRegistryUp: isSet(reportField.isRegistryUp),
+    isRegistryDown: isSet(reportField.isRegistryDown),
   }
 }

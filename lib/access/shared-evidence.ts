@@ -2,9 +2,12 @@ import type { CatalogService } from '../core/cluster.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
+import type { AccessSettings } from '../core/settings.ts'
 import type { Evidence } from './evidence.ts'
+import type { Grants } from './grants.ts'
 import type { EvidenceQuery, EvidenceReport, ReportedVerdict } from './messages.ts'
-import { byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
+import { modeOf } from './rules/image-access.ts'
+import { byDigest, type HeldImage, keyOf, type ManifestName, supersedes } from './verdict.ts'
 
 const maxParts = 4_096
 
@@ -22,6 +25,8 @@ export interface SharedEvidenceOptions {
   ) => readonly Promise<EvidenceReport>[]
   readonly catalog: Pick<CatalogService, 'localAncestors'>
   readonly evidence: Evidence
+  readonly grants: Grants
+  readonly settings: () => AccessSettings
   readonly clock: Clock
 }
 
@@ -37,7 +42,7 @@ export class SharedEvidence {
 
   /** Returns the public or imported image that contains a digest, or else the name itself. */
   imageOf(name: ManifestName): ManifestName {
-    const { catalog, evidence } = this.#options
+    const { catalog, evidence, grants } = this.#options
     if (!isDigest(name.reference)) return name
     const own = evidence.verdict(name)
     // Only a manifest is served or refused in its own right. A 404 is also the response for a layer.
@@ -47,7 +52,7 @@ export class SharedEvidence {
       .map((digest) => byDigest(name, digest))
     return (
       images.find((image) => evidence.verdict(image)?.isPublic) ??
-      images.find(({ registry, digest }) => evidence.importProof(registry, digest)) ??
+      images.find((image) => Object.values(grants.of(image)).some(Boolean)) ??
       name
     )
   }
@@ -74,21 +79,25 @@ export class SharedEvidence {
 
   /** Reports this node's evidence, after recording a refusal that the query announces. */
   report(query: EvidenceQuery): EvidenceReport {
-    const { evidence, clock } = this.#options
+    const { evidence, grants, settings, clock } = this.#options
     const { registry, digest, reference } = query
     const wasReached = evidence.wasReached(registry)
     if (digest === undefined) return { wasReached }
     if (query.purpose === 'withdraw')
-      evidence.setVerdict(query, { isPublic: false, isVerified: true, atMs: clock.wallMs() })
+      grants.record(query, { isPublic: false, isVerified: true, atMs: clock.wallMs() })
     const reported = (name: ManifestName): ReportedVerdict | undefined => {
       const known = evidence.verdict(name)
-      return known && { ...known, ageMs: Math.max(0, Math.ceil(clock.wallMs() - known.atMs)) }
+      if (known === undefined) return undefined
+      const ageMs = Math.max(0, Math.ceil(clock.wallMs() - known.atMs))
+      // Another holder must find out for itself, or one blocked node would keep an image from its grant.
+      const mayBeOwn = known.isForbidden === true && modeOf(settings()) === 'credentials'
+      return mayBeOwn ? { isPublic: false, isVerified: false, ageMs } : { ...known, ageMs }
     }
     const isTag = reference !== '' && !isDigest(reference)
     const root = isTag ? digest : (this.imageOf(byDigest(query, digest)).reference as Digest)
     return {
       wasReached,
-      importProof: evidence.importProof(registry, root),
+      importProof: grants.own(byDigest(query, root)).importProof,
       verdict: reported(byDigest(query, root)),
       tagVerdict: isTag ? reported(query) : undefined,
       // Version 0.4.0 and earlier accept only 64 bytes.
@@ -97,15 +106,18 @@ export class SharedEvidence {
   }
 
   #adopt(image: HeldImage, report: EvidenceReport, askedMs: number): void {
-    const { evidence } = this.#options
+    const { evidence, grants } = this.#options
     const { wasReached, importProof, partOf } = report
     const digest = partOf ?? image.digest
     if (partOf !== undefined) this.#imageOfPart.set(keyOf(image), partOf)
     if (wasReached) evidence.addReached(image.registry)
-    if (importProof !== undefined) evidence.addImported(image.registry, digest, importProof)
+    const wasServed = report.verdict?.isPublic === true && report.verdict.isVerified
+    grants.reported(byDigest(image, digest), { importProof, wasServed })
     // Ages count from before the request, so that passing a verdict around never makes it newer.
-    const merge = (name: ManifestName, { ageMs, ...verdict }: ReportedVerdict) =>
-      evidence.merge(name, { ...verdict, atMs: askedMs - ageMs })
+    const merge = (name: ManifestName, { ageMs, ...reported }: ReportedVerdict) => {
+      const verdict = { ...reported, atMs: askedMs - ageMs }
+      if (supersedes(verdict, evidence.verdict(name))) grants.record(name, verdict)
+    }
     if (report.verdict !== undefined) merge(byDigest(image, digest), report.verdict)
     if (report.tagVerdict !== undefined) merge(image, report.tagVerdict)
   }

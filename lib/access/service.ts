@@ -1,5 +1,3 @@
-// Probes upstream registries, without credentials, to learn whether they are reachable and which of their images are public.
-
 import { forEachBounded } from '../core/bounded.ts'
 import { type CatalogService, isMirrored, type MembershipService, type MirrorSet } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
@@ -8,17 +6,19 @@ import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import { isReachable } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Rng, Service } from '../core/ports.ts'
-import { isUnderPrefix } from '../core/prefixes.ts'
 import { isRepository } from '../core/reference.ts'
 import { shuffled } from '../core/shuffled.ts'
 import { Poll } from '../system/poll.ts'
+import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import { Evidence } from './evidence.ts'
+import { Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
+import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
+import { imageAccess, modeOf } from './rules/image-access.ts'
 import type { Audience } from './shared-evidence.ts'
 import type { UnverifiedRegistry } from './unverified-registries.ts'
-import type { UpstreamReach } from './upstream-reach.ts'
 import type { HeldImage } from './verdict.ts'
 
 /** A query of the cluster goes to this many holders and this many other members, at most. */
@@ -26,73 +26,79 @@ const maxAsked = 8
 /** Every first pull of an image queries holders, so it uses fewer. */
 const maxHoldersPerPull = 3
 const answerBounds = { timeoutMs: 2_000, maxAnswerSizeBytes: 512 } as const
+/** The peer queries the registry first. */
+const recheckBounds = { ...answerBounds, timeoutMs: 4_500 } as const
 const listedProbeIntervalMs = 60_000
 
-type AccessSettings = Pick<NodeConfig, 'private' | 'public'>
-
-export interface ImageAccessOptions extends Pick<OpenImagesOptions, 'client' | 'clock' | 'log'> {
+export interface ImageAccessOptions
+  extends Pick<OpenImagesOptions, 'client' | 'clock' | 'log' | 'settings'>,
+    Pick<RequestAccessOptions, 'originalsOf' | 'readLocal'> {
   readonly upstream: Pick<UpstreamReach, 'responds'>
   readonly rpc: PeerRpc
   readonly membership: Pick<MembershipService, 'members'>
   readonly catalog: CatalogService
-  readonly config: AccessSettings & Pick<NodeConfig, 'dataDir'>
+  readonly config: Pick<NodeConfig, 'dataDir'>
   readonly mirrors: () => MirrorSet
   readonly rng: Rng
 }
 
 export interface ImageAccessService extends Service {
   readonly images: OpenImages
+  readonly requests: RequestAccess
   /** Registries that count as air-gapped, sorted. */
   absent(): readonly string[]
   unverified(): readonly UnverifiedRegistry[]
   storeChanged(change: StoreChange): void
-  applySettings(settings: AccessSettings): void
+  settingsChanged(): void
+  /** Runs one step of the periodic requests about local images. Never rejects. */
+  classify(): Promise<void>
   /** Is this a registry in the `private` list that was probed and has never responded? */
   neverResponded(registry: string): boolean
 }
 
-/** Connects `OpenImages` to the disk, the store and the peers, and probes the registries in the `private` list. */
+/** Connects the access rules to the disk, the store and the peers, and probes the registries in the `private` list. */
 export function createImageAccess(options: ImageAccessOptions): ImageAccessService {
-  let settings: AccessSettings = options.config
+  const { settings } = options
   let timer: NodeJS.Timeout | undefined
   const evidence = new Evidence(options.config.dataDir, options.log)
+  const grants = new Grants({ ...options, evidence })
   const images = new OpenImages({
     ...options,
     evidence,
-    settings: () => settings,
+    grants,
     askPeers: (query, audience) =>
       recipients(query, audience, options).map(async (peerId) => {
         const [frame] = await options.rpc.request(
           peerId,
           rpcProtocols.reached,
           encodeQuery(query),
-          answerBounds,
+          query.purpose === 'recheck' ? recheckBounds : answerBounds,
         )
         return frame === undefined ? { wasReached: false } : decodeReport(frame)
       }),
   })
-  const usesEvidence = () => settings.private === 'auto' || settings.public?.duringOutage === true
+  const usesEvidence = () => modeOf(settings()) !== 'list' || settings().public?.duringOutage === true
   const save = () => (usesEvidence() ? evidence.save() : evidence.settled())
   const held = new HeldImages({
     ...options,
     evidence,
     images,
-    needsVerdict: ({ registry, repository }) =>
-      !isUnderPrefix(settings.public?.repositories ?? [], registry, repository) &&
-      isMirrored(options.mirrors(), registry) &&
-      (settings.private === 'auto' || isUnderPrefix(settings.private ?? [], registry, repository)),
+    grants,
+    needsVerdict: (image) =>
+      isMirrored(options.mirrors(), image.registry) && !imageAccess(settings(), image).isOpen,
   })
-  const classifier = new Poll(stepIntervalMs, async () => {
-    if (!usesEvidence()) return
-    await held.step()
-    await images.recheckUnverified()
-  })
+  async function classify(): Promise<void> {
+    if (usesEvidence()) await Promise.all([held.step(), images.recheckUnverified()])
+  }
+  // Steps overlap, so that a slow registry delays no other.
+  const classifier = new Poll(stepIntervalMs, async () => void classify())
   const saver = new Poll(stepIntervalMs, save)
   const probed = new Set<string>()
 
   async function probeListed(): Promise<void> {
-    if (timer === undefined || settings.private === 'auto') return
-    const registries = new Set(settings.private?.map((name) => name.replace(/\/.*/, '')))
+    const listed = settings().private
+    if (timer === undefined || listed === 'auto') return
+    const registries = new Set(listed?.map((name) => name.replace(/\/.*/, '')))
     await forEachBounded(registries, maxAsked, async (registry) => {
       const isKnown = evidence.wasReached(registry) || options.catalog.repositories(registry).length > 0
       if (isKnown || !isMirrored(options.mirrors(), registry)) return
@@ -104,12 +110,18 @@ export function createImageAccess(options: ImageAccessOptions): ImageAccessServi
 
   return {
     images,
+    requests: new RequestAccess({
+      ...options,
+      images,
+      isImport: (image) => grants.of(image).importProof !== undefined,
+    }),
+    classify,
     absent: () => images.absent(),
     unverified: () => images.unverified.list(),
     neverResponded: (registry) => probed.has(registry) && !evidence.wasReached(registry),
     storeChanged: (change) => held.storeChanged(change),
-    applySettings(next) {
-      settings = next
+    settingsChanged() {
+      grants.update()
       void probeListed()
     },
     async start() {

@@ -1,5 +1,6 @@
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
+import type { Evidence } from './evidence.ts'
 import type { ManifestName } from './verdict.ts'
 
 const maxRegistries = 1_024
@@ -10,44 +11,50 @@ const recheckMs = 60_000
 interface Entry {
   readonly image: ManifestName
   readonly problem: string | undefined
-  /** Containerd has completed a pull that the registry had to authorize, so the registry is not down. */
-  readonly isUpForContainerd: boolean
   readonly atMs: number
   probedMs: number
 }
 
-export type UnverifiedRegistry = Pick<Entry, 'problem' | 'isUpForContainerd'> & { readonly registry: string }
+export interface UnverifiedRegistry {
+  readonly registry: string
+  readonly problem: string | undefined
+  /** Containerd has completed a pull that the registry had to authorize, so the registry is not down. */
+  readonly isUpForContainerd: boolean
+}
 
 /** The registries whose images count as private because Starling gets no verdict from them. */
 export class UnverifiedRegistries {
   readonly #clock: Clock
   readonly #entries = createLru<string, Entry>(maxRegistries)
+  readonly #evidence: Evidence
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, evidence: Evidence) {
     this.#clock = clock
+    this.#evidence = evidence
   }
 
   add(image: ManifestName, problem: string | undefined, wasPulled = false): void {
     const atMs = this.#clock.monotonicMs()
-    const isUpForContainerd = wasPulled || this.isUpForContainerd(image.registry)
-    this.#entries.set(image.registry, { image, problem, isUpForContainerd, atMs, probedMs: atMs })
+    if (wasPulled) this.#evidence.setUpForContainerd(image.registry, image)
+    this.#entries.set(image.registry, { image, problem, atMs, probedMs: atMs })
   }
 
   delete(registry: string): void {
     this.#entries.delete(registry)
+    this.#evidence.setUpForContainerd(registry, undefined)
   }
 
   isUpForContainerd(registry: string): boolean {
-    return this.#entries.peek(registry)?.isUpForContainerd === true
+    return this.#evidence.upForContainerd.has(registry)
   }
 
   /** Sorted by name. */
   list(): UnverifiedRegistry[] {
     return this.#current()
-      .map(({ image, problem, isUpForContainerd }) => ({
+      .map(({ image, problem }) => ({
         registry: image.registry,
         problem,
-        isUpForContainerd,
+        isUpForContainerd: this.isUpForContainerd(image.registry),
       }))
       .sort((a, b) => (a.registry < b.registry ? -1 : 1))
   }
@@ -62,6 +69,12 @@ export class UnverifiedRegistries {
 
   #current(): Entry[] {
     const sinceMs = this.#clock.monotonicMs() - reportMs
-    return [...this.#entries.values()].filter((entry) => entry.isUpForContainerd || entry.atMs > sinceMs)
+    // These registries are persistent, and due for a request after a restart.
+    for (const [registry, image] of this.#evidence.upForContainerd)
+      if (!this.#entries.has(registry))
+        this.#entries.set(registry, { image, problem: undefined, atMs: sinceMs, probedMs: sinceMs })
+    return [...this.#entries.values()].filter(
+      ({ image, atMs }) => this.isUpForContainerd(image.registry) || atMs > sinceMs,
+    )
   }
 }

@@ -1,15 +1,15 @@
 import type { CatalogService } from '../core/cluster.ts'
-import type { StoreChange, StoreImage } from '../core/content-store.ts'
+import type { StoreChange } from '../core/content-store.ts'
 import { isDigest } from '../core/digest.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
-import { parseStoredName } from '../core/reference.ts'
-import { imageKey } from '../core/store-view.ts'
+import type { AccessSettings } from '../core/settings.ts'
 import { isDecisive } from './access-probes.ts'
 import type { Evidence } from './evidence.ts'
-import { importedImages } from './imported-images.ts'
+import type { Grants } from './grants.ts'
 import type { OpenImages } from './open-images.ts'
-import { byDigest, type HeldImage, keyOf } from './verdict.ts'
+import { modeOf } from './rules/image-access.ts'
+import { byDigest, type HeldImage, manifestKey } from './verdict.ts'
 
 /** One image is classified per interval. */
 export const stepIntervalMs = 1_000
@@ -17,22 +17,24 @@ export const stepIntervalMs = 1_000
 const retryMs = 15_000
 /** The maximum backoff for an unreachable registry. */
 const maxOutagePauseMs = 60_000
-/** The maximum backoff for a rate-limiting registry. */
+/** The maximum backoff for a rate-limiting registry, and the pause for a refusing repository. It exceeds fail2ban's window of 10 minutes. */
 const maxRateLimitPauseMs = 960_000
-/** A verdict is renewed at this age, because an image can become private without being pulled again. */
+/** A verdict is renewed at this age, because an image can become private or public without being pulled again. */
 const maxVerdictAgeMs = 86_400_000
 const maxTracked = 8_192
 
 export interface HeldImagesOptions {
   readonly images: Pick<OpenImages, 'verify' | 'pulled' | 'peers'>
   readonly evidence: Evidence
+  readonly grants: Grants
+  readonly settings: () => AccessSettings
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'localRepositories'>
   /** Whether the settings make an image's availability depend on a verdict. */
   readonly needsVerdict: (image: HeldImage) => boolean
   readonly clock: Clock
 }
 
-const manifestKey = (image: HeldImage) => keyOf(byDigest(image, image.digest))
+const repositoryKey = ({ registry, repository }: HeldImage) => `${registry}/${repository}`
 
 /**
  * Gathers evidence about the local images, so that it exists before an outage. To spare the registry's rate limit, one holder
@@ -40,8 +42,8 @@ const manifestKey = (image: HeldImage) => keyOf(byDigest(image, image.digest))
  */
 export class HeldImages {
   readonly #options: HeldImagesOptions
-  /** In the order of their arrival. */
-  readonly #images = new Map<string, HeldImage>()
+  /** The registries with a running request, so that a slow one delays no other. */
+  readonly #busy = new Set<string>()
   /** By registry, or by manifest. */
   readonly #paused = createLru<string, { forMs: number; untilMs: number }>(maxTracked)
   /** When each manifest was last left to its leader or requested without success. These are tried last, so that they block no others. */
@@ -54,38 +56,61 @@ export class HeldImages {
   }
 
   storeChanged(change: StoreChange): void {
-    const { evidence, images } = this.#options
-    if (change.type === 'blob-put' || change.type === 'blob-deleted') return
-    if (change.type === 'image-deleted')
-      return void this.#images.delete(imageKey(change.namespace, change.name))
-    for (const { registry, digest } of importedImages(change)) evidence.addImported(registry, digest)
-    if (change.type === 'snapshot') this.#images.clear()
-    for (const stored of change.type === 'snapshot' ? change.images : [change.image]) {
-      const image = heldImageOf(stored)
-      if (image === undefined) continue
-      this.#images.set(imageKey(stored.namespace, stored.name), image)
-      if (stored.pulled) evidence.dropPresumedImport(image.registry, image.digest)
-      if (change.type === 'image-put' && !evidence.importProof(image.registry, image.digest))
-        void images.pulled(image)
-    }
-    if (change.type === 'snapshot') evidence.migrate(this.#images.values())
-    this.#nextRoundMs = Number.NEGATIVE_INFINITY
+    const { grants, images } = this.#options
+    for (const image of grants.storeChanged(change))
+      if (!grants.own(image).importProof) void images.pulled(image)
+    if ('blobs' in change) this.#nextRoundMs = Number.NEGATIVE_INFINITY
+    if (change.type === 'image-deleted') this.#round = this.#round.filter((image) => grants.holds(image))
   }
 
-  /** Classifies the next image, if any is due. Never rejects. Calls must not overlap. */
+  /** Classifies the next image that is due, unless its registry is busy. Never rejects. */
   async step(): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs()
     if (nowMs >= this.#nextRoundMs) {
       this.#round = this.#plan()
       this.#nextRoundMs = nowMs + retryMs
     }
-    for (let next = this.#round.shift(); next !== undefined; next = this.#round.shift())
-      if (this.#isDue(next)) return this.#classify(next)
+    const next = this.#round.find((image) => !this.#busy.has(image.registry) && this.#isDue(image))
+    const index = next === undefined ? this.#round.length : this.#round.indexOf(next)
+    this.#round = this.#round.filter((image, at) => at > index || this.#busy.has(image.registry))
+    if (next === undefined) return
+    this.#busy.add(next.registry)
+    await this.#classify(next)
+    this.#busy.delete(next.registry)
+    if (this.#isFinal) this.#extendRefusals()
+  }
+
+  get #isFinal(): boolean {
+    return modeOf(this.#options.settings()) === 'credentials'
+  }
+
+  /** Applies a recent refusal to the other images of its repository, which then wait instead of each provoking another. */
+  #extendRefusals(): void {
+    const { grants, evidence } = this.#options
+    for (const images of Map.groupBy(grants.fromRegistry(), repositoryKey).values()) {
+      const [refusal] = images.flatMap((image) => this.#recentRefusal(image) ?? [])
+      if (refusal === undefined) continue
+      for (const image of images.filter((one) => this.#lacksVerdict(one)))
+        evidence.setVerdict(byDigest(image, image.digest), { ...refusal, isVerified: false })
+    }
+  }
+
+  #recentRefusal(image: HeldImage) {
+    const { evidence, clock } = this.#options
+    const verdict = evidence.verdict(byDigest(image, image.digest))
+    if (verdict === undefined || verdict.isPublic || verdict.source === undefined) return undefined
+    return Math.abs(clock.wallMs() - verdict.atMs) < maxRateLimitPauseMs ? verdict : undefined
   }
 
   /** Lists one name for each manifest that is due, newest first. A tag is preferred, because it yields both verdicts. */
   #plan(): HeldImage[] {
-    const due = [...this.#images.values()].reverse().filter((image) => this.#isDue(image))
+    const { grants } = this.#options
+    for (const image of grants.fromRegistry()) grants.adoptServed(image)
+    if (this.#isFinal) this.#extendRefusals()
+    const due = grants
+      .fromRegistry()
+      .reverse()
+      .filter((image) => this.#isDue(image))
     const attemptedMs = (image: HeldImage) => this.#attemptedMs.peek(manifestKey(image)) ?? -1
     return [...Map.groupBy(due, manifestKey).values()]
       .flatMap((names) => names.find(({ reference }) => !isDigest(reference)) ?? names.slice(0, 1))
@@ -111,10 +136,12 @@ export class HeldImages {
   }
 
   #lacksVerdict(image: HeldImage): boolean {
-    const { evidence, clock } = this.#options
+    const { evidence, grants, clock } = this.#options
     const verdict = evidence.verdict(byDigest(image, image.digest))
     // An import may be a local build, whose name the registry must not learn either.
-    if (evidence.importProof(image.registry, image.digest) && !verdict?.isPublic) return false
+    if (grants.own(image).importProof && !verdict?.isPublic) return false
+    if (this.#isFinal && ((verdict?.isPublic && verdict.isVerified) || this.#recentRefusal(image)))
+      return false
     return verdict?.isVerified !== true || Math.abs(clock.wallMs() - verdict.atMs) >= maxVerdictAgeMs
   }
 
@@ -122,9 +149,11 @@ export class HeldImages {
     const { images, evidence, clock } = this.#options
     const key = manifestKey(image)
     const hasLeader = (await images.peers.learn(image, 'leader')) > 0
+    if (!hasLeader && this.#isFinal) await images.peers.learn(image, 'holders')
     // An unverified verdict may mark a private image as public, so its check is never left to the leader.
-    const mayWait =
-      hasLeader && !this.#attemptedMs.has(key) && evidence.verdictOfImage(image)?.isVerified !== false
+    const known = evidence.verdictOfImage(image)
+    const isUrgent = known?.isVerified === false && (!this.#isFinal || known.source === undefined)
+    const mayWait = hasLeader && !this.#attemptedMs.has(key) && !isUrgent
     const probe = this.#lacksVerdict(image) && !mayWait ? await images.verify(image) : undefined
     if (probe !== undefined && isDecisive(probe)) this.#paused.delete(image.registry)
     if (!this.#lacksVerdict(image)) {
@@ -140,11 +169,4 @@ export class HeldImages {
     const forMs = Math.min(2 * (this.#paused.get(key)?.forMs ?? retryMs / 2), limitMs)
     this.#paused.set(key, { forMs, untilMs: this.#options.clock.monotonicMs() + forMs })
   }
-}
-
-function heldImageOf({ name, target }: StoreImage): HeldImage | undefined {
-  const parsed = parseStoredName(name)
-  if (parsed === undefined) return undefined
-  const { registry, repository, tag = target, digest } = parsed
-  return { registry, repository, reference: digest === undefined ? tag : target, digest: target }
 }

@@ -2,16 +2,17 @@ import { type Digest, isDigest } from '../core/digest.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
 import { within } from '../system/within.ts'
-import { classify, outcomeOf } from './classify.ts'
-import type { Evidence } from './evidence.ts'
+import { classify, outcomeOf } from '../upstream/classify.ts'
 import {
   type AnonymousProbeResult,
   hostId,
   type ImageProbe,
   type ProbeProgress,
   type RegistryClient,
-} from './registry-client.ts'
-import { probeWaitMs } from './upstream-reach.ts'
+} from '../upstream/registry-client.ts'
+import { probeWaitMs } from '../upstream/upstream-reach.ts'
+import type { Evidence } from './evidence.ts'
+import type { Grants } from './grants.ts'
 import { byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxProbes = 1_024
@@ -30,6 +31,7 @@ const validMs: Readonly<Record<AnonymousProbeResult, number>> = {
 export interface AccessProbesOptions {
   readonly client: Pick<RegistryClient, 'probeImage' | 'hasResponded'>
   readonly evidence: Evidence
+  readonly grants: Pick<Grants, 'record'>
   readonly clock: Clock
   /** Called with the result of every completed probe. */
   readonly onResult: (registry: string, probe: ImageProbe) => void
@@ -44,6 +46,8 @@ export interface ProbeRequest {
   readonly learning?: Promise<unknown>
   /** Ignores every cached result except `given`. */
   readonly needsCurrent?: boolean
+  /** No pull waits for the result, so each host gets as much time as containerd allows. */
+  readonly isPatient?: boolean
 }
 
 /** Whether a host has responded about the image itself. */
@@ -77,7 +81,7 @@ export class AccessProbes {
     if (cached !== undefined && (cached.result === 'given' || !request.needsCurrent)) return cached
     const running = this.#running.get(key)
     if (running !== undefined) return running
-    const progress = { isResponding: false, responses: [] }
+    const progress = { responses: [] }
     const finished = this.verify(name, request, progress).finally(() => this.#running.delete(key))
     // On a slow link the probe outlasts this pull's wait, and its verdict serves the next one.
     const limited = within(probeWaitMs, finished).catch(() =>
@@ -95,7 +99,7 @@ export class AccessProbes {
   /** Queries the registry regardless of cached results, and records its verdicts. Never rejects. */
   async verify(
     name: ManifestName,
-    { held, learning }: ProbeRequest,
+    { held, learning, isPatient }: ProbeRequest,
     progress?: ProbeProgress,
   ): Promise<ImageProbe> {
     const { client, evidence, clock, onResult } = this.#options
@@ -106,7 +110,7 @@ export class AccessProbes {
       await within(probeWaitMs / 2, Promise.resolve(learning)).catch(() => {})
       return this.#sourcesOf(name, held)
     }
-    const probe = await client.probeImage(name, { held, sources, progress }).catch(() => undefined)
+    const probe = await client.probeImage(name, { held, sources, progress, isPatient }).catch(() => undefined)
     if (probe === undefined) return { result: 'inconclusive' }
     if (isDecisive(probe) || client.hasResponded(registry)) evidence.addReached(registry)
     onResult(registry, probe)
@@ -118,25 +122,28 @@ export class AccessProbes {
   }
 
   #record(name: ManifestName, held: readonly Digest[], probe: ImageProbe, startedMs: number): void {
-    const { evidence, clock, onWithdrawn } = this.#options
-    const { served = [], withheld = [], source } = probe
+    const { evidence, grants, clock, onWithdrawn } = this.#options
+    const { served = [], withheld = [], source, isForbidden } = probe
     const nowMs = clock.wallMs()
     const wasPublic = held.find((digest) => evidence.verdictOfImage({ ...name, digest })?.isPublic)
     for (const reference of served) {
       const known = evidence.verdict({ ...name, reference })
       // A refusal that arrived while this request was running may be the newer response.
       if (known?.isPublic === false && known.atMs > startedMs && known.atMs <= nowMs) continue
-      evidence.setVerdict(
-        { ...name, reference },
-        { isPublic: true, isVerified: true, atMs: startedMs, source },
-      )
+      grants.record({ ...name, reference }, { isPublic: true, isVerified: true, atMs: startedMs, source })
     }
     for (const reference of withheld) {
       const subject = { ...name, reference }
       // A digest that the cluster lacks is arbitrary input, which must not evict evidence.
       if (isDigest(reference) && held.length === 0 && evidence.verdict(subject)?.isPublic !== true) continue
       const refusingSource = probe.result === 'refused' ? source : undefined
-      evidence.setVerdict(subject, { isPublic: false, isVerified: true, atMs: nowMs, source: refusingSource })
+      grants.record(subject, {
+        isPublic: false,
+        isVerified: true,
+        atMs: nowMs,
+        source: refusingSource,
+        isForbidden,
+      })
       if (wasPublic === undefined) continue
       onWithdrawn(isDigest(reference) ? byDigest(name, reference) : { ...subject, digest: wasPublic })
     }
@@ -152,10 +159,7 @@ export class AccessProbes {
 }
 
 /** The result of a probe that is still waiting for a host. That host does not turn an earlier host's refusal into an outage. */
-function interimResult(
-  { isResponding, responses }: ProbeProgress,
-  sources: readonly (string | undefined)[],
-): ImageProbe {
+function interimResult({ responses }: ProbeProgress, sources: readonly (string | undefined)[]): ImageProbe {
   const relevant = responses.filter(
     (response) =>
       outcomeOf(response) !== 'missing' ||
@@ -163,6 +167,5 @@ function interimResult(
   )
   const found = classify(relevant)
   if (found.outcome !== 'outage') return { result: 'inconclusive' }
-  if (relevant.length > 0) return { result: 'unknown', cause: found.cause }
-  return { result: 'unknown', cause: isResponding && responses.length === 0 ? 'obstructed' : 'down' }
+  return { result: 'unknown', cause: found.cause }
 }

@@ -1,0 +1,80 @@
+import type { StoreBlob, StoreChange, StoreImage } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
+import { parseStoredName } from '../core/reference.ts'
+import { imageKey, pushMarkers } from '../core/store-view.ts'
+import type { HeldImage } from './verdict.ts'
+
+/**
+ * How a name came to be in the store:
+ *
+ * - `imported`: from an archive.
+ * - `built`: its content has never been in a registry. A push ends that.
+ * - `renamed`: root gave the name to an image from other repositories.
+ * - `pulled`: from its own repository, or from a peer.
+ */
+export type Provenance = 'imported' | 'built' | 'renamed' | 'pulled'
+
+/** An image name in the local store. */
+export interface LocalImage extends HeldImage {
+  /** Its `imageKey`. */
+  readonly key: string
+  readonly provenance: Provenance
+  /** For `renamed`, the manifest's source labels, as `host/repository` without a port. */
+  readonly sources: readonly string[]
+  /** The stored platform manifests, if the image is an index. */
+  readonly platforms: readonly Digest[]
+  readonly pushMarkers: readonly Digest[]
+  readonly stored: StoreImage
+}
+
+/** A registry's name as source labels have it. */
+export const withoutPort = (registry: string): string => registry.replace(/:\d+$/, '')
+
+/**
+ * Yields the names in a store change. Containerd puts a source label on everything that it pulls, and Docker and BuildKit on
+ * everything that they push. Starling and K3s also add source labels when they import, but they mark the image.
+ */
+export function* localImages(change: StoreChange): Iterable<LocalImage> {
+  if (change.type !== 'snapshot' && change.type !== 'image-put') return
+  const blobs = new Map(change.blobs.map((blob) => [blob.digest, blob]))
+  for (const stored of change.type === 'snapshot' ? change.images : [change.image]) {
+    const { namespace, name, target } = stored
+    // A name without a host, such as the `import-DATE@sha256:…` of ctr, is not from any registry.
+    const parsed = name.includes('/') ? parseStoredName(name) : undefined
+    if (parsed === undefined) continue
+    const { registry, repository, tag = target, digest } = parsed
+    const root = blobs.get(target)
+    const children = root?.children?.flatMap((child) => blobs.get(child) ?? []) ?? []
+    const isIndex = children.every((child) => child.children !== undefined)
+    const isPulled = stored.pulled || root?.children === undefined
+    const image: LocalImage = {
+      registry,
+      repository,
+      reference: digest === undefined ? tag : target,
+      digest: target,
+      key: imageKey(namespace, name),
+      provenance: isPulled ? 'pulled' : stored.imported ? 'imported' : 'built',
+      sources: [],
+      pushMarkers: pushMarkers(target, blobs),
+      platforms: isIndex ? children.map((child) => child.digest) : [],
+      stored,
+    }
+    yield image.pushMarkers.flatMap((marker) => blobs.get(marker) ?? []).reduce(withLabels, image)
+  }
+}
+
+/** Ends the provenance `built` if a blob's source labels contradict it. */
+export function withLabels(image: LocalImage, { digest, sources, repositories = [] }: StoreBlob): LocalImage {
+  if (image.provenance !== 'built' || !image.pushMarkers.includes(digest)) return image
+  if (repositories.includes(`${withoutPort(image.registry)}/${image.repository}`))
+    return { ...image, provenance: 'pulled' }
+  if (digest !== image.digest || sources.length + repositories.length === 0) return image
+  return { ...image, provenance: 'renamed', sources: repositories }
+}
+
+/** The images in a store change that did not come from their registry. */
+export function importedImages(change: StoreChange): LocalImage[] {
+  return [...localImages(change)].filter(
+    ({ provenance }) => provenance === 'imported' || provenance === 'built',
+  )
+}

@@ -1,0 +1,135 @@
+import type { CatalogService } from '../core/cluster.ts'
+import type { Digest } from '../core/digest.ts'
+import type { BlobName, LookupQuery } from '../core/lookup.ts'
+import type { AccessSettings } from '../core/settings.ts'
+import type { OpenImages } from './open-images.ts'
+import { PulledManifests } from './pulled-manifests.ts'
+import { type BlobFacts, blobAccess, mayShareLayers } from './rules/blob-access.ts'
+import { imageAccess, isGuarded, isListedPrivate, type RepositoryName } from './rules/image-access.ts'
+import { byDigest } from './verdict.ts'
+
+export interface RequestAccessOptions {
+  readonly catalog: Pick<CatalogService, 'hasLocal' | 'localOrigin'>
+  readonly settings: () => AccessSettings
+  /** The original repositories that a rewritten name may stand for. */
+  readonly originalsOf: (registry: string, asked: string) => readonly string[]
+  readonly images: Pick<OpenImages, 'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf'>
+  /** Whether a live node has imported the image under this repository. */
+  readonly isImport: (image: BlobName) => boolean
+  /** Reads a verified manifest from the local store. */
+  readonly readLocal: (digest: Digest) => Promise<Uint8Array | undefined>
+}
+
+/**
+ * Applies the access rules to requests. Containerd begins every pull with `HEAD manifests/…`. For a private image, the mirror
+ * declines that request, so containerd sends it to the registry with the pod's credentials. It then fetches the content from the
+ * mirror by digest, without credentials.
+ */
+export class RequestAccess {
+  readonly #options: RequestAccessOptions
+  readonly #manifests: PulledManifests
+
+  constructor(options: RequestAccessOptions) {
+    this.#options = options
+    this.#manifests = new PulledManifests(options.readLocal)
+  }
+
+  /** Can the registry have private images? */
+  guards(registry: string): boolean {
+    return isGuarded(this.#options.settings(), registry)
+  }
+
+  isListed(name: RepositoryName): boolean {
+    return isListedPrivate(this.#options.settings(), name)
+  }
+
+  /** Returns why a local client's request is declined, or undefined if it may be served. */
+  async refusal(registry: string, query: LookupQuery): Promise<string | undefined> {
+    const { target, fromPeer, exact = false, head = false, anonymous = false } = query
+    const asksFirst = !fromPeer && !exact && (head || target.kind === 'tag')
+    if (!(asksFirst || anonymous) || !this.guards(registry)) return undefined
+    if (await this.#isOpen(registry, query)) return undefined
+    const name = `${registry}/${target.repository}`
+    return asksFirst
+      ? `${name} is private: ${registry} must authorize the pull`
+      : `${name} is private, and the client presented no certificate`
+  }
+
+  async #isOpen(registry: string, { target, anonymous = false }: LookupQuery): Promise<boolean> {
+    const { images, settings, originalsOf } = this.#options
+    const reference = target.kind === 'tag' ? target.tag : target.digest
+    const isOpen = async (repository: string) => {
+      const name = { registry, repository, reference }
+      if (imageAccess(settings(), name).isOpen) return true
+      return anonymous ? images.isOpenToAnyClient(name) : images.isOpen(name)
+    }
+    const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))
+    return results.length > 0 && results.every(Boolean)
+  }
+
+  /**
+   * Whether the manifest of the client's pull lists the requested blob as an ordinary layer. A peer has checked that itself. Call this
+   * for every request that is not declined, because it also notes the manifests.
+   */
+  async isListedLayer(registry: string, query: LookupQuery): Promise<boolean> {
+    const { target, fromPeer, head, claim, anonymous = false } = query
+    if (fromPeer) return query.isListedLayer === true
+    if (target.kind !== 'digest' || head) return false
+    const blob = { registry, repository: target.repository, digest: target.digest }
+    if (!mayShareLayers(this.#options.settings(), this.#requestOf(blob, anonymous))) return false
+    if (!claim?.isManifest) return this.#manifests.listsLayer(blob)
+    this.#manifests.requested(blob)
+    return false
+  }
+
+  /** May stored or partly downloaded content be served under this name? */
+  canServe(
+    blob: BlobName,
+    { isListedLayer = false, anonymous = false }: Pick<LookupQuery, 'isListedLayer' | 'anonymous'> = {},
+  ): boolean {
+    const settings = this.#options.settings()
+    // Without private images, the facts are not worth collecting for every request.
+    if (!settings.private?.length) return true
+    const request = { isListedLayer, ...this.#requestOf(blob, anonymous) }
+    return blobAccess(settings, request, this.#factsOf(blob)).isAllowed
+  }
+
+  /** A name that is ambiguous after rewrites counts as private. */
+  isPrivate(registry: string, asked: string): boolean {
+    const { images, settings, originalsOf } = this.#options
+    if (!this.guards(registry)) return false
+    const isOpen = (repository: string) =>
+      imageAccess(settings(), { registry, repository }).isOpen ||
+      images.isOpenRepository(registry, repository)
+    const originals = originalsOf(registry, asked)
+    return originals.length === 0 || !originals.every(isOpen)
+  }
+
+  #requestOf({ registry, repository }: BlobName, isAnonymous: boolean) {
+    const repositories = [repository, ...this.#options.originalsOf(registry, repository)]
+    return { registry, repositories, isAnonymous }
+  }
+
+  #factsOf({ registry, digest }: BlobName): BlobFacts {
+    const { catalog, images, isImport } = this.#options
+    const manifests = this.#manifests
+    const { labelled, heldIn, roles, requestedFrom } = catalog.localOrigin(registry, digest)
+    // A name alone confers nothing: root may tag a private image, and an index may list another repository's manifest.
+    const owned = heldIn.filter((image) => image.isSource || isImport(image))
+    const owners = [...new Set([...labelled, ...owned.map(({ repository }) => repository)])]
+    return {
+      isStored: catalog.hasLocal(registry, digest),
+      owners,
+      requestedFrom,
+      // Most requests name an owner, and never need these two facts.
+      get isInOpenImage() {
+        const itself = labelled.map((repository) => ({ registry, repository, digest }))
+        return [...owned, ...itself].some((image) => images.accessOf(byDigest(image, image.digest)).isOpen)
+      },
+      get isLayer() {
+        const all = [...roles, ...manifests.rolesOf(registry, digest)]
+        return all.length > 0 && !all.includes('other')
+      },
+    }
+  }
+}

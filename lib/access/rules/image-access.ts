@@ -1,0 +1,129 @@
+// The only rule for "may any pod pull this image?". Serving, `images`, `explain`, `check` and `spread` all call it.
+
+import { isUnderPrefix } from '../../core/prefixes.ts'
+import type { AccessSettings } from '../../core/settings.ts'
+
+export interface RepositoryName {
+  readonly registry: string
+  readonly repository: string
+}
+
+/** `presumed`: an earlier release recorded the import, and may have mistaken a pulled or pushed image for one. */
+export type ImportProof = 'confirmed' | 'presumed'
+
+/**
+ * The registry's present response about an image. `withholds` is any response that does not serve it. `down` is an outage for every
+ * client, whereas `obstructed` may concern only Starling or this node.
+ */
+export type RegistryState = 'serves' | 'withholds' | 'down' | 'rate-limit' | 'obstructed'
+
+/** The known facts about one manifest under one repository. An absent fact never opens an image. */
+export interface ImageFacts {
+  readonly importProof?: ImportProof | undefined
+  /** A live holder has recorded that the registry served the manifest anonymously. */
+  readonly wasServed?: boolean
+  /** The registry's latest response to an anonymous request. */
+  readonly verdict?: { readonly isPublic: boolean; readonly isVerified: boolean } | undefined
+  /** Containerd has no host for the registry, or Starling cannot read the hosts. */
+  readonly hosts?: 'none' | 'unknown' | undefined
+  readonly hasNeverResponded?: boolean
+  /** A request to a registry that has never responded has failed. */
+  readonly isAbsent?: boolean
+  /** Containerd has completed a pull from the registry since Starling lost contact. */
+  readonly isUpForContainerd?: boolean
+  /** Absent if the registry was not queried for this decision. */
+  readonly registryState?: RegistryState | undefined
+}
+
+export type ImageReason =
+  | 'unrestricted'
+  | 'public-repository'
+  | 'public-import'
+  | 'public'
+  | 'air-gapped'
+  | 'public-during-outage'
+  | 'private'
+  | 'import-not-shared'
+  | 'unverified'
+  | 'hosts-unknown'
+
+export interface ImageAccess {
+  /** Any pod may pull the image. Otherwise the registry must authorize the pull. */
+  readonly isOpen: boolean
+  readonly reason: ImageReason
+}
+
+export type AccessMode = 'list' | 'auto' | 'credentials'
+
+/** The default is an empty list. */
+export function modeOf(settings: AccessSettings): AccessMode {
+  return settings.private === 'auto' ? (settings.privateMode ?? 'auto') : 'list'
+}
+
+/** Whether a registry can have private images. */
+export function isGuarded({ private: names = [], hasNoUpstream }: AccessSettings, registry: string): boolean {
+  if (names === 'auto') return hasNoUpstream?.(registry) !== true
+  return names.some((name) => `${name}/`.startsWith(`${registry}/`))
+}
+
+const open = (reason: ImageReason, isOpen = true): ImageAccess => ({ isOpen, reason })
+const closed = (reason: ImageReason): ImageAccess => ({ isOpen: false, reason })
+
+/** Decides whether any pod may pull an image. Without facts, the result holds for every image of the repository. */
+export function imageAccess(
+  settings: AccessSettings,
+  { registry, repository }: RepositoryName,
+  facts: ImageFacts = {},
+): ImageAccess {
+  const { private: names = [], public: exceptions } = settings
+  const isDeclared = isUnderPrefix(exceptions?.repositories ?? [], registry, repository)
+  if (names !== 'auto') {
+    if (isDeclared || !isUnderPrefix(names, registry, repository)) return open('unrestricted')
+    return exceptions?.duringOutage ? duringOutage(facts) : closed('private')
+  }
+  if (!isGuarded(settings, registry)) return open('unrestricted')
+  if (isDeclared) return open('public-repository')
+  const sharesImports = exceptions?.imports === true
+  if (facts.importProof === 'confirmed' && sharesImports) return open('public-import')
+  const proven = modeOf(settings) === 'auto' ? byLatestResponse(facts) : byGrant(facts, sharesImports)
+  if (proven !== undefined) return proven
+  if (facts.verdict !== undefined && exceptions?.duringOutage) return duringOutage(facts)
+  if (facts.importProof !== undefined && !sharesImports) return closed('import-not-shared')
+  return closed(facts.verdict === undefined ? 'unverified' : 'private')
+}
+
+/** Whether the operator's list makes a repository private. In the other modes, the registry's responses decide. */
+export function isListedPrivate(settings: AccessSettings, name: RepositoryName): boolean {
+  return modeOf(settings) === 'list' && !imageAccess(settings, name).isOpen
+}
+
+/** `private: credentials`, the kubelet's rule (KEP-2535). The registry's present state makes no difference. */
+function byGrant(facts: ImageFacts, sharesImports: boolean): ImageAccess | undefined {
+  if (facts.wasServed) return open('public')
+  if (facts.hosts === 'none' || (sharesImports && isAirGappedImport(facts))) return open('air-gapped')
+  return facts.hosts === 'unknown' ? closed('hosts-unknown') : undefined
+}
+
+/** `private: auto`. */
+function byLatestResponse(facts: ImageFacts): ImageAccess | undefined {
+  const { hosts, verdict, registryState } = facts
+  // Starling could never learn that its evidence is outdated.
+  if (hosts === 'unknown') return closed('hosts-unknown')
+  // Weak evidence counts only in a failure that no pod can provoke, which excludes a rate limit.
+  const holds = (isStrong = false) =>
+    isStrong ? registryState !== 'withholds' : registryState === 'down' || registryState === 'obstructed'
+  if (verdict?.isPublic) return open('public', holds(verdict.isVerified || hosts === 'none'))
+  if (hosts === 'none') return open('air-gapped')
+  return isAirGappedImport(facts) ? open('air-gapped', holds(facts.isAbsent)) : undefined
+}
+
+function isAirGappedImport({ importProof, verdict, hasNeverResponded = false }: ImageFacts): boolean {
+  return importProof !== undefined && verdict === undefined && hasNeverResponded
+}
+
+function duringOutage({ hosts, verdict, isUpForContainerd, registryState }: ImageFacts): ImageAccess {
+  if (hosts === 'unknown') return closed('hosts-unknown')
+  // A verdict shows that Starling could reach the registry since the image appeared.
+  if (verdict === undefined || isUpForContainerd) return closed('unverified')
+  return open('public-during-outage', registryState === 'down')
+}

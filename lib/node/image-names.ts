@@ -1,0 +1,46 @@
+import { createImageAccess } from '../access/service.ts'
+import type { PeerRpc } from '../core/messaging.ts'
+import type { TagRules } from '../core/settings.ts'
+import { hostPlatform } from '../import/platform.ts'
+import { MachineTags } from '../routing/machine-tags.ts'
+import { originalNamesIn } from '../routing/original-names.ts'
+import { TagSource } from '../routing/tag-source.ts'
+import type { ManifestReader } from './manifest-reader.ts'
+import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
+
+interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'quarantine'> {
+  readonly rpc: PeerRpc
+  readonly manifests: ManifestReader
+}
+
+/** Creates the services behind a pull's first request, which decide on access to the image and resolve its tag. */
+export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
+  const { config, settings, registryClient: client, upstream, clock, rng, log } = options
+  const { catalog, membership, manifests, quarantine, rpc } = parts
+  const tagRules = (registry: string): TagRules =>
+    settings.current().tagRules?.(registry) ?? { resolve: true, disputed: 'refuse' }
+  const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
+  const tagSource = new TagSource({
+    catalog,
+    machineTags,
+    quarantine,
+    clock,
+    probe: ({ registry, repository, tag }) => client.probeAccess(registry, repository, tag),
+  })
+  const imageAccess = createImageAccess({
+    config,
+    rpc,
+    membership,
+    catalog,
+    clock,
+    rng,
+    client,
+    upstream,
+    settings: () => settings.current().access ?? config,
+    mirrors: () => settings.current().mirrors,
+    originalsOf: originalNamesIn(catalog, tagRules),
+    readLocal: manifests.readLocal,
+    log: log.child({ part: 'registry' }),
+  })
+  return { tagRules, machineTags, tagSource, imageAccess }
+}

@@ -1,0 +1,61 @@
+import { LRUCache } from 'lru-cache'
+import { type HeldImage, keyOf } from '../../access/verdict.ts'
+import { type Digest, isDigest } from '../../core/digest.ts'
+import { hasExternalUrls } from '../../core/external-urls.ts'
+import type { Clock } from '../../core/ports.ts'
+import { hostPlatform } from '../../import/platform.ts'
+import { imageParts } from '../image-parts.ts'
+import type { PeerNetwork } from '../peer-network-parts.ts'
+
+const maxDigests = 65_536
+/** Manifests that no holder has served are requested again after this time. */
+const retryMs = 2_000
+
+const nameOf = (image: HeldImage) => `${keyOf(image)} ${image.digest}`
+
+/** The blobs that a pull on this node would need. The catalog does not record them, so they are read from the holders' manifests. */
+export class PullParts {
+  /** The list is empty if the mirror cannot serve the manifests. */
+  readonly #known = new LRUCache<string, { parts: readonly Digest[]; atMs: number }>({
+    maxSize: maxDigests,
+    sizeCalculation: ({ parts }) => parts.length + 1,
+  })
+  readonly #clock: Clock
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** Whether one live node holds every part. Undefined until `read` has finished. */
+  isComplete(image: HeldImage, { catalog }: PeerNetwork): boolean | undefined {
+    const parts = this.#known.get(nameOf(image))?.parts
+    if (parts === undefined || parts.length === 0) return parts && false
+    const { registry, repository, reference, digest } = image
+    const complete = catalog.completeHolders(registry, digest, parts) ?? []
+    // A node that has the image only under another name may refuse its layers.
+    const named = new Set(
+      isDigest(reference) ? complete : catalog.tagHolders(registry, repository, reference).flat(),
+    )
+    return complete.some((peerId) => named.has(peerId))
+  }
+
+  async read(image: HeldImage, { manifests, machineTags, imageAccess }: PeerNetwork): Promise<void> {
+    const { registry, repository, reference } = image
+    const known = this.#known.get(nameOf(image))
+    if (known !== undefined && (known.parts.length > 0 || this.#clock.monotonicMs() - known.atMs < retryMs))
+      return
+    const found = await imageParts(image.digest, hostPlatform(), async (digest) => {
+      const manifest = { registry, repository, digest }
+      const bytes = await manifests.read({ isRemote: !imageAccess.requests.canServe(manifest), ...manifest })
+      return bytes && !hasExternalUrls(bytes) ? bytes : undefined
+    })
+    const isForeign = async () =>
+      !isDigest(reference) &&
+      (await machineTags.find({ registry, repository, tag: reference })).state === 'foreign'
+    const isServed = found.some(({ kind }) => kind === 'config') && !(await isForeign())
+    this.#known.set(nameOf(image), {
+      parts: isServed ? found.map(({ digest }) => digest) : [],
+      atMs: this.#clock.monotonicMs(),
+    })
+  }
+}

@@ -1,0 +1,16 @@
+import { certificateError } from './connections.ts'
+
+/** The TLS alerts of a server that expects a client certificate. TLS 1.2 has no specific one. */
+const clientCertificateAlert = /ALERT_(?:CERTIFICATE_REQUIRED|BAD_CERTIFICATE|HANDSHAKE_FAILURE)/
+
+/**
+ * The fix for a registry that responds to containerd, but not to Starling.
+ * @param problem a description with the request's error code
+ */
+export function obstructionAdvice(problem = ''): string {
+  if (clientCertificateAlert.test(problem))
+    return 'list its public images in public.repositories, because it requires a client certificate, which Starling never sends'
+  if (problem.match(/[A-Z_]{4,}/g)?.some((code) => certificateError.test(code)))
+    return 'configure Starling with the same CA (NODE_EXTRA_CA_CERTS) as containerd'
+  return 'configure Starling with the same proxy (HTTPS_PROXY) and CA (NODE_EXTRA_CA_CERTS) as containerd'
+}
