@@ -76,8 +76,8 @@ async function listening(server: Server, port: number, address: string): Promise
   return (server.address() as AddressInfo).port
 }
 
-/** A registry with bearer tokens, like Docker Hub, GHCR and Harbor. Anonymous tokens are valid only for `open/…`. */
-export async function startTokenRegistry(lab: Lab): Promise<PasswordRegistry> {
+/** A registry with bearer tokens, like Docker Hub, GHCR and Harbor. Anonymous tokens are valid only for `open/…`, unless it is locked. */
+export async function startTokenRegistry(lab: Lab, { isLocked = false } = {}): Promise<PasswordRegistry> {
   const files = tlsFiles(lab)
   const seen: string[] = []
   const tokens = new Map<string, { readonly scope: string; readonly isNamed: boolean }>()
@@ -106,7 +106,8 @@ export async function startTokenRegistry(lab: Lab): Promise<PasswordRegistry> {
     const name = /^\/v2\/(.+)\/(?:manifests|blobs)\//.exec(url.pathname)?.[1]
     const given = tokens.get((incoming.headers.authorization ?? '').replace(/^Bearer /, ''))
     const isLet =
-      given?.scope.includes(`repository:${name}:`) === true && (given.isNamed || name?.startsWith('open/'))
+      given?.scope.includes(`repository:${name}:`) === true &&
+      (given.isNamed || (!isLocked && name?.startsWith('open/')))
     response.once('finish', () =>
       seen.push(inShort({ method: incoming.method ?? '', path: url.pathname, status: response.statusCode })),
     )
@@ -165,14 +166,19 @@ export async function pull({ containerd }: LabNode, name: string, credentials?: 
 }
 
 /** Changes `private` and any other keys on a running node, and waits for the reload. */
-export async function setPrivate(node: ClusterNode, setting: 'auto' | string[], others = {}): Promise<void> {
+export async function setPrivate(
+  node: ClusterNode,
+  setting: 'auto' | 'credentials' | string[],
+  others = {},
+): Promise<void> {
   const config = parse(await readFile(node.configFile, 'utf8')) as object
   await writeFile(node.configFile, stringify({ ...config, ...others, private: setting }))
   assert.ok(node.pid !== undefined)
   process.kill(node.pid, 'SIGHUP')
-  await eventually(async () =>
-    isDeepStrictEqual((await node.ops<StatusView>('status')).private?.images ?? [], setting),
-  )
+  await eventually(async () => {
+    const { private: current } = await node.ops<StatusView>('status')
+    return isDeepStrictEqual(current?.mode ?? current?.images ?? [], setting)
+  })
 }
 
 /** A registry that responds with one error status to the matching paths, and with 200 to others. */

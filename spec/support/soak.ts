@@ -4,6 +4,7 @@ import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
 import { globSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { soakHistories } from '../access/histories/soak.ts'
 import { skipLab } from '../integration/containerd-lab.ts'
 import { faults, roles } from '../robustness/faults.ts'
 import { histories, type Scenario, selectScenarios } from '../robustness/plan.ts'
@@ -50,6 +51,12 @@ const command = new Command('npm run soak --')
       registryKinds,
     ),
   )
+  .addOption(
+    new Option('--access [nodes]', 'instead, check random histories against the rules for private images')
+      .choices(['real', 'simulated'])
+      .preset('real'),
+  )
+  .option('--release <commit>', 'with --access: test this released commit')
   .addHelpText(
     'after',
     `\nFaults: ${Object.keys(faults).join(', ')}\nRoles: ${roles.join(', ')}\nUplinks: ${uplinkStates.join(', ')}\n` +
@@ -91,5 +98,13 @@ function runRobustness(): Promise<boolean> {
   )
 }
 
-const passed = await (command.args.length > 0 ? runFiles(command.args) : runRobustness())
+function runHistories(): Promise<boolean> {
+  const { access, release, minutes = 20, seed = randomInt(1e9) } = command.opts()
+  const isSimulated = access === 'simulated'
+  if (!isSimulated && skipLab !== false) command.error(`real histories cannot run: ${skipLab}`)
+  return soakHistories({ seed, durationMs: minutes * 60_000, isSimulated, release }, print)
+}
+
+const runSuite = command.opts().access === undefined ? runRobustness : runHistories
+const passed = await (command.args.length > 0 ? runFiles(command.args) : runSuite())
 process.exitCode = passed ? 0 : 1

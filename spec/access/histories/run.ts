@@ -1,0 +1,270 @@
+import type { RegistrySummary } from '../../../lib/core/cluster.ts'
+import type { Digest } from '../../../lib/core/digest.ts'
+import type { ImageView } from '../../../lib/core/ops-view.ts'
+import { seededRng } from '../../sim/random.ts'
+import {
+  buildImage,
+  buildIndex,
+  hostPlatform,
+  type PlatformImage,
+  type TestImage,
+} from '../../support/oci-image.ts'
+import {
+  type Copy,
+  type Credentials,
+  images,
+  type Mode,
+  Model,
+  type Name,
+  type Part,
+  type RegistryState,
+} from './model.ts'
+import { nodeCount, randomSteps, type Step } from './steps.ts'
+
+export interface Content extends TestImage {
+  readonly platform: PlatformImage
+  readonly parts: Readonly<Record<Part, Digest>>
+}
+
+/** A name of the model, as the registry and the nodes see it. */
+export interface Target {
+  readonly repository: string
+  readonly tag: string
+  readonly content: Content
+}
+
+/** Three nodes and a registry, simulated or real. */
+export interface World {
+  readonly mode: Mode
+  publish(target: Target): Promise<void>
+  setRegistry(state: RegistryState): void
+  /** Resolves to whether the pull has succeeded. */
+  pull(node: number, target: Target, isByDigest: boolean, credentials: Credentials): Promise<boolean>
+  /** The digests that the registry has sent since the last pull began. */
+  downloads(): readonly string[]
+  import(node: number, target: Target): Promise<void>
+  tag(node: number, source: Target, target: Target): Promise<void>
+  /** @param isLast the node has no other name for the image */
+  remove(node: number, target: Target, isLast: boolean): Promise<void>
+  deleteBlob(node: number, digest: Digest): Promise<void>
+  restart(node: number): Promise<void>
+  /** Whether the mirror serves a blob to its containerd. */
+  read(node: number, repository: string, digest: Digest): Promise<boolean>
+  images(node: number): Promise<readonly ImageView[]>
+  summary(node: number): Promise<RegistrySummary | undefined>
+  /** Lets time pass until the condition holds. Resolves to false after the timeout. */
+  until(condition: () => Promise<boolean>, timeoutMs: number): Promise<boolean>
+}
+
+export interface Finding {
+  readonly kind: 'leak' | 'failed-pull' | 'needless-download' | 'false-prediction' | 'unsettled'
+  /** The last step shows the fault. */
+  readonly steps: readonly Step[]
+}
+
+export function settingsOf(mode: Mode, registry: string) {
+  if (mode === 'list') return { private: [`${registry}/team`] }
+  return mode === 'auto' ? { private: mode, public: { imports: true } } : { private: mode }
+}
+
+const nodes = [...Array(nodeCount).keys()]
+/** A grant may wait for a holder's backoff after an outage. */
+const settleMs = 90_000
+const withdrawalMs = 5_000
+
+/** Every second image has an index. */
+async function buildContents(seed: string): Promise<Content[]> {
+  const layers = [{ sizeBytes: 2000, gzip: true }]
+  const bases = await Promise.all([0, 1].map((base) => buildImage({ seed: `${seed} base ${base}`, layers })))
+  return Promise.all(
+    images.map(async ({ base }, index) => {
+      const platform = await buildImage({
+        seed: `${seed} ${index}`,
+        layers,
+        base: bases[base] as PlatformImage,
+      })
+      const [lower, top] = platform.layers.map(({ digest }) => digest) as [Digest, Digest]
+      const image =
+        index % 2 === 0 ? platform : await buildIndex([{ image: platform, platform: hostPlatform() }])
+      const parts = { base: lower, top, config: platform.config.digest, manifest: platform.root.digest }
+      return { root: image.root, blobs: image.blobs, platform, parts }
+    }),
+  )
+}
+
+/** Applies steps to a world and to the model, and compares the outcomes. */
+class History {
+  readonly model: Model
+  readonly #world: World
+  readonly #seed: string
+  readonly #contents: readonly Content[]
+
+  constructor(world: World, seed: string, contents: readonly Content[]) {
+    this.model = new Model(world.mode)
+    this.#world = world
+    this.#seed = seed
+    this.#contents = contents
+  }
+
+  targetOf({ repository, image }: Name): Target {
+    return {
+      repository: `${repository}-${this.#seed}`,
+      tag: `v${image}`,
+      content: this.#contents[image] as Content,
+    }
+  }
+
+  async apply(step: Step): Promise<Finding['kind'] | undefined> {
+    const [world, model] = [this.#world, this.model]
+    switch (step.type) {
+      case 'pull':
+        return this.#pull(step)
+      case 'read': {
+        const { repository, content } = this.targetOf(step)
+        const isServed = await world.read(step.node, repository, content.parts[step.part])
+        return isServed && !model.mayRead(step, step.part) ? 'leak' : undefined
+      }
+      case 'registry':
+        world.setRegistry(step.state)
+        return void model.setState(step.state)
+      case 'restart':
+        await world.restart(step.node)
+        break
+      case 'import':
+        await world.import(step.node, this.targetOf(step))
+        model.imported(step)
+        break
+      case 'tag':
+        await world.tag(step.node, this.targetOf(step), this.targetOf({ ...step, repository: step.as }))
+        model.tagged(step, step.as)
+        break
+      case 'damage':
+        await world.deleteBlob(step.node, this.targetOf(step).content.parts.top)
+        model.damaged(step)
+        break
+      case 'remove':
+        await this.remove(step)
+    }
+    return this.settle()
+  }
+
+  async remove(copy: Copy): Promise<void> {
+    await this.#world.remove(copy.node, this.targetOf(copy), this.model.namesOn(copy).length === 1)
+    this.model.removed(copy)
+  }
+
+  async #pull(step: Extract<Step, { type: 'pull' }>): Promise<Finding['kind'] | undefined> {
+    const [world, model, target] = [this.#world, this.model, this.targetOf(step)]
+    const listed = this.#rowOf(await world.images(step.node), step)
+    const isDown = model.state === 'failing' || model.state === 'unreachable'
+    const isPromised = isDown && listed?.withoutRegistry?.pullable && (step.isByDigest || listed.tag !== '')
+    const isAuthorized = model.isAuthorized(step, step.credentials)
+    if (!(await world.pull(step.node, target, step.isByDigest, step.credentials))) {
+      if (isAuthorized || model.mustServe(step, step.isByDigest)) return 'failed-pull'
+      return isPromised ? 'false-prediction' : this.settle()
+    }
+    const isLeak = !isAuthorized && !model.mayServe(step)
+    const held = model.fromPeers(step).map((part) => target.content.parts[part])
+    model.pulled(step, step.isByDigest)
+    if (isLeak) return 'leak'
+    return (
+      (await this.settle()) ??
+      (held.some((layer) => world.downloads().includes(layer)) ? 'needless-download' : undefined)
+    )
+  }
+
+  /** Waits until every node lists the model's names, and offers those that it must serve. */
+  async settle(): Promise<'unsettled' | undefined> {
+    const [world, model] = [this.#world, this.model]
+    let listings: (readonly ImageView[])[] = []
+    const isOffered = (rows: readonly ImageView[], name: Name) =>
+      this.#rowOf(rows, name)?.withoutRegistry?.pullable
+    const isCurrent = async (node: number) => {
+      const own = model.held.filter((one) => one.node === node)
+      const summary = await world.summary(node)
+      const rows = listings[node] ?? []
+      const isListed = (name: Name) => {
+        const row = this.#rowOf(rows, name)
+        const hasTag = model.holders(name).some((one) => one.hasTag)
+        const holders = nodes.filter((other) => model.namesOn({ node: other, image: name.image }).length > 0)
+        if (row === undefined || (row.tag !== '') !== hasTag || row.holders.length !== holders.length)
+          return false
+        return isOffered(rows, name) || !model.mustServe(name, !hasTag)
+      }
+      return (
+        summary?.localTags === own.filter(({ hasTag }) => hasTag).length &&
+        summary.localImages === new Set(own.map(({ image }) => image)).size &&
+        rows.length === new Set(model.held.map((name) => this.#rowOf(rows, name))).size &&
+        model.held.every(isListed)
+      )
+    }
+    const isSettled = async () => {
+      listings = await Promise.all(nodes.map((node) => world.images(node)))
+      return (await Promise.all(nodes.map(isCurrent))).every(Boolean)
+    }
+    if (!(await world.until(isSettled, settleMs))) return 'unsettled'
+    // If a grant does not end, a later pull shows the leak.
+    const hasEnded = () =>
+      listings.every((rows) => model.held.every((name) => model.mayServe(name) || !isOffered(rows, name)))
+    await world.until(async () => hasEnded() || ((await isSettled()) && hasEnded()), withdrawalMs)
+    return undefined
+  }
+
+  #rowOf(rows: readonly ImageView[], name: Name): ImageView | undefined {
+    const { repository, content } = this.targetOf(name)
+    return rows.find((row) => row.repository === repository && row.digest === content.root.digest)
+  }
+}
+
+/** Every history ends with an outage, in which a node without credentials pulls each name. */
+function* withOutage(steps: Iterable<Step>, model: Model): Generator<Step> {
+  yield* steps
+  yield { type: 'registry', state: 'failing' }
+  const names = new Map(model.held.map((one) => [`${one.repository} ${one.image}`, one]))
+  for (const { repository, image, hasTag } of [...names.values()].reverse()) {
+    const load = (node: number) => model.held.filter((one) => one.node === node).length
+    const [node = 0] = nodes.toSorted((a, b) => load(a) - load(b))
+    yield { type: 'pull', node, repository, image, credentials: 'none', isByDigest: !hasTag }
+  }
+}
+
+/**
+ * Runs one history, and leaves the nodes empty. Each seed has its own repositories and content.
+ * @param plan the number of random steps, or fixed steps
+ * @returns the first disagreement with the model
+ */
+export async function runHistory(
+  world: World,
+  seed: number,
+  plan: number | readonly Step[],
+): Promise<Finding | undefined> {
+  const label = `${world.mode}-${seed}`
+  const history = new History(world, label, await buildContents(label))
+  const { model } = history
+  world.setRegistry('up')
+  for (const [image, { home }] of images.entries())
+    await world.publish(history.targetOf({ repository: home, image }))
+  const planned = typeof plan === 'number' ? randomSteps(model, seededRng(seed)).take(plan) : plan
+  const steps: Step[] = []
+  try {
+    for (const step of withOutage(planned, model)) {
+      steps.push(step)
+      const kind = await history.apply(step)
+      if (kind !== undefined) return { kind, steps }
+    }
+    return undefined
+  } finally {
+    for (const copy of model.held) await history.remove(copy)
+    await history.settle()
+  }
+}
+
+export function describeFinding(mode: Mode, seed: number, { kind, steps }: Finding): string {
+  const lines = steps.map(
+    ({ type, ...rest }) =>
+      `  ${type} ${Object.entries(rest)
+        .map((entry) => entry.join('='))
+        .join(' ')}`,
+  )
+  return [`${kind} with private: ${mode} and seed ${seed}, after these steps:`, ...lines].join('\n')
+}

@@ -1,0 +1,179 @@
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { createImageAccess } from '../../../lib/access/service.ts'
+import { createCatalogService } from '../../../lib/catalog/service.ts'
+import type { NodeConfig } from '../../../lib/core/config.ts'
+import type { Digest } from '../../../lib/core/digest.ts'
+import type { BlobName, LookupQuery } from '../../../lib/core/lookup.ts'
+import type { BroadcastBus, PeerRpc } from '../../../lib/core/messaging.ts'
+import { memberFeatures } from '../../../lib/core/peer.ts'
+import type { PeerId } from '../../../lib/core/peer-id.ts'
+import { OfferFilter } from '../../../lib/core/reference.ts'
+import { hostPlatform } from '../../../lib/import/platform.ts'
+import { listViews } from '../../../lib/node/status/list-views.ts'
+import { withOutageOutlook } from '../../../lib/node/status/outage-outlook.ts'
+import { MachineTags } from '../../../lib/routing/machine-tags.ts'
+import type { RegistryClient } from '../../../lib/upstream/registry-client.ts'
+import { quiet } from '../../catalog/replica/catalog-node.ts'
+import { makeIdentity } from '../../catalog/replica/support.ts'
+import { seededRng } from '../../sim/random.ts'
+import { fakeMember, fakeMembership, recordingMetrics } from '../../support/fake-cluster.ts'
+import { testControl } from '../../support/registry-control.ts'
+import { SimulatedStore } from './simulated-store.ts'
+import { nodeCount } from './steps.ts'
+
+export const registry = 'registry.test'
+const mirrors = { names: [registry], wildcard: false }
+const features = Object.values<number>(memberFeatures).reduce((all, one) => all | one)
+
+/** The real catalog, access service, lookups and image list of each node, connected in memory and on a virtual clock. */
+export async function startNodes(config: NodeConfig, dir: string, client: RegistryClient) {
+  let nowMs = 0
+  let timers: { atMs: number; action: () => void }[] = []
+  const clock = { monotonicMs: () => nowMs, wallMs: () => 1e12 + nowMs }
+  const rng = seededRng(1)
+  const machines = Array.from({ length: nodeCount }, makeIdentity)
+    .sort((a, b) => (a.peerId < b.peerId ? -1 : 1))
+    .map((identity) => ({ ...identity, store: new SimulatedStore(), epoch: 0 }))
+  const handlers = new Map<string, Parameters<PeerRpc['handle']>[1]>()
+  const listeners = new Map<PeerId, Parameters<BroadcastBus['onMessage']>[0]>()
+  const running: Awaited<ReturnType<typeof start>>[] = []
+
+  /** Sends a peer's request to each holder. */
+  async function readFrom(
+    peers: readonly PeerId[],
+    { repository, digest }: BlobName,
+    isListedLayer = false,
+  ): Promise<Uint8Array | undefined> {
+    const target = { kind: 'digest', repository, digest } as const
+    for (const { control, store } of running.filter(({ peerId }) => peers.includes(peerId)))
+      if ((await control.lookup({ registry, target, fromPeer: true, isListedLayer })).found)
+        return store.data.get(digest)
+    return undefined
+  }
+
+  async function start(machine: (typeof machines)[number]) {
+    const { peerId, store } = machine
+    const others = machines.flatMap((other) => (other === machine ? [] : other.peerId))
+    const dataDir = join(dir, peerId)
+    await mkdir(dataDir, { recursive: true })
+    const membership = fakeMembership(
+      machines.map((other, index) => {
+        const member = fakeMember(`node-${index}`, { self: other === machine })
+        return { ...member, record: { ...member.record, peerId: other.peerId } }
+      }),
+    )
+    const rpc: PeerRpc = {
+      handle: (protocol, answer) => void handlers.set(peerId + protocol, answer),
+      request: (to, protocol, frame) => Array.fromAsync(handlers.get(to + protocol)?.(peerId, frame) ?? []),
+    }
+    const catalog = createCatalogService({
+      ...machine,
+      rpc,
+      clock,
+      rng,
+      dataDir,
+      mirrors,
+      logger: quiet,
+      metrics: recordingMetrics(),
+      bus: {
+        join() {},
+        leave() {},
+        onMessage: (listener) => void listeners.set(peerId, listener),
+        publish: async (name, message) =>
+          void others.map((other) => listeners.get(other)?.(name, peerId, message)),
+      },
+      partners: () => others,
+      isAttested: () => true,
+      filter: new OfferFilter(),
+      epochs: {
+        load: async () => machine.epoch,
+        save: async (epoch) => void Object.assign(machine, { epoch }),
+      },
+      timers: {
+        after: (delayMs, action) => void timers.push({ atMs: nowMs + delayMs, action }),
+        turn: async () => {},
+      },
+    })
+    const imageAccess = createImageAccess({
+      rpc,
+      clock,
+      rng,
+      catalog,
+      membership,
+      client,
+      log: quiet,
+      config: { dataDir },
+      settings: () => config,
+      mirrors: () => mirrors,
+      upstream: { responds: async () => true },
+      originalsOf: (_, asked) => [asked],
+      readLocal: async (digest) => store.data.get(digest),
+    })
+    const read = async (blob: BlobName & { readonly isRemote?: boolean }) =>
+      (blob.isRemote ? undefined : store.data.get(blob.digest)) ?? readFrom(others, blob)
+    const machineTags = new MachineTags({ catalog, membership, read, machine: hostPlatform() })
+    const control = testControl({
+      catalog,
+      membership,
+      machineTags,
+      mirrors: () => mirrors,
+      access: imageAccess.requests,
+    })
+    const network = { catalog, membership, imageAccess, machineTags, manifests: { read } }
+    const settings = { current: () => ({ config, access: config }) }
+    const lists = { ...listViews(() => network as never, clock), images: () => [] }
+    const views = withOutageOutlook(lists, { clock, settings, mirror: { network: () => network } } as never)
+    for (const service of [catalog, imageAccess]) await service.start()
+    for (const other of others) catalog.setOriginState(other, 'live', mirrors.names, features)
+    store.listener = (change) => {
+      imageAccess.storeChanged(change)
+      void catalog.applyStoreChange(change)
+    }
+    store.listener(store.snapshot())
+    return {
+      peerId,
+      store,
+      catalog,
+      imageAccess,
+      control,
+      views,
+      /** Containerd's request. Resolves to the digest if the mirror serves it. */
+      async request(query: Omit<LookupQuery, 'registry' | 'fromPeer'>): Promise<Digest | undefined> {
+        const answer = await control.lookup({ ...query, registry, fromPeer: false })
+        if (!answer.found) return undefined
+        const { digest, local, candidates, isListedLayer } = answer
+        const blob = { registry, repository: query.target.repository, digest }
+        return local ||
+          (await readFrom(
+            candidates.map(({ peer }) => peer.peerId),
+            blob,
+            isListedLayer,
+          ))
+          ? digest
+          : undefined
+      },
+      stop: () => Promise.all([imageAccess.stop(), catalog.stop()]),
+    }
+  }
+
+  for (const machine of machines) running.push(await start(machine))
+  const node = (index: number) => running[index] as (typeof running)[number]
+  return {
+    node,
+    async restart(index: number) {
+      await node(index).stop()
+      running[index] = await start(machines[index] as (typeof machines)[number])
+    },
+    async passSecond() {
+      nowMs += 1000
+      for (const { imageAccess } of running) await imageAccess.classify()
+      const due = timers.filter(({ atMs }) => atMs <= nowMs)
+      timers = timers.filter(({ atMs }) => atMs > nowMs)
+      for (const { action } of due) action()
+      await setImmediate()
+    },
+    [Symbol.asyncDispose]: async () => void (await Promise.all(running.map((one) => one.stop()))),
+  }
+}

@@ -1,0 +1,73 @@
+import { buffer } from 'node:stream/consumers'
+import type { StoreBlob, StoreChange, StoreImage } from '../../../lib/core/content-store.ts'
+import type { Digest } from '../../../lib/core/digest.ts'
+import { parseManifest } from '../../../lib/core/manifest.ts'
+import type { TestBlob } from '../../support/oci-image.ts'
+
+const namespace = 'k8s.io'
+
+/** Containerd's names, source labels and garbage collection. */
+export class SimulatedStore {
+  readonly images = new Map<string, StoreImage>()
+  readonly blobs = new Map<Digest, StoreBlob>()
+  readonly data = new Map<Digest, Uint8Array>()
+  /** Layers with a snapshot. A pull neither downloads nor labels them. */
+  readonly unpacked = new Set<Digest>()
+  listener = (_: StoreChange): void => {}
+
+  snapshot(): StoreChange {
+    return { type: 'snapshot', images: [...this.images.values()], blobs: [...this.blobs.values()] }
+  }
+
+  /** @param source `host/repository`, unless the blob is imported */
+  async write({ descriptor: { digest, size }, bytes }: TestBlob, source?: string): Promise<void> {
+    const known = this.blobs.get(digest)
+    this.data.set(digest, await buffer(bytes()))
+    const repositories = [...new Set([...(known?.repositories ?? []), ...(source ? [source] : [])])].sort()
+    const sources = repositories.slice(0, 1).map((name) => name.replace(/\/.*/, ''))
+    const blob = {
+      digest,
+      sizeBytes: size,
+      sources,
+      children: known?.children,
+      ...(sources.length > 0 && { repositories }),
+    }
+    this.blobs.set(digest, blob)
+    // A new label causes no event.
+    if (known === undefined) this.listener({ type: 'blob-put', blob })
+  }
+
+  name(name: string, { target, imported }: Pick<StoreImage, 'target' | 'imported'>): void {
+    const image = { namespace, name, target, ...(imported && { imported }) }
+    this.images.set(name, image)
+    const blobs = this.#treeOf(target).flatMap((digest) => {
+      const known = this.blobs.get(digest)
+      return known === undefined ? [] : [{ ...known, children: this.#childrenOf(digest) }]
+    })
+    for (const blob of blobs) this.blobs.set(blob.digest, blob)
+    this.listener({ type: 'image-put', image, blobs })
+  }
+
+  remove(name: string): void {
+    if (this.images.delete(name)) this.listener({ type: 'image-deleted', namespace, name })
+  }
+
+  deleteBlob(digest: Digest): void {
+    this.data.delete(digest)
+    if (this.blobs.delete(digest)) this.listener({ type: 'blob-deleted', digest })
+  }
+
+  collectGarbage(): void {
+    const used = new Set([...this.images.values()].flatMap(({ target }) => this.#treeOf(target)))
+    for (const digest of this.blobs.keys()) if (!used.has(digest)) this.deleteBlob(digest)
+    for (const digest of this.unpacked) if (!used.has(digest)) this.unpacked.delete(digest)
+  }
+
+  #childrenOf(digest: Digest): readonly Digest[] | undefined {
+    return parseManifest(this.data.get(digest) ?? new Uint8Array())?.children
+  }
+
+  #treeOf(digest: Digest): Digest[] {
+    return [digest, ...(this.#childrenOf(digest) ?? []).flatMap((child) => this.#treeOf(child))]
+  }
+}
