@@ -20,6 +20,8 @@ const bootSaltSizeBytes = 16
 /** Maximum datagrams queued per socket while the kernel's send buffer is full. */
 const maxQueuedSends = 1_024
 const maxReplyRoutes = 4_096
+/** A joining node's first datagrams can overtake its attestation, so only a source that keeps sending is logged. */
+const joinDatagrams = 8
 const namedSendErrors = new Set(['ENETUNREACH', 'EHOSTUNREACH', 'EPERM', 'EMSGSIZE', 'ENOBUFS', 'EINVAL'])
 
 export interface UdpTransportOptions {
@@ -61,6 +63,7 @@ class EncryptedUdpTransport implements UdpTransport {
   readonly #datagramCipher: DatagramCipher
   /** The socket that last received from each address. Replies use it so that they have the expected source address. */
   readonly #routes = createLru<string, BoundSocket>(maxReplyRoutes)
+  readonly #unattested = createLru<string, number>(maxReplyRoutes)
   #sockets: BoundSocket[] = []
   #listener: Listener | undefined
 
@@ -194,6 +197,11 @@ class EncryptedUdpTransport implements UdpTransport {
         ...failure,
         detail: "the peer's datagrams are encrypted with a different PSK",
       })
+    }
+    if (reason === 'unattested') {
+      const count = (this.#unattested.get(source) ?? 0) + 1
+      this.#unattested.set(source, count)
+      if (count <= joinDatagrams) return
     }
     this.#log.warn(`refused ${reason}`, 'datagram refused', () => ({ reason, source }))
   }

@@ -144,12 +144,15 @@ test('a datagram at the size limit arrives and a larger one is dropped and count
   assert.equal(a.recorder.counted('starling_datagrams_dropped_total', { reason: 'frame-too-large' }), 1)
 })
 
-test('a sender with the PSK but no certificate is rejected and logged once', async (t) => {
+test('a sender with the PSK but no certificate is rejected, and logged once if it persists', async (t) => {
   const [, b] = await pair(t)
   const stranger = await makeTestCredentials('stranger', { authority })
   const send = sendRaw(t, b.endpoint)
   const datagramCipher = sealerOf(stranger)
-  for (let count = 0; count < 10; count++) await send(datagramCipher.encrypt(Buffer.from('let me in')))
+  await send(datagramCipher.encrypt(Buffer.from('let me in')))
+  await eventually(() => refused(b, 'unattested') === 1)
+  assert.ok(b.recorder.lines.every(({ level }) => level !== 'warn'))
+  for (let count = 1; count < 10; count++) await send(datagramCipher.encrypt(Buffer.from('let me in')))
   await eventually(() => refused(b, 'unattested') === 10)
   assert.equal(b.heard.length, 0)
   const lines = b.recorder.lines.filter(({ level }) => level === 'warn')
