@@ -6,8 +6,25 @@ import { invalidArchive } from './archive-error.ts'
 
 const pieceBytes = 2 ** 16
 
-/** Reads a file once, sequentially, and hashes it while reading. */
-export class ArchiveFile implements AsyncDisposable {
+/** An archive that is read once, sequentially, and hashed while it is read. */
+export interface ArchiveSource extends AsyncDisposable {
+  readonly path: string
+  /** 0 for a stream, whose size is unknown. */
+  readonly sizeBytes: number
+  /** How many bytes were read. */
+  readonly position: number
+  /** Returns the first bytes without advancing the read position. */
+  peek(sizeBytes: number): Promise<Uint8Array>
+  pieces(): AsyncGenerator<Uint8Array>
+  /** Waits until `nextSync` can return this many bytes, or all that remain. */
+  prefetch?(sizeBytes: number): Promise<void>
+  /** Reads the next chunk for a synchronous decoder. Returns an empty chunk at the end. */
+  nextSync(): Uint8Array
+  /** Reads the rest and returns the archive's SHA-256 in hex. Call this only once. */
+  finish(): Promise<string>
+}
+
+export class ArchiveFile implements ArchiveSource {
   readonly path: string
   readonly sizeBytes: number
   readonly #handle: FileHandle
@@ -46,12 +63,10 @@ export class ArchiveFile implements AsyncDisposable {
     }
   }
 
-  /** How many bytes were read. */
   get position(): number {
     return this.#position
   }
 
-  /** Returns the first bytes without advancing the read position. */
   async peek(sizeBytes: number): Promise<Uint8Array> {
     const bytes = new Uint8Array(sizeBytes)
     const { bytesRead } = await this.#handle.read(bytes, 0, sizeBytes, 0)
@@ -67,14 +82,12 @@ export class ArchiveFile implements AsyncDisposable {
     }
   }
 
-  /** Reads the next chunk for a synchronous decoder. Returns an empty chunk at the end of the file. */
   nextSync(): Uint8Array {
     const piece = new Uint8Array(pieceBytes)
     const bytesRead = readSync(this.#handle.fd, piece, 0, piece.length, this.#position)
     return this.#took(piece.subarray(0, bytesRead))
   }
 
-  /** Reads the rest of the file and returns its SHA-256 in hex. Call this only once. */
   async finish(): Promise<string> {
     for await (const _ of this.pieces());
     return this.#hash.digest('hex')

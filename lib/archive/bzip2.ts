@@ -1,18 +1,22 @@
 import Bunzip from 'seek-bzip'
+import type { ArchiveSource } from './archive-file.ts'
 
 const pieceBytes = 2 ** 20
+/** A compressed block has at most 900,000 symbols of 20 bits, and their tables. */
+const maxBlockBytes = 3 * 2 ** 20
 
 /**
  * Decompresses concatenated bzip2 streams and verifies their checksums. At most one block (up to 46 MiB) is in memory.
- * The decoder is synchronous, so `next` must return a chunk immediately, and an empty one at the end.
+ * The decoder is synchronous, so each block must have arrived before it starts.
  * @throws Error on malformed input
  */
-export async function* unpackBzip2(next: () => Uint8Array): AsyncGenerator<Uint8Array> {
-  let piece = next()
+export async function* unpackBzip2(source: ArchiveSource): AsyncGenerator<Uint8Array> {
+  await source.prefetch?.(maxBlockBytes)
+  let piece = source.nextSync()
   let at = 0
   const refill = (): boolean => {
     if (at === piece.length) {
-      piece = next()
+      piece = source.nextSync()
       at = 0
     }
     return piece.length > 0
@@ -41,6 +45,7 @@ export async function* unpackBzip2(next: () => Uint8Array): AsyncGenerator<Uint8
   }
   const decoder = new Bunzip(input, output)
   for (;;) {
+    await source.prefetch?.(maxBlockBytes)
     if (decoder._init_block()) {
       decoder._read_bunzip()
       yield* full.splice(0)

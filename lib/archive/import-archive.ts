@@ -6,7 +6,8 @@ import type { ImageTarget, ImportTransaction } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
 import { formatReference, parseReference } from '../core/reference.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
-import { ArchiveFile } from './archive-file.ts'
+import { ArchiveFile, type ArchiveSource } from './archive-file.ts'
+import { ArchiveStream } from './archive-stream.ts'
 import { compressionOfName } from './compression.ts'
 import {
   annotatedName,
@@ -23,6 +24,7 @@ import { type ArchiveEntries, findBlob, readEntries } from './read-entries.ts'
 
 export interface ImportProgress {
   readonly readBytes: number
+  /** 0 if the size is unknown. */
   readonly totalBytes: number
   /** Number of images in the archive. Undefined until its index has been read. */
   readonly images: number | undefined
@@ -31,6 +33,12 @@ export interface ImportProgress {
 export interface ImportOptions extends PlanOptions {
   /** The full name to assign if the archive contains a single unnamed image. */
   readonly name?: string | undefined
+  /** The archive's data, if `path` only names it. */
+  readonly stream?: Readable | undefined
+  /** Cancels the import, unless its images are already being published. */
+  readonly signal?: AbortSignal | undefined
+  /** Replaces `planImages`, to reject images or to publish them under other names. */
+  readonly plan?: typeof planImages
   /** Called periodically and once on completion. */
   readonly onProgress?: (progress: ImportProgress) => void
 }
@@ -54,27 +62,30 @@ interface Root {
  * @throws StarlingError ARCHIVE_INVALID, or any error from the writer
  */
 export async function importArchive(options: ImportOptions): Promise<ImportedArchive> {
-  const { path, writer, onProgress } = options
-  await using file = await ArchiveFile.open(path)
+  const { path, writer, onProgress, stream, signal } = options
+  await using file =
+    stream === undefined ? await ArchiveFile.open(path) : new ArchiveStream(path, stream, signal)
   const transaction = await writer.begin()
   let images: number | undefined
   const reportProgress = () => onProgress?.({ readBytes: file.position, totalBytes: file.sizeBytes, images })
   const timer = setInterval(reportProgress, 500)
   try {
-    const entries = await readEntries(file, transaction, (name, bytes) => {
+    const count = (name: string, bytes: Uint8Array) => {
       images = countImages(name, bytes) ?? images
-    })
+    }
+    const entries = await readEntries(file, transaction, count, signal)
     const sha256 = await file.finish()
     const roots = await findRoots(entries, file, transaction)
     const named = withNames(roots, options)
-    const plan = await planImages(named, transaction, options)
+    const plan = await (options.plan ?? planImages)(named, transaction, options)
+    signal?.throwIfAborted()
     await transaction.publish(plan.blobs, plan.images)
     images = named.length
     reportProgress()
     return {
       images: named.map(({ name, target }) => ({ name, digest: target.digest })),
       unnamed: options.name === undefined ? roots.filter(({ name }) => name === undefined).length : 0,
-      sizeBytes: file.sizeBytes,
+      sizeBytes: file.position,
       sha256,
     }
   } finally {
@@ -86,7 +97,7 @@ export async function importArchive(options: ImportOptions): Promise<ImportedArc
 /** Returns the named images. If a name occurs twice, the last one wins, as in containerd. */
 function withNames(
   roots: readonly Root[],
-  { path, name: given }: ImportOptions,
+  { path, name: given, stream }: ImportOptions,
 ): { name: string; target: ImageTarget }[] {
   const [only, ...more] = roots
   if (given !== undefined) {
@@ -109,7 +120,7 @@ function withNames(
   if (named.size > 0) return [...named].map(([name, target]) => ({ name, target }))
   const hint =
     more.length === 0
-      ? `specify a name: starling import --name registry.example.com/app:1 ${path}`
+      ? `specify a name: starling import --name registry.example.com/app:1 ${stream === undefined ? path : '-'}`
       : 'save the images by name instead of by ID'
   throw invalidArchive(path, 'unnamed', 'no image in the archive has a full name', hint)
 }
@@ -129,7 +140,7 @@ function countImages(document: string, bytes: Uint8Array): number | undefined {
 
 async function findRoots(
   entries: ArchiveEntries,
-  file: ArchiveFile,
+  file: ArchiveSource,
   transaction: ImportTransaction,
 ): Promise<Root[]> {
   const index = entries.documents.get('index.json')

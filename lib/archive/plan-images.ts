@@ -50,7 +50,7 @@ export async function planImages(
   transaction: ImportTransaction,
   options: PlanOptions,
 ): Promise<{ blobs: Map<Digest, Labels>; images: NewImage[] }> {
-  const { path, platform, writer, hostPlatform } = options
+  const { path, writer, hostPlatform } = options
   const blobs = new Map<Digest, Labels>()
   const images = new Map<string, NewImage>()
   const labels = pinnedLabels(path)
@@ -60,14 +60,7 @@ export async function planImages(
     return (await stored).find((image) => image.name === name)?.target
   }
   for (const { name, target } of roots) {
-    let content: ImageContent
-    try {
-      content = await imageContent(target, transaction, platform, hostPlatform)
-    } catch (error) {
-      if (error instanceof StarlingError) throw error
-      const reason = error instanceof UnusableImage ? error.reason : 'unreadable'
-      throw invalidArchive(path, reason, `the image ${name} cannot be used: ${describeError(error)}`)
-    }
+    const content = await usableContent({ name, target }, transaction, options)
     const reference = parseReference(name)
     const [key, repository] = sourceLabel(reference)
     const keep = (kept: ImageContent): void => {
@@ -92,6 +85,21 @@ export async function planImages(
     if (own !== undefined) images.set(own.config, { name: own.config, target, labels })
   }
   return { blobs, images: [...images.values()] }
+}
+
+/** @throws StarlingError ARCHIVE_INVALID if the image is incomplete */
+export async function usableContent(
+  { name, target }: Pick<NewImage, 'name' | 'target'>,
+  store: Pick<ImportTransaction, 'sizeOf' | 'readSmall'>,
+  { path, platform, hostPlatform }: Omit<PlanOptions, 'writer'>,
+): Promise<ImageContent> {
+  try {
+    return await imageContent(target, store, platform, hostPlatform)
+  } catch (error) {
+    if (error instanceof StarlingError) throw error
+    const reason = error instanceof UnusableImage ? error.reason : 'unreadable'
+    throw invalidArchive(path, reason, `the image ${name} cannot be used: ${describeError(error)}`)
+  }
 }
 
 /**

@@ -2,7 +2,7 @@ import { type Digest, isDigest } from '../core/digest.ts'
 import type { ImportTransaction, StoredBlob } from '../core/image-writer.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
-import type { ArchiveFile } from './archive-file.ts'
+import type { ArchiveSource } from './archive-file.ts'
 import { type TarEntry, tarEntries } from './tar-entries.ts'
 
 export interface ArchiveBlob extends StoredBlob {
@@ -32,9 +32,10 @@ const maxLinkDepth = 8
  * @throws StarlingError ARCHIVE_INVALID, or any error from the intake
  */
 export async function readEntries(
-  file: ArchiveFile,
+  file: ArchiveSource,
   transaction: ImportTransaction,
   onDocument: (name: string, bytes: Uint8Array) => void = () => {},
+  signal?: AbortSignal,
 ): Promise<ArchiveEntries> {
   const blobs = new Map<string, ArchiveBlob>()
   const links = new Map<string, string>()
@@ -55,7 +56,7 @@ export async function readEntries(
       documents.set(entry.name, bytes)
       onDocument(entry.name, bytes)
     } else if (unusedNames.test(entry.name)) for await (const _ of entry.bytes);
-    else blobs.set(entry.name, await storeBlob(file, entry, transaction))
+    else blobs.set(entry.name, await storeBlob(file, entry, transaction, signal))
   }
   return { blobs, links, documents }
 }
@@ -72,7 +73,7 @@ export function findBlob(entries: ArchiveEntries, name: string): ArchiveBlob | u
 }
 
 async function readDocument(
-  file: ArchiveFile,
+  file: ArchiveSource,
   entry: Extract<TarEntry, { type: 'file' }>,
 ): Promise<Uint8Array> {
   if (entry.sizeBytes > maxManifestSizeBytes) {
@@ -94,15 +95,17 @@ function digestOf(name: string): Digest | undefined {
 }
 
 async function storeBlob(
-  file: ArchiveFile,
+  file: ArchiveSource,
   entry: Extract<TarEntry, { type: 'file' }>,
   transaction: ImportTransaction,
+  signal: AbortSignal | undefined,
 ): Promise<ArchiveBlob> {
   const expected = digestOf(entry.name)
   const head = new Uint8Array(headBytes)
   let seen = 0
   const bytes = (async function* () {
     for await (const piece of entry.bytes) {
+      signal?.throwIfAborted()
       if (seen < headBytes) head.set(piece.subarray(0, headBytes - seen), seen)
       seen += piece.length
       yield piece

@@ -3,7 +3,7 @@ import { extract } from 'tar-stream'
 import type { ErrorReason } from '../core/error-reason.ts'
 import { StarlingError } from '../core/errors.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
-import type { ArchiveFile } from './archive-file.ts'
+import type { ArchiveSource } from './archive-file.ts'
 import { badNameReason, entryName, linkTarget } from './entry-name.ts'
 import { unpackArchive } from './unpack.ts'
 
@@ -26,7 +26,7 @@ export type TarEntry =
  * Yields the files and links of an archive in order, skipping directories.
  * @throws StarlingError ARCHIVE_INVALID for a malformed or unsafe entry, with its offset in the decompressed tar
  */
-export async function* tarEntries(file: ArchiveFile): AsyncGenerator<TarEntry> {
+export async function* tarEntries(file: ArchiveSource): AsyncGenerator<TarEntry> {
   const tar = extract()
   const failure: Failure = { unpackedBytes: 0 }
   pipeline(Readable.from(trackFailure(unpackArchive(file), failure), { highWaterMark: 1 }), tar, () => {})
@@ -83,6 +83,8 @@ export async function* tarEntries(file: ArchiveFile): AsyncGenerator<TarEntry> {
         }
       } else if (header.type !== 'directory') refuse('special-file', `it is ${kindOf(header.type)}`)
     }
+    // Only the tar's final empty block shows that a stream did not break between two entries.
+    if (file.sizeBytes === 0 && failure.unpackedBytes <= next) throw new Error('unexpected end of data')
   } catch (error) {
     throw explain(error)
   }

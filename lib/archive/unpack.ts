@@ -2,7 +2,7 @@ import { pipeline, Readable, type Transform } from 'node:stream'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
 import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts'
 import { invalidArchive } from './archive-error.ts'
-import type { ArchiveFile } from './archive-file.ts'
+import type { ArchiveSource } from './archive-file.ts'
 import { unpackBzip2 } from './bzip2.ts'
 import { type Compression, compressionOf, compressionOfName, headBytes } from './compression.ts'
 import { unpackLz4 } from './lz4.ts'
@@ -15,7 +15,7 @@ const expansionLimits = { freeBytes: 2 ** 30, maxRatio: 200 } as const
  * Yields the decompressed tar. The compression is detected from the content, not from the file name.
  * @throws StarlingError ARCHIVE_INVALID with the offset in the file
  */
-export async function* unpackArchive(file: ArchiveFile): AsyncGenerator<Uint8Array> {
+export async function* unpackArchive(file: ArchiveSource): AsyncGenerator<Uint8Array> {
   const compression = compressionOf(await file.peek(headBytes), file.path)
   if (compression === undefined) {
     const claimed = compressionOfName(file.path)
@@ -56,7 +56,7 @@ export async function* unpackArchive(file: ArchiveFile): AsyncGenerator<Uint8Arr
   }
 }
 
-function decoderOf(compression: Compression, file: ArchiveFile): AsyncIterable<Uint8Array> {
+function decoderOf(compression: Compression, file: ArchiveSource): AsyncIterable<Uint8Array> {
   switch (compression) {
     case 'none':
       return file.pieces()
@@ -65,7 +65,7 @@ function decoderOf(compression: Compression, file: ArchiveFile): AsyncIterable<U
     case 'zstd':
       return through(file.pieces(), createZstdDecompress({ chunkSize: 2 ** 16 }))
     case 'bzip2':
-      return unpackBzip2(() => file.nextSync())
+      return unpackBzip2(file)
     case 'lz4':
       return unpackLz4(file.pieces())
     case 'xz':

@@ -14,14 +14,8 @@ export const defaultSocket = '/run/starling/ops.sock'
 /** Adds `--socket` and `--config`, which select the node to query. */
 export function addNodeOptions(command: Command): Command {
   return command
-    .option(
-      '--socket <path>',
-      `operations socket of the node (default: ops.socket from the configuration, or ${defaultSocket})`,
-    )
-    .option(
-      '--config <file>',
-      `node configuration file, used to find the socket (default: ${defaultConfigFile})`,
-    )
+    .option('--socket <path>', `node socket (default: ops.socket, or ${defaultSocket})`)
+    .option('--config <file>', `configuration file (default: ${defaultConfigFile})`)
 }
 
 /**

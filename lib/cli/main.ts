@@ -19,7 +19,9 @@ import { addInstallCommand } from './commands/install.ts'
 import { addKubeconfigCommand } from './commands/kubeconfig.ts'
 import { addNodeCommands } from './commands/node.ts'
 import { addPeersCommand } from './commands/peers.ts'
+import { addPluginCommands } from './commands/plugin.ts'
 import { addPullCommand } from './commands/pull.ts'
+import { addRemoveCommand } from './commands/remove.ts'
 import { addServerCommand } from './commands/server.ts'
 import { addSpreadCommand } from './commands/spread.ts'
 import { addStatusCommand } from './commands/status.ts'
@@ -60,6 +62,7 @@ const commandGroups: Readonly<Record<string, readonly CommandEntry[]>> = {
     [addWhereCommand, 'Find the nodes that hold an image'],
     [addSpreadCommand, 'Pre-pull images onto nodes'],
     [addImportCommand, 'Import image archives into the local store'],
+    [addRemoveCommand, 'Remove images from the local store'],
     [addDrainCheckCommand, 'Check whether removing a node would lose images'],
   ],
   'Troubleshoot:': [
@@ -90,6 +93,7 @@ export function createProgram(context: CliContext): Command {
       program.commands[index]?.helpGroup(heading).summary(summary)
     }
   }
+  addPluginCommands(program, context)
   return program
 }
 

@@ -11,15 +11,14 @@ export function progressText(
   bytesPerSecond: number,
 ): string {
   return [
-    `${formatSize(readBytes)} of ${formatSize(totalBytes)}`,
+    totalBytes === 0 ? formatSize(readBytes) : `${formatSize(readBytes)} of ${formatSize(totalBytes)}`,
     ...(images === undefined ? [] : [`${images} ${images === 1 ? 'image' : 'images'}`]),
     `${formatSize(Math.round(bytesPerSecond))}/s`,
   ].join(', ')
 }
 
 /** Creates a progress line that updates in place. It prints nothing unless standard error is a terminal. */
-export function createProgressLine(what: string) {
-  const terminal = canRewrite(process.stderr)
+export function createProgressLine(what: string, terminal = canRewrite(process.stderr)) {
   const startedMs = performance.now()
   return {
     show(progress: ImportProgress): void {

@@ -40,6 +40,10 @@ export interface ImageWriter {
   images(): Promise<readonly LabelledImage[]>
   /** Sets an image's labels, removing those that are undefined. Returns false if the image does not exist. */
   labelImage(name: string, labels: Readonly<Record<string, string | undefined>>): Promise<boolean>
+  /** Deletes the names that exist, and then the blobs that no other image uses. */
+  removeImages(names: readonly string[]): Promise<void>
+  /** Whether a blob has a distribution source label. Containerd sets one on everything that it pulls. */
+  hasSource(digest: Digest): Promise<boolean>
   /** Adds labels to a blob; does nothing where it is absent, or the store has no labels. */
   labelBlob(digest: Digest, labels: Labels): Promise<void>
   sizeOf(digest: Digest): Promise<number | undefined>

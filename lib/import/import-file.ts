@@ -1,4 +1,4 @@
-import type { ImportedArchive, ImportProgress } from '../archive/import-archive.ts'
+import type { ImportedArchive, ImportOptions, ImportProgress } from '../archive/import-archive.ts'
 import { type NamedDigest, type OtherArchives, planImages, targetOf } from '../archive/plan-images.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
@@ -51,7 +51,7 @@ export async function nameStored(
 
 /** Imports one archive into the store. The caller must hold the import lock. */
 export async function importFile(
-  job: ImportFileJob,
+  job: ImportFileJob & Pick<ImportOptions, 'stream' | 'signal' | 'plan'>,
   onProgress: (progress: ImportProgress) => void,
 ): Promise<ImportedArchive> {
   // A node imports in a worker, so its main thread never needs the decompressors.

@@ -8,7 +8,7 @@ import { imageLabels } from '../core/image-labels.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { formatReference } from '../core/reference.ts'
 import type { ImagePuller } from '../core/spread.ts'
-import { importDir, lockImports } from './lock.ts'
+import { importDir, withImportLock } from './lock.ts'
 import { hostPlatform } from './platform.ts'
 import { runJob } from './run-job.ts'
 import { openWriter } from './writer.ts'
@@ -21,14 +21,8 @@ export function createListPuller({ store, dataDir }: NodeConfig, mirror: MirrorA
   // The labels of an import would pin the image and claim that it came from an archive.
   const labels = { [imageLabels.managed]: 'managed' }
 
-  async function withLock<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const lock = await lockImports(dataDir, signal === undefined ? {} : { signal })
-    try {
-      return await work()
-    } finally {
-      await lock.release()
-    }
-  }
+  const withLock = <T>(work: () => Promise<T>, signal?: AbortSignal) =>
+    withImportLock(dataDir, signal && { signal }, work)
 
   return {
     usesRegistry: false,

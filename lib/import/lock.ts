@@ -10,6 +10,20 @@ export function importDir(dataDir: string): string {
   return join(dataDir, 'import')
 }
 
+/** Runs `work` while holding the lock of `lockImports`. */
+export async function withImportLock<T>(
+  dataDir: string,
+  options: Parameters<typeof lockImports>[1],
+  work: () => Promise<T>,
+): Promise<T> {
+  const lock = await lockImports(dataDir, options)
+  try {
+    return await work()
+  } finally {
+    await lock.release()
+  }
+}
+
 /**
  * Acquires the lock that serializes imports between the node and `starling import`, waiting if necessary.
  * @throws StarlingError CONFIG_INVALID, DISK_FULL, or the abort reason of `signal`

@@ -8,7 +8,7 @@ import { mediaTypes } from '../core/media-types.ts'
 import type { Platform } from '../core/platform.ts'
 import { parseStoredName } from '../core/reference.ts'
 import { hostPlatform } from './platform.ts'
-import { openWriter } from './writer.ts'
+import { withWriter } from './writer.ts'
 
 /** An image in the local store, with its import and pin status. */
 export interface StoreImageView {
@@ -31,18 +31,21 @@ export async function storeImages(store: NodeConfig['store']): Promise<readonly 
   return withWriter(store, async (writer) => {
     const views: StoreImageView[] = []
     const images = await writer.images()
-    const timedPins = images.filter(
-      ({ labels }) => imageLabels.pinnedUntil in labels && imageLabels.pinned in labels,
+    const separatePins = images.filter(
+      ({ labels }) =>
+        (imageLabels.pinnedUntil in labels || imageLabels.importRecord in labels) &&
+        imageLabels.pinned in labels,
     )
     for (const image of images) {
-      if (parseStoredName(image.name) === undefined) continue
+      if (parseStoredName(image.name) === undefined || imageLabels.importRecord in image.labels) continue
       const { name, target: digest, labels } = image
       const importedFrom = labels[imageLabels.importedFrom] ?? null
       const content = await contentOf(image, writer)
       views.push({
         name,
         digest,
-        pinned: labels[imageLabels.pinned] === 'pinned' || timedPins.some(({ target }) => target === digest),
+        pinned:
+          labels[imageLabels.pinned] === 'pinned' || separatePins.some(({ target }) => target === digest),
         importedFrom,
         orphaned: importedFrom !== null && labels[imageLabels.ownPin] === undefined,
         missing: typeof content === 'string' ? content : null,
@@ -110,17 +113,5 @@ async function contentOf(image: LabelledImage, writer: ImageWriter, platform: Pl
   } catch (error) {
     if (error instanceof StarlingError) throw error
     return describeError(error)
-  }
-}
-
-async function withWriter<T>(
-  store: NodeConfig['store'],
-  work: (writer: ImageWriter) => Promise<T>,
-): Promise<T> {
-  const writer = await openWriter(store)
-  try {
-    return await work(writer)
-  } finally {
-    await writer.close()
   }
 }

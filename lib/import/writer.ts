@@ -17,3 +17,15 @@ export async function openWriter(store: NodeConfig['store']): Promise<ImageWrite
   const { createLayoutImageWriter } = await import('../stores/oci-layout/image-writer.ts')
   return createLayoutImageWriter(store.path)
 }
+
+export async function withWriter<T>(
+  store: NodeConfig['store'],
+  work: (writer: ImageWriter) => Promise<T>,
+): Promise<T> {
+  const writer = await openWriter(store)
+  try {
+    return await work(writer)
+  } finally {
+    await writer.close()
+  }
+}

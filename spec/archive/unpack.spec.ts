@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
 import { createCipheriv, createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
 import { appendFile, readFile, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { ArchiveFile } from '../../lib/archive/archive-file.ts'
+import { ArchiveStream } from '../../lib/archive/archive-stream.ts'
 import { unpackArchive } from '../../lib/archive/unpack.ts'
 import { type ExpectedError, errorWith } from '../support/errors.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -30,8 +32,10 @@ function content(): Buffer {
   return Buffer.concat([head, noise, Buffer.from('starling '.repeat(40_000)), Buffer.alloc(700_000), noise])
 }
 
-async function unpack(path: string): Promise<string> {
-  await using file = await ArchiveFile.open(path)
+async function unpack(path: string, asStream = false): Promise<string> {
+  await using file = asStream
+    ? new ArchiveStream('input', createReadStream(path, { highWaterMark: 4099 }))
+    : await ArchiveFile.open(path)
   const hash = createHash('sha256')
   for await (const piece of unpackArchive(file)) hash.update(piece)
   assert.equal(
@@ -60,6 +64,7 @@ describe('unpacking archives', () => {
       assert.equal(await unpack(packed), createHash('sha256').update(bytes).digest('hex'))
       await appendFile(packed, await readFile(packed))
       assert.equal(await unpack(packed), createHash('sha256').update(bytes).update(bytes).digest('hex'))
+      assert.equal(await unpack(packed, true), await unpack(packed))
     })
 
     it(`${title}: reports the offset of truncated or corrupt data`, {

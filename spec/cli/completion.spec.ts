@@ -56,7 +56,7 @@ describe('command line completion', () => {
     const offered = await wordsFor('starling ')
     for (const { name, hidden } of program.commands.map((command) => ({
       name: command.name(),
-      hidden: command.name() === 'complete',
+      hidden: ['complete', 'plugin'].includes(command.name()),
     }))) {
       assert.equal(offered.includes(name), !hidden, name)
     }

@@ -25,44 +25,38 @@ interface Imported {
   readonly waiting: readonly { readonly name: string; readonly reason: string }[]
 }
 
+const standardInput = 'standard input'
+
+class Interrupted extends StarlingError {}
+
 /** `starling import` */
 export function addImportCommand(program: Command, context: CliContext): void {
   program
     .command('import')
-    .description(
-      'Import images from Docker or OCI archives into the local content store and pin them. A running node shares them immediately.',
-    )
-    .argument(
-      '<file...>',
-      'tar archive (gzip, zstd, bzip2, lz4 and xz are detected automatically), or a .txt list of references to pull from peers',
-    )
-    .option('--config <file>', 'node configuration file', defaultConfigFile)
-    .option('--platform <os/arch>', 'import only this platform of multi-platform images', 'all')
+    .description('Import and pin Docker or OCI archives on this node, replacing earlier builds.')
+    .argument('<file...>', 'archive, - for standard input, or a .txt list')
+    .option('--config <file>', 'configuration file', defaultConfigFile)
+    .option('--platform <os/arch>', 'import only this platform', 'all')
     .option('--name <reference>', "name for an archive's single unnamed image")
     .addOption(outputOption())
     .addHelpText(
       'after',
       `${examples(
-        ['starling import images.tar.zst', 'Import every image in an archive'],
-        ['starling import --platform linux/amd64 a.tar b.tar', 'Import one platform from two archives'],
-        ['starling import --name registry.test/app:1 app.tar', 'Name an image that was saved by ID'],
-        ['starling import images.txt', 'Pull and pin a list with one reference per line'],
-      )}\n\nExits with code 1 if an import fails or no node holds a listed image.\nA failed archive leaves nothing in the store.`,
+        ['starling import --platform linux/amd64 a.tar b.tar.zst', 'Import one platform from two archives'],
+        ['docker save app:dev | starling import -', 'Import a local build'],
+      )}\n\nExits with code 1 if an import fails or no node holds a listed image.`,
     )
     .action((files: readonly string[], options: Options) => importFiles(files, options, context))
 }
 
 async function importFiles(files: readonly string[], options: Options, context: CliContext): Promise<void> {
-  const { parsePlatform } = await import('../../core/platform.ts')
+  const { readImageName, readPlatformOption } = await import('../image-arguments.ts')
+  const { pinWarning } = await import('../../import/sharing.ts')
   const { lockImports } = await import('../../import/lock.ts')
   const { readConfig } = await import('../../config/config-files.ts')
-  const platform = parsePlatform(options.platform)
-  if (platform === undefined) {
-    throw new StarlingError('USAGE', `invalid platform ${JSON.stringify(options.platform)}`, {
-      hint: 'for example --platform linux/amd64, or all',
-    })
-  }
-  const name = await readName(options, files)
+  const platform = readPlatformOption(options.platform)
+  const name = options.name === undefined ? undefined : readImageName(options.name)
+  checkFiles(files, options)
   const config = await readConfig(options.config)
   const lock = await lockImports(config.dataDir, {
     onWait: () => context.note('waiting for another import to finish'),
@@ -70,92 +64,73 @@ async function importFiles(files: readonly string[], options: Options, context: 
   const results: Imported[] = []
   try {
     for (const file of files) {
-      const line = createProgressLine(file)
+      const line = createProgressLine(file === '-' ? standardInput : file)
       try {
         // Archives for different platforms can share an image name, as in the images directory.
         const others = { older: results.flatMap(({ images }) => images), newer: [] }
-        const result = await importOne(file, { config, platform, name, others }, line.show)
+        const { warnings, ...result } = await importOne(file, { config, platform, name, others }, line.show)
         line.end()
         results.push(result)
         reportSkipped(result, context)
+        for (const warning of warnings) context.note(printable(`warning: ${warning}`))
       } catch (error) {
         line.end()
         if (!(error instanceof StarlingError)) throw error
         context.note(describeError(error))
         context.setExitCode(exitCodes.failed)
+        if (error instanceof Interrupted) break
       }
     }
   } finally {
     await lock.release()
   }
   const hasImages = results.some(({ images }) => images.length > 0)
-  if (hasImages) await notePins(config.store, context)
-  await noteAccess(results, config, context)
+  const warning = hasImages ? await pinWarning(config.store) : undefined
+  if (warning !== undefined) context.note(`warning: ${warning}`)
   if (hasImages || (results.length > 0 && options.output !== 'table')) {
     print(context, options.output, results, resultsText)
   }
 }
 
-/** Returns the fully qualified `--name`, if specified. @throws StarlingError USAGE */
-async function readName({ name }: Options, files: readonly string[]): Promise<string | undefined> {
-  if (name === undefined) return undefined
-  const { fullName } = await import('../../archive/documents.ts')
-  const full = fullName(name)
-  if (full === undefined) {
-    const hint = 'for example --name registry.example.com/app:1'
-    throw new StarlingError('USAGE', `invalid image name ${JSON.stringify(name)}`, { hint })
-  }
-  if (files.length > 1) {
+/** @throws StarlingError USAGE */
+function checkFiles(files: readonly string[], { name }: Options): void {
+  if (name !== undefined && files.length > 1) {
     throw new StarlingError('USAGE', `--name requires a single archive, but ${files.length} were given`, {
       hint: 'import the files one by one',
     })
   }
-  return full
+  if (files.includes('-') && (process.stdin.isTTY || files.indexOf('-') !== files.lastIndexOf('-'))) {
+    throw new StarlingError('USAGE', '"-" requires one archive on standard input', {
+      hint: 'for example docker save app:dev | starling import -',
+    })
+  }
 }
 
 async function importOne(
   file: string,
   { config, ...rest }: Pick<ImportFileJob, 'platform' | 'name' | 'others'> & { readonly config: NodeConfig },
   onProgress: (progress: ImportProgress) => void,
-): Promise<Imported> {
+): Promise<Imported & { readonly warnings: readonly string[] }> {
   const { isReferenceList } = await import('../../import/reference-list.ts')
   const job = { path: resolve(file), store: config.store, ...rest }
   if (isReferenceList(file)) {
     const { importList } = await import('../../import/import-list.ts')
     const { mirrorAccess } = await import('../../config/hosts/configure.ts')
     const list = await importList({ ...job, mirror: mirrorAccess(config), done: [] }, onProgress)
-    return { file, unnamed: 0, ...list }
+    return { file, unnamed: 0, warnings: [], ...list }
   }
-  const { importFile } = await import('../../import/import-file.ts')
-  const { images, unnamed } = await importFile(job, onProgress)
-  return { file, images, unnamed, waiting: [] }
-}
-
-/** Warns if `private` keeps other nodes from pulling the images of an archive. */
-async function noteAccess(
-  results: readonly Imported[],
-  config: NodeConfig,
-  context: CliContext,
-): Promise<void> {
-  const { isReferenceList } = await import('../../import/reference-list.ts')
-  const { importAccessWarning } = await import('../../import/access-warning.ts')
-  const images = results.flatMap(({ file, images }) => (isReferenceList(file) ? [] : images))
-  const warning = importAccessWarning(
-    images.map(({ name }) => name),
-    config,
-  )
-  if (warning !== undefined) context.note(`warning: ${warning}`)
-}
-
-/** Warns if pins do not protect images on this containerd version. */
-async function notePins(store: NodeConfig['store'], context: CliContext): Promise<void> {
-  if (store.type !== 'containerd') return
-  const { ContainerdClient } = await import('../../stores/containerd/client.ts')
-  const { pinProblem } = await import('../../stores/containerd/pins.ts')
-  const client = new ContainerdClient(store.socket)
-  const problem = pinProblem(await client.version().catch(() => ''))
-  client.close()
-  if (problem !== undefined) context.note(`warning: ${problem}`)
+  const { importLocally } = await import('../../import/import-locally.ts')
+  const source = file === '-' && { path: standardInput, stream: process.stdin }
+  const controller = new AbortController()
+  const interrupt = () =>
+    controller.abort(new Interrupted('USAGE', 'the import was interrupted, and its data was discarded'))
+  process.once('SIGINT', interrupt).once('SIGTERM', interrupt)
+  try {
+    const result = await importLocally({ ...job, ...source, signal: controller.signal }, config, onProgress)
+    return { file, ...result, waiting: [] }
+  } finally {
+    process.off('SIGINT', interrupt).off('SIGTERM', interrupt)
+  }
 }
 
 function reportSkipped({ file, unnamed, waiting }: Imported, context: CliContext): void {

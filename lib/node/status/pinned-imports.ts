@@ -9,9 +9,12 @@ import {
   repairCommand,
 } from '../../core/import-record.ts'
 import type { PeerId } from '../../core/peer-id.ts'
+import { parsePlatform } from '../../core/platform.ts'
 import { type Problem, problem } from '../../core/problems.ts'
 import { parseStoredName, type Reference } from '../../core/reference.ts'
+import { someOf } from '../../core/some-of.ts'
 import { imageKey } from '../../core/store-view.ts'
+import type { MachineTags } from '../../routing/machine-tags.ts'
 
 const maxShown = 20
 
@@ -21,8 +24,9 @@ interface PinnedCopy extends ImportRecord {
 }
 
 interface Sources {
-  readonly catalog: Pick<CatalogService, 'completeHolders'>
+  readonly catalog: Pick<CatalogService, 'completeHolders' | 'tagHolders'>
   readonly membership: Pick<MembershipService, 'get' | 'self' | 'members'>
+  readonly machineTags: Pick<MachineTags, 'known'>
 }
 
 /** Compares this node's copies from `kubectl starling import` with the catalog. */
@@ -38,7 +42,7 @@ export class PinnedImports {
   }
 
   problems(sources: Sources): Problem[] {
-    const found = this.#copies.values().map((copy) => lastCopy(copy, sources))
+    const found = this.#copies.values().map((copy) => otherBuild(copy, sources) ?? lastCopy(copy, sources))
     return [...found.filter((one) => one !== undefined).take(maxShown)]
   }
 
@@ -63,6 +67,26 @@ function lastCopy({ name, copies, holders, reference, digest }: PinnedCopy, sour
     'IMPORT_LAST_COPY',
     `${self} has the last pinned copy of ${name}; run: ${repairCommand(name, self)}`,
   )
+}
+
+function otherBuild({ name, missed, platforms, reference }: PinnedCopy, sources: Sources) {
+  const { registry, repository, tag } = reference
+  if (tag === undefined) return undefined
+  const { peerId, name: self } = sources.membership.self().record
+  const sides = sources.catalog.tagHolders(registry, repository, tag)
+  const others = namesOf(sides.filter((side) => !side.includes(peerId)).flat(), sources).sort()
+  if (others.length === 0) return undefined
+  // Each platform may have its own build. A `latest` that is not shared is unknown here.
+  const isAgreed = (platforms.length === 0 ? ['all'] : platforms).map(parsePlatform).every((platform) => {
+    const options = platform === 'all' ? {} : { platform }
+    return sources.machineTags.known({ registry, repository, tag }, options).state === 'agreed'
+  })
+  if (isAgreed) return undefined
+  // A node that this import reached got its build later, so this node may be the outdated one.
+  const message = others.every((node) => missed.includes(nodeKey(node)))
+    ? `${someOf(others, 3)} missed an import of ${name} and kept the old build; run: ${repairCommand(name, self)}`
+    : `the build of ${name} on ${self} differs from that on ${someOf(others, 3)}; import it again, or run with the node that has the newest build: ${repairCommand(name, 'NODE')}`
+  return problem('IMPORT_OUTDATED', message)
 }
 
 function namesOf(peers: readonly PeerId[], { membership }: Sources): string[] {

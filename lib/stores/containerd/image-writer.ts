@@ -4,7 +4,7 @@ import { StarlingError } from '../../core/errors.ts'
 import { mergeImportLabels, mergeSourceLabel } from '../../core/image-labels.ts'
 import type { ImageWriter, ImportTransaction, Labels, NewImage, StoredBlob } from '../../core/image-writer.ts'
 import { writeBlob } from './blob-write.ts'
-import { ContainerdClient, isAlreadyStored, isNotFound } from './client.ts'
+import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
 import { readSmallBlob } from './manifests.ts'
 import { probeSocket } from './probe.ts'
 
@@ -53,6 +53,15 @@ export async function createContainerdImageWriter(socket: string, namespace: str
         throw error
       }
     },
+    async removeImages(names) {
+      for (const name of names)
+        await client.change('imageDelete', { name }, namespace).catch(ignoring(isNotFound))
+      if (names.length > 0) await collectGarbage(client, namespace)
+    },
+    async hasSource(digest) {
+      const info = await client.contentInfo(namespace, digest)
+      return Object.keys(info?.labels ?? {}).some((key) => key.startsWith(sourcePrefix))
+    },
     labelBlob: (digest, labels) => labelBlob(client, namespace, digest, labels),
     sizeOf,
     readSmall: (digest) => readSmallBlob(client, namespace, digest),
@@ -67,6 +76,7 @@ class ContainerdTransaction implements ImportTransaction {
   readonly #namespace: string
   readonly #lease: string
   #count = 0
+  #isPublished = false
 
   constructor(client: ContainerdClient, namespace: string, lease: string) {
     this.#client = client
@@ -110,10 +120,12 @@ class ContainerdTransaction implements ImportTransaction {
         )
       }
     }
+    this.#isPublished = true
   }
 
-  close(): Promise<void> {
-    return endLease(this.#client, this.#namespace, this.#lease)
+  async close(): Promise<void> {
+    await endLease(this.#client, this.#namespace, this.#lease)
+    if (this.#count > 0 && !this.#isPublished) await collectGarbage(this.#client, this.#namespace)
   }
 }
 
@@ -135,6 +147,18 @@ export async function labelBlob(
   const paths = Object.keys(labels).map((key) => `labels.${key}`)
   if (paths.length > 0)
     await client.change('contentUpdate', { info: { digest, labels }, updateMask: { paths } }, namespace)
+}
+
+/**
+ * Frees disk space now, because containerd may schedule its next collection minutes later. Its API collects only as part of a
+ * deletion. After a failure or timeout, the scheduled collection still runs.
+ */
+async function collectGarbage(client: ContainerdClient, namespace: string): Promise<void> {
+  const id = `starling-collect-${randomBytes(8).toString('hex')}`
+  await client
+    .change('leaseCreate', { id, labels: { [leaseLabel]: 'true' } }, namespace)
+    .then(() => client.change('leaseDelete', { id, sync: true }, namespace))
+    .catch(() => {})
 }
 
 /** Deletes the lease if it still exists. */

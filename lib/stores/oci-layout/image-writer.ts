@@ -2,6 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Digest, digestHex } from '../../core/digest.ts'
+import { isIndexMediaType } from '../../core/image-tree.ts'
 import type {
   ImageWriter,
   ImportTransaction,
@@ -10,6 +11,7 @@ import type {
   NewImage,
   StoredBlob,
 } from '../../core/image-writer.ts'
+import { parseManifest } from '../../core/manifest.ts'
 import { maxManifestSizeBytes } from '../../core/media-types.ts'
 import { syncFolder } from '../../system/replace-file.ts'
 import { blobPath, blobsFolder, layoutNamespace, nameOf } from './layout.ts'
@@ -45,6 +47,13 @@ export async function createLayoutImageWriter(path: string): Promise<ImageWriter
       })
     },
     labelImage: (name, labels) => writer.annotateImage(name, labels),
+    async removeImages(names) {
+      if (names.length === 0) return
+      const before = await usedBlobs(path, writer)
+      for (const name of names) await writer.removeImage(name)
+      for (const digest of before.difference(await usedBlobs(path, writer))) await writer.removeBlob(digest)
+    },
+    hasSource: async () => false,
     async labelBlob() {},
     sizeOf,
     readSmall: (digest) => readSmall(blobPath(path, digest)),
@@ -121,6 +130,18 @@ class LayoutTransaction implements ImportTransaction {
   #staged(digest: Digest): string {
     return join(this.#stage, digestHex(digest))
   }
+}
+
+/** The blobs that any entry of index.json leads to, with or without a name. */
+async function usedBlobs(path: string, writer: LayoutWriter): Promise<Set<Digest>> {
+  const manifests = new Set((await writer.entries()).map(({ digest }) => digest))
+  const leaves = new Set<Digest>()
+  for (const digest of manifests) {
+    const bytes = await readSmall(blobPath(path, digest))
+    const { mediaType = '', children = [] } = (bytes && parseManifest(bytes)) ?? {}
+    for (const child of children) (isIndexMediaType(mediaType) ? manifests : leaves).add(child)
+  }
+  return manifests.union(leaves)
 }
 
 async function sizeOfFile(file: string): Promise<number | undefined> {

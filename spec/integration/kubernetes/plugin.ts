@@ -22,8 +22,8 @@ export function pluginTests(getCluster: () => KubeCluster, shell: Shell): void {
       await pushImage(registry, 'team/spread:2', await sleepingImage('spread'))
       const [commands = ''] = codeBlocks('README.md', 'sh', 'Everyday commands')
       const lines = commands.replaceAll('registry.example.com/app:2', image).trim().split('\n')
-      // A command after spread may have to wait for the catalog. The dashboard has its own test.
-      for (const line of lines.filter((text) => !text.includes('dashboard')))
+      // A command after spread may have to wait for the catalog. The dashboard and imports have their own tests.
+      for (const line of lines.filter((text) => !/dashboard|import/.test(text)))
         await eventually(() => shell(line), waiting)
       for (const node of machines)
         assert.ok((await node.type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q')).includes(image))

@@ -1,0 +1,77 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { StarlingError } from '../../core/errors.ts'
+import { type CliContext, defaultConfigFile, examples } from '../context.ts'
+import { outputOption } from '../output.ts'
+import type { PluginStep, StepOptions } from '../plugin/step.ts'
+
+/** The plugin gives up on a pod that prints nothing, because `kubectl exec` does not notice a dead node. */
+const heartbeatIntervalMs = 2000
+
+/** Adds the hidden commands that `kubectl starling import` and `remove` run in each pod. Their help is the plugin's. */
+export function addPluginCommands(program: Command, context: CliContext): void {
+  const plugin = program
+    .command('plugin', { hidden: true })
+    .helpCommand(false)
+    .description('Run one step of a command of the kubectl plugin.')
+    .addHelpText('after', examples(['starling plugin import --help', 'Show the options of an import']))
+
+  const addSteps = (command: Command, load: () => Promise<Readonly<Record<string, PluginStep>>>) =>
+    command
+      .addOption(outputOption())
+      .addOption(new Option('--config <file>', 'configuration file').default(defaultConfigFile).hideHelp())
+      .addOption(new Option('--step <name>', 'step to run').makeOptionMandatory().hideHelp())
+      .addOption(new Option('--id <id>', "ID of the plugin's run").makeOptionMandatory().hideHelp())
+      .action(async (args: readonly string[], options: StepOptions) => {
+        const step = new Map(Object.entries(await load())).get(options.step)
+        if (step === undefined)
+          throw new StarlingError('USAGE', `unknown step ${options.step}`, {
+            hint: "use this version's plugin",
+          })
+        const { readConfig } = await import('../../config/config-files.ts')
+        const config = await readConfig(options.config)
+        const heartbeat = setInterval(() => context.write('\n'), heartbeatIntervalMs)
+        await step({ args, options, config, context }).finally(() => clearInterval(heartbeat))
+      })
+
+  addSteps(
+    plugin
+      .command('import')
+      .summary('Import image archives into the cluster')
+      .description(
+        'Send Docker or OCI archives to one node, pin copies on others, and replace the tags on every node.',
+      )
+      .argument('[file...]', 'archive on this machine, or - for standard input')
+      .option('--copies <count>', 'number of pinned copies, or all (default: 2)', parseCopies)
+      .option('--node <name>', 'node that receives the archives')
+      .option('--repair <image>', "use that node's pinned copy instead of an archive")
+      .option('--platform <os/arch>', 'import only this platform')
+      .option('--name <reference>', "name for an archive's single unnamed image")
+      .addOption(new Option('--progress', 'show progress').hideHelp())
+      .addOption(new Option('--size <bytes>', 'size of the archive').argParser(Number).hideHelp())
+      .addHelpText(
+        'after',
+        examples(
+          ['starling plugin import images.tar.zst --copies 3', 'Keep three copies'],
+          ['docker save app:dev | starling plugin import -', 'Import a local build'],
+        ),
+      ),
+    async () => (await import('../plugin/import-steps.ts')).importSteps,
+  )
+  addSteps(
+    plugin
+      .command('remove')
+      .summary('Remove images from every node')
+      .description("Delete an image's names, pins and unused layers on every node. Running pods continue.")
+      .argument('<image...>', 'reference with a tag or digest')
+      .option('--node <name>', 'remove only the copy on this node')
+      .option('--dry-run', 'only list the holders')
+      .option('-y, --yes', 'delete the last copy of an import without confirmation')
+      .addHelpText('after', examples(['starling plugin remove app:dev', 'Remove an import'])),
+    async () => (await import('../plugin/remove-steps.ts')).removeSteps,
+  )
+}
+
+function parseCopies(text: string): string {
+  if (/^(?:all|[1-9]\d{0,4})$/.test(text)) return text
+  throw new InvalidArgumentError('Expected a positive number, or all.')
+}

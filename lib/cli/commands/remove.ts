@@ -1,0 +1,51 @@
+import type { Command } from 'commander'
+import { type CliContext, defaultConfigFile, examples, exitCodes } from '../context.ts'
+import { formatTable, type OutputFormat, outputOption, print, printable } from '../output.ts'
+
+interface Options {
+  readonly config: string
+  readonly dryRun?: true
+  readonly output: OutputFormat
+}
+
+/** `starling remove` */
+export function addRemoveCommand(program: Command, context: CliContext): void {
+  program
+    .command('remove')
+    .description("Delete an image's names, pins and unused layers on this node.")
+    .argument('<image...>', 'reference with a tag or digest')
+    .option('--config <file>', 'configuration file', defaultConfigFile)
+    .option('--dry-run', 'only list the names')
+    .addOption(outputOption())
+    .addHelpText('after', examples(['starling remove app:dev', 'Remove an import']))
+    .action((images: readonly string[], options: Options) => removeImages(images, options, context))
+}
+
+async function removeImages(given: readonly string[], options: Options, context: CliContext): Promise<void> {
+  const { readImageName } = await import('../image-arguments.ts')
+  const { readConfig } = await import('../../config/config-files.ts')
+  const { withImportLock } = await import('../../import/lock.ts')
+  const { planRemoval } = await import('../../import/name-plan.ts')
+  const { findHoldings, removeImage } = await import('../../import/remove.ts')
+  const images = new Set(given.map(readImageName))
+  const config = await readConfig(options.config)
+  const onWait = () => context.note('waiting for an import to finish')
+  const results: { image: string; names: string[]; files: string[] }[] = []
+  for (const image of images) {
+    const holdings = await findHoldings(config, image)
+    const names = options.dryRun
+      ? holdings.flatMap(({ stored }) => planRemoval(image, stored).remove)
+      : await withImportLock(config.dataDir, { onWait }, () => removeImage(config, image))
+    const files = [...new Set(holdings.flatMap((holding) => holding.files))]
+    for (const file of files)
+      context.note(printable(`warning: ${file} would restore ${image}; delete that file`))
+    results.push({ image, names, files })
+    if (names.length > 0) continue
+    context.note(`starling: this node does not hold ${image}; starling images lists the holders`)
+    context.setExitCode(exitCodes.failed)
+  }
+  const rows = results.flatMap(({ names }) => names.map((name) => [name]))
+  print(context, options.output, results, () =>
+    rows.length === 0 ? '' : formatTable([options.dryRun ? 'would remove' : 'removed'], rows),
+  )
+}

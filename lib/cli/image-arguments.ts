@@ -1,0 +1,19 @@
+import { fullName } from '../archive/documents.ts'
+import { StarlingError } from '../core/errors.ts'
+import { type Platform, parsePlatform } from '../core/platform.ts'
+
+/** Returns the fully qualified name. @throws StarlingError USAGE */
+export function readImageName(name: string): string {
+  const full = fullName(name)
+  if (full !== undefined) return full
+  const hint = 'for example registry.example.com/app:1'
+  throw new StarlingError('USAGE', `invalid image name ${JSON.stringify(name)}`, { hint })
+}
+
+/** @throws StarlingError USAGE */
+export function readPlatformOption(text: string): Platform | 'all' {
+  const platform = parsePlatform(text)
+  if (platform !== undefined) return platform
+  const hint = 'for example --platform linux/amd64, or all'
+  throw new StarlingError('USAGE', `invalid platform ${JSON.stringify(text)}`, { hint })
+}

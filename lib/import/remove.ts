@@ -1,0 +1,59 @@
+import { flag, list, object, record, type TypeOf, text } from '../core/api/shape.ts'
+import type { NodeConfig } from '../core/config.ts'
+import { isFromArchive, isPinnedByOthers } from '../core/image-labels.ts'
+import { planRemoval, selectedBy } from './name-plan.ts'
+import { applyChanges, relatedNames, restoringFiles } from './stored-names.ts'
+import { withWriter } from './writer.ts'
+
+export const holdingSchema = object({
+  image: text,
+  stored: list(object({ name: text, target: text, entries: list(text), labels: record(text) })),
+  /** No registry is known to have the image. */
+  isImport: flag,
+  /** The files that would restore the image. */
+  files: list(text),
+})
+
+/** The state of one image in one namespace of a node. */
+export interface Holding extends TypeOf<typeof holdingSchema> {}
+
+/** A name in any shared namespace keeps an image available to the cluster. */
+function storesOf({ store }: NodeConfig): NodeConfig['store'][] {
+  return store.type === 'containerd'
+    ? store.namespaces.map((one) => ({ ...store, namespaces: [one] }))
+    : [store]
+}
+
+/** @throws StarlingError STORE_UNAVAILABLE */
+export function findHoldings(config: NodeConfig, image: string): Promise<Holding[]> {
+  const holdings = storesOf(config).map((store) =>
+    withWriter(store, async (writer) => {
+      const stored = await relatedNames(writer, [image])
+      let isImport = false
+      for (const { labels, target } of selectedBy(image, stored))
+        isImport ||= isFromArchive(labels) || isPinnedByOthers(labels) || !(await writer.hasSource(target))
+      return { image, stored, isImport, files: await restoringFiles(config, image, stored) }
+    }),
+  )
+  return Promise.all(holdings)
+}
+
+/**
+ * Applies `planRemoval`, and returns the deleted names. The caller must hold the import lock.
+ * @throws StarlingError STORE_UNAVAILABLE
+ */
+export async function removeImage(
+  config: NodeConfig,
+  image: string,
+  elsewhere: readonly string[] = [],
+): Promise<string[]> {
+  const removed: string[] = []
+  for (const store of storesOf(config)) {
+    await withWriter(store, async (writer) => {
+      const changes = planRemoval(image, await relatedNames(writer, [image]), elsewhere)
+      await applyChanges(writer, image, changes)
+      removed.push(...changes.remove)
+    })
+  }
+  return removed
+}

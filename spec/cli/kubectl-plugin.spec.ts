@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict'
+import { describe, it, type TestContext } from 'node:test'
+import { fakeKubectl } from '../support/fake-kubectl.ts'
+import { tempFolder } from '../support/temp-folder.ts'
+
+async function withPod(test: TestContext, starling: string) {
+  const folder = await tempFolder('plugin')
+  test.after(() => folder[Symbol.asyncDispose]())
+  const kubectl = await fakeKubectl(folder.path, starling)
+  await kubectl.setPods(['a'])
+  return kubectl
+}
+
+describe('the kubectl plugin', () => {
+  it("passes kubectl's options to kubectl unchanged, and none into the pod", async (test) => {
+    const { plugin, received } = await withPod(test, 'echo "$@"')
+    const user = `o'neil "$(echo x)" *`
+    const options = [
+      '-nmirror',
+      '--as',
+      user,
+      '--token=a=b',
+      '--cluster',
+      'edge',
+      '--insecure-skip-tls-verify',
+      '-v4',
+    ]
+    assert.equal((await plugin('peers', ...options, '-o', 'json')).stdout, 'peers -o json\n')
+    const words = await received()
+    for (const word of ['--namespace=mirror', `--as=${user}`, '--token=a=b', '--cluster=edge', '-v=4'])
+      assert.ok(words.includes(word), word)
+    assert.ok(!words.some((word) => word.startsWith('--request-timeout')))
+  })
+
+  it('does not call the cluster healthy while a pod is not ready', async (test) => {
+    const { plugin, setPods } = await withPod(
+      test,
+      `case $* in *--help) echo --cluster ;; *json) printf '{\\n  "health": "healthy"\\n}' ;; *) echo 'cluster:   healthy' ;; esac`,
+    )
+    assert.partialDeepStrictEqual(await plugin('status', '--cluster'), {
+      code: 0,
+      stdout: 'cluster:   healthy\n',
+    })
+    await setPods(['a'], ['b'])
+    const { code, stdout } = await plugin('status')
+    assert.deepEqual([code, stdout.split(/ +/)[1]], [1, 'error'])
+    assert.deepEqual(JSON.parse((await plugin('status', '-o', 'json')).stdout), { health: 'error' })
+  })
+
+  it('shows the status of a version without --cluster, and sends it no archive', async (test) => {
+    const { plugin, received } = await withPod(test, 'case $* in *--help) echo Usage ;; *) echo "$@" ;; esac')
+    assert.partialDeepStrictEqual(await plugin('status', '--cluster', '--wait'), {
+      code: 0,
+      stdout: 'status\n',
+    })
+    assert.equal((await plugin('import', '-')).code, 1)
+    assert.ok(!(await received()).includes('--step=receive'))
+  })
+
+  it("carries only a node's own report, under its own name", async (test) => {
+    const { plugin, setPods } = await withPod(
+      test,
+      `case $pod:$* in
+        *--help) echo starling plugin ;;
+        b:*=survey*) printf '%s\\n' 'survey {}' 'build {}' 'placement {}' 'a survey {}' ;;
+        *=report*) cat ;;
+      esac`,
+    )
+    await setPods(['a', 'b'])
+    const { stdout } = await plugin('import', '-', '--node=a')
+    assert.deepEqual(stdout.match(/.*\{\}/g), ['b survey {}'])
+  })
+})
