@@ -100,6 +100,8 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       /maxUnavailable: (.*)/.exec((await render('--set', values)).stdout)?.[1]
     assert.equal(await limitWith('private=auto'), '2')
     assert.equal(await limitWith('updateStrategy.rollingUpdate.maxUnavailable=10%'), '10%')
+    // These are the values that --reuse-values keeps from version 0.4.0.
+    assert.equal(await limitWith('updateStrategy.rollingUpdate.maxUnavailable=10%,peersFromApi=null'), '2')
     assert.equal(await limitWith('updateStrategy.type=OnDelete'), undefined)
   })
 
