@@ -6,10 +6,9 @@ import { isReachable, type Member, type MemberState } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { type ProblemCode, problem, problemCatalog, problemsOf } from '../core/problems.ts'
 import type { NodeIdentity, NodeLoad, ProblemSummary } from './load.ts'
+import { type DatedRollCall, isDown, missingProblem, stillMissing } from './roll-call.ts'
 import { sumTraffic, type TrafficTotals } from './traffic.ts'
 
-/** A dead member is reported for this long. After that, it was probably removed on purpose. */
-const missingForMs = 12 * 3_600_000
 const worstFirst = ['error', 'unknown', 'warning', 'healthy'] as const
 const listOrder = [...worstFirst, 'left']
 
@@ -22,13 +21,9 @@ export interface ClusterFacts {
   readonly peers: readonly Member[] | undefined
   readonly responses: ReadonlyMap<PeerId, NodeLoad>
   readonly revoked: ReadonlySet<string>
+  readonly rollCall?: DatedRollCall | undefined
   /** Wall clock. */
   readonly nowMs: number
-}
-
-/** Whether a member is stalled or failed recently. */
-export function isMissing({ state, sinceMs }: Member, nowMs: number): boolean {
-  return state === 'stalled' || (state === 'dead' && nowMs - sinceMs < missingForMs)
 }
 
 /** Summarizes a node's problems for its peers. A node that is not ready or shares nothing always has one. */
@@ -52,14 +47,18 @@ export function summarizeProblems(
 }
 
 export function clusterHealthView(facts: ClusterFacts): ClusterHealthView {
-  const { self, own, peers = [], responses, nowMs } = facts
+  const { self, own, peers = [], responses, rollCall, nowMs } = facts
   const live = peers.filter(({ state }) => isReachable(state))
   const nodes = absentNodes(facts)
   // Every node reports a failed peer. That peer has its own entry, and does not make the others unhealthy.
-  const ignoredCode = nodes.some(({ health }) => health === 'unknown') ? 'PEER_DOWN' : undefined
-  nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(own, ignoredCode) })
+  const isDownKnown = rollCall !== undefined || nodes.some(({ health }) => health === 'unknown')
+  const ignored = [
+    ...(isDownKnown ? ['PEER_DOWN'] : []),
+    ...(rollCall?.unnamed === 0 ? ['NODE_MISSING'] : []),
+  ]
+  nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(own, ignored) })
   for (const { record, state } of live)
-    nodes.push(peerEntry(record, state, findingsOf(responses.get(record.peerId), ignoredCode)))
+    nodes.push(peerEntry(record, state, findingsOf(responses.get(record.peerId), ignored)))
   nodes.sort(
     (a, b) => listOrder.indexOf(a.health) - listOrder.indexOf(b.health) || (a.name < b.name ? -1 : 1),
   )
@@ -79,17 +78,36 @@ export function clusterHealthView(facts: ClusterFacts): ClusterHealthView {
 }
 
 /** Lists the unreachable nodes, once per name: a reinstalled node keeps its name but has a new identity. */
-function absentNodes({ self, peers = [], responses, revoked, nowMs }: ClusterFacts): NodeHealthView[] {
+function absentNodes({
+  self,
+  peers = [],
+  responses,
+  revoked,
+  rollCall,
+  nowMs,
+}: ClusterFacts): NodeHealthView[] {
   const byName = new Map<string, NodeHealthView>()
-  const add = (node: NodeIdentity, state: MemberState, isDown: boolean) =>
+  const add = (node: NodeIdentity, state: MemberState, hasFailed: boolean) =>
     byName.set(
       node.name,
-      peerEntry(node, state, isDown && !revoked.has(node.peerId) ? unknown('down') : left),
+      peerEntry(node, state, hasFailed && !revoked.has(node.peerId) ? unknown('down') : left),
     )
   for (const { health } of responses.values())
-    for (const node of health?.downPeers ?? []) add(node, 'dead', true)
+    for (const node of health?.downPeers ?? []) add(node, 'dead', rollCall?.unnamed !== 0)
   // The local member list overrides the peers' reports.
-  for (const peer of peers) if (!isReachable(peer.state)) add(peer.record, peer.state, isMissing(peer, nowMs))
+  for (const peer of peers)
+    if (!isReachable(peer.state)) add(peer.record, peer.state, isDown(peer, nowMs, rollCall))
+  for (const node of stillMissing(rollCall, peers)) {
+    const known = byName.get(node.name) ?? {
+      name: node.name,
+      peerId: '',
+      version: '',
+      zone: '',
+      state: 'dead' as const,
+    }
+    const problems = [{ ...missingProblem(node), count: 1 }]
+    byName.set(node.name, peerEntry(known, known.state, { ...unknown('down'), problems }))
+  }
   for (const { record, state } of peers) if (isReachable(state)) byName.delete(record.name)
   byName.delete(self.name)
   return [...byName.values()]
@@ -109,10 +127,10 @@ function unknown(unknownReason: NonNullable<Findings['unknownReason']>): Finding
   return { health: 'unknown', unknownReason, problems: [], traffic: null }
 }
 
-function findingsOf(load: NodeLoad | undefined, ignoredCode: ProblemCode | undefined): Findings {
+function findingsOf(load: NodeLoad | undefined, ignoredCodes: readonly string[]): Findings {
   if (load?.health === undefined) return unknown(load === undefined ? 'no-response' : 'unsupported')
   const problems = load.health.problems
-    .filter(({ code }) => code !== ignoredCode)
+    .filter(({ code }) => !ignoredCodes.includes(code))
     .map((summary) => ({
       ...summary,
       fix: problemCatalog[summary.code as ProblemCode]?.fix ?? 'Run starling status on that node',

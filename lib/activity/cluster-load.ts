@@ -1,29 +1,48 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { ClusterActivityView } from '../core/activity-view.ts'
+import type { ClusterActivityView, PullsView } from '../core/activity-view.ts'
 import { forEachBounded } from '../core/bounded.ts'
 import type { MembershipService } from '../core/cluster.ts'
-import {
-  type DatagramTransport,
-  maxDatagramSizeBytes,
-  type PeerRpc,
-  rpcProtocols,
-} from '../core/messaging.ts'
+import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import { isReachable, type Member } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
-import { decodeLoadMessage, encodeLoadMessage, type LoadMessage, type NodeLoad } from './load.ts'
+import {
+  decodeLoadMessage,
+  encodeLoadMessage,
+  type LoadMessage,
+  type LoadQuery,
+  type NodeLoad,
+} from './load.ts'
+import { type ImagePull, maxPullsPerNode, maxPullsSizeBytes } from './pull-codec.ts'
+import type { RollCall } from './roll-call.ts'
 import { sumTraffic, trafficView } from './traffic.ts'
 
 interface SurveyKind {
-  readonly withHealth: boolean
+  readonly query: LoadQuery
   readonly maxPeers: number
   /** Maximum number of peers retried over a stream. Each retry may need a new connection. */
   readonly maxStreams: number
   readonly minCacheMs: number
 }
 
-const loadSurvey: SurveyKind = { withHealth: false, maxPeers: 499, maxStreams: 32, minCacheMs: 10_000 }
-const healthSurvey: SurveyKind = { withHealth: true, maxPeers: 10_000, maxStreams: 256, minCacheMs: 1000 }
+const loadSurvey: SurveyKind = {
+  query: { withHealth: false },
+  maxPeers: 499,
+  maxStreams: 32,
+  minCacheMs: 10_000,
+}
+const healthSurvey: SurveyKind = {
+  query: { withHealth: true },
+  maxPeers: 10_000,
+  maxStreams: 256,
+  minCacheMs: 1000,
+}
+const pullSurvey: SurveyKind = {
+  query: { withHealth: false, withPulls: true },
+  maxPeers: 10_000,
+  maxStreams: 32,
+  minCacheMs: 500,
+}
 
 /** A larger survey is cached for longer, so that all viewers together query at most 100 peers per second. */
 const cacheMsPerPeer = 10
@@ -36,6 +55,16 @@ const maxConcurrentStreams = 16
 const streamTimeoutMs = 1500
 /** Retries over streams start only within this time of a survey's start. */
 const streamDeadlineMs = 3000
+
+/** Covers the peer's two probes of a port whose packets are dropped. */
+const portCheckTimeoutMs = 4000
+
+/** Handles the optional parts of a query. */
+export interface QueryHandlers {
+  rollCall(rollCall: RollCall): void
+  checkPort(peerId: PeerId): Promise<void>
+  pulls(): Promise<readonly ImagePull[]>
+}
 
 export interface LoadNetwork {
   readonly membership: Pick<MembershipService, 'self' | 'members'>
@@ -51,17 +80,19 @@ export interface Survey {
   readonly responses: ReadonlyMap<PeerId, NodeLoad>
 }
 
-/** Queries peers for their traffic and health, and responds to their queries. It sends nothing without a viewer. */
+/** Queries peers for their traffic, health and pulls, and responds to their queries. It sends only on request. */
 export class ClusterLoad {
   readonly #clock: Clock
   readonly #own: (withHealth: boolean) => NodeLoad
+  readonly #handlers: QueryHandlers | undefined
   readonly #cache = new Map<SurveyKind, Promise<Survey>>()
   /** The responses to running surveys, by query ID. */
   readonly #running = new Map<number, Map<PeerId, NodeLoad>>()
   #network: LoadNetwork | undefined
   #lastId = 0
 
-  constructor(clock: Clock, own: (withHealth: boolean) => NodeLoad) {
+  constructor(clock: Clock, own: (withHealth: boolean) => NodeLoad, handlers?: QueryHandlers) {
+    this.#handlers = handlers
     this.#clock = clock
     this.#own = own
   }
@@ -72,13 +103,15 @@ export class ClusterLoad {
     this.#network = network
     this.#cache.clear()
     datagrams.onDatagram((from, body, replyTo) => {
-      const response = this.#receive(from, body)
-      if (response !== undefined) datagrams.send(replyTo, response, from)
+      const message = decode(body)
+      if (message?.type === 'response') this.#running.get(message.id)?.set(from, message.load)
+      if (message?.type !== 'query') return
+      this.#respond(from, message, false)
+        .then((response) => datagrams.send(replyTo, response, from))
+        // The sender reports the missing response.
+        .catch(() => {})
     })
-    rpc.handle(rpcProtocols.activity, (from, body) => {
-      const response = this.#receive(from, body)
-      return response === undefined ? [] : [response]
-    })
+    rpc.handle(rpcProtocols.activity, (from, body) => this.#respondOnStream(from, decode(body)))
   }
 
   /** Returns the last hour's traffic of every node that responds in time. */
@@ -107,6 +140,37 @@ export class ClusterLoad {
     return { ...(await this.#cached(healthSurvey)), own: this.#own(true) }
   }
 
+  /** Returns the running pulls of this node and its peers, sorted by image and node. */
+  async pulls(selfName: string): Promise<PullsView> {
+    const { queried, responses } = await this.#cached(pullSurvey)
+    const pulls = ((await this.#handlers?.pulls()) ?? []).map((pull) => ({ node: selfName, ...pull }))
+    let omitted = 0
+    for (const { record } of queried) {
+      const { pullCount = 0, pulls: listed = [] } = responses.get(record.peerId) ?? {}
+      for (const pull of listed) pulls.push({ node: record.name, ...pull })
+      omitted += Math.max(0, pullCount - listed.length)
+    }
+    return {
+      pulls: pulls.sort((a, b) => (`${a.image} ${a.node}` < `${b.image} ${b.node}` ? -1 : 1)),
+      omitted,
+    }
+  }
+
+  /** Sends a roll call to the reachable peers. */
+  async announce(rollCall: RollCall): Promise<void> {
+    const peers = this.peers().filter(({ state }) => isReachable(state))
+    await this.#query(peers, { ...loadSurvey, query: { withHealth: false, rollCall } })
+  }
+
+  /** Whether a peer responds on a stream. With `checkPort`, it first checks this node's registry port. */
+  async ping({ record }: Member, checkPort: boolean): Promise<boolean> {
+    const query = encodeLoadMessage({ type: 'query', id: 0, withHealth: false, checkPort })
+    return (
+      (await this.#request(record.peerId, query, checkPort ? portCheckTimeoutMs : streamTimeoutMs)) !==
+      undefined
+    )
+  }
+
   /** All other members of the current peer network. */
   peers(): Member[] {
     return this.#network?.membership.members().filter(({ self }) => !self) ?? []
@@ -126,15 +190,12 @@ export class ClusterLoad {
     return survey
   }
 
-  async #query(
-    peers: readonly Member[],
-    { withHealth, maxStreams }: SurveyKind,
-  ): Promise<Survey['responses']> {
+  async #query(peers: readonly Member[], kind: SurveyKind): Promise<Survey['responses']> {
     const responses = new Map<PeerId, NodeLoad>()
     if (this.#network === undefined) return responses
-    const { datagrams, rpc } = this.#network
+    const { datagrams } = this.#network
     const id = ++this.#lastId
-    const query = encodeLoadMessage({ type: 'query', id, withHealth })
+    const query = encodeLoadMessage({ type: 'query', id, ...kind.query })
     const deadlineMs = this.#clock.monotonicMs() + streamDeadlineMs
     const pending = () => peers.filter(({ record }) => !responses.has(record.peerId))
     this.#running.set(id, responses)
@@ -143,24 +204,47 @@ export class ClusterLoad {
       const untilMs = this.#clock.monotonicMs() + datagramWaitMs
       while (responses.size < peers.length && this.#clock.monotonicMs() < untilMs) await delay(batchGapMs)
     }
-    const options = { timeoutMs: streamTimeoutMs, maxAnswerSizeBytes: maxDatagramSizeBytes }
-    await forEachBounded(pending().slice(0, maxStreams), maxConcurrentStreams, async ({ record }) => {
-      if (responses.has(record.peerId) || this.#clock.monotonicMs() >= deadlineMs) return
-      const frames = await rpc.request(record.peerId, rpcProtocols.activity, query, options).catch(() => [])
-      for (const frame of frames) this.#receive(record.peerId, frame)
+    // A late datagram must not replace the details that a stream returns.
+    if (kind.query.withPulls) this.#running.delete(id)
+    const isPulling = ({ record }: Member) => (responses.get(record.peerId)?.pullCount ?? 0) > 0
+    const remaining = [...peers.filter(isPulling), ...pending()].slice(0, kind.maxStreams)
+    await forEachBounded(remaining, maxConcurrentStreams, async (peer) => {
+      const { peerId } = peer.record
+      if ((responses.has(peerId) && !isPulling(peer)) || this.#clock.monotonicMs() >= deadlineMs) return
+      const load = await this.#request(peerId, query, streamTimeoutMs)
+      if (load !== undefined) responses.set(peerId, load)
     })
     this.#running.delete(id)
     return responses
   }
 
-  /** Returns the encoded response to a query, or records an incoming response. */
-  #receive(from: PeerId, body: Uint8Array): Uint8Array | undefined {
-    const message = decode(body)
-    if (message?.type === 'query') {
-      return encodeLoadMessage({ type: 'response', id: message.id, load: this.#own(message.withHealth) })
+  async #request(peerId: PeerId, query: Uint8Array, timeoutMs: number): Promise<NodeLoad | undefined> {
+    const options = { timeoutMs, maxAnswerSizeBytes: maxPullsSizeBytes }
+    const frames = await this.#network?.rpc
+      .request(peerId, rpcProtocols.activity, query, options)
+      .catch(() => [])
+    const message = frames?.[0] && decode(frames[0])
+    return message?.type === 'response' ? message.load : undefined
+  }
+
+  async *#respondOnStream(from: PeerId, message: LoadMessage | undefined): AsyncGenerator<Uint8Array> {
+    if (message?.type === 'query') yield await this.#respond(from, message, true)
+  }
+
+  async #respond(
+    from: PeerId,
+    query: LoadQuery & { readonly id: number },
+    isStream: boolean,
+  ): Promise<Uint8Array> {
+    if (query.rollCall !== undefined) this.#handlers?.rollCall(query.rollCall)
+    if (query.checkPort) await this.#handlers?.checkPort(from)
+    const pulls = query.withPulls ? await this.#handlers?.pulls() : undefined
+    const load = {
+      ...this.#own(query.withHealth),
+      ...(pulls && { pullCount: pulls.length }),
+      ...(pulls && isStream && { pulls: pulls.slice(0, maxPullsPerNode) }),
     }
-    if (message !== undefined) this.#running.get(message.id)?.set(from, message.load)
-    return undefined
+    return encodeLoadMessage({ type: 'response', id: query.id, load })
   }
 }
 

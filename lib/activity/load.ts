@@ -3,6 +3,8 @@
 import { maxDatagramBodySizeBytes } from '../core/messaging.ts'
 import type { Severity } from '../core/problems.ts'
 import { type Field, FieldWriter, readVersioned } from '../core/wire.ts'
+import { type ImagePull, maxPullsPerNode, readPull, writePull } from './pull-codec.ts'
+import type { MissingNode, RollCall } from './roll-call.ts'
 import { noTraffic, type TrafficBytes, type TrafficTotals, trafficKinds } from './traffic.ts'
 
 /** All occurrences of one problem code on a node. */
@@ -28,10 +30,24 @@ export interface NodeLoad {
   readonly uploadBytesPerSecond: number
   /** Absent unless it was requested. Versions up to 0.4.0 ignore that request. */
   readonly health?: HealthReport
+  /** The number of running pulls, if it was requested. */
+  readonly pullCount?: number
+  /** Their details, which only a stream carries. */
+  readonly pulls?: readonly ImagePull[]
+}
+
+/** Versions up to 0.5.0 ignore the optional fields. */
+export interface LoadQuery {
+  readonly withHealth: boolean
+  readonly withPulls?: boolean
+  /** Requests a check of the sender's registry port before the response. */
+  readonly checkPort?: boolean
+  /** The sender's roll call, which the response acknowledges. */
+  readonly rollCall?: RollCall
 }
 
 export type LoadMessage =
-  | { readonly type: 'query'; readonly id: number; readonly withHealth: boolean }
+  | ({ readonly type: 'query'; readonly id: number } & LoadQuery)
   | { readonly type: 'response'; readonly id: number; readonly load: NodeLoad }
 
 /** Distinguishes load messages from membership and flight messages on the same UDP port. */
@@ -49,7 +65,14 @@ const field = {
   totals: 10,
   problem: 14,
   downPeer: 15,
+  rollCall: 16,
+  pull: 17,
+  withPulls: 18,
+  checkPort: 19,
+  pullCount: 20,
 } as const
+const rollCallField = { source: 1, expected: 2, unnamed: 3, missing: 4 } as const
+const missingField = { name: 1, forMs: 2 } as const
 const problemField = { code: 1, isError: 2, count: 3, message: 4 } as const
 /** Numbered from 1. */
 const identityFields = ['name', 'peerId', 'version', 'zone'] as const
@@ -60,15 +83,33 @@ const maxProblems = 20
 /** The latest time that a `Date` can hold. */
 const maxTimeMs = 8.64e15
 
-/** Encodes a message. Problem messages are truncated until it fits into one datagram. */
+/** Encodes a message. Unless it lists pulls, its texts and lists of nodes are truncated until it fits into one datagram. */
 export function encodeLoadMessage(message: LoadMessage): Uint8Array {
   for (let maxLength = maxDatagramBodySizeBytes; ; maxLength = Math.floor(maxLength * 0.8)) {
     const writer = new FieldWriter().uint(field.type, messageType[message.type]).uint(field.id, message.id)
-    if (message.type === 'query') writer.bool(field.withHealth, message.withHealth)
+    if (message.type === 'query') writeQuery(writer, message, maxLength)
     else writeLoad(writer, message.load, maxLength)
     const body = writer.finishVersioned(loadVersion)
+    if (message.type === 'response' && message.load.pulls !== undefined) return body
     if (body.length <= maxDatagramBodySizeBytes || maxLength === 0) return body
   }
+}
+
+function writeQuery(writer: FieldWriter, query: LoadQuery, maxNames: number): void {
+  const { withHealth, withPulls, checkPort, rollCall } = query
+  writer.bool(field.withHealth, withHealth).bool(field.withPulls, withPulls).bool(field.checkPort, checkPort)
+  writer.messages(
+    field.rollCall,
+    rollCall === undefined ? [] : [rollCall],
+    (entry, { source, expected, missing, unnamed }) => {
+      const named = missing.slice(0, maxNames)
+      entry.string(rollCallField.source, source).uint(rollCallField.expected, expected)
+      entry.uint(rollCallField.unnamed, unnamed + missing.length - named.length)
+      entry.messages(rollCallField.missing, named, (node, { name, forMs }) => {
+        node.string(missingField.name, name).uint(missingField.forMs, forMs)
+      })
+    },
+  )
 }
 
 function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number): void {
@@ -77,6 +118,7 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
     writer.uint(field.lastHour + index, lastHour[kind]).uint(field.totals + index, health?.totals[kind])
   }
   writer.uint(field.rate, Math.round(uploadBytesPerSecond)).uint(field.sinceMs, health?.totals.sinceMs)
+  writer.uint(field.pullCount, load.pullCount).messages(field.pull, load.pulls ?? [], writePull)
   const downPeers = health?.downPeers.slice(0, Math.ceil(maxMessageLength / downPeerLength)) ?? []
   writer.messages(field.downPeer, downPeers, (entry, peer) => {
     for (const [index, key] of identityFields.entries()) entry.string(index + 1, peer[key])
@@ -99,10 +141,16 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const numbers = new Map<number, number>()
   const problems: ProblemSummary[] = []
   const downPeers: NodeIdentity[] = []
+  const pulls: ImagePull[] = []
+  let rollCall: RollCall | undefined
   readVersioned(
     body,
     (part) => {
-      if (part.number < field.problem) numbers.set(part.number, part.uint())
+      const isNumber =
+        part.number < field.problem || (part.number >= field.withPulls && part.number <= field.pullCount)
+      if (isNumber) numbers.set(part.number, part.uint())
+      else if (part.number === field.rollCall) rollCall = readRollCall(part)
+      else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
       else if (part.number === field.downPeer) downPeers.push(readIdentity(part))
       else if (part.number === field.problem && problems.length < maxProblems)
         problems.push(readProblem(part))
@@ -117,15 +165,43 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   }
   const id = read(field.id)
   if (read(field.type) === messageType.query)
-    return { type: 'query', id, withHealth: read(field.withHealth) !== 0 }
+    return {
+      type: 'query',
+      id,
+      withHealth: read(field.withHealth) !== 0,
+      withPulls: read(field.withPulls) !== 0,
+      checkPort: read(field.checkPort) !== 0,
+      ...(rollCall && { rollCall }),
+    }
   if (read(field.type) !== messageType.response) return undefined
   const totals = { ...readTraffic(field.totals), sinceMs: Math.min(read(field.sinceMs), maxTimeMs) }
   const load = {
     lastHour: readTraffic(field.lastHour),
     uploadBytesPerSecond: read(field.rate),
     ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers } }),
+    ...(numbers.has(field.pullCount) && { pullCount: read(field.pullCount), pulls }),
   }
   return { type: 'response', id, load }
+}
+
+function readRollCall(entry: Field): RollCall {
+  const rollCall = { source: '', expected: 0, unnamed: 0, missing: [] as MissingNode[] }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === rollCallField.source) rollCall.source = part.string()
+    else if (part.number === rollCallField.expected) rollCall.expected = part.uint()
+    else if (part.number === rollCallField.unnamed) rollCall.unnamed = part.uint()
+    else if (part.number === rollCallField.missing) rollCall.missing.push(readMissing(part))
+  })
+  return rollCall
+}
+
+function readMissing(entry: Field): MissingNode {
+  const node = { name: '', forMs: 0 }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === missingField.name) node.name = part.string()
+    else if (part.number === missingField.forMs) node.forMs = part.uint()
+  })
+  return node
 }
 
 function readIdentity(entry: Field): NodeIdentity {

@@ -59,7 +59,7 @@ export async function waitForCluster(
 
 export function clusterText(cluster: ClusterHealthView): string {
   const { health, nodes } = cluster
-  const members = nodes.filter((node) => node.health !== 'left')
+  const members = nodes.filter((node) => node.health !== 'left' && node.version !== '')
   const versions = [...Map.groupBy(members, ({ version }) => version)]
   const problems = problemLines(nodes)
   const facts = formatFacts([
@@ -74,9 +74,9 @@ export function clusterText(cluster: ClusterHealthView): string {
     .map((node) => [
       `${node.name}${node.self ? '*' : ''}`,
       node.health,
-      node.version,
+      node.version || '-',
       node.traffic === null ? '-' : formatSize(node.traffic.savedBytes),
-      node.unknownReason === undefined
+      node.unknownReason === undefined || node.problems.length > 0
         ? node.problems.map(({ code }) => code).join(', ') || '-'
         : unknownReasons[node.unknownReason],
     ])

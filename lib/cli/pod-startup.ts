@@ -1,7 +1,7 @@
 import { describeError } from '../core/errors.ts'
-import type { Endpoint } from '../core/peer.ts'
+import type { Endpoint, ExpectedNodes } from '../core/peer.ts'
 import type { Logger } from '../core/ports.ts'
-import { listExternalIps, listServiceIps, readExternalIp } from '../kubernetes/addresses.ts'
+import { listExternalIps, listServiceIps, listServiceNodes, readExternalIp } from '../kubernetes/addresses.ts'
 import { createNodeApi, createPodClient, type NodeApi } from '../kubernetes/node-api.ts'
 import { removeStartupTaint } from '../kubernetes/startup-taint.ts'
 import { readZone } from '../kubernetes/zone.ts'
@@ -62,6 +62,14 @@ export class PodStartup {
       log.warn({ error: describeError(result.reason) }, 'cannot list peers through the Kubernetes API')
       return []
     })
+  }
+
+  /** The nodes that have a pod of the peer Service. */
+  expectedNodes(signal: AbortSignal): ExpectedNodes | undefined {
+    const source = this.#options.peerService
+    return source === undefined
+      ? undefined
+      : { source, list: () => listServiceNodes(this.#send, source, signal) }
   }
 
   /** Removes the startup taint once `pendingReason` returns undefined, or after the timeout. Never throws. */

@@ -47,6 +47,7 @@ export async function runNode(
         configFile,
         role,
         signal,
+        expectedNodes: pod?.expectedNodes(signal),
         discoverPeers: pod && ((resolved) => pod.discoverPeers(resolved, port, log, signal)),
       })
       pendingReason = () => node.joinPending()

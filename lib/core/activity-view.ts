@@ -2,6 +2,7 @@
 
 import type * as api from './api/activity.ts'
 import type { clusterHealth, nodeHealth } from './api/cluster-health.ts'
+import type { imagePull, pulls } from './api/pulls.ts'
 import type { TypeOf } from './api/shape.ts'
 
 /** A node's traffic in bytes, by source. */
@@ -21,6 +22,11 @@ export interface NodeHealthView extends TypeOf<typeof nodeHealth> {}
 export interface TransferView extends TypeOf<typeof api.transfer> {}
 
 export interface TransfersView extends TypeOf<typeof api.transfers> {}
+
+/** One node's running pull of an image. */
+export interface ImagePullView extends TypeOf<typeof imagePull> {}
+
+export interface PullsView extends TypeOf<typeof pulls> {}
 
 /** The steps that a pull on this node would take now. */
 export interface ExplainView extends TypeOf<typeof api.explain> {}

@@ -7,6 +7,7 @@ import type {
   EventView,
   ExplainView,
   HistoryView,
+  PullsView,
   TransfersView,
 } from './activity-view.ts'
 import type * as clusterApi from './api/cluster.ts'
@@ -117,6 +118,8 @@ export interface NodeView {
   activity(): Promise<ClusterActivityView>
   /** The health of every node. Optional, so that implementations of the released interface stay valid. */
   cluster?(): Promise<ClusterHealthView>
+  /** The running image pulls in the cluster. */
+  pulls?(): Promise<PullsView>
   /** `query` as in `where`. @throws StarlingError DIGEST_INVALID, REFERENCE_INVALID */
   explain(query: string): Promise<ExplainView>
   /** Subscribes to events, first replaying the retained ones after `after`. Returns the function that unsubscribes. */

@@ -1,12 +1,13 @@
-import { isMissing, summarizeProblems } from '../activity/cluster-health.ts'
-import { ClusterLoad } from '../activity/cluster-load.ts'
+import { summarizeProblems } from '../activity/cluster-health.ts'
 import { isMiss } from '../activity/content-request.ts'
 import { EventLog } from '../activity/event-log.ts'
 import { ImageEvents } from '../activity/image-events.ts'
 import type { HealthReport } from '../activity/load.ts'
 import { memberEvent } from '../activity/member-events.ts'
 import { PullEvents } from '../activity/pull-events.ts'
+import { PullRequests } from '../activity/pull-requests.ts'
 import { PulledContent } from '../activity/pulled-content.ts'
+import { isDown } from '../activity/roll-call.ts'
 import { Traffic, type TrafficKind } from '../activity/traffic.ts'
 import { persistTraffic } from '../activity/traffic-file.ts'
 import { TrafficHistory } from '../activity/traffic-history.ts'
@@ -14,9 +15,9 @@ import { Transfers } from '../activity/transfers.ts'
 import { UploadRate } from '../activity/upload-rate.ts'
 import { WarningEvents } from '../activity/warning-events.ts'
 import type { NodeView } from '../core/ops-view.ts'
-import type { Clock, Logger, Service } from '../core/ports.ts'
 import { every } from '../system/ticker.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
+import { type ClusterWatch, type ClusterWatchOptions, createClusterWatch } from './cluster-watch.ts'
 import type { NetworkObserver } from './peer-network-parts.ts'
 import { ProblemLog } from './status/problem-log.ts'
 
@@ -28,9 +29,7 @@ const maxProblemsShare = 0.005
 /** Limits the cost of health queries from several peers. */
 const healthCacheMs = 500
 
-export interface ActivityOptions {
-  readonly clock: Clock
-  readonly log: Logger
+export interface ActivityOptions extends ClusterWatchOptions {
   readonly dataDir: string
   readonly view: () => Pick<NodeView, 'status' | 'ready'>
   readonly upstream: Pick<UpstreamReach, 'unreachable'>
@@ -39,15 +38,15 @@ export interface ActivityOptions {
 }
 
 /** Records this node's transfers, traffic and events for the ops API. */
-export interface Activity extends Service {
+export interface Activity extends ClusterWatch {
   readonly observer: NetworkObserver
   readonly transfers: Transfers
   readonly history: TrafficHistory
   readonly events: EventLog
-  readonly cluster: ClusterLoad
 }
 
-export function createActivity({ clock, log, dataDir, view, upstream, moved }: ActivityOptions): Activity {
+export function createActivity(options: ActivityOptions): Activity {
+  const { clock, log, dataDir, view, upstream, moved } = options
   const transfers: Transfers = new Transfers((name) => images.has(name))
   const history = new TrafficHistory(clock)
   const events = new EventLog(clock)
@@ -62,11 +61,14 @@ export function createActivity({ clock, log, dataDir, view, upstream, moved }: A
     if (kind === 'uploaded') rate.add(bytes)
   })
   const persistence = persistTraffic(history, dataDir, log)
-  const cluster = new ClusterLoad(clock, (withHealth) => ({
+  const ownLoad = (withHealth: boolean) => ({
     lastHour: history.sum(lastHourSlots),
     uploadBytesPerSecond: rate.perSecond(),
     ...(withHealth && { health: healthReport() }),
-  }))
+  })
+  const requests = new PullRequests(clock)
+  const watch = createClusterWatch(options, ownLoad, requests)
+  const { cluster, rollCaller } = watch
   const pulled = new PulledContent(clock, count)
   const pulls = new PullEvents(clock, emit)
   const images = new ImageEvents(emit, (image) => transfers.imageStored(image))
@@ -81,7 +83,9 @@ export function createActivity({ clock, log, dataDir, view, upstream, moved }: A
     const report = {
       problems: summarizeProblems(view().status(), view().ready()),
       totals: history.totals(),
-      downPeers: cluster.peers().flatMap((peer) => (isMissing(peer, clock.wallMs()) ? peer.record : [])),
+      downPeers: cluster
+        .peers()
+        .flatMap((peer) => (isDown(peer, clock.wallMs(), rollCaller?.latest()) ? peer.record : [])),
     }
     health = { report, untilMs: clock.monotonicMs() + healthCacheMs }
     return report
@@ -103,26 +107,29 @@ export function createActivity({ clock, log, dataDir, view, upstream, moved }: A
   }
 
   return {
+    ...watch,
     transfers,
     history,
     events,
-    cluster,
     observer: {
       requested(report) {
         transfers.ended(report)
         traffic.ended(report)
         pulled.requested(report)
         pulls.ended(report)
+        requests.record(report, false)
         if (report.fromPeer) return
         history.add('requests', 1)
         if (isMiss(report)) history.add('misses', 1)
       },
-      answering(thread, requests) {
-        transfers.answering(thread, requests)
-        traffic.answering(thread, requests)
-        pulls.answering(requests)
+      answering(thread, reports) {
+        transfers.answering(thread, reports)
+        traffic.answering(thread, reports)
+        pulls.answering(reports)
+        for (const report of reports) requests.record(report, true)
       },
       stored(change) {
+        requests.stored(change)
         pulled.stored(change)
         images.stored(change)
         if (change.type === 'blob-put') transfers.stored([change.blob])
@@ -136,10 +143,12 @@ export function createActivity({ clock, log, dataDir, view, upstream, moved }: A
     },
     async start() {
       await persistence.start()
+      await watch.start()
       stopSweeps = every(sweepIntervalMs, sweep)
     },
     async stop() {
       stopSweeps?.()
+      await watch.stop()
       await persistence.stop()
     },
   }

@@ -1,4 +1,6 @@
 import { stat, statfs } from 'node:fs/promises'
+import type { NodeConfig } from '../core/config.ts'
+import type { BlobSource } from '../core/content-store.ts'
 import type { Service } from '../core/ports.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { formatSize } from '../core/units.ts'
@@ -83,4 +85,13 @@ function problemOf({ disk, path, freeBytes, sizeBytes, freeFiles }: DiskSpace): 
     'DISK_LOW',
     `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${effect}: ${remedy}`,
   )
+}
+
+/** The data directory, and the content directory if the node reads it directly. */
+export function watchedDisks({ dataDir }: NodeConfig, source: BlobSource | undefined): WatchedDisk[] {
+  const content = source?.kind === 'containerd' ? source.contentPath : source?.path
+  return [
+    { disk: 'data', path: dataDir },
+    ...(content === undefined ? [] : [{ disk: 'content', path: content } as const]),
+  ]
 }

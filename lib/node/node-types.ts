@@ -1,5 +1,5 @@
 import type { NodeView } from '../core/ops-view.ts'
-import type { Endpoint } from '../core/peer.ts'
+import type { Endpoint, ExpectedNodes } from '../core/peer.ts'
 
 export interface StartOptions {
   /** The configuration file to watch for changes. */
@@ -13,6 +13,8 @@ export interface StartOptions {
   readonly signal?: AbortSignal
   /** Finds peers in addition to those `resolved` from `bootstrap`. A node that joins a server gets them from the server instead. */
   readonly discoverPeers?: ((resolved: readonly Endpoint[]) => Promise<readonly Endpoint[]>) | undefined
+  /** The status reports the listed nodes that are missing, and ignores dead nodes that are not listed. */
+  readonly expectedNodes?: ExpectedNodes | undefined
 }
 
 export interface RunningNode {

@@ -29,7 +29,7 @@ import { createUpstreamReach } from '../upstream/upstream-reach.ts'
 import { createActivity } from './activity.ts'
 import { createCopyGuard } from './copy-guard.ts'
 import { createCpuWatch } from './cpu-watch.ts'
-import { createDiskWatch, type WatchedDisk } from './disk-watch.ts'
+import { createDiskWatch, watchedDisks } from './disk-watch.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createCopyReconciler } from './keep.ts'
 import { LazyCopies } from './lazy-copies.ts'
@@ -58,6 +58,7 @@ export async function startNode(
     role = config.role ?? 'agent',
     signal = new AbortController().signal,
     discoverPeers,
+    expectedNodes,
   }: StartOptions = {},
 ): Promise<RunningNode> {
   const clock = systemClock
@@ -140,6 +141,9 @@ export async function startNode(
       log,
       dataDir: config.dataDir,
       view: () => view,
+      network: () => network(),
+      credentials,
+      expectedNodes,
       upstream,
       moved,
     })
@@ -217,7 +221,7 @@ export async function startNode(
       },
     })
     network = () => mirror.network()
-    const disks = createDiskWatch(() => watchedDisks(settings.current().config, network()))
+    const disks = createDiskWatch(() => watchedDisks(settings.current().config, network()?.store.source()))
     const cpu = createCpuWatch({ clock })
     const imports = createImagesFolder({
       ...common,
@@ -339,16 +343,6 @@ async function keepIssuedFiles(options: OwnCertificatesOptions & { readonly sign
     trustKubelet,
     options,
   )
-}
-
-/** The data directory, and the content directory if the node reads it directly. */
-function watchedDisks({ dataDir }: NodeConfig, network: PeerNetwork | undefined): WatchedDisk[] {
-  const source = network?.store.source()
-  const content = source?.kind === 'containerd' ? source.contentPath : source?.path
-  return [
-    { disk: 'data', path: dataDir },
-    ...(content === undefined ? [] : [{ disk: 'content', path: content } as const]),
-  ]
 }
 
 /** Lists the members and their presence, for key rotation. */

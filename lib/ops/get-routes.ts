@@ -1,6 +1,7 @@
 import { clusterActivity, explain, history, transfers } from '../core/api/activity.ts'
 import { drain, image, peer, request, where } from '../core/api/cluster.ts'
 import { clusterHealth } from '../core/api/cluster-health.ts'
+import { pulls } from '../core/api/pulls.ts'
 import { type JsonSchema, list, type TypedSchema } from '../core/api/shape.ts'
 import { spreads } from '../core/api/spread.ts'
 import { health, ready, status } from '../core/api/status.ts'
@@ -139,6 +140,10 @@ export const getRoutes: readonly GetRoute[] = [
   route('/api/v1/transfers', 'Active and recent manifest and blob requests', transfers, (view) => ({
     body: view.transfers(),
   })),
+  route('/api/v1/pulls', 'Running image pulls in the cluster', pulls, async (view) => {
+    if (view.pulls === undefined) throw new StarlingError('NOT_FOUND', 'the list of pulls is not available')
+    return { body: await view.pulls() }
+  }),
   route('/api/v1/spread', 'Pre-pull jobs that this node started or takes part in', spreads, (view) => ({
     body: view.spread(),
   })),

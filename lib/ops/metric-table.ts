@@ -37,6 +37,9 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_given_seconds_total: counter('Time spent serving peers'),
 
   starling_members: gauge('Known cluster members', 'state'),
+  starling_expected_nodes: gauge('Nodes with a Starling pod; 0 if unknown'),
+  starling_missing_nodes: gauge('Expected nodes that are not live members'),
+  starling_missing_node_seconds: gauge('Longest current absence of an expected node'),
   starling_membership_changes_total: counter('Member state transitions', 'to'),
   starling_membership_events_total: counter('Membership protocol events', 'event'),
   starling_membership_local_health: gauge('Lifeguard local health score; 0 is healthy'),

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
 import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import type { CuttableNetwork } from '../support/cluster/network.ts'
@@ -83,6 +84,10 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
           'table inet closed { chain c { type filter hook input priority 0; tcp dport 6443 drop; }; }'
         await inside(network, index, 'nft', rules)
       }
+      // The cluster's health shows the firewall before any pull. The viewer's own port is closed, too.
+      const { health, nodes: reports } = await node(0).ops<ClusterHealthView>('cluster')
+      assert.deepEqual([health, reports[0]?.problems[0]?.code], ['error', 'PEER_PORT_BLOCKED'])
+
       const asked = () => node(2).fetch(`/v2/app/blobs/${image.layers[0]?.digest}?ns=registry.test`)
       const areUnresponsive = async () => {
         assert.equal((await asked()).status, 404)

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { RecentPull } from '../../lib/cli/recent-pulls.ts'
-import type { ClusterActivityView, ClusterHealthView, TransfersView } from '../../lib/core/activity-view.ts'
+import type {
+  ClusterActivityView,
+  ClusterHealthView,
+  PullsView,
+  TransfersView,
+} from '../../lib/core/activity-view.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
@@ -75,6 +80,36 @@ describe('cluster health with containerd', { skip: skipLab }, () => {
       totals.savedBytes,
     )
     assert.equal((await starling.ops<ClusterActivityView>('activity')).neighbours, totals.savedBytes)
+  })
+
+  it("lists other nodes' pulls by image, with their progress and source", async () => {
+    const image = await realisticImage({ seed: 'rollout', sizeBytes: 2 ** 23, layerCount: 6 })
+    const name = `${registry}/team/rollout:1`
+    const sizeBytes = image.layers.reduce((sum, { size }) => sum + size, 0)
+    const pulls = async () => (await lab.node(2).starling.ops<PullsView>('pulls')).pulls
+    await lab.push('team/rollout:1', image)
+    lab.proxy.setRate(2 ** 18)
+    const rollout = Promise.all([0, 1].map((index) => kubeletPull(lab.node(index), name)))
+    try {
+      await eventually(
+        async () => {
+          const rows = await pulls()
+          assert.deepEqual(
+            rows.map((row) => [row.node, row.image, row.sizeBytes, row.bytes > 0]),
+            ['node-1', 'node-2'].map((node) => [node, name, sizeBytes, true]),
+          )
+          const layers = rows.flatMap(({ layers }) => layers)
+          return (
+            layers.some(({ source }) => source === 'registry') && layers.some(({ from }) => from.length > 0)
+          )
+        },
+        { timeoutMs, intervalMs: 500 },
+      )
+    } finally {
+      lab.proxy.setRate(2 ** 30)
+      await rollout
+    }
+    await eventually(async () => (await pulls()).length === 0, { timeoutMs })
   })
 
   it('explains a pull that fails in a registry outage, and records the outage', async () => {

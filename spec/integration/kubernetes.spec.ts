@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
 import type { CheckLine } from '../../lib/core/check-line.ts'
 import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
@@ -279,6 +280,11 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
   it('survives the power loss of a node, which rejoins after it boots', async () => {
     await second.halt()
     await first.pull(registryImage)
+    const isMissing = async () => {
+      const [worst] = (await starlingOn<ClusterHealthView>(cluster, first, 'status', '--cluster')).nodes
+      return worst?.name === second.name && worst.problems[0]?.code === 'NODE_MISSING'
+    }
+    await eventually(isMissing, { timeoutMs: 60_000, intervalMs: 2000 })
     await second.boot()
     await allShare(cluster)
   })

@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { FlightView, ImageView, NodeView, PeerView } from '../../lib/core/ops-view.ts'
+import type { ImageView, NodeView, PeerView } from '../../lib/core/ops-view.ts'
 import { forwardPage } from '../../lib/ops/page/forward.ts'
 import { createOpsServer } from '../../lib/ops/server.ts'
 import { fakeNodeView } from '../ops/fake-node-view.ts'
@@ -103,21 +103,17 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       since: new Date().toISOString(),
       state: index === 4321 ? ('dead' as const) : ('alive' as const),
     }))
-    const blob = { registry: 'docker.io', digest: `sha256:${'cd'.repeat(32)}`, state: 'open', sizeBytes: 100 }
-    const own = { ...blob, role: 'lead', steward: 'node-0', leader: 'node-0', parent: null, reachedBytes: 90 }
-    const flights = [
-      { ...own, savedBytes: 0, participants: 1, tree: [] },
-      {
-        ...own,
-        role: 'steward',
-        savedBytes: 40,
-        participants: 2,
-        tree: [
-          { node: 'node-5', parent: 'node-0', leads: false, reachedBytes: 40 },
-          { node: 'node-0', parent: null, leads: true, reachedBytes: 90 },
-        ],
-      },
-    ] as FlightView[]
+    const layer = { digest: `sha256:${'cd'.repeat(32)}`, sizeBytes: 100 }
+    const pulls = [
+      { node: 'node-0', bytes: 90, source: 'registry' as const, from: [] },
+      { node: 'node-5', bytes: 40, source: 'peers' as const, from: ['node-0'] },
+    ].map(({ node, ...progress }) => ({
+      node,
+      image: markup,
+      bytes: progress.bytes,
+      sizeBytes: 100,
+      layers: [{ ...layer, ...progress }],
+    }))
     await using folder = await tempFolder('page')
     const socket = join(folder.path, 'ops.sock')
     const withoutRegistry = { pullable: false, reason: 'import-not-shared', detail: markup } as const
@@ -130,7 +126,8 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
         return { total: found.length, items: found.slice(0, limit) }
       },
       listImages: async () => ({ total: 1, items: images }),
-      status: () => ({ ...view.status(), name: 'node-0', flights, problems: [`${markup}; ${markup}`] }),
+      pulls: async () => ({ pulls, omitted: 0 }),
+      status: () => ({ ...view.status(), name: 'node-0', problems: [`${markup}; ${markup}`] }),
     }
     const server = createOpsServer({ view: fakeNodeView(changes), socket, log: recordingLog() })
     await server.start()
@@ -144,8 +141,13 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       assert.ok(await browser.evaluate(says('attention', markup)))
       assert.equal(await browser.evaluate(`document.querySelectorAll('main img').length`), 0)
       assert.ok(await browser.evaluate(says('flock', 'node-4321')), 'the one that is missing has its name')
-      const tree = await browser.evaluate<string>(`document.querySelector('#pulls .tree').innerText`)
-      assert.deepEqual(tree.split(/\s+/), ['docker.io', 'node-0', '90', '%', 'node-5', '40', '%'])
+      assert.match(
+        await browser.evaluate<string>(textOf('pulls')),
+        /node-0\s+90\s%.*registry\s+node-5\s+40\s%.*node-0/s,
+      )
+      assert.equal(await browser.evaluate(says('pulls', 'cdcdcd')), false)
+      await browser.evaluate(`document.querySelector('#pulls summary').click()`)
+      await browser.until(says('pulls', 'cdcdcd'), 'a row opens to show its layers')
       assert.equal(await browser.evaluate(`document.querySelectorAll('#pulls .pull').length`), 1)
       const screens = (await browser.evaluate<number>('document.documentElement.scrollHeight')) / wide.height
       assert.ok(screens < 5, `the page has ${screens} screens`)

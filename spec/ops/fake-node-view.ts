@@ -171,6 +171,7 @@ export function fakeNodeView(changes: Partial<NodeView> = {}): NodeView {
       stepMs: 60_000,
       slots: [{ at: status.startedAt, requests: 3, misses: 1, ...traffic }],
     }),
+    pulls: async () => ({ pulls: [], omitted: 0 }),
     cluster: async () => fakeClusterHealth({ 'node-2': [], 'node-3': 'dead' }),
     async activity() {
       const own = { name: 'node-1', peerId: testPeerId, bytesPerSecond: 12.5, ...traffic }

@@ -1,45 +1,19 @@
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
-import type { FlightView } from '../../lib/core/ops-view.ts'
-import { type Branch, downloadsOf } from '../../lib/ops/page/pulls.js'
+import { test } from 'node:test'
+import type { PulledLayer } from '../../lib/activity/pull-codec.ts'
+import { sourceText } from '../../lib/ops/page/pulls.js'
 
-const flight: FlightView = {
-  registry: 'docker.io',
-  digest: `sha256:${'cd'.repeat(32)}`,
-  role: 'steward',
-  steward: 'node-3',
-  leader: 'node-1',
-  parent: null,
-  state: 'open',
-  reachedBytes: 90,
+const layer = (source: PulledLayer['source'], bytes: number, ...from: string[]) => ({
+  digest: '',
   sizeBytes: 100,
-  savedBytes: 0,
-  participants: 1,
-  tree: [{ node: 'node-1', parent: null, leads: true, reachedBytes: 90 }],
-}
-const own: FlightView = { ...flight, role: 'follow', parent: 'node-1', reachedBytes: 40, tree: [] }
+  source,
+  bytes,
+  from,
+})
 
-/** Renders a download tree as `parent(child, child)`. */
-const drawn = (branches: readonly Branch[]): string =>
-  branches
-    .map(({ node, followers }) => `${node}${followers.length ? `(${drawn(followers)})` : ''}`)
-    .join(', ')
-const treesOf = (...flights: FlightView[]) =>
-  downloadsOf(flights, 'node-3').map(({ branches }) => drawn(branches))
-
-describe('downloads on the dashboard', () => {
-  it('include this node before the steward has recorded it', () => {
-    assert.deepEqual(treesOf(own, flight), ['node-1(node-3)'])
-    assert.deepEqual(treesOf(flight, { ...own, parent: 'node-2' }), ['node-1, node-2(node-3)'])
-  })
-
-  it('show the parent of this node when another node is the steward', () => {
-    assert.deepEqual(treesOf(own), ['node-1(node-3)'])
-    assert.deepEqual(treesOf({ ...own, role: 'lead', parent: null }), ['node-3'])
-  })
-
-  it('omit flights that have no active download', () => {
-    const tree = [{ node: 'node-5', parent: null, leads: false, reachedBytes: 0 }]
-    assert.deepEqual(treesOf({ ...flight, leader: null, sizeBytes: null, reachedBytes: 0, tree }), [])
-  })
+test('the dashboard names the sources of a pull, the largest share first', () => {
+  const layers = [layer('local', 100), layer('peers', 30, 'a.lan'), layer('registry', 50)]
+  assert.match(sourceText(layers, '.lan'), /registry and a$/)
+  assert.match(sourceText([...layers, layer('peers', 30, 'a.lan')], '.lan'), / a and the registry$/)
+  assert.equal(sourceText([layer('local', 100), layer('peers', 0)]), sourceText([layer('waiting', 0)]))
 })

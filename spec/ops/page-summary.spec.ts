@@ -52,7 +52,7 @@ describe('the dashboard headline', () => {
   })
 
   it('counts only recently failed nodes as down', () => {
-    const dead = { ...peer, state: 'dead' } as const
+    const dead = { ...peer, name: 'node-4', state: 'dead' } as const
     assert.match(say(calm, [{ ...dead, since: ago(1000) }]), /^3 of 4 nodes are up\./)
     assert.match(say(calm, [{ ...dead, since: ago(dayMs) }]), /^3 nodes, no problems\./)
   })

@@ -53,8 +53,7 @@ ports:
   # Also serve the mirror over plain HTTP on 127.0.0.1, if containerd cannot be given a client certificate.
   plain: null
 
-# Find peers through the Kubernetes API while cluster DNS fails. This allows the pods to list EndpointSlices in their
-# namespace.
+# Let the pods list EndpointSlices, to report missing nodes and to find peers while cluster DNS fails.
 peersFromApi: true
 # Also use each Node's ExternalIP, for sites that cannot reach each other's internal addresses. This allows the pods to get
 # and list Nodes.

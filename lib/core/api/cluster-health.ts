@@ -18,12 +18,13 @@ const totals = {
 export const nodeHealth = object(
   {
     name: text,
+    /** Empty, like the version, for a missing node that this node has never seen. */
     peerId: text,
     self: flag,
     version: text,
     zone: text,
     state: memberState,
-    /** `unknown`: the node did not report. `left`: it shut down, was revoked, or has been down for 12 hours. */
+    /** `unknown`: the node did not report. `left`: it is gone, and no longer expected. */
     health: choice('healthy', 'warning', 'error', 'unknown', 'left'),
     /** Why the health is unknown. `unsupported`: the node's version does not report it. */
     unknownReason: optional(choice('down', 'no-response', 'unsupported')),

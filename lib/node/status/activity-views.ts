@@ -12,8 +12,8 @@ export function activityViews(
   sources: StatusSources,
   where: NodeView['where'],
   fetching: ExplainSources['fetching'],
-): Pick<NodeView, 'transfers' | 'history' | 'activity' | 'cluster' | 'explain' | 'follow'> {
-  const { transfers, history, events, cluster } = sources.activity
+): Pick<NodeView, 'transfers' | 'history' | 'activity' | 'cluster' | 'pulls' | 'explain' | 'follow'> {
+  const { transfers, history, events, cluster, rollCaller } = sources.activity
   return {
     transfers: () => transfers.view(),
     history: () => history.view(),
@@ -22,7 +22,9 @@ export function activityViews(
         name: sources.settings.current().config.node.name,
         peerId: sources.credentials.current().peerId,
       }),
+    pulls: () => cluster.pulls(sources.settings.current().config.node.name),
     async cluster() {
+      await sources.activity.refresh()
       const { own, peers, responses } = await cluster.health()
       const { name, zone } = sources.settings.current().config.node
       const { peerId, revocations = [] } = sources.credentials.current()
@@ -34,6 +36,7 @@ export function activityViews(
         peers: isJoining || sources.mirror.network() === undefined ? undefined : peers,
         responses,
         revoked: new Set(revocations.map((entry) => entry.peerId)),
+        rollCall: rollCaller?.latest(),
         nowMs,
       })
     },

@@ -1,4 +1,10 @@
-import { isMissing } from '../../activity/cluster-health.ts'
+import {
+  type DatedRollCall,
+  isDown,
+  isRemoved,
+  missingProblems,
+  stillMissing,
+} from '../../activity/roll-call.ts'
 import { isReachable, type Member } from '../../core/peer.ts'
 import { type Problem, type ProblemCode, problem, problemsOf } from '../../core/problems.ts'
 import { someOf } from '../../core/some-of.ts'
@@ -20,17 +26,26 @@ export interface Contacts {
   /** Whether servers distribute the PSK. */
   readonly isJoined: boolean
   readonly isRevoked: (member: Member) => boolean
+  readonly rollCall?: DatedRollCall | undefined
   /** Wall clock. */
   readonly nowMs: number
 }
 
 /** Describes missing and rejected peers, with the likely cause and the fix. The number of lines is limited. */
 export function contactLines(contacts: Contacts): Problem[] {
-  const { members, connectionFailures, asked, isJoined, isRevoked, nowMs } = contacts
-  const others = members.filter((member) => !member.self && !isRevoked(member))
+  const { members, rollCall, nowMs } = contacts
+  const down = new Set(members.filter((member) => isDown(member, nowMs)).map(({ record }) => record.name))
+  const missing = stillMissing(rollCall, members).filter(({ name }) => !down.has(name))
+  return [...connectionLines(contacts), ...missingProblems(missing, rollCall?.unnamed)]
+}
+
+function connectionLines(contacts: Contacts): Problem[] {
+  const { members, connectionFailures, asked, isJoined, isRevoked, rollCall, nowMs } = contacts
+  const isOut = (member: Member) => isRevoked(member) || isRemoved(member, rollCall)
+  const others = members.filter((member) => !member.self && !isOut(member))
   const live = new Set(others.filter(({ state }) => isReachable(state)).flatMap(hostsOf))
   const known = new Set(others.flatMap(hostsOf))
-  const out = new Set(members.filter(isRevoked).flatMap(hostsOf)).difference(known)
+  const out = new Set(members.filter(isOut).flatMap(hostsOf)).difference(known)
   const hosts = Map.groupBy(
     connectionFailures.filter(
       (failure) => !out.has(failure.host) && (!live.has(failure.host) || isSplit(failure)),
@@ -47,13 +62,14 @@ export function contactLines(contacts: Contacts): Problem[] {
     if (line !== undefined) refusals.set(host, problem(line.code, line.text))
   }
   const missing = others
-    .filter((member) => isMissing(member, nowMs))
+    .filter((member) => isDown(member, nowMs))
     .filter((member) => !hostsOf(member).some((host) => refusals.has(host)))
   const lines = [
     ...shortened([...refusals.values()]),
     ...problemsOf('PEER_DOWN', ...missingLines(missing, contacts)),
   ]
-  if (live.size > 0 || lines.length > 0) return lines
+  const isOnlyNode = rollCall?.expected === 1 && rollCall.missing.length === 0
+  if (live.size > 0 || lines.length > 0 || isOnlyNode) return lines
   // Without `bootstrap`, a node dials cached peers, some of which may have left on purpose.
   const left = new Set(others.filter(({ state }) => state === 'left').flatMap(hostsOf))
   const connectFailures = connectionFailures.filter(

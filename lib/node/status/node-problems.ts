@@ -15,7 +15,7 @@ import { contactLines } from './contact-lines.ts'
 import { costProblems } from './containerd-view.ts'
 import { disputeLines } from './disputes.ts'
 import { sharedKeyLine } from './shared-keys.ts'
-import { silenceLine } from './silence-line.ts'
+import { silenceLine, silenceOf } from './silence-line.ts'
 import type { StatusSources } from './status-sources.ts'
 
 /** The status lists at most this many warnings about files. The log and `starling check` show them all. */
@@ -85,9 +85,10 @@ function importProblems({ folder, files, problem: reason }: ImportView): Problem
 
 function networkProblems(
   network: PeerNetwork,
-  { settings }: StatusSources,
+  sources: StatusSources,
   { imports, contacts }: Findings,
 ): Problem[] {
+  const { settings } = sources
   const { config } = settings.current()
   const members = network.membership.members()
   const store = network.store.status()
@@ -111,7 +112,7 @@ function networkProblems(
       add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}: set a unique node.name on each`)
   }
   if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
-  add('PEER_PORT_BLOCKED', silenceLine(network.silence(), network.membership))
+  add('PEER_PORT_BLOCKED', silenceLine(silenceOf(sources), network.membership))
   problems.push(...network.pinnedImports.problems(network))
   add('TAG_DISPUTED', ...disputeLines(network, settings.current()))
   const leftOut = network.catalog.leftOut()
@@ -142,6 +143,7 @@ export function contactsOf(sources: StatusSources): Problem[] {
     lastSeenAgoMs: ({ record }) => network.heard.agoMs(record.peerId),
     isJoined: cluster !== undefined,
     isRevoked: ({ record }) => revoked.has(record.peerId),
+    rollCall: sources.activity.rollCaller?.latest(),
     nowMs: clock.wallMs(),
   })
 }

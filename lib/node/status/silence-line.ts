@@ -1,8 +1,17 @@
 import type { MembershipService } from '../../core/cluster.ts'
 import { isReachable } from '../../core/peer.ts'
 import type { SilenceView } from '../../routing/ranking/peer-records.ts'
+import type { StatusSources } from './status-sources.ts'
 
 const maxNamed = 3
+
+/** The peers whose registry port failed in a pull or in a check. */
+export function silenceOf({ mirror, activity }: Pick<StatusSources, 'mirror' | 'activity'>): SilenceView {
+  const { peers = [], hasNoResponse = false } = mirror.network()?.silence() ?? {}
+  const known = new Set(peers.map(({ peerId }) => peerId))
+  const checked = activity.ports.blocked().filter(({ peerId }) => !known.has(peerId))
+  return { peers: [...peers, ...checked.map((peer) => ({ ...peer, isReached: false }))], hasNoResponse }
+}
 
 /** Describes the live peers whose registry port fails, if there are any. */
 export function silenceLine(

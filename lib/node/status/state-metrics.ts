@@ -1,3 +1,4 @@
+import { stillMissing } from '../../activity/roll-call.ts'
 import { costs } from '../../core/check-line.ts'
 import type { Metrics } from '../../core/ports.ts'
 import { privateProblemReasons } from '../../core/private-problem.ts'
@@ -5,6 +6,7 @@ import { type ProblemCode, problemCatalog } from '../../core/problems.ts'
 import { sourceLabels } from '../../ops/traffic-metrics.ts'
 import { setAvoidedMetrics } from './avoided-peers.ts'
 import { readyView, statusView } from './node-status.ts'
+import { silenceOf } from './silence-line.ts'
 import type { StatusSources } from './status-sources.ts'
 
 /**
@@ -35,8 +37,13 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources, export
   for (const source of ['local', 'peers', 'registry'] as const)
     metrics.set('starling_lifetime_pulled_bytes', totals[source], { from: sourceLabels[source] })
   metrics.set('starling_config_rejected', sources.settings.problem() === undefined ? 0 : 1)
-  metrics.set('starling_silent_peers', sources.mirror.network()?.silence().peers.length ?? 0)
+  metrics.set('starling_silent_peers', silenceOf(sources).peers.length)
   const network = sources.mirror.network()
+  const rollCall = sources.activity.rollCaller?.current()
+  const missing = stillMissing(rollCall, network?.membership.members() ?? [])
+  metrics.set('starling_expected_nodes', rollCall?.expected ?? 0)
+  metrics.set('starling_missing_nodes', missing.length + (rollCall?.unnamed ?? 0))
+  metrics.set('starling_missing_node_seconds', (missing[0]?.forMs ?? 0) / 1000)
   if (network !== undefined) setAvoidedMetrics(metrics, network, sources.clock.wallMs())
   metrics.set('starling_unreachable_registries', sources.upstream.unreachable().length)
   for (const reason of privateProblemReasons) {

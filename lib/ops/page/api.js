@@ -1,4 +1,4 @@
-const timeoutMs = 8000
+const timeoutMs = 10_000
 
 /** An error response from the ops API. */
 export class ApiError extends Error {

@@ -1,11 +1,10 @@
 import { h } from './dom.js'
-import { isMissing } from './summary.js'
+import { isMissing, withReports } from './summary.js'
 import { commonDomain, counted, sizeText, someOf, withoutDomain } from './words.js'
 
 /** @import { PeerView } from '../../core/ops-view.ts' */
-/** @import { ClusterHealthView, NodeHealthView } from '../../core/activity-view.ts' */
-
-/** @typedef {PeerView & { readonly report: NodeHealthView | undefined }} ReportedPeer */
+/** @import { ClusterHealthView } from '../../core/activity-view.ts' */
+/** @import { ReportedPeer } from './summary.js' */
 
 /** Larger clusters are drawn as dots instead of tiles. */
 const maxTiles = 48
@@ -29,10 +28,9 @@ const stateWords = {
  */
 export function flock(peers, cluster, wanted) {
   const word = wanted.trim().toLowerCase()
-  const reports = new Map(cluster?.nodes.map((node) => [node.peerId, node]))
-  const found = peers
-    .map((peer) => ({ ...peer, report: reports.get(peer.peerId) }))
-    .filter((peer) => word === '' || describe(peer).toLowerCase().includes(word))
+  const found = withReports(peers, cluster).filter(
+    (peer) => word === '' || describe(peer).toLowerCase().includes(word),
+  )
   if (found.length === 0) {
     return [
       h(
@@ -82,7 +80,7 @@ function levelOf(peer) {
   return health === 'healthy' ? 'good' : 'unknown'
 }
 
-/** @param {readonly PeerView[]} members */
+/** @param {readonly ReportedPeer[]} members */
 function tally(members) {
   const missing = members.filter(isMissing).length
   return missing === 0
@@ -103,7 +101,7 @@ function tile(peer, domain) {
       ? 'quarantined for corrupt data'
       : state === 'alive'
         ? ''
-        : (stateWords[state] ?? state),
+        : stateWords[level === 'left' ? 'left' : state === 'left' ? 'dead' : state],
     level === 'unknown' || isMissing(peer) ? 'health unknown' : '',
     level === 'good' && state === 'alive' ? 'healthy' : '',
     self ? 'this node' : '',
@@ -113,7 +111,7 @@ function tile(peer, domain) {
   ].filter((fact) => fact !== '')
   return h(
     `li.tile.${level}`,
-    { 'data-key': peer.peerId },
+    { 'data-key': peer.peerId || name },
     h('span.mark', { 'aria-hidden': 'true' }),
     h('b', { title: name }, withoutDomain(name, domain)),
     h('span.quiet.small', {}, version),

@@ -2,7 +2,7 @@ import { getIfSupported, getJson } from './api.js'
 import { loadImages, loadPeers } from './lists.js'
 
 /** @import { ImageView, PeerView, StatusView } from '../../core/ops-view.ts' */
-/** @import { ClusterHealthView, EventView, HistoryView, TransfersView } from '../../core/activity-view.ts' */
+/** @import { ClusterHealthView, EventView, HistoryView, PullsView } from '../../core/activity-view.ts' */
 
 /** @import { SpreadsView } from '../../core/spread.ts' */
 /** @import { Listed } from './lists.js' */
@@ -14,7 +14,7 @@ import { loadImages, loadPeers } from './lists.js'
  * @property {Listed<ImageView>} images
  * @property {ClusterHealthView | null} cluster
  * @property {HistoryView | null} history
- * @property {TransfersView | null} transfers
+ * @property {PullsView | null} pulls
  * @property {SpreadsView | null} spread
  * @property {readonly EventView[]} events recent events, newest first, without the warnings that the status already lists
  */
@@ -86,14 +86,14 @@ export function follow(show, lost) {
 
   /** @returns {Promise<Seen>} */
   async function load() {
-    const quick = Promise.all([getJson('status'), getIfSupported('transfers'), getIfSupported('spread')])
+    const quick = Promise.all([getJson('status'), getIfSupported('pulls'), getIfSupported('spread')])
     if (seen !== undefined && Date.now() - listsMs < (hasUpdates ? afterEventMs : slowMs)) {
-      const [status, transfers, spread] = await quick
+      const [status, pulls, spread] = await quick
       return {
         ...seen,
         events,
         status: /** @type {StatusView} */ (status),
-        transfers: /** @type {TransfersView} */ (transfers),
+        pulls: /** @type {PullsView | null} */ (pulls),
         spread: /** @type {SpreadsView | null} */ (spread),
       }
     }
@@ -105,8 +105,8 @@ export function follow(show, lost) {
       getIfSupported('cluster'),
       getIfSupported('history'),
     ])
-    const [[status, transfers, spread], [peers, images, cluster, history]] = await Promise.all([quick, lists])
-    return /** @type {Seen} */ ({ status, transfers, spread, peers, images, cluster, history, events })
+    const [[status, pulls, spread], [peers, images, cluster, history]] = await Promise.all([quick, lists])
+    return /** @type {Seen} */ ({ status, pulls, spread, peers, images, cluster, history, events })
   }
 
   function listen() {
@@ -137,7 +137,7 @@ export function follow(show, lost) {
 }
 
 /** @param {Seen} seen */
-function isBusy({ status, transfers, spread }) {
+function isBusy({ status, pulls, spread }) {
   const isOrdered = spread?.given.some(({ state }) => state === 'running') === true
-  return isOrdered || (status.flights?.length ?? 0) > 0 || (transfers?.running.length ?? 0) > 0
+  return isOrdered || (status.flights?.length ?? 0) > 0 || (pulls?.pulls.length ?? 0) > 0
 }

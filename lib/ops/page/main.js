@@ -32,7 +32,7 @@ let seen
 /** @param {Seen} next */
 function show(next) {
   seen = next
-  const { status, peers, cluster, history, transfers, spread } = next
+  const { status, peers, cluster, history, spread } = next
   document.body.classList.remove('lost')
   update(byId('live'), h('span.dot', { 'aria-hidden': 'true' }), `live from ${status.name}`)
   const { level, nodes, traffic } = headline(status, peers.items, cluster)
@@ -54,7 +54,8 @@ function show(next) {
       ? h('p.empty', {}, 'No traffic history is available for this node.')
       : trafficChart(history, status.name),
   )
-  const now = [...orders(spread), ...pulls(status.flights ?? [], transfers, status.name)]
+  const domain = commonDomain(peers.items.map(({ name }) => name))
+  const now = [...orders(spread), ...pulls(next.pulls, domain)]
   update(byId('pulls'), now.length === 0 ? h('p.empty', {}, 'No pulls in progress.') : now)
   showLists()
 }

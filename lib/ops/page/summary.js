@@ -3,6 +3,11 @@ import { counted, percent, sizeText, someOf, withLocalTimes } from './words.js'
 /** @import { PeerView, StatusView } from '../../core/ops-view.ts' */
 /** @import { ClusterHealthView, NodeHealthView } from '../../core/activity-view.ts' */
 
+/**
+ * @typedef {Pick<PeerView, 'name' | 'peerId' | 'self' | 'state' | 'version' | 'zone'> & Partial<PeerView>
+ *   & { readonly report?: NodeHealthView | undefined }} ReportedPeer
+ */
+
 /** @typedef {'good' | 'warning' | 'bad'} Level */
 
 /**
@@ -36,8 +41,7 @@ const missedForMs = 43_200_000
  */
 export function headline(status, peers, cluster) {
   const alive = status.members.alive + status.members.suspect
-  // The member list is more recent, but lacks the nodes that failed before this one started.
-  const missing = Math.max(peers.filter(isMissing).length, cluster?.nodes.filter(isDown).length ?? 0)
+  const missing = withReports(peers, cluster).filter(isMissing).length
   const all = alive + missing
   if (!status.sharing.active) {
     return {
@@ -112,7 +116,9 @@ function peerFindings(peers) {
     }),
   )
   const unknown = Object.entries(unknownReasons).flatMap(([reason, text]) => {
-    const group = peers.filter(({ unknownReason }) => unknownReason === reason)
+    const group = peers.filter(
+      ({ unknownReason, problems }) => unknownReason === reason && problems.length === 0,
+    )
     return group.length === 0
       ? []
       : { ...findingOf(`health unknown: ${text}`, reason === 'down'), nodes: namesOf(group) }
@@ -147,9 +153,26 @@ function endOfWhat(problem) {
 }
 
 /**
- * Reports whether a peer is stalled or failed recently. Long-dead peers are assumed to be decommissioned.
- * @param {PeerView} peer
+ * Joins the members with their health, and adds the missing nodes that are not members.
+ * @param {readonly PeerView[]} peers
+ * @param {ClusterHealthView | null} cluster
+ * @returns {ReportedPeer[]}
  */
-export function isMissing({ state, since }) {
+export function withReports(peers, cluster) {
+  const reports = new Map(cluster?.nodes.map((node) => [node.name, node]))
+  const names = new Set(peers.map(({ name }) => name))
+  const absent = cluster?.nodes.filter((node) => isDown(node) && !names.has(node.name)) ?? []
+  return [...peers, ...absent].map((peer) => ({ ...peer, report: reports.get(peer.name) }))
+}
+
+/**
+ * Reports whether a node is down but still expected. The member list can be more recent than the health report.
+ * @param {ReportedPeer} peer
+ */
+export function isMissing({ peerId, state, since = '', report }) {
+  if (state === 'alive' || state === 'suspect') return false
+  // A reinstalled node keeps its name, but has a new identity.
+  if (report !== undefined && (report.health === 'left' || report.peerId !== peerId)) return false
+  if (report !== undefined && isDown(report)) return true
   return state === 'stalled' || (state === 'dead' && Date.now() - Date.parse(since) < missedForMs)
 }

@@ -147,3 +147,28 @@ tests:
       - { series: 'starling_config_rejected{job="s", instance="b"}', values: '0x27 1x32' }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: [{ labels: 'ALERTS{alertname="StarlingConfigRejected", alertstate="firing", instance="a", job="s", severity="critical"}', value: 1 }] }
+
+  - name: a node is powered off, and its Node is deleted 20 minutes later
+    interval: 1m
+    input_series:
+      - { series: 'starling_ready{job="s", instance="a"}', values: '1x60' }
+      - { series: 'starling_members{job="s", instance="a", state="dead"}', values: '0x9 1x50' }
+      - { series: 'starling_expected_nodes{job="s", instance="a"}', values: '3x29 2x30' }
+      - { series: 'starling_missing_nodes{job="s", instance="a"}', values: '0x9 1x19 0x30' }
+      - { series: 'starling_missing_node_seconds{job="s", instance="a"}', values: '0x9 0+60x19 0x30' }
+    promql_expr_test:
+      - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [{ labels: '{alertname="StarlingNodeMissing"}', value: 1 }] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [{ labels: '{}', value: 2 }] }
+      - { expr: 'ALERTS', eval_time: 31m, exp_samples: [] }
+
+  - name: a long rolling update always lacks some node, and duplicates some series
+    interval: 1m
+    input_series:
+      - { series: 'starling_ready{job="s", instance="a"}', values: '1x30' }
+      - { series: 'starling_missing_nodes{job="s", instance="a"}', values: '2x30' }
+      - { series: 'starling_missing_node_seconds{job="s", instance="a"}', values: '30x30' }
+      - { series: 'starling_members{job="s", instance="a", pod="old", state="alive"}', values: '9x30' }
+      - { series: 'starling_members{job="s", instance="a", pod="new", state="alive"}', values: '9x30' }
+      - { series: 'starling_members{job="s", instance="b", state="alive"}', values: '9x30' }
+    promql_expr_test:
+      - { expr: 'ALERTS', eval_time: 30m, exp_samples: [] }

@@ -1,4 +1,5 @@
 # Prometheus alerting rules for Starling. See docs/metrics.md for the metrics.
+# A replaced pod briefly has two series with the same instance, so aggregate with max before a sum or a join.
 groups:
   - name: starling
     rules:
@@ -14,9 +15,9 @@ groups:
 
       - alert: StarlingNodesDisagree
         expr: >-
-          max by (job) (sum by (job, instance) (starling_members{state=~"alive|suspect"}))
-          - min by (job) (sum by (job, instance) (starling_members{state=~"alive|suspect"}))
-          > 0.05 * max by (job) (sum by (job, instance) (starling_members{state=~"alive|suspect"}))
+          max by (job) (sum by (job, instance) (max by (job, instance, state) (starling_members{state=~"alive|suspect"})))
+          - min by (job) (sum by (job, instance) (max by (job, instance, state) (starling_members{state=~"alive|suspect"})))
+          > 0.05 * max by (job) (sum by (job, instance) (max by (job, instance, state) (starling_members{state=~"alive|suspect"})))
         for: 10m
         labels: { severity: critical }
         annotations:
@@ -26,9 +27,21 @@ groups:
             `starling check` on the node with the lowest starling_members value to find the blocked port, mismatched PSK or invalid
             certificate.
 
+      # The length of one node's absence distinguishes a fault from a long rolling update.
+      - alert: StarlingNodeMissing
+        expr: max by (job) (starling_missing_node_seconds) > 60
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: A Kubernetes node has a Starling pod, but is not a cluster member
+          description: >-
+            The node has been missing for {{ $value | humanizeDuration }}. Its pod crashes or cannot reach its peers, or its machine is
+            down. Run `starling status --cluster` for its name, and read the pod's log. If the machine is gone, delete its Node.
+
       - alert: StarlingNodeGone
         expr: >-
           quantile by (job) (0.5, starling_members{state="dead"} - min_over_time(starling_members{state="dead"}[1h])) > 0
+          unless on (job) (starling_expected_nodes > 0 and starling_missing_nodes == 0)
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -36,7 +49,7 @@ groups:
           description: >-
             {{ $value }} node(s) failed in the last hour and have not returned. Images that only they held now come from the upstream
             registries. Run `starling status` on another node to list them, and restart Starling on hosts that are still up. The alert
-            resolves after an hour, so removed hosts need no action.
+            resolves after an hour, or when their Kubernetes Nodes are deleted.
 
       - alert: StarlingCertificateEnds
         expr: starling_certificate_expiry_timestamp_seconds - time() < 7 * 86400
@@ -84,8 +97,8 @@ groups:
 
       - alert: StarlingNeighboursSilent
         expr: >-
-          starling_silent_peers
-          > on (job, instance) 0.5 * (sum by (job, instance) (starling_members{state="alive"}) - 1)
+          max by (job, instance) (starling_silent_peers)
+          > 0.5 * (max by (job, instance) (starling_members{state="alive"}) - 1)
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -1,7 +1,7 @@
 {{- if include "starling.peersFromApi" . }}
 {{- $namespace := include "starling.namespace" . }}
 {{- $name := include "starling.name" . }}
-# While cluster DNS fails, the pods read their peers' addresses from the API server.
+# The EndpointSlices name the expected nodes, and the peers' addresses while cluster DNS fails.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,0 +1,105 @@
+import { ClusterLoad } from '../activity/cluster-load.ts'
+import type { NodeLoad } from '../activity/load.ts'
+import { PortChecks } from '../activity/port-checks.ts'
+import type { PullRequests } from '../activity/pull-requests.ts'
+import { RollCaller, rollCallIntervalMs } from '../activity/roll-caller.ts'
+import { toCandidate } from '../core/candidate.ts'
+import type { Credentials } from '../core/credentials.ts'
+import type { ExpectedNodes, Member } from '../core/peer.ts'
+import type { Clock, Logger, Service } from '../core/ports.ts'
+import { defaultRegistryLimits } from '../registry/limits.ts'
+import { PeerClient } from '../registry/peers/peer-client.ts'
+import { every } from '../system/ticker.ts'
+import { within } from '../system/within.ts'
+import { registryCredentials } from './manifest-reader.ts'
+import type { PeerNetwork } from './peer-network-parts.ts'
+
+const portsIntervalMs = 5000
+/** Covers both probes of a port whose packets are dropped. Slower checks appear in the viewer's next request. */
+const refreshTimeoutMs = 4000
+
+export interface ClusterWatchOptions {
+  readonly clock: Clock
+  readonly log: Logger
+  readonly credentials: Credentials
+  readonly network: () => PeerNetwork | undefined
+  readonly expectedNodes: ExpectedNodes | undefined
+}
+
+/** Observes the other nodes: their reports, their absence and their registry ports. */
+export interface ClusterWatch extends Service {
+  readonly cluster: ClusterLoad
+  /** Undefined if the expected nodes are unknown, as outside Kubernetes. */
+  readonly rollCaller: RollCaller | undefined
+  readonly ports: PortChecks
+  /** Updates the roll call and the port checks for a viewer. */
+  refresh(): Promise<void>
+}
+
+export function createClusterWatch(
+  { clock, log, credentials, network, expectedNodes: nodes }: ClusterWatchOptions,
+  own: (withHealth: boolean) => NodeLoad,
+  requests: PullRequests,
+): ClusterWatch {
+  const stopping = new AbortController()
+  const members = () => network()?.membership.members() ?? []
+  const cluster: ClusterLoad = new ClusterLoad(clock, own, {
+    rollCall: (rollCall) => rollCaller?.received(rollCall),
+    async checkPort(peerId) {
+      const peer = network()?.membership.get(peerId)
+      if (peer !== undefined) await ports.checkUnlessFresh(peer)
+    },
+    async pulls() {
+      const { localPulls } = await import('./status/local-pulls.ts')
+      const running = network()
+      return running === undefined ? [] : localPulls(requests.all(), running, clock.wallMs())
+    },
+  })
+  const rollCaller =
+    nodes &&
+    new RollCaller({ nodes, members, clock, log, announce: (rollCall) => void cluster.announce(rollCall) })
+  const ports = new PortChecks({
+    members,
+    clock,
+    probe,
+    ping: (peer, checkPort) => cluster.ping(peer, checkPort),
+  })
+  let timers: (() => void)[] = []
+
+  async function probe(member: Member, timeoutMs: number): Promise<string | undefined> {
+    const client = new PeerClient(registryCredentials(credentials.current()), defaultRegistryLimits, clock)
+    const { peer } = toCandidate(member)
+    // Node.js warns if one signal has more than ten listeners.
+    const signal = AbortSignal.any([stopping.signal])
+    const response = await client.open({
+      peer,
+      method: 'HEAD',
+      path: '/v2/',
+      range: undefined,
+      timeoutMs,
+      signal,
+    })
+    if (response.ok) response.body.end()
+    client.close()
+    return !response.ok && response.outcome === 'unreachable' ? response.reason : undefined
+  }
+
+  return {
+    cluster,
+    rollCaller,
+    ports,
+    async refresh() {
+      await within(refreshTimeoutMs, Promise.all([rollCaller?.refresh(), ports.refresh()])).catch(() => {})
+    },
+    async start() {
+      timers = [
+        every(rollCallIntervalMs, () => void rollCaller?.tick()),
+        every(portsIntervalMs, () => void ports.tick()),
+      ]
+    },
+    async stop() {
+      for (const stop of timers) stop()
+      stopping.abort()
+    },
+  }
+}

@@ -1,0 +1,48 @@
+import { listPulls, type PullStore } from '../../activity/image-pulls.ts'
+import type { ImagePull } from '../../activity/pull-codec.ts'
+import type { PullRequest } from '../../activity/pull-requests.ts'
+import type { BlobReader, ContentStore } from '../../core/content-store.ts'
+import { parseManifest } from '../../core/manifest.ts'
+import { maxManifestSizeBytes } from '../../core/media-types.ts'
+import type { PeerNetwork } from '../peer-network-parts.ts'
+
+/** A store keeps its readers until it stops, and closes them then. */
+const readers = new WeakMap<ContentStore, BlobReader>()
+
+/** Lists this node's running pulls, with their progress in its store. Never rejects. */
+export async function localPulls(
+  requests: readonly PullRequest[],
+  { store, catalog }: PeerNetwork,
+  nowMs: number,
+): Promise<ImagePull[]> {
+  const reader = readers.get(store) ?? store.reader()
+  readers.set(store, reader)
+  try {
+    const downloads = (await reader.listGrowing?.()) ?? []
+    const view: PullStore = {
+      downloads: new Map(downloads.map((download) => [download.digest, download])),
+      async hasBlob(digest) {
+        if (catalog.hasBlob(digest)) return true
+        // The catalog learns of a committed layer a moment later, and progress must not fall meanwhile.
+        const blob = await reader.open(digest)
+        await blob?.close()
+        return blob !== undefined
+      },
+      async manifest(digest) {
+        const blob = await reader.open(digest)
+        if (blob === undefined) return undefined
+        const bytes = new Uint8Array(Math.min(blob.sizeBytes, maxManifestSizeBytes))
+        const length = await blob.read(bytes, 0).finally(() => blob.close())
+        return parseManifest(bytes.subarray(0, length))
+      },
+      resolve({ registry, repository, target }) {
+        const found = catalog.findTag(registry, repository, target)
+        return found.state === 'agreed' ? found.digest : undefined
+      },
+    }
+    return await listPulls(requests, view, nowMs)
+  } catch {
+    // The status reports an unavailable store.
+    return []
+  }
+}
