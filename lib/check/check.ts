@@ -9,9 +9,9 @@ import { readHosts } from '../config/hosts/hosts-folder.ts'
 import { mirrorUrl, ownerOf } from '../config/hosts/hosts-toml.ts'
 import { rancherFiles, rancherLines } from '../config/rancher-registries.ts'
 import type { RegistriesPlan } from '../config/registries-file.ts'
-import { containerdCheck, hostsFolderOf } from '../containerd-config/containerd-check.ts'
+import { containerdCheck, hostsFolderOf, sharesCriImages } from '../containerd-config/containerd-check.ts'
 import { firstReadable } from '../containerd-config/containerd-files.ts'
-import { knowsReferrers } from '../containerd-config/running-containerd.ts'
+import { askContainerd, knowsReferrers } from '../containerd-config/running-containerd.ts'
 import { type CheckLine, finding, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { CredentialSet } from '../core/credentials.ts'
@@ -29,6 +29,7 @@ import { loadCredentials } from '../trust/files.ts'
 import { readKubeletFiles } from '../trust/kubelet-files.ts'
 import { contentFacts } from './content-facts.ts'
 import { exclusionLines } from './exclusion-check.ts'
+import { nerdctlLines } from './nerdctl-check.ts'
 import {
   askNode,
   bootstrapFacts,
@@ -135,7 +136,9 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
     await look('passwords', () => passwordLines(config, registries))
   }
   const { store } = config
-  if (store.type === 'containerd') {
+  if (store.type === 'containerd')
+    await look('nerdctl', () => nerdctlLines(async () => (await askContainerd(store.socket)).version))
+  if (store.type === 'containerd' && sharesCriImages(store)) {
     const place = {
       socket: store.socket,
       certsDir: hostsFolderOf(config),

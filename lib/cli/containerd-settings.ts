@@ -72,6 +72,8 @@ export async function configureContainerd(
 ): Promise<ContainerdState> {
   if (store.type !== 'containerd') return 'ready'
   if (options.containerd !== true) {
+    const { sharesCriImages } = await import('../containerd-config/containerd-check.ts')
+    if (!sharesCriImages(store)) return 'ready'
     // This warning is best effort, so errors are ignored. `starling check` reports them.
     const missing = await openSettings(store.socket, certsDir, options)
       .then((settings) => settings.change(true))

@@ -2,10 +2,17 @@
 // the effective settings, containerd-verdicts.ts evaluates them, and registry-change.ts corrects them.
 
 import { type CheckLine, mirrorBypassed, warning, wrong } from '../core/check-line.ts'
-import type { NodeConfig } from '../core/config.ts'
+import type { ContainerdStoreConfig, NodeConfig } from '../core/config.ts'
 import { deploymentKind } from '../system/deployment-kind.ts'
-import { readContainerdFiles } from './containerd-config.ts'
-import { changedSince, containerdConfigFiles, firstReadable, readTemplates } from './containerd-files.ts'
+import { readContainerdFiles, readK0sDropIns } from './containerd-config.ts'
+import {
+  changedSince,
+  containerdConfigFiles,
+  firstReadable,
+  isK0s,
+  k0sFile,
+  readTemplates,
+} from './containerd-files.ts'
 import { type ContainerdFacts, containerdLines } from './containerd-verdicts.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { askCriSettings } from './cri-status.ts'
@@ -24,6 +31,10 @@ export interface ContainerdPlace {
 /** Returns `certsDir`, or undefined if the platform configures mirrors itself, as GKE and Bottlerocket do. */
 export const hostsFolderOf = ({ certsDir, manageHosts, registry }: NodeConfig): string | undefined =>
   manageHosts !== true && registry.plainListen !== undefined ? undefined : certsDir
+
+/** Whether the node shares the images that CRI pulls. Docker and nerdctl use other namespaces, and none of CRI's settings. */
+export const sharesCriImages = ({ namespaces }: ContainerdStoreConfig): boolean =>
+  namespaces.includes('k8s.io')
 
 /**
  * Checks that containerd uses the mirror and keeps layers, based on its files and the running daemon.
@@ -65,9 +76,11 @@ async function linesWithoutFile(
   const known = { ...facts, version, templates: [] }
   const reported = await askCriSettings(socket)
   if (reported !== undefined && (isInPod || criSettings([reported], version).configPath !== undefined))
-    return containerdLines({ ...known, files: [reported] })
+    return containerdLines({ ...known, files: [isK0s(socket) ? { ...reported, path: k0sFile } : reported] })
   if (!isInPod) return containerdLines({ ...known, files: [] })
   if (facts.certsDir === undefined) return []
+  const dropIns = await readK0sDropIns(socket)
+  if (!criSettings(dropIns, version).isDefault) return containerdLines({ ...known, files: dropIns })
   const detail = `containerd ${version.join('.')} does not report config_path, and its config.toml is not visible in this pod; check on the host that it is ${facts.certsDir}`
   return [{ what: 'config_path of CRI', ...warning('CONFIG_PATH_UNCERTAIN', detail) }]
 }

@@ -2,6 +2,7 @@ import { glob, readFile } from 'node:fs/promises'
 import { dirname, isAbsolute, join } from 'node:path'
 import { parse, TomlError } from 'smol-toml'
 import { systemErrorCode } from '../core/errors.ts'
+import { isK0s, k0sDropInDir, k0sFile } from './containerd-files.ts'
 import { type ConfigFile, criPlugins, type Table, table } from './cri-settings.ts'
 
 const maxFiles = 64
@@ -30,6 +31,19 @@ export async function readContainerdFiles(file: string): Promise<ConfigText[]> {
     }
   }
   return [...files.values()]
+}
+
+/**
+ * Reads the drop-in files of k0s, for a pod. It does not mount the main file, because that directory also holds join tokens.
+ * @throws Error as `readContainerdFiles` does
+ */
+export async function readK0sDropIns(socket: string): Promise<ConfigText[]> {
+  if (!isK0s(socket)) return []
+  const paths = (await Array.fromAsync(glob(`${k0sDropInDir}/*.toml`))).sort().slice(0, maxFiles)
+  return [
+    { path: k0sFile, text: '', content: { version: 3 } },
+    ...(await Promise.all(paths.map(readConfigFile))),
+  ]
 }
 
 async function readConfigFile(path: string): Promise<ConfigText> {

@@ -7,12 +7,14 @@ const rancherFiles = ['k3s', 'rke2'].map(
 )
 /** Talos Linux; its /etc/containerd belongs to a containerd that runs no pods, and is not mounted into them. */
 const talosFile = '/etc/cri/conf.d/cri.toml'
+export const k0sFile = '/etc/k0s/containerd.toml'
+export const k0sDropInDir = '/etc/k0s/containerd.d'
 
 /** Maps each distribution's socket to its possible configuration files, most likely first. */
 const places: readonly (readonly [socket: RegExp, files: readonly string[]])[] = [
   [/^\/run\/containerd\/containerd\.sock$/, [plainFile, ...rancherFiles, talosFile]],
   [/^\/run\/k3s\//, [...rancherFiles, plainFile]],
-  [/^\/run\/k0s\//, ['/etc/k0s/containerd.toml']],
+  [/^\/run\/k0s\//, [k0sFile]],
   [/^\/var\/snap\/microk8s\//, ['/var/snap/microk8s/current/args/containerd.toml']],
 ]
 
@@ -25,6 +27,21 @@ export const containerdConfigFiles = (socket: string): readonly string[] =>
 
 /** Whether the socket belongs to a known distribution. */
 export const isKnownSocket = (socket: string): boolean => filesOf(socket) !== undefined
+
+export const isK0s = (socket: string): boolean => filesOf(socket)?.[0] === k0sFile
+
+/** Where a user makes a lasting change to a file that the distribution regenerates, and what to restart. Undefined for other files. */
+export function sourceOfGenerated(
+  file: string,
+  templates: readonly TemplateFacts[],
+): { readonly source: string; readonly service: string } | undefined {
+  if (file === k0sFile || file.startsWith('/run/k0s/'))
+    return { source: `a drop-in file in ${k0sDropInDir}`, service: 'k0s' }
+  if (file === talosFile) return { source: 'the machine configuration', service: 'the node' }
+  if (!file.endsWith('/agent/etc/containerd/config.toml')) return undefined
+  const created = `a new ${join(dirname(file), 'config-v3.toml.tmpl')} (config.toml.tmpl with containerd 1.x) that starts with {{ template "base" . }}`
+  return { source: templates[0]?.file ?? created, service: 'K3s or RKE2' }
+}
 
 export async function firstReadable(files: readonly string[]): Promise<string | undefined> {
   for (const file of files) {

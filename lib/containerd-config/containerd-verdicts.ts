@@ -3,7 +3,7 @@ import type { Place } from '../system/deployment-kind.ts'
 import { discardedIn, transferConfigPath } from './containerd-config.ts'
 import type { TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
-import { registryVerdict, remedyOf } from './registry-advice.ts'
+import { mismatchRemedy, registryVerdict, remedyOf } from './registry-advice.ts'
 import { unpackLines } from './unpack-advice.ts'
 
 export interface ContainerdFacts {
@@ -36,10 +36,10 @@ export function containerdLines({
   const { disabled, discardsLayers, lazySnapshotter } = criSettings(files, version)
   const file = discardedIn(files) ?? 'its config.toml'
   const layers = discardsLayers
-    ? discardedLayers(file, remedyOf(place, file, 'discard_unpacked_layers = false'))
+    ? discardedLayers(file, remedyOf(place, file, 'discard_unpacked_layers = false', templates))
     : ok('layers are kept after unpacking')
   const folders = (folder: string): CheckLine[] => [
-    { what: 'config_path of CRI', ...registryVerdict(files, version, folder, place, isLoaded) },
+    { what: 'config_path of CRI', ...registryVerdict(files, version, folder, place, isLoaded, templates) },
     { what: 'config_path of transfers', ...transferPath(transferConfigPath(files), folder) },
     ...templates.map((template) => ({ what: 'template', ...templateVerdict(template, folder, place) })),
   ]
@@ -50,7 +50,7 @@ export function containerdLines({
     ...(lazySnapshotter === undefined
       ? []
       : [{ what: 'snapshotter', ...lazyLayers(lazySnapshotter, lazyPulls) }]),
-    ...unpackLines(files, version, patch),
+    ...unpackLines(files, version, patch, templates),
   ]
 }
 
@@ -59,7 +59,7 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
   const where = place === 'machine' ? file : `${file} on the host`
   return warning(
     'CRI_DISABLED',
-    `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. Without CRI, nerdctl and ctr --hosts-dir can still use the mirror`,
+    `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. For Docker or nerdctl, set store.namespaces to [moby] or [default] instead`,
     mirrorBypassed,
   )
 }
@@ -104,7 +104,7 @@ function templateVerdict(template: TemplateFacts, certsDir: string, place: Place
   if (configPath !== undefined && configPath !== certsDir && !configPath.includes('{{')) {
     return wrong(
       'CONFIG_PATH_WRONG',
-      `${file} sets config_path to ${configPath}, but Starling writes to ${certsDir}; set certsDir to ${configPath}`,
+      `${file} sets config_path to ${configPath}, but Starling writes to ${certsDir}; ${mismatchRemedy(place, configPath, 'correct the template on the host, then restart K3s or RKE2')}`,
       mirrorBypassed,
     )
   }

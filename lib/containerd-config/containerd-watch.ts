@@ -1,11 +1,11 @@
 import { stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { type CheckLine, mirrorBypassed, wrong } from '../core/check-line.ts'
-import type { NodeConfig } from '../core/config.ts'
+import type { ContainerdStoreConfig, NodeConfig } from '../core/config.ts'
 import { systemErrorCode } from '../core/errors.ts'
 import type { Service } from '../core/ports.ts'
 import { Poll } from '../system/poll.ts'
-import { containerdCheck, hostsFolderOf } from './containerd-check.ts'
+import { containerdCheck, hostsFolderOf, sharesCriImages } from './containerd-check.ts'
 import { containerdConfigFiles, firstReadable, isKnownSocket } from './containerd-files.ts'
 import { askContainerd, type RunningContainerd } from './running-containerd.ts'
 
@@ -31,6 +31,11 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
   /** The inputs of the last check, if it had to query CRI instead of reading files. */
   let reported: { readonly running: RunningContainerd; readonly config: NodeConfig } | undefined
 
+  const isWatched = (store: NodeConfig['store']): store is ContainerdStoreConfig =>
+    store.type === 'containerd' &&
+    sharesCriImages(store) &&
+    (file !== undefined || isKnownSocket(store.socket))
+
   async function runningAt(path: string): Promise<RunningContainerd | undefined> {
     const { ino, mtimeMs } = await stat(path)
     const socket = `${path} ${ino} ${mtimeMs}`
@@ -41,7 +46,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
   /** A containerd that does not respond is queried on every poll. */
   function inputs(): string[] | undefined {
     const { store } = configNow()
-    if (store.type !== 'containerd' || (file === undefined && !isKnownSocket(store.socket))) return []
+    if (!isWatched(store)) return []
     const files = file === undefined ? containerdConfigFiles(store.socket) : [file]
     // Watching the directory also covers the usual imported files and the templates of K3s.
     return isResponding ? [store.socket, ...files.map((path) => dirname(path))] : undefined
@@ -52,7 +57,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
   async function look(): Promise<void> {
     const config = configNow()
     const { store } = config
-    if (store.type !== 'containerd' || (file === undefined && !isKnownSocket(store.socket))) {
+    if (!isWatched(store)) {
       lines = []
       return
     }

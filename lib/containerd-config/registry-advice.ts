@@ -1,5 +1,6 @@
 import { mirrorBypassed, ok, type Verdict, warning, wrong } from '../core/check-line.ts'
 import type { Place } from '../system/deployment-kind.ts'
+import { sourceOfGenerated, type TemplateFacts } from './containerd-files.ts'
 import {
   type ConfigFile,
   type ContainerdVersion,
@@ -82,10 +83,25 @@ export const hasCriSection = ({ content }: Pick<ConfigFile, 'content'>): boolean
   Object.values(criPlugins).some((plugin) => Object.keys(table(table(content.plugins)[plugin])).length > 0)
 
 /** Instructions for applying `setting`, such as `key = "value"`, to `file`. A pod cannot edit the file itself. */
-export const remedyOf = (place: Place, file: string, setting: string): string =>
-  place === 'machine'
+export function remedyOf(
+  place: Place,
+  file: string,
+  setting: string,
+  templates: readonly TemplateFacts[] = [],
+): string {
+  const generated = sourceOfGenerated(file, templates)
+  if (generated !== undefined)
+    return `on the host, set ${setting} in ${generated.source}, then restart ${generated.service}`
+  return place === 'machine'
     ? 'run starling configure --containerd, restart containerd'
     : `on the host, set ${setting} in ${file} or in its template, then restart containerd`
+}
+
+/** Instructions for a `config_path` that differs from `certsDir`. A chart value affects every node, so a pod first suggests `onHost`. */
+export const mismatchRemedy = (place: Place, configPath: string, onHost: string): string =>
+  place === 'machine'
+    ? `set certsDir in config.yaml to ${configPath}`
+    : `${onHost}; only if every node reports this, set containerd.certsDir in the chart's values to ${configPath} instead`
 
 /**
  * Checks that CRI pulls use the hosts.toml files in `certsDir`, and suggests a fix if they do not.
@@ -98,6 +114,7 @@ export function registryVerdict(
   certsDir: string,
   place: Place,
   isLoaded = false,
+  templates: readonly TemplateFacts[] = [],
 ): Verdict {
   const predicted = criSettings(files, version)
   const settings = isLoaded ? { ...predicted, refusal: undefined } : predicted
@@ -109,7 +126,8 @@ export function registryVerdict(
       `${name} cannot start with this configuration: ${refusal}; correct that line`,
       mirrorBypassed,
     )
-  const remedyIn = (file = 'its config.toml') => remedyOf(place, file, `config_path = "${certsDir}"`)
+  const remedyIn = (file = 'its config.toml') =>
+    remedyOf(place, file, `config_path = "${certsDir}"`, templates)
   const conflicts = conflictingSections(files, settings)
   if (conflicts.length > 0) {
     const effect =
@@ -160,10 +178,10 @@ export function registryVerdict(
       : `config_path lists several directories (${configPath})`
     return missing(`${found}, so ${name} reads no hosts.toml at all and every pull bypasses the mirror`)
   }
-  const where = place === 'machine' ? 'certsDir in config.yaml' : "containerd.certsDir in the chart's values"
+  const setIn = registrySections(files).findLast(({ registry }) => registry.config_path === configPath)?.path
   return wrong(
     'CONFIG_PATH_WRONG',
-    `config_path is ${configPath}, but Starling writes to ${certsDir}; set ${where} to ${configPath}`,
+    `config_path is ${configPath}, but Starling writes to ${certsDir}; ${mismatchRemedy(place, configPath, remedyIn(setIn))}`,
     mirrorBypassed,
   )
 }

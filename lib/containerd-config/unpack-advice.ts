@@ -1,4 +1,5 @@
 import { type CheckLine, ok, warning } from '../core/check-line.ts'
+import { sourceOfGenerated, type TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings, table } from './cri-settings.ts'
 
 const transferPlugin = 'io.containerd.transfer.v1.local'
@@ -17,6 +18,7 @@ export function unpackLines(
   files: readonly ConfigFile[],
   version: ContainerdVersion,
   patch: number | undefined,
+  templates: readonly TemplateFacts[] = [],
 ): CheckLine[] {
   const [major, minor] = version
   const { snapshotter, usesTransferService, disabled } = criSettings(files, version)
@@ -38,6 +40,7 @@ export function unpackLines(
   }
   if (patch < safePatch || unpacks !== undefined) return []
   const file = files[0]?.path ?? "containerd's config.toml"
-  const detail = `layers are unpacked one at a time; to start containers sooner, add these lines to ${file} and restart containerd`
+  const { source = file, service = 'containerd' } = sourceOfGenerated(file, templates) ?? {}
+  const detail = `layers are unpacked one at a time; to start containers sooner, add these lines to ${source} and restart ${service}`
   return [{ what, ...ok(detail), lines: [`[plugins.'${transferPlugin}']`, 'max_concurrent_unpacks = 3'] }]
 }

@@ -60,7 +60,8 @@ describe('commands that need no running node', () => {
       text
         .replace(/^# sha256:.*$/m, (await readFile(file, 'utf8')).split('\n')[1] ?? '')
         .replace('before: nothing', 'before: file')
-        .concat('\n[host."https://mine"]\n'),
+        .replace('server = ""', 'server = "https://registry-1.docker.io"')
+        .replace(/\[host\.\S+\.header\].*/s, '[host."https://mine"]\n'),
     )
     const cleanup = await runCli('cleanup', '--config', config)
     assert.deepEqual([cleanup.code, cleanup.stderr], [0, ''])

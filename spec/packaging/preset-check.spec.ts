@@ -5,7 +5,6 @@ import { basename, dirname, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { parse, parseAllDocuments } from 'yaml'
 import type { CheckLine } from '../../lib/core/check-line.ts'
-import type { ProblemCode } from '../../lib/core/problems.ts'
 import { makeAuthorityFiles } from '../../lib/trust/authority.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
@@ -31,8 +30,6 @@ interface Platform {
   readonly file: string
   /** Its `config_path` after the steps in the preset's comment. Absent if the platform uses no hosts.toml of Starling. */
   readonly certsDir?: string
-  /** The findings that remain on a correctly configured node. */
-  readonly expected?: readonly ProblemCode[]
 }
 
 const usual = { file: '/etc/containerd/config.toml', certsDir: '/etc/containerd/certs.d' }
@@ -45,8 +42,7 @@ const platforms: Readonly<Record<string, Platform>> = {
   bottlerocket: { file: usual.file },
   eks: usual,
   gke: { file: usual.file },
-  // The pod does not mount /etc/k0s, and containerd 2 does not report config_path.
-  k0s: { ...usual, file: '/etc/k0s/containerd.toml', expected: major < 2 ? [] : ['CONFIG_PATH_UNCERTAIN'] },
+  k0s: { file: '/etc/k0s/containerd.d/registry.toml', certsDir: '/etc/k0s/containerd.d/certs.d' },
   k3s: rancher('k3s'),
   rke2: rancher('rke2'),
   talos: { file: '/etc/cri/conf.d/cri.toml', certsDir: '/etc/cri/conf.d/hosts' },
@@ -174,12 +170,13 @@ describe('starling check in the pod of each preset', { skip, concurrency: 2 }, (
     assert.deepEqual(Object.keys(platforms).sort(), ['defaults', ...presets].sort())
   })
 
-  for (const [name, { expected = [] }] of Object.entries(platforms)) {
-    it(`passes with ${name}`, async () => {
+  for (const name of Object.keys(platforms)) {
+    // Containerd 1.x reports its own config_path, which the pods of this test share.
+    it(`passes with ${name}`, { skip: name === 'k0s' && major < 2 && 'needs containerd 2' }, async () => {
       const passes = async () => {
         const { code, stdout } = (await checks.get(name)?.()) ?? assert.fail(name)
         const findings = (JSON.parse(stdout) as CheckLine[]).filter(({ verdict }) => verdict !== 'ok')
-        assert.deepEqual([code, findings.map((line) => line.code)], [0, expected], JSON.stringify(findings))
+        assert.deepEqual([code, findings.map((line) => line.code)], [0, []], JSON.stringify(findings))
         return true
       }
       await eventually(passes, { timeoutMs: 60_000, intervalMs: 1000 })

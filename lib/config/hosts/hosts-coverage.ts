@@ -8,9 +8,10 @@ import { readRegistries } from '../config-files.ts'
 import { rancherFiles, wildcardGapWarning } from '../rancher-registries.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
 import { ownMirror, readConfiguredHosts } from './configured-hosts.ts'
+import { isReadByDocker, readDockerSettings } from './docker-daemon.ts'
 import { visiblePaths, withoutBadFiles } from './hosts-files.ts'
 import { readHosts } from './hosts-folder.ts'
-import { effectiveHosts, type FoundFolder, hostOfFolder } from './hosts-lookup.ts'
+import { effectiveHosts, type FoundFolder, hostOfFolder, isCreatedByStarling } from './hosts-lookup.ts'
 import { mirrorUrl, ownerOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
@@ -89,7 +90,8 @@ export async function wildcardGaps(
   const isOwn = ownMirror(config)
   const others = found.filter((state) => {
     const { hosts, server } = effectiveHosts(state)
-    return ![...hosts, server].some(isOwn)
+    const isAlias = state.folder.endsWith(':443') && isCreatedByStarling(state)
+    return !isAlias && ![...hosts, server].some(isOwn)
   })
   const names = others.map(({ folder }) => hostOfFolder(folder))
   const isHere = found.some(({ folder }) => hostOfFolder(folder) === '*') && !names.includes('*')
@@ -113,7 +115,9 @@ export async function missingMirrorEntries(
   if (store.type !== 'containerd' || registry.plainListen !== undefined) return undefined
   const isOwn = ownMirror(config)
   const { names, wildcard } = registries.mirrors
-  const all = [...names, ...(wildcard ? ['*'] : [])].slice(0, maxCheckedRegistries)
+  // With an insecure range, `starling configure` omits `_default` and reports that itself.
+  const hasRange = (await isReadByDocker(certsDir)) && (await readDockerSettings()).insecureRanges.length > 0
+  const all = [...names, ...(wildcard ? [hasRange ? 'docker.io' : '*'] : [])].slice(0, maxCheckedRegistries)
   const bypassing: string[] = []
   for (const name of all) {
     const { hosts, server } = await readConfiguredHosts(certsDir, name)

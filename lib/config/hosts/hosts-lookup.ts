@@ -119,7 +119,7 @@ export function effectiveHosts({ hosts, files = [], isK3s }: FoundFolder): Confi
   return read === undefined || 'problem' in read ? readCertificates(files) : read
 }
 
-function isCreatedByStarling({ hosts, files = [] }: FoundFolder): boolean {
+export function isCreatedByStarling({ hosts, files = [] }: FoundFolder): boolean {
   return (
     typeof hosts === 'object' &&
     ownerOf(hosts.text) === 'ours' &&
@@ -143,7 +143,7 @@ function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from
 }
 
 /** Prefixes relative TLS paths with `folder`, so that they stay valid in another directory. */
-function rebasePaths<T extends ConfiguredHosts>(folder: string, asked: T): T {
+export function rebasePaths<T extends ConfiguredHosts>(folder: string, asked: T): T {
   const moved = (path: string) => (isAbsolute(path) ? path : `${folder}/${path}`)
   const entry = (host: HostEntry): HostEntry => ({
     ...host,

@@ -1,9 +1,11 @@
 import { join, resolve } from 'node:path'
 import type { CheckLine } from '../../core/check-line.ts'
+import type { NodeConfig } from '../../core/config.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { someOf } from '../../core/some-of.ts'
-import { sectionToChange } from '../../system/deployment-kind.ts'
+import { deploymentKind, sectionToChange } from '../../system/deployment-kind.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
+import type { DockerSettings } from './docker-rules.ts'
 import type { RegistryHosts } from './host-entry.ts'
 import type { BadFile } from './hosts-files.ts'
 import { type FoundFolder, hostOfFolder, type PreviousHosts } from './hosts-lookup.ts'
@@ -78,6 +80,37 @@ export function bypassNotes(
       { file: join(certsDir, folder) },
     )
   })
+}
+
+/**
+ * Warns about pulls of Docker that bypass the mirror.
+ * @param docker undefined if Docker does not read `certsDir`
+ */
+export function dockerNotes(
+  { store, certsDir }: NodeConfig,
+  plan: RegistriesPlan,
+  dockerDir: string,
+  docker: DockerSettings | undefined,
+): HostsNote[] {
+  if (docker === undefined) {
+    if (store.type !== 'containerd' || !store.namespaces.includes('moby') || deploymentKind() === 'pod')
+      return []
+    const hint = `move any files in it to ${certsDir}, and replace it with a link to that directory`
+    return [
+      noteOf('warning', 'Docker reads this directory, so its pulls bypass the mirror', hint, {
+        file: dockerDir,
+      }),
+    ]
+  }
+  if (!plan.mirrors.wildcard || docker.insecureRanges.length === 0) return []
+  return [
+    noteOf(
+      'warning',
+      `hosts.toml cannot express Docker's insecure range ${someOf(docker.insecureRanges)}, so "*" covers only Docker Hub and registries that are configured by name`,
+      `replace the range with host names, or list each registry under ${sectionToChange('mirrors', plan.file)}`,
+      { file: docker.file },
+    ),
+  ]
 }
 
 function noteOf(

@@ -12,6 +12,7 @@ import {
   hasBrokenMirrorEntry,
   planHostsChange,
 } from './configure.ts'
+import { dockerPaths, isReadByDocker } from './docker-daemon.ts'
 import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-coverage.ts'
 
 /** Limits how long the mirror is missing after K3s or RKE2 regenerates `certs.d`. */
@@ -44,6 +45,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   let wanted: WantedHosts | undefined
   let problem: string | undefined
   let bypassWarning: Verdict | undefined
+  let isDockerHost = false
   let keptDir: string | undefined
   let referrers: Promise<boolean> | undefined
   const poll = new Poll(pollIntervalMs, keep, () => {
@@ -58,7 +60,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     ])
     return [
       certsDir,
-      '/etc/docker/certs.d',
+      ...(isDockerHost ? Object.values(dockerPaths) : [dockerPaths.certsDir]),
       trust.serverCa,
       trust.clientCert,
       trust.clientKey,
@@ -75,6 +77,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     if (wanted === undefined) return
     const { config, registries } = wanted
     referrers = undefined
+    isDockerHost = await isReadByDocker(config.certsDir)
     if (config.manageHosts === true) await update(config, registries)
     else problem = (await refusedPulls(config.certsDir, registries))?.reason
     bypassWarning = await checkMirrorBypass(config, registries).catch(() => undefined)

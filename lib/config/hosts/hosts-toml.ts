@@ -59,7 +59,7 @@ function clientOf(client: HostEntry['client']): unknown {
  * Both `server` and `host` are always present, so that every containerd reads the file the same way. Without `server`, the K3s and RKE2
  * fork never falls back to the registry; an empty one means the registry itself. Without `host`, containerd 1.x ignores the file.
  */
-function content({ hosts, server }: RegistryHosts): Record<string, unknown> {
+export function hostsContent({ hosts, server }: RegistryHosts): Record<string, unknown> {
   return {
     server: server?.url ?? '',
     ...(server === undefined ? {} : tableOf(server)),
@@ -69,7 +69,7 @@ function content({ hosts, server }: RegistryHosts): Record<string, unknown> {
 
 /** Renders a hosts.toml. The header holds the ownership marker, a SHA-256 to detect edits, and the previous state. */
 export function renderHostsToml(file: RegistryHosts, before: HostsBefore): string {
-  const rest = `${beforePrefix}${before}\n${stringify(content(file))}`
+  const rest = `${beforePrefix}${before}\n${stringify(hostsContent(file))}`
   return `${ownerLine}\n${hashPrefix}${hash('sha256', rest, 'hex')}\n${rest}`
 }
 

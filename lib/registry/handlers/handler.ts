@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { threadId } from 'node:worker_threads'
 import { describeError } from '../../core/errors.ts'
 import type { RequestReport } from '../../core/lookup.ts'
+import { mirrorOnlyHeader } from '../../core/mirror-header.ts'
 import type { Logger } from '../../core/ports.ts'
 import type { ClientVerdict } from '../../trust/client-check.ts'
 import { ClientResponse } from '../http/client-response.ts'
@@ -179,6 +180,7 @@ export class RegistryHandler {
   async #route(exchange: Exchange, { route }: RegistryRequest): Promise<void> {
     switch (route.kind) {
       case 'base':
+        if (exchange.headers[mirrorOnlyHeader] !== undefined) return exchange.fail(noLogin)
         exchange.source = 'memory'
         exchange.reason = { code: 'metadata', text: 'the registry API is here' }
         exchange.json({})
@@ -211,6 +213,13 @@ const tooBusy: OciFailure = {
 }
 
 /** A redirected containerd tries its next host after this response. */
+const noLogin: OciFailure = {
+  status: 404,
+  code: 'UNSUPPORTED',
+  reason: 'metadata',
+  message: 'a mirror cannot verify credentials; log in at the registry',
+}
+
 const tooBusyForContainerd: OciFailure = unavailable({ code: 'busy', text: tooBusy.message })
 
 function refusedClient(reason: string): OciFailure {

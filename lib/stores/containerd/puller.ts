@@ -17,13 +17,14 @@ const leaseMs = 86_400_000
 type PullHost = Parameters<ContainerdClient['fetchImage']>[2]
 
 /**
- * Opens a puller that uses CRI. Returns undefined if the CRI plugin is not loaded.
+ * Opens a puller that uses CRI. Returns undefined if the CRI plugin is not loaded, or if its namespace is not shared.
  * @throws StarlingError STORE_UNAVAILABLE
  */
 export async function openCriPuller(
-  { socket }: ContainerdStoreConfig,
+  { socket, namespaces }: ContainerdStoreConfig,
   host?: PullHost,
 ): Promise<ImagePuller | undefined> {
+  if (!namespaces.includes(namespace)) return undefined
   await probeSocket(socket)
   const client = new ContainerdClient(socket)
   try {

@@ -71,18 +71,19 @@ export async function startCertsLab() {
     return { ...result, notes: notes.map(({ verdict, error }) => `${verdict}: ${error.format()}`), read }
   }
 
+  const settings = {
+    capabilities: ['pull', 'resolve'],
+    ca,
+    client: [[trust('client.crt'), trust('client.key')]],
+    dial_timeout: '1s',
+  }
   return {
     path: folder.path,
     ca,
     /** The entry of the node's mirror. */
-    entry: {
-      [mirror]: {
-        capabilities: ['pull', 'resolve'],
-        ca,
-        client: [[trust('client.crt'), trust('client.key')]],
-        dial_timeout: '1s',
-      },
-    },
+    entry: { [mirror]: settings },
+    /** The same in a file with which nerdctl can log in at the registry. */
+    loginEntry: { [mirror]: { ...settings, header: { 'starling-mirror': '1' } } },
     lay,
     configure,
     configOf,

@@ -124,6 +124,9 @@ describe('configure and cleanup after a crash between any two writes', () => {
         // Containerd ignores `_default` for a registry that has its own directory.
         if (last.includes('*')) {
           for (const [name, what] of Object.entries(state ?? {})) if (what !== 'nothing') folders.add(name)
+          // A new `_default` would hide these files from nerdctl.
+          for (const name of ['quay.io', 'ghcr.io'] as const)
+            if (state?._default === 'nothing' && state[name]?.includes('file')) folders.add(`${name}:443`)
         }
         assert.equal(ours.length, folders.size)
         const again = await configure(last)

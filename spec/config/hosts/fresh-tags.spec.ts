@@ -53,7 +53,7 @@ configs: {r.test: {tls: {ca_file: ${lab.ca}}, auth: {username: u, password: p}}}
   it('keeps the order for _default, and if the mirror is the only host', async () => {
     const certsDir = await lab.lay({})
     const { read } = await lab.configure(certsDir, 'mirrors: {"*": }', 'resolveTags: fresh\n')
-    assert.deepEqual(await read('_default'), { server: '', host: lab.entry })
+    assert.deepEqual(await read('_default'), { server: '', host: lab.loginEntry })
     const only = 'resolveTags: fresh\ndisable-default-registry-endpoint: true\n'
     const alone = await lab.configure(certsDir, 'mirrors: {r.test: }', only)
     assert.deepEqual(await alone.read('r.test'), { ...lab.entry[mirror], server: mirror, host: {} })
@@ -66,6 +66,6 @@ configs: {r.test: {tls: {ca_file: ${lab.ca}}, auth: {username: u, password: p}}}
       'mirrors: {a.io: , b.io: }',
       'resolveTags: {a.io: fresh}\n',
     )
-    assert.deepEqual(await read('b.io'), { server: 'https://b.io', host: lab.entry })
+    assert.deepEqual(await read('b.io'), { server: '', host: lab.loginEntry })
   })
 })

@@ -27,7 +27,7 @@ configs:
     const { read, notes, written } = await lab.configure(certsDir, registries)
     assert.deepEqual(written, ['r.test', 'f.test'])
     const endpoint = { 'https://e.test/v2': { capabilities: ['pull', 'resolve'] } }
-    assert.deepEqual(await read('r.test'), { server: 'https://r.test', host: { ...lab.entry, ...endpoint } })
+    assert.deepEqual(await read('r.test'), { server: '', host: { ...lab.loginEntry, ...endpoint } })
     assert.deepEqual(await read('f.test'), { server: 'https://f.test', ca: lab.ca, host: {} })
     const [server, key, missing, relative] = notes.toSorted()
     const file = join(lab.path, 'registries.yaml')
@@ -47,7 +47,7 @@ configs:
   it('reports an invalid hosts.toml with its line and a fix', async () => {
     const certsDir = await lab.lay({ 'r.test/hosts.toml': 'server = "x"\nserver =\n', 'r.test/ca.crt': 'CA' })
     const { read, notes } = await lab.configure(certsDir, shared)
-    assert.deepEqual(await read('r.test'), { server: 'https://r.test', ca: 'ca.crt', host: lab.entry })
+    assert.deepEqual(await read('r.test'), { server: '', ca: 'ca.crt', host: lab.loginEntry })
     assert.match(
       notes.join(),
       /hosts\.toml:2:\d+: the TOML syntax is invalid, so containerd and Starling ignore this file/,
@@ -76,7 +76,7 @@ configs:
     const elsewhere = await lab.lay({ 'ca.crt': 'CA' })
     const certsDir = await lab.lay({ 'r.test': `-> ${elsewhere}` })
     const { notes, written, refused } = await lab.configure(certsDir, 'mirrors: {"*": }')
-    assert.deepEqual([written, refused], [['_default'], []])
+    assert.deepEqual([written, refused], [['_default', 'r.test:443'], []])
     assert.equal(notes.length, 1)
     assert.match(
       notes.join(),
@@ -96,9 +96,9 @@ configs:
       /^r\.test: the directory is a symbolic link/,
     )
     assert.deepEqual(await read('s.test'), {
-      server: 'https://s.test',
+      server: '',
       ca: '../_default/ca.crt',
-      host: lab.entry,
+      host: lab.loginEntry,
     })
     assert.deepEqual(await tree(elsewhere), before)
   })
@@ -116,12 +116,12 @@ describe('registries with their own directory', () => {
     const certsDir = await lab.lay(files)
     const before = await tree(certsDir)
     const { written, notes, read } = await lab.configure(certsDir, all, 'disable-default-endpoint: true\n')
-    assert.deepEqual(written.toSorted(), ['_default', 'login.test', 'r.test_5000_'])
+    assert.deepEqual(written.toSorted(), ['_default', 'login.test', 'login.test:443', 'r.test_5000_'])
     assert.deepEqual(notes, [])
     assert.deepEqual(await read('r.test_5000_'), {
-      server: 'https://r.test:5000',
+      server: '',
       ca: 'ca.crt',
-      host: lab.entry,
+      host: lab.loginEntry,
     })
     const header = { Authorization: 'Basic x' }
     assert.deepEqual(await read('login.test'), { server: 'https://login.test', header, host: lab.entry })
@@ -152,7 +152,7 @@ describe("Docker's certs.d", () => {
     const { read, written } = await lab.configure(certsDir, shared, '', dockerDir)
     assert.deepEqual(written, ['r.test'])
     const file = join(dockerDir, 'r.test', 'ca.crt')
-    assert.deepEqual(await read('r.test'), { server: 'https://r.test', ca: file, host: lab.entry })
+    assert.deepEqual(await read('r.test'), { server: '', ca: file, host: lab.loginEntry })
   })
 
   it('is not hidden by a generated _default', async () => {
@@ -162,9 +162,9 @@ describe("Docker's certs.d", () => {
     assert.deepEqual(written.toSorted(), ['_default', 'localhost:5000', 'own.test:5000', 'r.test'])
     const file = join(dockerDir, 'own.test:5000', 'ca.crt')
     assert.deepEqual(await read('own.test:5000'), {
-      server: 'https://own.test:5000',
+      server: '',
       ca: file,
-      host: lab.entry,
+      host: lab.loginEntry,
     })
     const local = join(dockerDir, 'localhost:5000', 'ca.crt')
     assert.deepEqual(await read('localhost:5000'), { server: '', ca: local, host: {} })
@@ -179,8 +179,8 @@ describe("Docker's certs.d", () => {
     const certsDir = await lab.lay({ '_default/hosts.toml': '[host."https://cache.test"]\n' })
     const { read } = await lab.configure(certsDir, 'mirrors: {r.test: , "*": }', '', dockerDir)
     assert.deepEqual(await read('r.test'), {
-      server: 'https://r.test',
-      host: { ...lab.entry, 'https://cache.test': {} },
+      server: '',
+      host: { ...lab.loginEntry, 'https://cache.test': {} },
     })
   })
 })

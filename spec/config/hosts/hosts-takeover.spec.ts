@@ -37,12 +37,12 @@ const rows: Readonly<Record<string, Row>> = {
   "Docker's layout: the CA, and a certificate with its key or with the key inside": {
     files: { 'r.test/ca.crt': 'CA', 'r.test/a.cert': 'CERT', 'r.test/a.key': 'KEY', 'r.test/notes.txt': 'x' },
     expected: {
-      'r.test': { server: 'https://r.test', ca: 'ca.crt', client: [['a.cert', 'a.key']], host: {} },
+      'r.test': { server: '', ca: 'ca.crt', client: [['a.cert', 'a.key']], host: {} },
     },
   },
   'an empty hosts.toml counts as none': {
     files: { 'r.test/hosts.toml': '', 'r.test/ca.crt': 'CA' },
-    expected: { 'r.test': { server: 'https://r.test', ca: 'ca.crt', host: {} } },
+    expected: { 'r.test': { server: '', ca: 'ca.crt', host: {} } },
   },
   'certificate files next to a hosts.toml are ignored': {
     files: { 'r.test/hosts.toml': 'server = "https://r.test"\n[host]\n', 'r.test/ca.crt': 'CA' },
@@ -90,23 +90,23 @@ const rows: Readonly<Record<string, Row>> = {
     },
     expected: {
       'r.test': {
-        server: 'https://r.test',
+        server: '',
         host: { 'https://cache.test': { ca: '../_default/c/ca.crt' } },
       },
     },
   },
   'a new registry directory inherits the certificates of _default': {
     files: { '_default/ca.crt': 'CA' },
-    expected: { 'r.test': { server: 'https://r.test', ca: '../_default/ca.crt', host: {} } },
+    expected: { 'r.test': { server: '', ca: '../_default/ca.crt', host: {} } },
   },
   'an empty directory overrides _default': {
     files: { '_default/ca.crt': 'CA', 'r.test/x': '' },
-    expected: { 'r.test': { server: 'https://r.test', host: {} } },
+    expected: { 'r.test': { server: '', host: {} } },
   },
   'the directory with underscores takes precedence': {
     files: { 'r.test_5000_/ca.crt': 'CA', 'r.test:5000/hosts.toml': 'server = "https://never.test"\n' },
     registries: 'mirrors: {"r.test:5000": }',
-    expected: { 'r.test_5000_': { server: 'https://r.test:5000', ca: 'ca.crt', host: {} } },
+    expected: { 'r.test_5000_': { server: '', ca: 'ca.crt', host: {} } },
   },
   'registries.yaml takes precedence, and hosts are deduplicated': {
     files: {
@@ -136,7 +136,7 @@ configs: {r.test: {auth: {username: u, password: p}}, b.test: {tls: {insecure_sk
     },
     expected: {
       'r.test': {
-        server: 'https://r.test',
+        server: '',
         host: { 'https://a.test': {}, 'https://b.test': { dial_timeout: '1m1.5s' } },
       },
     },
@@ -184,7 +184,7 @@ describe('existing configuration in certs.d', () => {
       const { read, refused } = await lab.configure(certsDir, registries, more)
       assert.deepEqual(refused, [])
       for (const [name, { host, ...rest }] of Object.entries(expected)) {
-        const first = name.startsWith('localhost') ? {} : lab.entry
+        const first = name.startsWith('localhost') ? {} : rest.server === '' ? lab.loginEntry : lab.entry
         assert.deepEqual(await read(name), { ...rest, host: { ...first, ...(host as object) } })
       }
       const again = await lab.configure(certsDir, registries, more)

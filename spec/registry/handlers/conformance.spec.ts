@@ -92,6 +92,9 @@ const pull: readonly Row[] = [
   get('GET /v2/ reports the API version', '/v2/', 200, {
     expect: { 'docker-distribution-api-version': 'registry/2.0' },
   }),
+  get('a login through hosts.toml is left to the registry', '/v2/', 404, {
+    headers: { 'starling-mirror': '1' },
+  }),
   head('HEAD request to nonexistent blob should result in 404 response', blobUrl(unknown), 404),
   get('GET nonexistent blob should result in 404 response', blobUrl(unknown), 404, { code: 'BLOB_UNKNOWN' }),
   head('HEAD request to existing blob should yield 200', blobUrl(digestOf(layer)), 200, {

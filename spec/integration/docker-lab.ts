@@ -1,0 +1,126 @@
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { namespaceNetwork } from '../support/cluster/namespaces.ts'
+import { createCluster } from '../support/cluster.ts'
+import { startContainerd, type TestContainerd } from '../support/containerd.ts'
+import type { ContainerdRelease } from '../support/containerd-release.ts'
+import { withOwnFiles } from '../support/docker.ts'
+import { buildImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
+import { tempFolder } from '../support/temp-folder.ts'
+import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
+import { htpasswd, startUpstreamRegistry } from '../support/upstream-registry.ts'
+
+/** The registries of the lab, which share one storage. Only `company` requires credentials. */
+export const registries = {
+  company: 'company.test',
+  selfSigned: 'self-signed.test:5443',
+  plain: 'plain.test:5000',
+  byFlag: 'flag.test:5000',
+  inRange: 'range.test:5000',
+} as const
+
+/** Three hosts with their own network, `/etc` and containerd. Two run Starling and mirror `"*"`, and the third is the control. */
+export async function startHostsLab(namespace: string, release?: ContainerdRelease) {
+  await using undo = new AsyncDisposableStack()
+  const dir = undo.use(await tempFolder('hl')).path
+  const rootOf = (index: number) => join(dir, `host-${index}`)
+  const network = withOwnFiles(undo.use(await namespaceNetwork(3)), rootOf)
+  const address = network.hostAddress
+  const { tls, ca } = await writeCertificate(dir, address)
+  const htpasswdFile = join(dir, 'htpasswd')
+  await writeFile(htpasswdFile, htpasswd)
+  const start = async (port: number, more = {}) =>
+    undo.use(
+      await startUpstreamRegistry({
+        dir: join(dir, `up-${port}`),
+        storageDir: join(dir, 'storage'),
+        address,
+        port,
+        ...more,
+      }),
+    )
+  const upstreams = [
+    await start(443, { tls, htpasswdFile }),
+    await start(5443, { tls }),
+    await start(5000),
+  ] as const
+
+  async function startHost(index: number) {
+    const inside = network.commandFor.bind(network, index)
+    const pathOf = (path: string) => join(rootOf(index), path)
+    const write = async (path: string, text: string) => {
+      await mkdir(dirname(pathOf(path)), { recursive: true })
+      await writeFile(pathOf(path), text)
+    }
+    const names = Object.values(registries).map((name) => name.split(':')[0])
+    await write('/etc/hosts', `127.0.0.1 localhost\n${address} ${names.join(' ')}\n`)
+    const containerd: TestContainerd = await startContainerd({
+      dir: pathOf('cd'),
+      inside,
+      cri: {},
+      ...(release && { release }),
+    })
+    undo.defer(() => containerd.kill())
+    const run = async (program: string, args: readonly string[], input = '') => {
+      const [file, ...words] = inside(program, args)
+      return (await runOrFail(file, words, { input, env: { PATH: process.env.PATH, HOME: rootOf(index) } }))
+        .stdout
+    }
+    const read = (path: string) => readFile(pathOf(path), 'utf8')
+    return { index, containerd, pathOf, write, read, run }
+  }
+
+  const hosts = await Promise.all([startHost(0), startHost(1), startHost(2)])
+  const cluster = undo.use(
+    await createCluster({
+      nodes: 2,
+      dir,
+      network,
+      mirrors: ['*'],
+      store: ({ index }) => ({
+        type: 'containerd',
+        socket: hosts[index]?.containerd.socket,
+        namespaces: [namespace],
+      }),
+      configure: (config) => ({
+        ...config,
+        certsDir: '/etc/containerd/certs.d',
+        manageHosts: true,
+        private: 'auto',
+      }),
+    }),
+  )
+  const cleanup = undo.move()
+  return {
+    network,
+    cluster,
+    hosts,
+    /** The PEM of the company's CA. */
+    ca,
+    /** Stores a new image as `repository:1` in every registry. */
+    async publish(repository: string) {
+      const image = await buildImage({ seed: repository, layers: [{ sizeBytes: 100_000, gzip: true }] })
+      await upstreams[0].store(repository, '1', image)
+      const layer = image.layers[0]?.digest ?? ''
+      const downloads = () =>
+        upstreams
+          .flatMap((upstream) => upstream.requests())
+          .filter(({ method, path, status }) => method === 'GET' && status < 300 && path.includes(layer))
+          .length
+      return { layer, downloads }
+    },
+    [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
+  }
+}
+
+export type HostsLab = Awaited<ReturnType<typeof startHostsLab>>
+
+async function writeCertificate(dir: string, address: string) {
+  const nodes = [{ name: registries.company, addresses: [address] }]
+  const [credentials] = (await makeTestCluster({ authority: await makeTestAuthority(), nodes })).values()
+  const tls = { certFile: join(dir, 'tls.crt'), keyFile: join(dir, 'tls.key') }
+  await writeFile(tls.certFile, credentials?.serving.certPem ?? '')
+  await writeFile(tls.keyFile, credentials?.serving.keyPem ?? '', { mode: 0o600 })
+  return { tls, ca: credentials?.serverCaPem ?? '' }
+}
