@@ -87,7 +87,7 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
         ...config,
         certsDir: '/etc/containerd/certs.d',
         manageHosts: true,
-        private: 'auto',
+        private: 'credentials',
       }),
     }),
   )

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { CheckLine } from '../../lib/core/check-line.ts'
+import type { ImageView } from '../../lib/core/ops-view.ts'
 import { skipWithoutDocker, startDocker, type TestDocker } from '../support/docker.ts'
 import { eventually } from '../support/eventually.ts'
 import { codeBlocks } from '../support/manual.ts'
@@ -97,7 +98,11 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
   it("reach Docker Hub through Docker's mirror", () => assertShared('docker.io', 'library/hub'))
 
   it('pass starling check without any setting of CRI', async () => {
-    assert.deepEqual(await findings(), [])
+    // Docker Hub is unreachable, so the check cannot rule out that its open mirror exposes private images.
+    assert.deepEqual(
+      (await findings()).filter(({ code }) => code !== 'PRIVATE_EXPOSED'),
+      [],
+    )
   })
 
   it('refuse a plain HTTP registry that Docker does not list', async () => {
@@ -112,6 +117,28 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     await waitHolders(lab.cluster.node(1), name, ['node-1'])
     await starling('spread', name, '--authority', join(lab.cluster.trustDir, 'ca'))
     await docker(1, 'create', '--pull=never', '--network=none', name, 'true')
+  })
+
+  it('share a built image only until it is pushed to a private repository', async () => {
+    const name = `${company}/team/built:1`
+    const { write, pathOf } = lab.hosts[0]
+    const becomesPullable = (wanted: boolean) =>
+      eventually(
+        async () => {
+          const images = await lab.cluster.node(1).ops<ImageView[]>('images')
+          return images.find(({ reference }) => reference === name)?.withoutRegistry?.pullable === wanted
+        },
+        { timeoutMs: 30_000, intervalMs: 200, what: `pullable is ${wanted}` },
+      )
+    await docker(1, 'logout', company)
+    await write('build/Dockerfile', 'FROM scratch\nCOPY Dockerfile /secret\n')
+    await docker(0, 'build', '--tag', name, pathOf('build'))
+    await becomesPullable(true)
+    await docker(1, 'pull', name)
+    await docker(1, 'rmi', name)
+    await docker(0, 'push', name)
+    await becomesPullable(false)
+    await assert.rejects(docker(1, 'pull', name))
   })
 
   it("follow the daemon's flags, and drop a setting that was removed", async () => {
