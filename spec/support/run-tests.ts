@@ -1,21 +1,15 @@
 /**
  * `npm test` runs lint, type checks, the unit and simulation specs, and one integration test per main feature.
- * `npm run test:all` runs every spec. Both exit with 1 if something failed or no test ran. Arguments after `--`:
- *
- * - `WORD …`: every spec file whose path contains one of the words, including slow ones;
- * - `--changed [REVISION]`: only the specs affected by changes since that revision (default: HEAD);
- * - `--rest`: with `test:all`, only the tests that `npm test` skips;
- * - `--no-install`: install no Debian packages; `--no-checks`: skip lint and type checks.
+ * `npm run test:all` runs every spec. Both exit with 1 if something failed or no test ran.
  */
-import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
 import { builtBin } from './built.ts'
 import { runToEnd } from './processes.ts'
 import { projectDir } from './project.ts'
 import { builtVariable } from './starling-program.ts'
 import { forbidFetching } from './test-cache.ts'
-import { changedSince, specsOf } from './test-run/changed.ts'
+import { changedSince, specsOf, splitAffected } from './test-run/changed.ts'
+import { readSource } from './test-run/dependencies.ts'
 import {
   findSpecs,
   folderOf,
@@ -25,10 +19,14 @@ import {
   startsNodes,
   type TestGroup,
 } from './test-run/groups.ts'
-import { installMissingPackages } from './test-run/packages.ts'
+import { type RunnerOptions, readOptions } from './test-run/options.ts'
+import { installMissingPackages, packagesOf } from './test-run/packages.ts'
 import { type FileResult, runFile } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
+
+/** Which tests run in each spec file. */
+type Selected = ReadonlyMap<string, Selection>
 
 const print = (text: string) => process.stdout.write(`${text}\n`)
 const seconds = (durationMs: number) => `${(durationMs / 1000).toFixed(1)} s`
@@ -65,8 +63,8 @@ async function runAndTell(file: string, group: TestGroup, selection: Selection):
 }
 
 /** @returns one part per directory, with the total duration of its files */
-async function runGroup(group: TestGroup, selection: Selection): Promise<Part[]> {
-  const run = (file: string) => runAndTell(file, group, selection)
+async function runGroup(group: TestGroup, selected: Selected): Promise<Part[]> {
+  const run = (file: string) => runAndTell(file, group, selected.get(file) ?? 'all')
   const files = await runConcurrently(group.files, group.concurrency, run)
   return [...Map.groupBy(files, ({ file }) => folderOf(file))]
     .map(([name, members]) => {
@@ -76,48 +74,73 @@ async function runGroup(group: TestGroup, selection: Selection): Promise<Part[]>
     .sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-const options = {
-  all: { type: 'boolean', default: false },
-  rest: { type: 'boolean', default: false },
-  changed: { type: 'boolean', default: false },
-  'no-checks': { type: 'boolean', default: false },
-  'no-install': { type: 'boolean', default: false },
-} as const
+function fail(message: string): never {
+  process.stderr.write(`error: ${message}\n`)
+  process.exit(1)
+}
 
-const readSource = (path: string) => {
-  const file = join(projectDir, path)
-  return existsSync(file) ? readFileSync(file, 'utf8') : undefined
+function changedFiles(revision: string): string[] {
+  try {
+    return changedSince(revision)
+  } catch {
+    return fail(`Git cannot compare this directory with ${revision}; specify a revision of this clone`)
+  }
+}
+
+/** `deferred` lists the files that a change affects, but whose slow tests do not run. */
+function select({ words, all, rest, changed: revision }: RunnerOptions): {
+  selected: Selected
+  deferred: readonly string[]
+} {
+  const selection = rest ? 'rest' : all || words.length > 0 ? 'all' : 'quick'
+  const isNamed = (file: string) => words.length === 0 || words.some((word) => file.includes(word))
+  const specs = findSpecs(selection).filter(isNamed)
+  const unknown = words.find((word) => !specs.some((file) => file.includes(word)))
+  if (unknown !== undefined) fail(`no spec file has ${unknown} in its path`)
+  if (revision === undefined)
+    return { selected: new Map(specs.map((file) => [file, selection])), deferred: [] }
+  const changed = changedFiles(revision)
+  const affected = specsOf(changed, selection === 'quick' ? findSpecs('all') : specs, readSource)
+  print(`${changed.length} files changed, which affects ${affected.length} spec files`)
+  const { complete, deferred } = splitAffected(affected, changed, selection)
+  const selected = new Map<string, Selection>(complete.map((file) => [file, rest ? 'rest' : 'all']))
+  for (const file of deferred) if (specs.includes(file)) selected.set(file, 'quick')
+  return { selected, deferred }
+}
+
+function printDeferred(files: readonly string[]): void {
+  if (files.length === 0) return
+  print(`\n${files.map((file) => `deferred: ${file}`).join('\n')}`)
+  print(`The slow tests of these ${files.length} affected files did not run. Add --all to run them.`)
 }
 
 async function main(): Promise<void> {
-  const { values, positionals } = parseArgs({ allowPositionals: true, options })
-  const words = values.changed ? [] : positionals
-  const selection = values.rest ? 'rest' : values.all || words.length > 0 ? 'all' : 'quick'
-  let specs = findSpecs(selection).filter(
-    (file) => words.length === 0 || words.some((word) => file.includes(word)),
-  )
-  if (values.changed) {
-    const changed = changedSince(positionals[0] ?? 'HEAD')
-    specs = specsOf(changed, specs, readSource)
-    print(`${changed.length} files changed, which affects ${specs.length} spec files`)
+  const options = readOptions()
+  const { selected, deferred } = select(options)
+  const specs = [...selected.keys()]
+  const packages = packagesOf(specs)
+  if (options.list) {
+    print([...specs, `Debian packages: ${packages.join(' ') || 'none'}`].join('\n'))
+    return printDeferred(deferred)
   }
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
-  if (values['no-install']) forbidFetching()
+  if (!options.install) forbidFetching()
   const [parts] = await Promise.all([
-    words.length === 0 && !values.rest && !values['no-checks'] ? runChecks() : ([] as Part[]),
-    values['no-install'] ? undefined : installMissingPackages(print),
+    options.words.length === 0 && !options.rest && options.checks ? runChecks() : ([] as Part[]),
+    options.install ? installMissingPackages(packages, print) : undefined,
   ])
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
   const running: Promise<Part[]>[] = []
   for (const group of groupsOf(specs)) {
-    const result = runGroup(group, selection)
+    const result = runGroup(group, selected)
     running.push(result)
     if (!group.isBackground) await result
   }
   parts.push(...(await Promise.all(running)).flat())
   if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
   const totals = printSummary(parts, print)
-  if (totals.failed > 0 || (totals.passed === 0 && !values.changed)) process.exitCode = 1
+  printDeferred(deferred)
+  if (totals.failed > 0 || (totals.passed === 0 && options.changed === undefined)) process.exitCode = 1
 }
 
 await main()

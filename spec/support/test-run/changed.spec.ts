@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { specsOf } from './changed.ts'
+import { specsOf, splitAffected } from './changed.ts'
 
 const files: Record<string, string> = {
   'lib/a.ts': "import { b } from './b.ts'",
@@ -26,6 +26,21 @@ describe('the specs affected by a change', () => {
   it('include those that name a changed page or fixture', () => {
     assert.deepEqual(broken('docs/errors.md'), ['spec/docs.spec.ts'])
     assert.deepEqual(broken('docs/other.md'), [])
+  })
+
+  it('include those that read its directory, scan the repository or run a build', () => {
+    const others = ['spec/architecture/a.spec.ts', 'spec/integration/a.spec.ts', 'spec/chart.spec.ts']
+    const read = (path: string) => (path === others[2] ? "join(projectDir, 'deploy', 'helm')" : '')
+    assert.deepEqual(specsOf(['deploy/helm/templates/a.yaml'], others, read), [others[0], others[2]])
+    assert.deepEqual(specsOf(['lib/new.ts'], others, read), others.slice(0, 2))
+  })
+
+  it('run if they are quick or changed themselves, and are otherwise reported as deferred', () => {
+    const changed = ['spec/integration/read-ahead.spec.ts', 'lib/network/bus.ts']
+    const complete = ['spec/a.spec.ts', 'spec/integration/read-ahead.spec.ts', 'spec/network/bus.spec.ts']
+    const deferred = ['spec/integration/flood.spec.ts', 'spec/integration/join.spec.ts']
+    assert.deepEqual(splitAffected([...complete, ...deferred], changed, 'quick'), { complete, deferred })
+    assert.deepEqual(splitAffected(deferred, changed, 'all'), { complete: deferred, deferred: [] })
   })
 
   it('are all specs if the dependencies changed, and none if nothing changed', () => {

@@ -1,51 +1,49 @@
 import { execFileSync } from 'node:child_process'
-import { basename, dirname, normalize } from 'node:path/posix'
+import { basename, dirname } from 'node:path/posix'
 import { projectDir } from '../project.ts'
-import { importsOf } from '../source-text.ts'
-
-/** A file of the repository and all its dependencies, including itself. */
-export interface NeededFiles {
-  readonly path: string
-  readonly needs: ReadonlySet<string>
-}
+import { dependencyReader, type ReadText } from './dependencies.ts'
+import { folderOf, isEntirelyQuick, type Selection, startsNodes } from './groups.ts'
 
 /** A change to one of these files can affect every spec. */
 const basics: ReadonlySet<string> = new Set(['package.json', 'package-lock.json', 'tsconfig.json'])
 
-/**
- * Selects the specs that a change can break: those that import a changed source, directly or transitively, and those
- * that name another changed file (a page, a fixture, the Dockerfile) in their own text or in a helper.
- * @param readText returns the text of a TypeScript source, or undefined if the file does not exist
- */
-export function specsOf(
-  changed: readonly string[],
-  specs: readonly string[],
-  readText: (path: string) => string | undefined,
-): string[] {
+/** The strings by which a source can refer to a file that it does not import: its name, or one of its directories. */
+function namesOf(path: string): string[] {
+  if (path.endsWith('.spec.ts')) return []
+  if (path.endsWith('.ts')) return [`'${basename(path)}'`, `'${path}'`]
+  const parts = dirname(path).split('/')
+  const dirs = parts.map((_, index) => parts.slice(0, index + 1).join('/')).filter((dir) => dir !== '.')
+  return [basename(path), ...dirs.flatMap((dir) => [`${dir}'`, `${dir}/'`, `${dir}/*`, `${dir}/$`])]
+}
+
+/** Whether the spec reads the file without naming it: the architecture specs scan the repository, and others run a build. */
+const readsImplicitly = (spec: string, path: string) =>
+  folderOf(spec) === 'architecture' || (startsNodes(spec) && /^(?:bin|lib|scripts)\//.test(path))
+
+/** Selects the specs that a change can break: those that import or name a changed file, directly or through a helper. */
+export function specsOf(changed: readonly string[], specs: readonly string[], readText: ReadText): string[] {
   if (changed.some((path) => basics.has(path))) return [...specs]
-  const sources = new Set(changed.filter((path) => path.endsWith('.ts')))
-  const others = changed.filter((path) => !path.endsWith('.ts')).map((path) => basename(path))
-  const texts = new Map<string, { readonly imports: readonly string[]; readonly named: boolean }>()
-  const read = (path: string) => {
-    const known = texts.get(path)
-    if (known !== undefined) return known
-    const text = readText(path) ?? ''
-    const imports = importsOf(text)
-      .filter((specifier) => specifier.startsWith('.'))
-      .map((specifier) => normalize(`${dirname(path)}/${specifier}`))
-    const found = { imports, named: others.some((name) => text.includes(name)) }
-    texts.set(path, found)
-    return found
-  }
-  return specs.filter((spec) => {
-    const needed = new Set([spec])
-    for (const path of needed) {
-      const { imports, named } = read(path)
-      if (sources.has(path) || named) return true
-      for (const next of imports) needed.add(next)
-    }
-    return false
-  })
+  const dependenciesOf = dependencyReader(readText)
+  const names = [...new Set(changed.flatMap(namesOf))]
+  const touched = new Set(changed)
+  for (const [path, text] of dependenciesOf(specs))
+    if (names.some((name) => text.includes(name))) touched.add(path)
+  return specs.filter(
+    (spec) =>
+      changed.some((path) => readsImplicitly(spec, path)) || !touched.isDisjointFrom(dependenciesOf([spec])),
+  )
+}
+
+/**
+ * Splits the affected specs into those that run completely, and those whose slow tests are deferred. A changed spec always runs, and so
+ * does the spec of a changed source.
+ */
+export function splitAffected(affected: readonly string[], changed: readonly string[], selection: Selection) {
+  const own = new Set(changed.map((path) => path.replace(/^lib\/(.*)\.ts$/, 'spec/$1.spec.ts')))
+  const { complete = [], deferred = [] } = Object.groupBy(affected, (spec) =>
+    selection !== 'quick' || own.has(spec) || isEntirelyQuick(spec) ? 'complete' : 'deferred',
+  )
+  return { complete, deferred }
 }
 
 /**

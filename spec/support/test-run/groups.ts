@@ -89,6 +89,8 @@ function quickPart(file: string): string | undefined {
   return longSpecs.has(file) ? undefined : ''
 }
 
+export const isEntirelyQuick = (file: string): boolean => quickPart(file) === ''
+
 /** Selects the tests of a file that belong to a selection. */
 export function nameFilterOf(file: string, selection: Selection): NameFilter {
   const part = quickPart(file)

@@ -1,20 +1,20 @@
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { onEarlyExit, runToEnd } from '../processes.ts'
+import { readFileSync } from 'node:fs'
+import { runToEnd } from '../processes.ts'
 import { findProgram, isRoot } from '../requirements.ts'
 import { installationFailed } from '../test-cache.ts'
+import { dependencyReader, readSource } from './dependencies.ts'
+import { withoutServices } from './services.ts'
 
 /** Debian packages that the integration tests use, each with a program that shows whether it is installed. */
-const packages: Readonly<Record<string, string>> = {
+export const packages: Readonly<Record<string, string>> = {
   containerd: 'containerd',
   runc: 'runc',
   skopeo: 'skopeo',
-  umoci: 'umoci',
   buildah: 'buildah',
   'docker-registry': 'docker-registry',
   iproute2: 'ip',
   nftables: 'nft',
   ethtool: 'ethtool',
-  'nginx-light': 'nginx',
   'kubernetes-client': 'kubectl',
   'qemu-user': 'qemu-aarch64',
   zsh: 'zsh',
@@ -24,7 +24,13 @@ const packages: Readonly<Record<string, string>> = {
   chromium: 'chromium',
 }
 
-const policyPath = '/usr/sbin/policy-rc.d'
+/** The packages of these specs. A spec or helper needs a package if it checks for programs, and has that program's name as a string. */
+export function packagesOf(specs: readonly string[]): string[] {
+  const isHelper = (path: string) => path.startsWith('spec/') && !path.startsWith('spec/support/test-run/')
+  const sources = dependencyReader((path) => (isHelper(path) ? readSource(path) : undefined))(specs)
+  const texts = [...sources.values()].filter((text) => /\b(?:skipWithout|findProgram)\b/.test(text))
+  return Object.keys(packages).filter((name) => texts.some((text) => text.includes(`'${packages[name]}'`)))
+}
 
 function isDebian(): boolean {
   try {
@@ -36,34 +42,15 @@ function isDebian(): boolean {
 }
 
 /**
- * Keeps Debian from starting services during installation, with a policy script (Debian Policy, invoke-rc.d). Any
- * existing script is restored afterwards.
- */
-async function withoutServiceStarts<T>(work: () => Promise<T>): Promise<T> {
-  const kept = `${policyPath}.starling-kept`
-  const hadPolicy = existsSync(policyPath)
-  if (hadPolicy) renameSync(policyPath, kept)
-  const restore = () => {
-    if (hadPolicy) renameSync(kept, policyPath)
-    else rmSync(policyPath, { force: true })
-  }
-  const forget = onEarlyExit(restore)
-  try {
-    writeFileSync(policyPath, '#!/bin/sh\nexit 101\n', { mode: 0o755 })
-    return await work()
-  } finally {
-    forget()
-    restore()
-  }
-}
-
-/**
  * Installs missing test dependencies when running as root on Debian or Ubuntu, and otherwise lists them. Tests whose
  * programs are missing are skipped.
  * @throws Error with `CI=true` if a package cannot be installed
  */
-export async function installMissingPackages(say: (line: string) => void): Promise<void> {
-  const missing = Object.keys(packages).filter((name) => findProgram(packages[name] ?? name) === undefined)
+export async function installMissingPackages(
+  needed: readonly string[],
+  say: (line: string) => void,
+): Promise<void> {
+  const missing = needed.filter((name) => findProgram(packages[name] ?? name) === undefined)
   if (missing.length === 0) return
   if (!isRoot() || !isDebian() || findProgram('apt-get') === undefined) {
     say(
@@ -74,12 +61,13 @@ export async function installMissingPackages(say: (line: string) => void): Promi
     return
   }
   say(`Installing test dependencies: ${missing.join(' ')}`)
-  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }
+  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_SUSPEND: '1' }
   const aptGet = (...args: string[]) => runToEnd('apt-get', args, { env, timeoutMs: 5 * 60_000 })
-  await withoutServiceStarts(async () => {
+  await withoutServices(async () => {
     const update = await aptGet('-q', 'update')
     if (update.code !== 0) say(`apt-get update failed: ${update.stderr.trim()}`)
-    const install = await aptGet('-q', '-y', '--no-install-recommends', 'install', ...missing)
+    // Debian's containerd and runc conflict with Docker's own packages, which must stay.
+    const install = await aptGet('-q', '-y', '--no-install-recommends', '--no-remove', 'install', ...missing)
     if (install.code !== 0)
       say(installationFailed(`apt-get install failed, so some tests cannot run: ${install.stderr.trim()}`))
   })

@@ -1,0 +1,30 @@
+import { Command, Option } from 'commander'
+
+export interface RunnerOptions {
+  readonly words: readonly string[]
+  readonly all?: true
+  readonly rest?: true
+  /** A Git revision. */
+  readonly changed?: string
+  readonly list?: true
+  readonly checks: boolean
+  readonly install: boolean
+}
+
+/** Parses the arguments of this process. Exits after `--help` or a mistake. */
+export function readOptions(): RunnerOptions {
+  const command = new Command('npm test --')
+    .description('Run the linter, the type check and the quick tests')
+    .argument('[word...]', 'run only the spec files whose path contains a word, including slow ones')
+    .option('--all', 'include the slow tests')
+    .option('--rest', 'run only the slow tests')
+    .addOption(
+      new Option('--changed [revision]', 'run the tests affected by changes since a revision').preset('HEAD'),
+    )
+    .option('--list', 'print the selected files and their Debian packages, and run nothing')
+    .option('--no-install', 'install and download nothing; skip tests whose programs are missing')
+    .option('--no-checks', 'skip the linter and the type check')
+    .showHelpAfterError('For the options, run npm test -- --help')
+    .parse()
+  return { ...command.opts<Omit<RunnerOptions, 'words'>>(), words: command.args }
+}

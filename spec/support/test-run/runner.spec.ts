@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict'
+import { globSync } from 'node:fs'
+import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { it } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { runToEnd } from '../processes.ts'
+import { tempFolder } from '../temp-folder.ts'
+import { findSpecs } from './groups.ts'
+import { packages, packagesOf } from './packages.ts'
+import { withoutServices } from './services.ts'
+
+const runner = fileURLToPath(new URL('../run-tests.ts', import.meta.url))
+
+it('prints help, and reports a mistake without a stack trace', async () => {
+  const help = await runToEnd(process.execPath, [runner, '--help'])
+  assert.deepEqual([help.code, help.stdout.includes('--changed')], [0, true])
+  for (const mistake of ['--unknown', '--changed=no-such-revision', 'no-such-spec']) {
+    const { code, stderr } = await runToEnd(process.execPath, [runner, '--no-install', mistake])
+    assert.equal(code, 1)
+    assert.ok(stderr.includes(mistake.replace('--changed=', '')) && !/^\s+at /m.test(stderr), stderr)
+  }
+})
+
+it('selects only the packages that the specs need', () => {
+  assert.deepEqual(packagesOf(['spec/core/byte-range.spec.ts', 'spec/config/config-file.spec.ts']), [])
+  assert.deepEqual(packagesOf(['spec/kubernetes/pause-program.spec.ts']), ['qemu-user'])
+  assert.deepEqual(packagesOf(findSpecs('all')), Object.keys(packages))
+})
+
+it('disables only the services that an installation enabled, even if it fails', async () => {
+  await using root = await tempFolder('root')
+  const policy = join(root.path, 'usr/sbin/policy-rc.d')
+  const wants = 'etc/systemd/system/multi-user.target.wants'
+  const enable = async (name: string) => {
+    for (const link of [`${wants}/${name}.service`, `etc/rc2.d/S01${name}`]) {
+      await mkdir(dirname(join(root.path, link)), { recursive: true })
+      await symlink(policy, join(root.path, link))
+    }
+  }
+  await mkdir(dirname(policy), { recursive: true })
+  await writeFile(policy, 'original')
+  await enable('old')
+  const install = async () => {
+    assert.equal((await runToEnd('sh', [policy])).code, 101)
+    await enable('new')
+    throw new RangeError('interrupted')
+  }
+  await assert.rejects(withoutServices(install, root.path), RangeError)
+  const left = globSync([`${wants}/*`, 'etc/rc2.d/*'], { cwd: root.path }).sort()
+  assert.deepEqual(left, ['etc/rc2.d/K01new', 'etc/rc2.d/S01old', `${wants}/old.service`])
+  assert.equal(await readFile(policy, 'utf8'), 'original')
+})
