@@ -80,6 +80,12 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     return parseConfig(files?.['config.yaml'] ?? '', 'config.yaml', options)
   }
 
+  it('shares imports with private=credentials, unless public.imports is false', async () => {
+    const config = await configWith('private=credentials')
+    assert.deepEqual([config.privateMode, config.public?.imports], ['credentials', true])
+    assert.equal((await configWith('private=credentials,public.imports=false')).public?.imports, false)
+  })
+
   it('passes the exceptions to private, and omits their key by default', async () => {
     const config = await configWith(
       'public.imports=true,public.repositories={a.test/b},public.duringOutage=true',
@@ -190,7 +196,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
   it('advises private in its notes until it is set', async () => {
     const words = ['install', 'starling', chart, '--dry-run=client', ...given]
     const advises = async (...args: string[]) =>
-      (await run(...words, ...args)).stdout.includes('--set private=auto')
+      (await run(...words, ...args)).stdout.includes('--set private=credentials')
     assert.equal(await advises(), true)
     assert.equal(await advises('--set', 'private={a.test}'), false)
     assert.equal(await advises('--set', 'config.private=auto'), false)

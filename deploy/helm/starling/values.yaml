@@ -16,12 +16,12 @@ mirrors: {}
 registryConfigs: {}
 # Regular expressions for registry/repository:tag. Matching images are neither advertised nor served.
 excludeReferences: []
-# Registries or repository prefixes that contain private images, such as [registry.example.com, docker.io/mycompany],
-# or auto to detect them. The upstream registry authorizes each pull using the pod's credentials.
+# The images whose pulls the upstream registry authorizes using the pod's credentials: credentials (recommended: all that were neither
+# imported nor served anonymously), auto (all that are not public now), or a list such as [registry.example.com, docker.io/mycompany].
 private: []
-# Exceptions to private, which any pod may pull from peers: imports (imported images), repositories (a list of prefixes) and
-# duringOutage (private images while their registry is down).
-public: {imports: false, repositories: [], duringOutage: false}
+# Exceptions to private, which any pod may pull from peers: imports (imported images; true by default only with credentials),
+# repositories (a list of prefixes) and duringOutage (private images while their registry is down).
+public: {repositories: [], duringOutage: false}
 # Whether tags are resolved from peers: true, false, fresh (only while the registry is unavailable), or a map by registry.
 resolveTags: true
 # Let a lazy snapshotter (SOCI or stargz) mount layers from peers. Its running containers then depend on Starling.

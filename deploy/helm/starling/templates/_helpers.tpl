@@ -138,7 +138,8 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- $_ := set $own "private" . }}
 {{- end }}
 {{- /* Earlier images reject this key, so it appears only if it is used. */}}
-{{- if .Values.public | default dict | values | compact }}
+{{- $isCredentials := has "credentials" (list .Values.private (.Values.config | default dict).private) }}
+{{- if and .Values.public (or $isCredentials (.Values.public | values | compact)) }}
 {{- $_ := set $own "public" (deepCopy .Values.public) }}
 {{- end }}
 {{- if .Values.externalIP }}
