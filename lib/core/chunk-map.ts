@@ -16,8 +16,17 @@ const maxPieces = 65_536
 export interface ChunkMap {
   readonly digest: Digest
   readonly sizeBytes: number
+  /** Empty in a map for complete bodies only, which costs no more hashing than the digest. */
   readonly pieces: Uint8Array
   readonly prefixes: Uint8Array
+}
+
+export function verifiesRanges(map: ChunkMap): boolean {
+  return map.pieces.length > 0
+}
+
+export function onlyPrefixes(map: ChunkMap): ChunkMap {
+  return { ...map, pieces: new Uint8Array() }
 }
 
 export function pieceCount(sizeBytes: number): number {
@@ -52,7 +61,7 @@ export function encodeChunkMap(map: ChunkMap): Uint8Array {
 }
 
 /** @throws StarlingError WIRE_MALFORMED if the data is not a map of this digest */
-export function decodeChunkMap(bytes: Uint8Array, digest: Digest): ChunkMap {
+export function decodeChunkMap(bytes: Uint8Array, digest: Digest, needsPieces = true): ChunkMap {
   let named: Uint8Array | undefined
   let sizeBytes = 0
   let pieces = new Uint8Array()
@@ -64,7 +73,8 @@ export function decodeChunkMap(bytes: Uint8Array, digest: Digest): ChunkMap {
     else if (field.number === 4) prefixes = new Uint8Array(field.bytes())
   })
   const length = pieceCount(sizeBytes) * digestSizeBytes
-  const fits = isMappable(sizeBytes) && pieces.length === length && prefixes.length === length
+  const piecesFit = pieces.length === length || (!needsPieces && pieces.length === 0)
+  const fits = isMappable(sizeBytes) && piecesFit && prefixes.length === length
   if (named === undefined || !fits) throw new StarlingError('WIRE_MALFORMED', 'the chunk map is malformed')
   const last = prefixes.subarray(length - digestSizeBytes)
   if (digestFromBytes(named) !== digest || digestFromBytes(last) !== digest) {
@@ -81,13 +91,15 @@ export function chunkMapKey(map: ChunkMap): string {
 /** Builds a chunk map from a blob's data, in order. */
 export class ChunkMapBuilder {
   readonly #digest: Digest
+  readonly #hashesPieces: boolean
   readonly #whole = createHash('sha256')
   readonly #pieces: Uint8Array[] = []
   readonly #prefixes: Uint8Array[] = []
   #piece: Hash | undefined
   #sizeBytes = 0
 
-  constructor(digest: Digest) {
+  constructor(digest: Digest, hashesPieces = true) {
+    this.#hashesPieces = hashesPieces
     this.#digest = digest
   }
 
@@ -95,8 +107,8 @@ export class ChunkMapBuilder {
     for (let offset = 0; offset < chunk.length; ) {
       const left = pieceSizeBytes - (this.#sizeBytes % pieceSizeBytes)
       const part = chunk.subarray(offset, offset + left)
-      this.#piece ??= createHash('sha256')
-      this.#piece.update(part)
+      if (this.#hashesPieces) this.#piece ??= createHash('sha256')
+      this.#piece?.update(part)
       this.#whole.update(part)
       offset += part.length
       this.#sizeBytes += part.length
@@ -106,7 +118,7 @@ export class ChunkMapBuilder {
 
   /** Call once, after the last byte. Returns undefined on a digest mismatch. */
   finish(): ChunkMap | undefined {
-    if (this.#piece !== undefined) this.#endPiece()
+    if (this.#sizeBytes % pieceSizeBytes > 0) this.#endPiece()
     if (digestFromBytes(this.#whole.digest()) !== this.#digest) return undefined
     return {
       digest: this.#digest,

@@ -15,7 +15,9 @@ export async function serveChunkMap(
   const found = await exchange.lookup(services, { kind: 'digest', repository: name, digest }, 'blob')
   if (found === undefined) return
   const blob = exchange.request.fromPeer ? await openLocal(exchange, services, found) : undefined
-  const map = blob && (await services.integrity?.mapFor(digest, blob))
+  const { route } = exchange.request
+  const needsPieces = route.kind === 'chunk-map' && route.needsPieces
+  const map = blob && (await services.integrity?.mapFor(digest, blob, needsPieces))
   blob?.close()
   if (map === undefined) {
     const message = `this node has no chunk map of ${digest}`

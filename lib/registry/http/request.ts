@@ -21,7 +21,12 @@ export type RegistryRoute =
   | { readonly kind: 'manifest'; readonly name: string; readonly tag: string }
   | { readonly kind: 'manifest'; readonly name: string; readonly digest: Digest }
   | { readonly kind: 'blob'; readonly name: string; readonly digest: Digest }
-  | { readonly kind: 'chunk-map'; readonly name: string; readonly digest: Digest }
+  | {
+      readonly kind: 'chunk-map'
+      readonly name: string
+      readonly digest: Digest
+      readonly needsPieces: boolean
+    }
   | { readonly kind: 'tags'; readonly name: string; readonly page: PageQuery }
   | { readonly kind: 'catalog'; readonly page: PageQuery }
 
@@ -171,8 +176,8 @@ function parseRoute(path: string, query: URLSearchParams): Parsed<RegistryRoute>
   }
   if (!isDigest(last)) return notServed(last, 'BLOB_UNKNOWN')
   if (kind === 'blobs') {
-    const mapAsked = query.get('chunk-map') === '1'
-    return { value: { kind: mapAsked ? 'chunk-map' : 'blob', name, digest: last } }
+    if (query.get('chunk-map') !== '1') return { value: { kind: 'blob', name, digest: last } }
+    return { value: { kind: 'chunk-map', name, digest: last, needsPieces: query.get('pieces') !== '0' } }
   }
   return failure(404, 'UNSUPPORTED', 'the referrers API is not served by this mirror; query the registry')
 }

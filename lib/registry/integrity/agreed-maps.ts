@@ -1,17 +1,26 @@
 import { LRUCache } from 'lru-cache'
-import { type ChunkMap, chunkMapKey } from '../../core/chunk-map.ts'
+import { type ChunkMap, chunkMapKey, onlyPrefixes, verifiesRanges } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { CandidatePeer } from '../../core/lookup.ts'
+import { within } from '../../system/within.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
+import { ended } from '../transfer/ended.ts'
 import { voteOnMaps } from '../transfer/plan/map-vote.ts'
 import type { CheckJob } from '../transfer/transfer-check.ts'
-import type { DisputedClaim, Disputes } from './dispute.ts'
+import type { Disputes } from './dispute.ts'
 import { askForMap, questionDelayMs } from './map-requests.ts'
 
 export type MapAgreement =
   | { readonly type: 'agreed'; readonly map: ChunkMap; readonly voters: readonly CandidatePeer[] }
   | { readonly type: 'tied' }
   | { readonly type: 'too-few' }
+
+type MapQuestion = Pick<CheckJob, 'digest' | 'path' | 'body' | 'candidates'>
+
+interface Supplied {
+  readonly peer: CandidatePeer
+  readonly map: ChunkMap
+}
 
 export interface AgreedMapsDeps {
   readonly peers: Pick<PeerClient, 'open'>
@@ -20,7 +29,7 @@ export interface AgreedMapsDeps {
 
 /** The maximum number of maps in a vote. A holder without a map is replaced by the next one. */
 const maxVotes = 3
-/** The vote closes after this long if two maps have arrived. One map proves nothing, so the second gets more time. */
+/** The third holder is queried after this long, and gets as long to break a tie. One map proves nothing, so the second gets more time. */
 const mapTimeoutMs = 500
 const secondMapTimeoutMs = 1500
 /** A client that fetches a blob in ranges asks for them within this time. */
@@ -35,24 +44,26 @@ export class AgreedMaps {
   readonly #deps: AgreedMapsDeps
   readonly #kept = new LRUCache<Digest, Extract<MapAgreement, { type: 'agreed' }>>({
     maxSize: maxKeptBytes,
-    sizeCalculation: ({ map }) => 2 * map.pieces.length + 1024,
+    sizeCalculation: ({ map }) => 2 * map.prefixes.length + 1024,
     ttl: keptForMs,
   })
-  readonly #asking = new Map<Digest, Promise<MapAgreement>>()
+  readonly #asking = new Map<string, Promise<MapAgreement>>()
 
   constructor(deps: AgreedMapsDeps) {
     this.#deps = deps
   }
 
   /** Never rejects; takes a bounded time. */
-  async find(job: Pick<CheckJob, 'digest' | 'path' | 'body' | 'candidates'>): Promise<MapAgreement> {
+  async find(job: MapQuestion): Promise<MapAgreement> {
     const { digest, body } = job
     const kept = this.#kept.get(digest)
-    if (kept !== undefined && kept.map.sizeBytes === body.sizeBytes) return kept
-    let asking = this.#asking.get(digest)
+    const needsPieces = body.start > 0 || body.end < body.sizeBytes - 1
+    if (kept?.map.sizeBytes === body.sizeBytes && (!needsPieces || verifiesRanges(kept.map))) return kept
+    const key = `${digest} ${needsPieces}`
+    let asking = this.#asking.get(key)
     if (asking === undefined) {
-      asking = this.#vote(job).finally(() => this.#asking.delete(digest))
-      this.#asking.set(digest, asking)
+      asking = this.#vote(job, needsPieces).finally(() => this.#asking.delete(key))
+      this.#asking.set(key, asking)
     }
     const agreement = await asking
     // The request that started the vote may have seen a different size.
@@ -66,9 +77,10 @@ export class AgreedMaps {
     this.#kept.delete(digest)
   }
 
-  async #vote(job: Pick<CheckJob, 'digest' | 'path' | 'body' | 'candidates'>): Promise<MapAgreement> {
+  async #vote(job: MapQuestion, needsPieces: boolean): Promise<MapAgreement> {
     const { digest, path } = job
-    const { claims, maps } = await this.#collect(job)
+    const claims = toClaims(await this.#collect(job, needsPieces))
+    const maps = new Map(claims.map(({ key, map }) => [key, map]))
     const verdict = voteOnMaps(claims)
     if (verdict.type !== 'too-few' && maps.size > 1) this.#deps.disputes.settle(digest, path, claims)
     if (verdict.type !== 'agreed') return verdict
@@ -78,44 +90,46 @@ export class AgreedMaps {
     return agreed
   }
 
-  /** Collects the maps of up to three holders within the timeouts. */
-  async #collect({
-    digest,
-    path,
-    body,
-    candidates,
-  }: Pick<CheckJob, 'digest' | 'path' | 'body' | 'candidates'>) {
+  /** Collects maps within the timeouts. A holder may have to hash the blob, so a third is queried only if two do not agree in time. */
+  async #collect({ digest, path, body, candidates }: MapQuestion, needsPieces: boolean): Promise<Supplied[]> {
     const waiting = [...candidates]
-    const claims: DisputedClaim[] = []
-    const maps = new Map<string, ChunkMap>()
-    const { promise: decided, resolve: decide } = Promise.withResolvers<void>()
-    // Once two maps agree, the third cannot change the result.
+    const supplied: Supplied[] = []
+    const { promise: agreed, resolve: agree } = Promise.withResolvers<void>()
     const enough = new AbortController()
     const { signal } = enough
-    let late = false
     const ask = async (): Promise<void> => {
       for (let next = waiting.shift(); next !== undefined && !signal.aborted; next = waiting.shift()) {
         const { peer } = next
-        const map = await askForMap({ peers: this.#deps.peers, peer, path, signal }, digest, body.sizeBytes)
+        const map = await askForMap(
+          { peers: this.#deps.peers, peer, path, signal },
+          digest,
+          body.sizeBytes,
+          needsPieces,
+        )
         if (map === undefined || signal.aborted) continue
-        const key = chunkMapKey(map)
-        claims.push({ peer, key })
-        if (maps.has(key) || (claims.length >= 2 && late)) decide()
-        maps.set(key, map)
-        return
+        supplied.push({ peer, map })
+        if (voteOnMaps(toClaims(supplied)).type !== 'agreed') return
+        enough.abort(ended)
+        return agree()
       }
     }
     const distanceMs = questionDelayMs(candidates.slice(0, maxVotes))
-    const first = setTimeout(() => {
-      late = true
-      if (claims.length >= 2) decide()
-    }, mapTimeoutMs + distanceMs)
-    const last = setTimeout(decide, secondMapTimeoutMs + distanceMs)
-    void Promise.all(Array.from({ length: maxVotes }, ask)).then(() => decide())
-    await decided
-    clearTimeout(first)
-    clearTimeout(last)
-    enough.abort()
-    return { claims, maps }
+    const asked = [ask(), ask()]
+    const wait = (timeoutMs: number) =>
+      within(timeoutMs + distanceMs, Promise.race([agreed, Promise.all(asked)])).catch(() => {})
+    await wait(mapTimeoutMs)
+    asked.push(ask())
+    await wait(supplied.length >= 2 ? mapTimeoutMs : secondMapTimeoutMs - mapTimeoutMs)
+    enough.abort(ended)
+    return supplied
   }
+}
+
+/** Pieces count only if every holder has supplied them. */
+function toClaims(supplied: readonly Supplied[]) {
+  const havePieces = supplied.every(({ map }) => verifiesRanges(map))
+  return supplied.map(({ peer, map }) => {
+    const compared = havePieces ? map : onlyPrefixes(map)
+    return { peer, map: compared, key: chunkMapKey(compared) }
+  })
 }

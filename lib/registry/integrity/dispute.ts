@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
-import { type ChunkMap, chunkMapKey, hashOfPiece, pieceCount } from '../../core/chunk-map.ts'
+import { type ChunkMap, chunkMapKey, hashOfPiece, onlyPrefixes, pieceCount } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { CandidatePeer, CorruptionEvidence, RegistryControl } from '../../core/lookup.ts'
 import type { Logger } from '../../core/ports.ts'
@@ -173,7 +173,8 @@ export class Disputes {
   /** Compares a holder's map and pieces with the verified map. True if the holder is proven faulty. */
   #judge(digest: Digest, party: Party, right: ChunkMap): boolean {
     const { key, pieces } = party
-    if (key !== undefined && key !== chunkMapKey(right)) this.#markCorrupt(digest, party, 'map')
+    const rightKeys = [right, onlyPrefixes(right)].map(chunkMapKey)
+    if (key !== undefined && !rightKeys.includes(key)) this.#markCorrupt(digest, party, 'map')
     else if (pieces.some((piece) => isWrong(piece, right))) this.#markCorrupt(digest, party, 'piece')
     return party.isCorrupt
   }

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
-import { type ChunkMap, isMappable } from '../../core/chunk-map.ts'
+import { type ChunkMap, isMappable, verifiesRanges } from '../../core/chunk-map.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { Clock, Metrics } from '../../core/ports.ts'
 import { within } from '../../system/within.ts'
@@ -67,7 +67,7 @@ export class LocalIntegrity {
   readonly #options: LocalIntegrityOptions
   readonly #maps = new LRUCache<Digest, LocalMap>({
     maxSize: maxCachedBytes,
-    sizeCalculation: ({ map, blocks }) => 2 * (map?.pieces.length ?? 0) + blocks.byteLength + 256,
+    sizeCalculation: ({ map, blocks }) => 2 * (map?.prefixes.length ?? 0) + blocks.byteLength + 256,
   })
   readonly #making = new Map<string, Hashing>()
   readonly #toInspect = new Set<Digest>()
@@ -94,11 +94,11 @@ export class LocalIntegrity {
   }
 
   /** The chunk map for a peer. Undefined if the blob is damaged, or has no map and is too large to hash on request. */
-  async mapFor(digest: Digest, blob: LocalBlob): Promise<ChunkMap | undefined> {
+  async mapFor(digest: Digest, blob: LocalBlob, needsPieces = true): Promise<ChunkMap | undefined> {
     const known = (await this.#find(digest, blob))?.map
-    if (known !== undefined || !isMappable(blob.sizeBytes) || blob.sizeBytes > maxMappedSizeBytes)
-      return known
-    const hashed = await this.#make(digest, blob, 'map').result
+    if (known !== undefined && (!needsPieces || verifiesRanges(known))) return known
+    if (!isMappable(blob.sizeBytes) || blob.sizeBytes > maxMappedSizeBytes) return undefined
+    const hashed = await this.#make(digest, blob, needsPieces ? 'map' : 'digest').result
     return typeof hashed === 'string' ? undefined : hashed.map
   }
 

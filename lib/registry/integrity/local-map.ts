@@ -1,7 +1,14 @@
-import { createCipheriv, createHash, type Hash } from 'node:crypto'
+import { createCipheriv, createHash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
-import { type ChunkMap, ChunkMapBuilder, decodeChunkMap, encodeChunkMap } from '../../core/chunk-map.ts'
-import { type Digest, digestHex } from '../../core/digest.ts'
+import {
+  type ChunkMap,
+  ChunkMapBuilder,
+  decodeChunkMap,
+  encodeChunkMap,
+  isMappable,
+  verifiesRanges,
+} from '../../core/chunk-map.ts'
+import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { FieldWriter, readVersioned } from '../../core/wire.ts'
 import { hasHardwareAes } from '../../system/cpu-features.ts'
@@ -10,7 +17,7 @@ import { hasHardwareAes } from '../../system/cpu-features.ts'
 export const blockSizeBytes = 256 * 2 ** 10
 
 /**
- * The checksums of a local blob: 32 bits per block, plus the chunk map if a peer has requested it. They detect
+ * The checksums of a local blob: 32 bits per block, plus the chunk map if the blob has one. They detect
  * accidental damage only, and miss one error in 2^32.
  */
 export interface LocalMap {
@@ -73,15 +80,14 @@ export function validPrefixLength(local: LocalMap, offset: number, bytes: Uint8A
   return bytes.length
 }
 
-/** Both verify the digest. `map` also computes the chunk map that peers request. */
+/** Both verify the digest. `map` hashes the data a second time, for the pieces that verify ranges. */
 export type Proof = 'map' | 'digest'
 
 /** Makes a local map from the bytes of a blob in order. */
 export class LocalMapBuilder {
   readonly #digest: Digest
   readonly #stamp: string
-  readonly #map: ChunkMapBuilder | undefined
-  readonly #hash: Hash | undefined
+  readonly #map: ChunkMapBuilder
   readonly #blocks: number[] = []
   readonly #sums: ChecksumAlgorithm
   #checksum: Checksum
@@ -92,13 +98,11 @@ export class LocalMapBuilder {
     this.#stamp = stamp
     this.#sums = sums
     this.#checksum = startChecksum[sums]()
-    this.#map = proof === 'map' ? new ChunkMapBuilder(digest) : undefined
-    this.#hash = proof === 'digest' ? createHash('sha256') : undefined
+    this.#map = new ChunkMapBuilder(digest, proof === 'map')
   }
 
   update(chunk: Uint8Array): void {
-    this.#map?.update(chunk)
-    this.#hash?.update(chunk)
+    this.#map.update(chunk)
     for (let offset = 0; offset < chunk.length; ) {
       const part = chunk.subarray(offset, offset + blockSizeBytes - this.#fill)
       this.#checksum.update(part)
@@ -113,12 +117,8 @@ export class LocalMapBuilder {
     if (this.#fill > 0) this.#endBlock()
     const blocks = Uint32Array.from(this.#blocks)
     const known = { digest: this.#digest, sums: this.#sums, blocks, stamp: this.#stamp }
-    if (this.#map === undefined) {
-      const isValid = this.#hash?.digest('hex') === digestHex(this.#digest)
-      return isValid ? known : undefined
-    }
     const map = this.#map.finish()
-    return map && { ...known, map }
+    return map && { ...known, ...(isMappable(map.sizeBytes) && { map }) }
   }
 
   #endBlock(): void {
@@ -135,7 +135,8 @@ export function encodeLocalMap({ map, sums, blocks, stamp }: Omit<LocalMap, 'dig
   const bytes = Buffer.alloc(blocks.length * 4)
   for (const [index, sum] of blocks.entries()) bytes.writeUInt32LE(sum, index * 4)
   const body = new FieldWriter()
-    .bytes(1, map && encodeChunkMap(map))
+    // Versions before 0.6.0 would reject a map without pieces, but skip an unknown field.
+    .bytes(map && verifiesRanges(map) ? 1 : 5, map && encodeChunkMap(map))
     .string(2, stamp)
     .bytes(sums === 'gmac' ? 4 : 3, bytes)
     .finishVersioned()
@@ -155,6 +156,7 @@ export function decodeLocalMap(bytes: Uint8Array, digest: Digest): LocalMap {
   let blockBytes = Buffer.alloc(0)
   readVersioned(body, (field) => {
     if (field.number === 1) map = decodeChunkMap(field.bytes(), digest)
+    else if (field.number === 5) map = decodeChunkMap(field.bytes(), digest, false)
     else if (field.number === 2) stamp = field.string(64)
     else if (field.number === 3 || field.number === 4) {
       sums = field.number === 4 ? 'gmac' : 'crc32'

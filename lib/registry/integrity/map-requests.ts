@@ -29,12 +29,13 @@ export async function askForMap(
   question: PeerQuestion,
   digest: Digest,
   sizeBytes: number,
+  needsPieces: boolean,
 ): Promise<ChunkMap | undefined> {
-  const path = `${question.path}&${chunkMapQuery}`
+  const path = `${question.path}&${chunkMapQuery}${needsPieces ? '' : '&pieces=0'}`
   const bytes = await askForBytes({ ...question, path }, undefined, maxChunkMapSizeBytes(sizeBytes))
   if (bytes === undefined) return undefined
   try {
-    const map = decodeChunkMap(bytes, digest)
+    const map = decodeChunkMap(bytes, digest, needsPieces)
     return map.sizeBytes === sizeBytes ? map : undefined
   } catch {
     return undefined

@@ -157,3 +157,33 @@ test('verifies every range of a blob and fetches the maps only once', async () =
     assert.equal(control.requests.filter(({ path }) => path.includes('chunk-map=1')).length, 1)
   }
 })
+
+test('two holders hash a new blob once each, and add its pieces only for a range', async () => {
+  await using stack = new AsyncDisposableStack()
+  const holders: TestPlane[] = []
+  const asking = stack.use(await startPlane(node('asking'), { host: '127.0.14.1' }))
+  for (const index of [1, 2]) {
+    const options = { host: `127.0.14.${2 + index}`, mapsPath: `${folder.path}/new-${index}` }
+    const plane = stack.use(await startPlane(node(`honest-${index}`), options))
+    plane.control.local.put(blob)
+    holders.push(plane)
+    asking.control.candidates = [
+      ...asking.control.candidates,
+      candidateOf(node(`honest-${index}`), plane.endpoint),
+    ]
+  }
+  const passes = () =>
+    holders.map(
+      ({ metrics }) => (metrics.counts.get('starling_integrity_hashed_bytes_total urgent') ?? 0) / sizeBytes,
+    )
+  for (const [start, expected] of [
+    [0, 1],
+    [2 ** 20, 2],
+  ] as const) {
+    const headers = { range: `bytes=${start}-` }
+    const { body } = await fetchFrom(asking.endpoint, node('asking'), blobPath(digest), { headers })
+    assert.ok(body.equals(blob.subarray(start)))
+    await eventually(() => passes().every((count) => count >= expected))
+    assert.deepEqual(passes(), [expected, expected])
+  }
+})
