@@ -82,16 +82,20 @@ export class RequestAccess {
     return false
   }
 
-  /** May stored or partly downloaded content be served under this name? */
+  /**
+   * May stored or partly downloaded content be served under this name?
+   * @param spooledFrom the repository for which this node has read the blob ahead
+   */
   canServe(
     blob: BlobName,
     { isListedLayer = false, anonymous = false }: Pick<LookupQuery, 'isListedLayer' | 'anonymous'> = {},
+    spooledFrom?: RepositoryName,
   ): boolean {
     const settings = this.#options.settings()
     // Without private images, the facts are not worth collecting for every request.
     if (!settings.private?.length) return true
     const request = { isListedLayer, ...this.#requestOf(blob, anonymous) }
-    return blobAccess(settings, request, this.#factsOf(blob)).isAllowed
+    return blobAccess(settings, request, this.#factsOf(blob, spooledFrom)).isAllowed
   }
 
   /** A name that is ambiguous after rewrites counts as private. */
@@ -110,7 +114,7 @@ export class RequestAccess {
     return { registry, repositories, isAnonymous }
   }
 
-  #factsOf({ registry, digest }: BlobName): BlobFacts {
+  #factsOf({ registry, digest }: BlobName, spooledFrom: RepositoryName | undefined): BlobFacts {
     const { catalog, images, isImport } = this.#options
     const manifests = this.#manifests
     const { labelled, heldIn, roles, requestedFrom } = catalog.localOrigin(registry, digest)
@@ -120,7 +124,11 @@ export class RequestAccess {
     return {
       isStored: catalog.hasLocal(registry, digest),
       owners,
-      requestedFrom,
+      // A spool narrows the audience, but cannot vouch for a download of unknown source.
+      requestedFrom:
+        spooledFrom && (requestedFrom.length > 0 || !this.guards(registry))
+          ? [...requestedFrom, spooledFrom]
+          : requestedFrom,
       // Most requests name an owner, and never need these two facts.
       get isInOpenImage() {
         const itself = labelled.map((repository) => ({ registry, repository, digest }))

@@ -49,8 +49,10 @@ export interface KnownHolders {
   readonly offset?: number | undefined
   /** The request holds one of containerd's download slots, and no response has been sent yet. */
   readonly canRequeue?: boolean | undefined
-  /** See `LookupQuery.claim`. */
+  /** Containerd has not requested the blob yet, so this node cannot lead it. */
   readonly isAhead?: boolean | undefined
+  /** This node is pulling several tags or platforms of the repository, so its last leader may not need the blob. */
+  readonly hasOtherImages?: boolean
 }
 
 /** This node's part in the flights of the cluster: as steward, as leader and as follower. */
@@ -258,7 +260,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
     },
     async holdersFor(
       key,
-      { repository, lost, holders, hasNearHolder, sizeBytes, offset, canRequeue, isAhead },
+      { repository, lost, holders, hasNearHolder, sizeBytes, offset, canRequeue, isAhead, hasOtherImages },
     ) {
       const nodes = stewards.count(key.registry)
       const imageLeader = claimant.directLeader({ ...key, repository }, clock.monotonicMs())
@@ -274,7 +276,8 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
       if (!running || !isEnabled(key.registry) || isKnownSmall || prefersHolders) return holders
       // All other nodes have the blob, so none could follow this one.
       if (hasNearHolder && holders.length >= nodes - 1) return holders
-      const leader = holders.length + lost.length > 0 ? undefined : imageLeader
+      const needsOwnLeader = holders.length > 0 || hasOtherImages === true
+      const leader = needsOwnLeader || lost.length > 0 ? undefined : imageLeader
       const claim = async (seen: Progress | undefined) => {
         if (needsNoTree(seen?.sizeBytes ?? 0)) return undefined
         const startedMs = clock.monotonicMs()
@@ -282,7 +285,7 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
         // An avoided holder becomes no root, so only the leader tries it, and its failure does not break the tree.
         const roots = holders.filter((peerId) => !sources.isAvoided(peerId))
         const isSmall = isReadDirectly(seen?.sizeBytes, nodes)
-        const facts = { seen, lost, download, isSmall, isAhead, isHeld: holders.length > 0 }
+        const facts = { seen, lost, download, isSmall, isAhead, needsOwnLeader }
         const source = await want({ ...key, repository, holders: roots, ...facts })
         log.debug(
           {

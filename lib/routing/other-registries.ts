@@ -1,35 +1,28 @@
 import type { RequestAccess } from '../access/request-access.ts'
 import type { CatalogService, MembershipService } from '../core/cluster.ts'
-import { type Digest, digestHex } from '../core/digest.ts'
-import type { Candidate, LookupAnswer, LookupQuery } from '../core/lookup.ts'
+import { digestHex } from '../core/digest.ts'
+import { type BlobName, type Candidate, type Found, foundIn } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
+import type { PeerRanking } from './peer-ranking.ts'
 import { maxCandidates } from './ranking/order-candidates.ts'
 
 export interface OtherRegistriesOptions {
   readonly catalog: Pick<CatalogService, 'registries' | 'hasLocal'>
   readonly membership: Pick<MembershipService, 'get' | 'self'>
   readonly access: Pick<RequestAccess, 'guards' | 'canServe'>
-  /** The ranked holders of a digest in one registry. */
-  readonly candidatesFor: (registry: string, digest: Digest) => readonly Candidate[]
+  readonly judge: Pick<PeerRanking, 'candidatesFor'>
 }
 
 /**
  * Finds content that the cluster holds only under another mirrored registry, such as a common base layer. These holders
  * are used only in place of the upstream registry. A node first joins the shared download, and only its leader tries them, so a
  * holder that refuses never causes a second download from the registry.
- * @param miss the result of the lookup in the requested registry
  * @returns undefined if no other registry has the content
  */
 export function findInOtherRegistries(
-  { target, fromPeer }: LookupQuery,
-  miss: LookupAnswer,
-  options: OtherRegistriesOptions,
-): LookupAnswer | undefined {
-  if (fromPeer || target.kind !== 'digest' || miss.found || miss.miss !== 'no-holder') return undefined
-  const { registry } = miss
-  if (registry === undefined) return undefined
-  const { catalog, membership, access, candidatesFor } = options
-  const { digest } = target
+  { registry, digest }: BlobName,
+  { catalog, membership, access, judge }: OtherRegistriesOptions,
+): Found | undefined {
   // The client is not authorized for any repository of the other registry, even one with the same name as its own. This
   // repository name does not exist, so a holder serves only public content under it.
   const repository = `sha256/${digestHex(digest)}`
@@ -40,7 +33,7 @@ export function findInOtherRegistries(
     if (other === registry) continue
     local ||= catalog.hasLocal(other, digest) && access.canServe({ registry: other, repository, digest })
     const guards = access.guards(other)
-    for (const candidate of candidatesFor(other, digest)) {
+    for (const candidate of judge.candidatesFor(other, digest).candidates) {
       const { peerId } = candidate.peer
       if (!enforcesRules(peerId, guards, membership)) continue
       // A peer may hold the digest under several registries. One without access rules is preferred, because the peer
@@ -54,13 +47,9 @@ export function findInOtherRegistries(
     }
   }
   if (!local && candidates.size === 0) return undefined
+  const best = [...candidates.values()].slice(0, maxCandidates)
   return {
-    found: true,
-    registry,
-    digest,
-    local,
-    candidates: [...candidates.values()].slice(0, maxCandidates),
-    holders: candidates.size,
+    ...foundIn(local ? 'store' : 'holders', { registry, digest }, best, candidates.size),
     ...(isGuarded && !local && { guarded: true }),
   }
 }

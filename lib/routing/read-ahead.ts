@@ -5,9 +5,10 @@
 import type { Digest } from '../core/digest.ts'
 import {
   type BlobName,
+  type Claim,
+  type FoundDownload,
+  type FoundSpool,
   ingestStepBytes,
-  type LookupAnswer,
-  type LookupQuery,
   progressIntervalMs,
   type TransferProgress,
   type TransferReport,
@@ -15,7 +16,7 @@ import {
 } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Logger } from '../core/ports.ts'
-import type { Spool } from '../core/spool.ts'
+import type { Spool, SpoolState } from '../core/spool.ts'
 import type { Pull } from './ranking/pulls.ts'
 import type { SpoolFacts } from './ranking/rules.ts'
 import type { Sources } from './ranking/sources.ts'
@@ -84,78 +85,44 @@ export class ReadAhead {
       if (pull.activeBlobs.has(digest)) this.#delivered(pull, digest)
   }
 
-  /**
-   * Adds spools to a lookup. Any refusal in `known` stays in effect.
-   * @param join adds shared downloads
-   */
-  async route(
-    query: LookupQuery,
-    known: LookupAnswer,
-    join: (query: LookupQuery) => Promise<LookupAnswer>,
-  ): Promise<LookupAnswer> {
-    const { target, claim, fromPeer, head } = query
-    const { registry } = known
-    const isMissing = known.found ? !known.local : known.miss === (fromPeer ? 'not-local' : 'no-holder')
-    if (!isMissing || head || registry === undefined || target.kind !== 'digest') return join(query)
-    const blob = { registry, repository: target.repository, digest: target.digest }
-    if (fromPeer) return this.#offer(blob, await join(query))
-    if (claim === undefined || claim.isManifest) return join(query)
-    if (!claim.isSpooled) return this.#attach(blob, claim, known) ?? join(query)
-    const state = this.spools.named(blob)
-    if (state === undefined)
-      return { found: false, registry, miss: 'not-local', detail: 'the read-ahead has ended' }
-    return join({ ...query, claim: { ...claim, isAhead: !state.isAttached } })
-  }
-
   /** Serves a request of containerd from its spool. A spool that cannot serve it makes way for a direct transfer. */
-  #attach(
+  attach(
     blob: BlobName,
-    claim: NonNullable<LookupQuery['claim']>,
-    known: LookupAnswer,
-  ): LookupAnswer | undefined {
-    const { registry, digest } = blob
-    const { offset = 0, canRequeue, lost } = claim
-    if (canRequeue !== true) return undefined
-    const isTrial = !known.found && known.isTrial === true
-    const state = isTrial || lost.length > 0 ? undefined : this.spools.named(blob)
+    { offset = 0, canRequeue, isManifest, lost }: Claim,
+    isHeld: boolean,
+  ): FoundSpool | undefined {
+    const { digest } = blob
+    if (canRequeue !== true || isManifest) return undefined
+    const state = lost.length > 0 ? undefined : this.spools.named(blob)
     const isUsable = state !== undefined && !state.isDropped && offset >= state.spool.start
     // A holder's data reaches the spool only once it is verified, and a new transfer would fetch it again.
-    const isArriving = known.found && state?.isGrowing === true && offset === state.end
+    const isArriving = isHeld && state?.isGrowing === true && offset === state.end
     if (!isUsable || !(isArriving || offset < state.releasedEnd(!state.isGrowing)))
-      return void this.spools.drop(digest, isTrial || (state !== undefined && state.end <= offset))
+      return void this.spools.drop(digest, state !== undefined && state.end <= offset)
     state.isAttached = true
     if (state.isComplete) this.#delivered(this.#options.sources.pulls.of(blob), digest)
-    const spoolPeers = [...this.spools.peersOf(digest)].flatMap(
-      (peerId) => this.#options.nameOf(peerId) ?? [],
-    )
-    return {
-      found: true,
-      registry,
-      digest,
-      local: false,
-      candidates: [],
-      holders: 0,
-      flight: 'spool',
-      spool: state.spool,
-      spoolPeers,
-    }
+    return this.#found(blob, state)
   }
 
-  /** Adds the spool to the answer for a peer. */
-  #offer(blob: BlobName, answer: LookupAnswer): LookupAnswer {
-    const { registry, digest } = blob
-    const state = answer.found
-      ? answer.flight === 'serve' && this.spools.get(digest)
-      : this.spools.named(blob)
-    if (!state || !(state.isGrowing || state.isComplete)) {
-      const isFollower = answer.found && answer.flight === 'serve' && !this.#options.sources.own.has(digest)
-      if (isFollower) this.#options.sources.pulls.of(blob).isShared = true
-      return isFollower ? { ...answer, maySpool: true } : answer
-    }
-    const { spool } = state
-    if (answer.found) return { ...answer, spool }
-    // Containerd's own download of this blob may belong to a private repository.
-    return { found: true, registry, digest, local: false, candidates: [], holders: 0, flight: 'spool', spool }
+  /** A peer reads this node's download of a blob. */
+  followed(blob: BlobName): Pick<FoundDownload, 'spool' | 'isRelayed'> {
+    const { own, pulls } = this.#options.sources
+    const state = this.spools.get(blob.digest)
+    if (state?.isGrowing || state?.isComplete) return { spool: state.spool, isRelayed: true }
+    const isRelayed = !own.has(blob.digest)
+    if (isRelayed) pulls.of(blob).isShared = true
+    return { spool: undefined, isRelayed }
+  }
+
+  /** The spool that a peer may read under this name. */
+  offer(blob: BlobName): FoundSpool | undefined {
+    const state = this.spools.named(blob)
+    return state?.isGrowing || state?.isComplete ? this.#found(blob, state) : undefined
+  }
+
+  #found({ registry, digest }: BlobName, { spool }: SpoolState): FoundSpool {
+    const peers = [...this.spools.peersOf(digest)].flatMap((peerId) => this.#options.nameOf(peerId) ?? [])
+    return { found: true, source: 'spool', registry, digest, spool, peers }
   }
 
   /** See `RegistryControl.readAhead`. */

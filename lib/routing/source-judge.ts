@@ -1,11 +1,13 @@
 import type { StoreChange } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
-import { leaveReasons } from '../core/leave-reason.ts'
 import {
   type BlobName,
+  type Claim,
+  type Found,
+  foundIn,
   type HolderRequest,
   type LookupAnswer,
-  type LookupQuery,
+  type Miss,
   progressIntervalMs,
   type TransferProgress,
   type TransferReport,
@@ -212,53 +214,40 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     return isShared && this.parentOf(peerId) !== undefined && 2 * stallMs < lateMs
   }
 
-  /**
-   * Turns a catalog answer into a miss if the registry is preferred to all of its holders. `share` then adds shared
-   * downloads, so that nodes that skip the same holders still fetch one copy.
-   */
-  async route(
-    query: LookupQuery,
-    offered: LookupAnswer,
-    share: (answer: LookupAnswer) => Promise<LookupAnswer>,
-  ): Promise<LookupAnswer> {
-    const { target, claim, fromPeer, head = false } = query
-    const { registry } = offered
-    if (fromPeer || registry === undefined || (claim === undefined && !head)) return share(offered)
-    const { registries, peers, pulls, own } = this.sources
-    const { repository } = target
-    if (head) {
-      peers.relax(this.nowMs)
-      pulls.begin(
-        { registry, repository },
-        this.nowMs,
-        offered.found ? undefined : new PullStart(this.nowMs),
-        offered.found ? offered.digest : undefined,
-      )
-    }
-    const digest = offered.found ? offered.digest : target.kind === 'digest' ? target.digest : undefined
-    if (digest === undefined) return share(offered)
-    const blob = { registry, repository, digest }
-    if (claim === undefined) return share(await this.#withoutAvoided(blob, offered, true))
-    if (claim.isSpooled)
-      return share(await this.#withoutAvoided(blob, this.#withAwaited(blob, offered), false))
+  /** Containerd resolves an image. @param root its digest, unless the registry resolves it */
+  beginPull(image: Omit<BlobName, 'digest'>, root: Digest | undefined): void {
+    const { sources, nowMs } = this
+    sources.peers.relax(nowMs)
+    sources.pulls.begin(image, nowMs, root === undefined ? new PullStart(nowMs) : undefined, root)
+  }
+
+  /** Records a request of containerd. Returns why it must not go to peers now, if there is a reason. */
+  async requested(
+    blob: BlobName,
+    claim: Claim,
+    isStored: boolean,
+  ): Promise<'late-metadata' | 'trial' | 'requeue' | undefined> {
     const pull = await this.#pullOf(blob)
-    pull.requested(digest, claim, this.nowMs)
-    registries.requested(blob, pull.start !== undefined, this.nowMs)
-    const isShareable = offered.found ? !offered.local : offered.miss === 'no-holder'
-    const hasFallenBack = pull.start?.hasFallenBack === true
-    if (isShareable && hasFallenBack && (await this.#isLateMetadata(blob)))
-      return avoided(blob, leaveReasons['late-metadata'])
-    const step =
-      isShareable && claim.lost.length === 0 ? await this.#trials.requested(blob, claim) : undefined
-    const none = { registry, digest, local: false, candidates: [], holders: 0 }
-    if (step === 'requeue') return { found: true, ...none, flight: step }
-    if (step === 'registry') return share({ ...avoided(blob, leaveReasons.trial), isTrial: true })
-    const routed = await share(await this.#withoutAvoided(blob, this.#withAwaited(blob, offered), false))
-    if (routed.found) own.abandoned(digest)
+    pull.requested(blob.digest, claim, this.nowMs)
+    this.sources.registries.requested(blob, pull.start !== undefined, this.nowMs)
+    if (isStored) return undefined
+    if (pull.start?.hasFallenBack && (await this.#isLateMetadata(blob))) return 'late-metadata'
+    const step = claim.lost.length === 0 ? await this.#trials.requested(blob, claim) : undefined
+    return step && (step === 'registry' ? 'trial' : 'requeue')
+  }
+
+  /** Records the source to which containerd was sent. @param offered the catalog's answer */
+  answered(blob: BlobName, claim: Claim, answer: LookupAnswer, offered: LookupAnswer): void {
+    const { own, registries } = this.sources
+    if (answer.found) own.abandoned(blob.digest)
     else own.started(blob, claim, this.nowMs)
-    if (!routed.found && offered.found && claim.lost.length === 0)
-      registries.sentToRegistry(digest, this.nowMs)
-    return routed
+    if (!answer.found && offered.found && claim.lost.length === 0)
+      registries.sentToRegistry(blob.digest, this.nowMs)
+  }
+
+  /** See `Pulls.hasOtherImages`. */
+  hasOtherImages(blob: BlobName): boolean {
+    return this.sources.pulls.hasOtherImages(this.sources.pulls.of(blob))
   }
 
   /** Containerd stores a manifest before it requests the blobs in it. A disk that hangs must not delay the request. */
@@ -272,33 +261,31 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     return pulls.assign(blob, this.nowMs)
   }
 
-  /** @param isHead a slow holder still resolves a tag, which costs almost no data */
-  async #withoutAvoided(blob: BlobName, answer: LookupAnswer, isHead: boolean): Promise<LookupAnswer> {
-    const peers = answer.found && !answer.local ? answer.candidates.map(({ peer }) => peer) : []
+  /** Turns an answer into a miss if the registry is preferred to all of its holders. A slow holder still serves a HEAD request. */
+  async withoutAvoided(blob: BlobName, answer: Found | Miss, method?: 'head'): Promise<Found | Miss> {
+    const peers = answer.found && answer.source !== 'store' ? answer.candidates.map(({ peer }) => peer) : []
     const ids = peers.map(({ peerId }) => peerId)
     const isSkipped = (peerId: PeerId) =>
       this.penaltyOf(peerId)?.cause === 'unresponsive'
         ? !this.#isAwaited(peerId)
-        : !isHead && this.isSkipped(peerId)
+        : method !== 'head' && this.isSkipped(peerId)
     if (ids.length === 0 || !ids.every(isSkipped) || !(await this.#fallback.replaces(blob, ids)))
       return answer
-    return avoided(
+    return fallingBack(
       blob,
       peers.map(({ name, peerId }) => `${name} is ${this.penaltyOf(peerId)?.cause}`).join(', '),
     )
   }
 
   /** The catalog omits a holder that was declared dead, although a metered pull is still waiting for it. */
-  #withAwaited(blob: BlobName, answer: LookupAnswer): LookupAnswer {
+  withAwaited(blob: BlobName, answer: Found | Miss): Found | Miss {
     const { lastHolder } = this.sources.registries.repository(blob)
     const member = lastHolder && this.member(lastHolder)
-    if (answer.found || answer.miss !== 'no-holder' || member === undefined || isReachable(member.state))
-      return answer
+    if (answer.found || member === undefined || isReachable(member.state)) return answer
     const { peerId } = member.record
     const isRecent = this.nowMs - this.sources.peers.of(peerId).receivedAtMs < sourcePolicy.meteredWaitMs
     if (!isRecent || !this.#isAwaited(peerId)) return answer
-    const { registry, digest } = blob
-    return { found: true, registry, digest, local: false, candidates: [this.candidate(member)], holders: 1 }
+    return foundIn('holders', blob, [this.candidate(member)])
   }
 
   /** Whether `transfer.metered` makes this node wait for a peer that has stopped delivering. */
@@ -312,7 +299,8 @@ export class SourceJudge extends PeerRanking implements SourceModel {
   }
 }
 
-function avoided({ registry, digest }: BlobName, why: string): LookupAnswer & { found: false } {
+/** The miss for a blob that peers could serve. */
+export function fallingBack({ registry, digest }: BlobName, why: string): Miss {
   const detail = `falling back to ${registry} for ${digest}: ${why}`
   return { found: false, registry, miss: 'no-holder', cause: 'holders-avoided', detail }
 }

@@ -55,6 +55,11 @@ export class Spools implements Service {
     return this.#entries.get(digest)?.state
   }
 
+  /** The repository for which a blob is read ahead. */
+  imageOf(digest: Digest): Pull['name'] | undefined {
+    return this.#entries.get(digest)?.pull.name
+  }
+
   /** The peers that have filled a spool. */
   peersOf(digest: Digest): Set<PeerId> {
     return this.#entries.get(digest)?.peers ?? new Set()

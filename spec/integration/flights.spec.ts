@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { appendFile, readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import type { PeerView } from '../../lib/core/ops-view.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
@@ -266,6 +267,33 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     await rightEverywhere([odd], foreign)
     const size = sizeOf(index)
     assert.ok(sentByUpstream(lab) <= 1.5 * size, `${sentByUpstream(lab)} bytes of upstream for ${size}`)
+  })
+
+  it("does not wait for another platform's leader, although ctr --local reads every manifest", async (t) => {
+    const skip = (await containerdReleases()).at(-1)?.skip
+    if (skip) return t.skip(skip)
+    const platforms = ['amd64', 'arm64'].map((architecture) => ({ os: 'linux', architecture }))
+    const images = platforms.map(async (platform) => ({
+      platform,
+      image: await buildImage({ seed: platform.architecture, platform, layers: [{ sizeBytes: 2 * mib }] }),
+    }))
+    await lab.push('team/local:1', await buildIndex(await Promise.all(images)))
+    const layers = (await Promise.all(images)).flatMap(({ image }) => image.layers)
+    await Promise.all(
+      platforms.map(({ architecture }, index) =>
+        lab
+          .node(index)
+          .containerd.pull(`${registry}/team/local:1`, '--local', '--platform', `linux/${architecture}`),
+      ),
+    )
+    const requests = (await Promise.all(lab.nodes.map(({ starling }) => starling.requestLog()))).flat()
+    const forLayers = requests.filter(({ path }) =>
+      layers.some(({ digest }) => String(path).includes(digest)),
+    )
+    assert.deepEqual(
+      forLayers.map(({ reasonCode }) => reasonCode),
+      ['no-holder', 'no-holder'],
+    )
   })
 
   it('fails if upstream sends corrupt data, is not announced, and succeeds on the retry with another leader', async () => {

@@ -1,19 +1,21 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { toCandidate } from '../../lib/core/candidate.ts'
-import type { LookupAnswer, LookupQuery } from '../../lib/core/lookup.ts'
+import { foundIn, hasCandidates, type LookupQuery, type Miss } from '../../lib/core/lookup.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
-import { withSharedDownload } from '../../lib/flights/lookup.ts'
+import { joinFlight, type LookupFlights } from '../../lib/flights/lookup.ts'
 import { createFlightsService, type FlightsService } from '../../lib/flights/service.ts'
 import { Stewards } from '../../lib/flights/stewards.ts'
 import { eventually } from '../support/eventually.ts'
 import {
+  fakeCatalog,
   fakeDigest,
   fakeMember,
   fakeMembership,
   recordingLog,
   recordingMetrics,
 } from '../support/fake-cluster.ts'
+import { noFlights, testControl } from '../support/registry-control.ts'
 import { testJudge } from '../support/source-judge.ts'
 
 const registry = 'docker.io'
@@ -32,8 +34,10 @@ const query: LookupQuery = {
   fromPeer: false,
   claim: { lost: [] },
 }
+const blob = { ...key, repository: 'library/one' }
+const claim = { lost: [] }
 const unknown = { repository: 'library/one', lost: [], holders: [], hasNearHolder: false }
-const nobody: LookupAnswer = { found: false, registry, miss: 'no-holder', detail: 'nobody has it' }
+const nobody: Miss = { found: false, registry, miss: 'no-holder', detail: 'nobody has it' }
 
 /** @param named the parent that the steward names */
 function flying(named?: PeerId, serves = false) {
@@ -49,39 +53,48 @@ function flying(named?: PeerId, serves = false) {
   }
 }
 
+/** The source or the miss of a lookup in a cluster without holders. */
+async function lookUp(asked: LookupQuery, flights: Partial<LookupFlights>): Promise<string> {
+  const answer = await testControl({
+    catalog: fakeCatalog({ registries: [registry] }),
+    membership: fakeMembership(members),
+    mirrors: () => ({ names: [registry], wildcard: false }),
+    flights: { ...noFlights, ...flights },
+  }).lookup(asked)
+  return answer.found ? answer.source : answer.miss
+}
+
 describe('the result of a lookup with flights', () => {
   it('is the parent that the steward assigns, if it is alive', async () => {
-    const answer = await withSharedDownload(query, nobody, flying(parent.record.peerId), judge)
-    assert.ok(answer.found)
-    assert.equal(answer.flight, 'follow')
+    const answer = await joinFlight(blob, claim, nobody, flying(parent.record.peerId), judge)
+    assert.ok(hasCandidates(answer))
+    assert.equal(answer.source, 'parent')
     assert.deepEqual(
       answer.candidates.map(({ peer }) => peer.name),
       ['parent'],
     )
-    assert.equal(await withSharedDownload(query, nobody, flying(dead.record.peerId), judge), nobody)
+    assert.equal(await joinFlight(blob, claim, nobody, flying(dead.record.peerId), judge), nobody)
   })
 
   it('is another parent if the steward names a lost one again, which this node cannot use', async () => {
     const verdicts = [dead, parent].map(({ record }) => [record.peerId])
     const flights = { ...flying(), holdersFor: async () => verdicts.shift() ?? [] }
-    const again = { ...query, claim: { lost: [dead.record.peerId] } }
-    const answer = await withSharedDownload(again, nobody, flights, judge)
-    assert.deepEqual(answer.found && answer.candidates.map(({ peer }) => peer.name), ['parent'])
+    const again = { lost: [dead.record.peerId] }
+    const answer = await joinFlight(blob, again, nobody, flights, judge)
+    assert.deepEqual(hasCandidates(answer) && answer.candidates.map(({ peer }) => peer.name), ['parent'])
   })
 
   it('is a miss for a leader, with an explanation, and for a node that falls back to the registry', async () => {
-    const leads = await withSharedDownload(query, nobody, flying(undefined, true), judge)
+    const leads = await joinFlight(blob, claim, nobody, flying(undefined, true), judge)
     assert.match(leads.found ? '' : leads.detail, /nobody has it; this node downloads it from the registry/)
-    assert.equal(await withSharedDownload(query, nobody, flying(), judge), nobody)
+    assert.equal(await joinFlight(blob, claim, nobody, flying(), judge), nobody)
   })
 
   it('offers a download in progress to a peer, without claiming the blob', async () => {
-    const here: LookupAnswer = { found: false, registry, miss: 'not-local', detail: '' }
     const fromPeer = { ...query, fromPeer: true }
     const flights = flying(undefined, true)
-    const answer = await withSharedDownload(fromPeer, here, flights, judge)
-    assert.equal(answer.found && answer.flight, 'serve')
-    assert.equal(await withSharedDownload(fromPeer, here, flying(), judge), here)
+    assert.equal(await lookUp(fromPeer, flights), 'download')
+    assert.equal(await lookUp(fromPeer, flying()), 'not-local')
     assert.deepEqual(flights.claims, [])
   })
 
@@ -93,8 +106,7 @@ describe('the result of a lookup with flights', () => {
       target: { kind: 'tag', repository: 'library/one', tag: '1' },
       head: true,
     } as const
-    for (const asked of [query, { ...tag, fromPeer: true }, tag])
-      await withSharedDownload(asked, nobody, flights, judge)
+    for (const asked of [query, { ...tag, fromPeer: true }, tag]) await lookUp(asked, flights)
     assert.deepEqual(begun, [{ registry, repository: 'library/one' }])
   })
 
@@ -102,28 +114,21 @@ describe('the result of a lookup with flights', () => {
     const flights = flying(undefined, true)
     const { claim: _, ...size } = query
     const tag = { ...query, target: { kind: 'tag', repository: 'library/one', tag: '1' } } as const
-    for (const asked of [size, tag])
-      assert.equal(await withSharedDownload(asked, nobody, flights, judge), nobody)
+    assert.deepEqual([await lookUp(size, flights), await lookUp(tag, flights)], ['no-holder', 'unknown-tag'])
     assert.deepEqual(flights.claims, [])
   })
 
-  for (const [zone, flight] of [
-    ['', undefined],
-    ['central', 'follow'],
+  for (const [zone, source] of [
+    ['', 'holders'],
+    ['central', 'parent'],
   ] as const) {
-    it(`is ${flight ? 'a local parent' : 'unchanged'} with four holders in ${zone ? 'another' : 'this'} zone`, async () => {
+    it(`is ${zone ? 'a local parent' : 'unchanged'} with four holders in ${zone ? 'another' : 'this'} zone`, async () => {
       const holders = ['a', 'b', 'c', 'd'].map((name) => fakeMember(name, { zone }))
       const peers = testJudge({ membership: fakeMembership([...members, ...holders]) })
-      const many = {
-        found: true,
-        ...key,
-        local: false,
-        candidates: holders.map(toCandidate),
-        holders: 4,
-      } as const
-      const answer = await withSharedDownload(query, many, flying(parent.record.peerId), peers)
-      assert.ok(answer.found)
-      assert.deepEqual([answer.flight, answer.candidates.length], [flight, flight ? 1 : 4])
+      const many = foundIn('holders', key, holders.map(toCandidate))
+      const answer = await joinFlight(blob, claim, many, flying(parent.record.peerId), peers)
+      assert.ok(hasCandidates(answer))
+      assert.deepEqual([answer.source, answer.candidates.length], [source, zone ? 1 : 4])
     })
   }
 })

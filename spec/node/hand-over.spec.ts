@@ -76,7 +76,7 @@ const query: LookupQuery = {
   target: { kind: 'digest', repository: 'app', digest },
   fromPeer: false,
 }
-const hit: LookupAnswer = { found: true, registry, digest, local: false, candidates: [], holders: 1 }
+const hit: LookupAnswer = { found: true, registry, digest, source: 'holders', candidates: [], holders: 1 }
 const miss: LookupAnswer = { found: false, registry, miss: 'no-holder', detail: '' }
 const answering = (answer: LookupAnswer) => ({ lookup: async () => answer }) as unknown as RegistryControl
 

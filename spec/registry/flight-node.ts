@@ -78,12 +78,14 @@ export class FlightControl extends SpecControl {
     const answer = await super.lookup(query)
     if (answer.found || target.kind !== 'digest') return answer
     const { digest } = target
-    const found = { found: true, registry, digest, local: false, holders: 0 } as const
+    const found = { found: true, registry, digest } as const
     if (fromPeer) {
-      return this.growing.downloads.has(digest) ? { ...found, candidates: [], flight: 'serve' } : answer
+      return this.growing.downloads.has(digest)
+        ? { ...found, source: 'download', spool: undefined, isRelayed: false }
+        : answer
     }
     const parent = this.parents.find(({ peer }) => claim?.lost.includes(peer.peerId) === false)
-    return parent === undefined ? answer : { ...found, candidates: [parent], flight: 'follow' }
+    return parent === undefined ? answer : { ...found, candidates: [parent], holders: 0, source: 'parent' }
   }
 
   override async flight(note: FlightNote): Promise<void> {

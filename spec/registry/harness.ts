@@ -5,16 +5,17 @@ import { buffer } from 'node:stream/consumers'
 import type { BlobReader } from '../../lib/core/content-store.ts'
 import type { CredentialSet } from '../../lib/core/credentials.ts'
 import type { Digest } from '../../lib/core/digest.ts'
-import type {
-  Candidate,
-  CandidatePeer,
-  FlightNote,
-  HolderRequest,
-  RegistryControl,
-  RequestReport,
-  TransferProgress,
-  TransferReport,
-  TransferVerdict,
+import {
+  type Candidate,
+  type CandidatePeer,
+  type FlightNote,
+  foundIn,
+  type HolderRequest,
+  type RegistryControl,
+  type RequestReport,
+  type TransferProgress,
+  type TransferReport,
+  type TransferVerdict,
 } from '../../lib/core/lookup.ts'
 import type { Endpoint } from '../../lib/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../lib/core/ports.ts'
@@ -137,9 +138,8 @@ export class SpecControl implements RegistryControl {
         detail: `no live node of the cluster holds ${digest} of ${registry} (14 nodes mirror it)`,
       }
     }
-    const found = { found: true, registry, digest, local, candidates, holders: candidates.length } as const
-    if (local) return found
-    return { ...found, ...(this.guarded ? { guarded: true } : {}) }
+    const found = foundIn(local ? 'store' : 'holders', { registry, digest }, candidates)
+    return this.guarded && !local ? { ...found, guarded: true } : found
   }
 
   async list(query: Parameters<RegistryControl['list']>[0]): ReturnType<RegistryControl['list']> {

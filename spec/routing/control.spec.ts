@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { LookupQuery } from '../../lib/core/lookup.ts'
+import { hasCandidates, type LookupQuery } from '../../lib/core/lookup.ts'
 import type { TagRules } from '../../lib/core/settings.ts'
 import {
   fakeCatalog,
@@ -88,8 +88,8 @@ const byTag = (repository: string, tag: string, registry: string | undefined = '
 describe('registry control', () => {
   it('offers live holders as candidates and excludes dead ones', async () => {
     const answer = await setUp().control.lookup(byDigest(there))
-    assert.ok(answer.found)
-    assert.equal(answer.local, false)
+    assert.ok(hasCandidates(answer))
+    assert.equal(answer.source, 'holders')
     assert.deepEqual(
       answer.candidates.map((candidate) => candidate.peer.name),
       ['node-a'],
@@ -98,13 +98,13 @@ describe('registry control', () => {
 
   it('finds the digest of a tag on which the nodes agree', async () => {
     const answer = await setUp().control.lookup(byTag('library/one', '1'))
-    assert.ok(answer.found)
+    assert.ok(hasCandidates(answer))
     assert.equal(answer.digest, there)
   })
 
   it('treats aliases of Docker Hub as docker.io', async () => {
     const answer = await setUp().control.lookup(byDigest(there, 'registry-1.docker.io'))
-    assert.ok(answer.found)
+    assert.ok(hasCandidates(answer))
   })
 
   const misses: readonly [string, LookupQuery, string][] = [
@@ -176,7 +176,7 @@ describe('registry control', () => {
   it('resolves a tied tag deterministically under the majority rule, and warns', async () => {
     const { control, log, metrics } = setUp([], () => ({ resolve: true, disputed: 'majority' }))
     const answer = await control.lookup(byTag('library/two', '2'))
-    assert.ok(answer.found)
+    assert.ok(hasCandidates(answer))
     assert.equal(answer.digest, [here, there].sort()[0])
     assert.equal(metrics.counts.get('starling_disputed_tags_answered_total'), 1)
     const warning = log.lines.find((line) => /disagree on a tag/.test(line.message))
@@ -213,14 +213,14 @@ describe('registry control', () => {
 
   it('infers the registry from the repository for a digest without ns', async () => {
     const answer = await setUp().control.lookup({ ...byDigest(there), registry: undefined })
-    assert.ok(answer.found)
+    assert.ok(hasCandidates(answer))
     assert.equal(answer.registry, 'docker.io')
   })
 
   it('serves peers local content without candidates, so requests never loop', async () => {
     const answer = await setUp().control.lookup(byDigest(here, 'docker.io', true))
-    assert.ok(answer.found)
-    assert.deepEqual([answer.local, answer.candidates], [true, []])
+    assert.ok(hasCandidates(answer))
+    assert.deepEqual([answer.source, answer.candidates], ['store', []])
   })
 
   it('turns a refused connection into a hint for membership', () => {

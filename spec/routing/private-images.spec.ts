@@ -54,7 +54,7 @@ function setUp(growing: readonly string[] = [], expect = async () => {}) {
       ? { kind: 'tag', repository, tag: what.slice(1) }
       : { kind: 'digest', repository, digest: fakeDigest(what) }
     const answer = await control.lookup({ registry, target, fromPeer: false, ...more })
-    return answer.found ? (answer.flight ?? (answer.local ? 'here' : 'peers')) : answer.miss
+    return answer.found ? answer.source : answer.miss
   }
   /** Adds an image as containerd stores it after a pull. */
   function put(name: string, digests: readonly string[], pulledFor = [name.slice(0, name.indexOf(':'))]) {
@@ -81,10 +81,10 @@ describe('routing of local requests for a private image', () => {
     ['HEAD by tag', 'secret/app', ':1', { head: true }, 'private'],
     ['GET by tag', 'secret/app', ':1', {}, 'private'],
     ['HEAD by digest', 'secret/app', 'elsewhere', { head: true }, 'private'],
-    ['GET by digest', 'secret/app', 'elsewhere', {}, 'peers'],
+    ['GET by digest', 'secret/app', 'elsewhere', {}, 'holders'],
     ['HEAD by tag under a rewritten name', 'p/secret/app', ':1', { head: true }, 'private'],
-    ['exact tag lookup by a Starling command', 'secret/app', ':1', { exact: true }, 'peers'],
-    ['HEAD by tag of a public image', 'open/app', ':1', { head: true }, 'peers'],
+    ['exact tag lookup by a Starling command', 'secret/app', ':1', { exact: true }, 'holders'],
+    ['HEAD by tag of a public image', 'open/app', ':1', { head: true }, 'holders'],
     ['anonymous GET by digest', 'secret/app', 'elsewhere', { anonymous: true }, 'private'],
     ['anonymous exact tag lookup', 'secret/app', ':1', { anonymous: true, exact: true }, 'private'],
     [
@@ -94,7 +94,7 @@ describe('routing of local requests for a private image', () => {
       { anonymous: true, fromPeer: true },
       'private',
     ],
-    ['anonymous GET by tag of a public image', 'open/app', ':1', { anonymous: true }, 'peers'],
+    ['anonymous GET by tag of a public image', 'open/app', ':1', { anonymous: true }, 'holders'],
   ] as const) {
     it(`${question}: ${answer === 'private' ? 'the registry' : 'the cluster'}`, async () =>
       assert.equal(await setUp().ask(repository, what, more), answer))
@@ -117,8 +117,8 @@ describe('access to private blobs on a holder', () => {
     const { ask, put } = setUp()
     put('docker.io/secret/app:1', ['manifest', 'layer'])
     for (const digest of ['manifest', 'layer']) {
-      assert.equal(await ask('secret/app', digest), 'here')
-      assert.equal(await ask('p/secret/app', digest), 'here', 'as a containerd asks that rewrites names')
+      assert.equal(await ask('secret/app', digest), 'store')
+      assert.equal(await ask('p/secret/app', digest), 'store', 'as a containerd asks that rewrites names')
       for (const other of ['secret/other', 'open/app', 'p/open/app', 'secret/app/more'])
         assert.equal(await ask(other, digest), 'not-local', other)
       assert.equal(await ask('open/app', digest, {}), 'no-holder', 'its own containerd neither')
@@ -131,7 +131,7 @@ describe('access to private blobs on a holder', () => {
     put('docker.io/secret/app:1', ['manifest', 'layer'])
     assert.deepEqual(
       [await ask('open/app', 'layer'), await ask('open/app', 'manifest')],
-      ['here', 'not-local'],
+      ['store', 'not-local'],
     )
   })
 
@@ -141,7 +141,7 @@ describe('access to private blobs on a holder', () => {
     put('docker.io/open/trap:1', ['index', 'manifest'])
     assert.deepEqual(
       [await ask('open/trap', 'index'), await ask('open/trap', 'manifest')],
-      ['here', 'not-local'],
+      ['store', 'not-local'],
     )
   })
 
@@ -150,7 +150,7 @@ describe('access to private blobs on a holder', () => {
     put('docker.io/secret/app:1', ['manifest', 'layer'], [])
     assert.deepEqual(
       [await ask('secret/app', 'layer'), await ask('open/app', 'layer')],
-      ['here', 'not-local'],
+      ['store', 'not-local'],
     )
   })
 
@@ -161,7 +161,7 @@ describe('access to private blobs on a holder', () => {
     await ask('secret/app', 'layer', {})
     await ask('open/trap', 'layer', { anonymous: true })
     for (const [repository, answer] of [
-      ['secret/app', 'serve'],
+      ['secret/app', 'download'],
       ['open/trap', 'not-local'],
     ] as const)
       assert.equal(await ask(repository, 'layer'), answer, repository)
@@ -179,12 +179,12 @@ describe('access to private blobs on a holder', () => {
           await ask('open/trap', 'layer'),
           await ask('trap', 'layer', { fromPeer: true }, 'a.io'),
         ],
-        ['serve', 'not-local', 'not-local'],
+        ['download', 'not-local', 'not-local'],
       )
     })
 
   for (const [requested, answer] of [
-    ['secret/app', 'serve'],
+    ['secret/app', 'download'],
     ['secret/other', 'not-local'],
   ] as const)
     it(`decides about a follower's early request once containerd has requested the blob for ${requested}`, async () => {
@@ -216,7 +216,7 @@ describe('access to private blobs on a holder', () => {
     const { ask, put } = setUp(['growing'])
     put('a.io/secret/app:1', ['manifest', 'layer'])
     const peer = { fromPeer: true }
-    assert.equal(await ask('other', 'layer', peer, 'a.io'), 'here')
-    assert.equal(await ask('other', 'growing', peer, 'a.io'), 'serve')
+    assert.equal(await ask('other', 'layer', peer, 'a.io'), 'store')
+    assert.equal(await ask('other', 'growing', peer, 'a.io'), 'download')
   })
 })

@@ -24,10 +24,15 @@ const containerd = { fromPeer: false, claim: { lost: [], canRequeue: true } }
 /** A node that has begun to read ahead for a private image. */
 async function start(t: TestContext, hasSpace = true) {
   const seen = { expected: [] as string[], openFiles: 0 }
-  const node = { skippedMs: 0, stored: new Set<string>() }
+  const node = {
+    skippedMs: 0,
+    stored: new Set<string>(),
+    requestedFrom: [] as { registry: string; repository: string }[],
+  }
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + node.skippedMs }
   const catalog = {
     ...fakeCatalog({ registries: [registry] }),
+    localOrigin: () => ({ labelled: [], heldIn: [], roles: [], requestedFrom: node.requestedFrom }),
     expect: (_: string, one: string) => void seen.expected.push(one),
   }
   const readManifest = async () => ({ mediaType: '', children: [digest], childSizes: [sizeBytes] })
@@ -64,7 +69,7 @@ async function start(t: TestContext, hasSpace = true) {
       registry,
       target: { kind: 'digest', repository: name, digest: of },
     })
-    return answer.found ? answer.flight : answer.miss
+    return answer.found ? answer.source : answer.miss
   }
   await lookup({ fromPeer: false, claim: { lost: [], isManifest: true } }, repository, fakeDigest('manifest'))
   await lookup(containerd, repository, fakeDigest('config'))
@@ -91,6 +96,14 @@ test('a private spool is served only under its own repository, and not to an una
   assert.equal(await lookup(containerd, 'other/app'), 'no-holder')
 })
 
+test('a request for the same digest under another repository does not expose a private spool', async (t) => {
+  const { lookup, node } = await start(t)
+  node.requestedFrom = [{ registry, repository: 'other/app' }]
+  assert.equal(await lookup({ fromPeer: true }, 'other/app'), 'not-local')
+  node.requestedFrom = [{ registry, repository }]
+  assert.equal(await lookup({ fromPeer: true }), 'download')
+})
+
 test("a read-ahead does not make its repository the owner of containerd's download", async (t) => {
   const { lookup, seen } = await start(t)
   await lookup({ fromPeer: false, claim: { lost: [], isSpooled: true } })
@@ -100,10 +113,8 @@ test("a read-ahead does not make its repository the owner of containerd's downlo
 test('containerd waits for an empty spool only if the blob has a holder, whose data may be arriving', async (t) => {
   const { spools, readAhead, lookup, seen } = await start(t)
   for (const state of spools) state.end = 0
-  const query = { ...containerd, registry, target: { kind: 'digest', repository, digest } } as const
-  const held = { found: true, registry, digest, local: false, candidates: [], holders: 1 } as const
-  const answer = await readAhead.route(query, held, async () => held)
-  assert.deepEqual([answer.found && answer.flight, seen.openFiles], ['spool', 1])
+  const answer = readAhead.attach({ registry, repository, digest }, containerd.claim, true)
+  assert.deepEqual([answer?.source, seen.openFiles], ['spool', 1])
   assert.deepEqual([await lookup(containerd), seen.openFiles], ['no-holder', 0])
 })
 

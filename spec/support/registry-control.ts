@@ -15,6 +15,9 @@ type TestControlOptions = Pick<RegistryControlOptions, 'catalog' | 'membership' 
 /** No download is in progress, and a claim gets the known holders. */
 export const noFlights: RegistryControlOptions['flights'] = {
   holdersFor: async (_, { holders }) => holders,
+  beginPull() {},
+  expect: async () => {},
+  lead: async () => {},
   serves: () => false,
   note: async () => {},
   watch: () => undefined,

@@ -17,8 +17,8 @@ export interface Want extends FlightKey {
   readonly holders: readonly PeerId[]
   /** Present if the request holds one of containerd's download slots and can still be requeued. */
   readonly download?: QueuedDownload | undefined
-  /** A peer has the blob, so the image's leader will not download it, or only after trying that peer. */
-  readonly isHeld?: boolean
+  /** The image's leader may never download the blob, because a peer has it or because it belongs to another image. */
+  readonly needsOwnLeader?: boolean
   /** Containerd has not requested the blob yet, so this node can only follow. */
   readonly isAhead?: boolean | undefined
   /** This node leads without a claim. */

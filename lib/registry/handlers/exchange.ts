@@ -1,7 +1,14 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
 import { parseRange, wholeBody } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
-import type { LookupAnswer, LookupTarget, PeerShare, RequestSource } from '../../core/lookup.ts'
+import type {
+  Found,
+  FoundDownload,
+  FoundSpool,
+  LookupTarget,
+  PeerShare,
+  RequestSource,
+} from '../../core/lookup.ts'
 import type { RequestReason } from '../../core/request-reason.ts'
 import { isContainerd, isContainerd21OrLater, streamsWithoutLength } from '../../core/user-agent.ts'
 import type { ClientResponse } from '../http/client-response.ts'
@@ -18,8 +25,6 @@ import { hopHeader, type RegistryRequest } from '../http/request.ts'
 import type { TransferAttempt } from '../transfer/transfer-attempt.ts'
 import type { Needs } from './services.ts'
 import { untilOnline } from './until-online.ts'
-
-export type Found = Extract<LookupAnswer, { found: true }>
 
 /** How a request was handled, as a code and as one line for users. */
 export interface Reason {
@@ -59,7 +64,7 @@ export class Exchange {
     services: Needs<'cache' | 'control'>,
     target: LookupTarget,
     subject: MissSubject,
-  ): Promise<Found | undefined> {
+  ): Promise<Found | FoundDownload | FoundSpool | undefined> {
     const { registry, fromPeer, head, exact, anonymous, platform, isListedLayer } = this.request
     const wanted = !head && !fromPeer && target.kind === 'digest'
     const answer = await services.control.lookup({
@@ -84,8 +89,8 @@ export class Exchange {
         : {}),
     })
     this.registry = answer.registry
-    this.local = answer.found && answer.local
-    if (answer.found && answer.flight !== 'requeue') return answer
+    this.local = answer.found && answer.source === 'store'
+    if (answer.found && answer.source !== 'requeue') return answer
     if (wanted && subject === 'blob' && answer.registry !== undefined)
       await untilOnline(services.control, answer.registry, this.out.signal)
     if (answer.found) return void this.requeue()

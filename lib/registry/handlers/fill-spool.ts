@@ -103,7 +103,7 @@ class SpoolWriter implements BodySink {
     const claimer = { offset, canRequeue: false, requeue() {}, out: { signal }, isSpooled: true }
     const found = await claimAgain(claimer, services, repository, { registry, digest }, [])
     if (found === undefined) return 'stopped'
-    const isFollower = found.flight === 'follow'
+    const isFollower = found.source === 'parent'
     const holderCheck =
       services.limits.transfer.verify === 'full' ? (services.startCheck ?? startDigestCheck) : startNoCheck
     const result = await runTransfer(

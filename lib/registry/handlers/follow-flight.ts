@@ -1,10 +1,10 @@
 import type { Digest } from '../../core/digest.ts'
-import type { FlightNote } from '../../core/lookup.ts'
+import { type FlightNote, type Found, hasCandidates } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { RecentBytes } from '../transfer/recent-bytes.ts'
 import { type StartCheck, startDigestCheck } from '../transfer/transfer-check.ts'
 import type { TransferJob } from '../transfer/transfer-job.ts'
-import type { Exchange, Found } from './exchange.ts'
+import type { Exchange } from './exchange.ts'
 import type { Needs } from './services.ts'
 import { untilOnline } from './until-online.ts'
 
@@ -42,9 +42,9 @@ export function followFlight(
     },
     async replace(lost) {
       if (++replacements > maxParents) return []
-      const { candidates = [], flight } =
+      const { candidates = [], source } =
         (await claimAgain(exchange, services, repository, found, lost)) ?? {}
-      if (flight === 'follow') for (const { peer } of candidates) inFlight.add(peer.peerId)
+      if (source === 'parent') for (const { peer } of candidates) inFlight.add(peer.peerId)
       return candidates
     },
   }
@@ -107,10 +107,10 @@ export async function claimAgain(
     },
   }
   const answer = await control.lookup(query).catch(() => undefined)
-  if (answer?.found !== true || answer.local) return undefined
-  if (answer.flight === 'requeue') {
+  if (answer?.found !== true || answer.source === 'store') return undefined
+  if (answer.source === 'requeue') {
     await untilOnline(control, registry, exchange.out.signal)
     if (exchange.canRequeue) exchange.requeue()
   }
-  return answer
+  return hasCandidates(answer) ? answer : undefined
 }

@@ -6,13 +6,12 @@ import {
   wholeBody,
 } from '../../core/byte-range.ts'
 import { leaveReasons } from '../../core/leave-reason.ts'
-import type { Candidate } from '../../core/lookup.ts'
+import { type Candidate, type Found, hasCandidates } from '../../core/lookup.ts'
 import type { RecentBytesWriter } from '../transfer/recent-bytes.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
 import type { BodySink, TransferDeps, TransferJob, TransferResult } from '../transfer/transfer-job.ts'
 import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
-import type { Found } from './exchange.ts'
 import { checkAndPass, claimAgain, followFlight } from './follow-flight.ts'
 import { type OpenBlobDeps, sendOpenBlob } from './open-blob.ts'
 import { fromPeersReason, peerNames, sharesOf, transferFailure } from './reasons.ts'
@@ -36,8 +35,7 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetr
     return true
   }
   const result = await transfer(request, services, wanted)
-  const mayClaim =
-    found.flight === undefined && resume === undefined && !isRetry && !exchange.request.fromPeer
+  const mayClaim = found.source !== 'parent' && resume === undefined && !isRetry && !exchange.request.fromPeer
   if (result.outcome === 'not-found' && mayClaim) {
     // Nodes that lose the same holders share one download, instead of each falling back on its own.
     const lost = [...new Set(result.attempts.map(({ peer }) => peer.peerId))]
@@ -66,7 +64,7 @@ async function transfer(
   let relay: RecentBytesWriter | undefined
   const sink: BodySink = {
     begin(body) {
-      if (found.isRelay) relay = services.passing.open(digest, body.start, body.sizeBytes)
+      if (found.source === 'relay') relay = services.passing.open(digest, body.start, body.sizeBytes)
       if (!out.headSent) begin(body)
       else if (body.end - body.start + 1 !== out.expectedBytes) throw new RangeError('the size has changed')
     },
@@ -100,14 +98,18 @@ async function transfer(
   }
   const timer = setTimeout(() => sendHeadersEarly().catch(() => {}), headersAfterMs)
   try {
-    if (found.flight === 'follow') {
+    if (found.source === 'parent') {
       const deps = { ...services, startCheck: checkAndPass(services.passing) }
       return await runTransfer({ ...job, ...followFlight(exchange, services, name, found) }, sink, deps)
     }
     const stripes = { thresholdBytes: settings.stripeThresholdBytes, maxHolders: settings.stripeWidth }
     const deps = settings.verify === 'full' ? services : { ...services, startCheck: startNoCheck }
     const refreshHolders = () => currentHolders(services, name, found)
-    return await runTransfer({ ...job, stripes, refreshHolders, isRelay: found.isRelay }, sink, deps)
+    return await runTransfer(
+      { ...job, stripes, refreshHolders, isRelay: found.source === 'relay' },
+      sink,
+      deps,
+    )
   } finally {
     clearTimeout(timer)
     relay?.close(false)
@@ -145,7 +147,7 @@ function finish({ exchange, found }: BlobRequest, services: PeerDeps, result: Tr
   if (out.headSent) {
     exchange.source = exchange.peers.length > 0 ? 'peer' : exchange.source
     const { code, text } = fromPeersReason(found, result.attempts)
-    exchange.reason = { code, text: found.flight === 'follow' ? `in flight ${text}` : text }
+    exchange.reason = { code, text: found.source === 'parent' ? `in flight ${text}` : text }
     finishBody(exchange, result.reason && { code: 'requeued', text: leaveReasons[result.reason] })
   } else if (result.outcome === 'unsatisfiable') unsatisfiable(exchange, result.sizeBytes)
   else exchange.fail(transferFailure(found, result, 'BLOB_UNKNOWN'))
@@ -159,5 +161,5 @@ async function currentHolders(
 ): Promise<readonly Candidate[]> {
   const target = { kind: 'digest', repository, digest } as const
   const answer = await control.lookup({ registry, target, fromPeer: false })
-  return answer.found ? answer.candidates : []
+  return hasCandidates(answer) ? answer.candidates : []
 }

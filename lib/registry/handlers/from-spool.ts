@@ -1,6 +1,5 @@
 import { type ByteRange, parseRangeHeader, rangeLength } from '../../core/byte-range.ts'
-import { progressIntervalMs } from '../../core/lookup.ts'
-import type { Spool } from '../../core/spool.ts'
+import { type FoundSpool, progressIntervalMs } from '../../core/lookup.ts'
 import type { BufferPool } from '../buffer-pool.ts'
 import { SpoolReader } from '../local/spool-file.ts'
 import { bufferingShare } from '../transfer/transfer.ts'
@@ -17,15 +16,16 @@ const spoolEnded = { code: 'requeued', text: 'containerd requests the rest again
  * Serves containerd a layer that was read ahead, and follows the spool while it grows. If it stops, the body ends with FIN,
  * and containerd resumes at another source. Returns false if nothing was sent, after which the spool is not offered again.
  */
-export async function fromSpool(request: BlobRequest, services: SpoolDeps, spool: Spool): Promise<boolean> {
+export async function fromSpool(request: BlobRequest<FoundSpool>, services: SpoolDeps): Promise<boolean> {
   const { exchange, found, rangeHeader } = request
   const { out } = exchange
+  const { spool } = found
   const reader = new SpoolReader(spool, services.store)
   const asked = parseRangeHeader(rangeHeader, spool.sizeBytes)
   const range = typeof asked === 'object' ? asked : { start: 0, end: spool.sizeBytes - 1 }
   const begin = () => {
     exchange.source = 'peer'
-    exchange.peers = found.spoolPeers ?? []
+    exchange.peers = found.peers
     exchange.reason = {
       code: 'shared-download',
       text: `read ahead from ${exchange.peers.join(', ') || 'a peer'}`,
@@ -49,7 +49,7 @@ export async function fromSpool(request: BlobRequest, services: SpoolDeps, spool
 }
 
 async function send(
-  { exchange: { out } }: BlobRequest,
+  { exchange: { out } }: BlobRequest<FoundSpool>,
   { now, limits }: SpoolDeps,
   {
     reader,

@@ -8,11 +8,12 @@ import {
 } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
 import { describeError } from '../../core/errors.ts'
+import { type Found, hasCandidates } from '../../core/lookup.ts'
 import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
 import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
-import { type Exchange, type Found, unavailable } from './exchange.ts'
+import { type Exchange, unavailable } from './exchange.ts'
 import type { StoreDeps } from './from-store.ts'
 import { sendLocalBlob } from './local-blob.ts'
 import { allHoldersFailed, fromLocalStore, fromPeersReason, peerNames } from './reasons.ts'
@@ -100,8 +101,8 @@ class LazyRead {
     const target = { kind: 'digest', repository: this.#name, digest: this.#digest } as const
     const found = await this.#deps.control.lookup({ registry, target, fromPeer: false, anonymous })
     exchange.registry = found.registry
-    exchange.local = found.found && found.local
-    if (found.found) return (await this.#fromStore(found)) || this.#fromPeers(found)
+    exchange.local = found.found && found.source === 'store'
+    if (found.found) return hasCandidates(found) && ((await this.#fromStore(found)) || this.#fromPeers(found))
     exchange.reason = { code: found.cause ?? found.miss, text: found.detail }
     return found.miss === 'private'
   }

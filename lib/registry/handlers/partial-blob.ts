@@ -160,9 +160,10 @@ export class PartialBlob {
   #admit(answer: LookupAnswer): boolean {
     if (!answer.found) return !this.#isSpoolOnly
     this.#spool?.close()
-    this.#spool = answer.spool && new SpoolReader(answer.spool, this.#services.store)
-    this.#isSpoolOnly = answer.flight === 'spool'
-    this.#isRelayed = answer.spool !== undefined || answer.maySpool === true
+    const spool = 'spool' in answer ? answer.spool : undefined
+    this.#spool = spool && new SpoolReader(spool, this.#services.store)
+    this.#isSpoolOnly = answer.source === 'spool'
+    this.#isRelayed = answer.source === 'download' ? answer.isRelayed : this.#isSpoolOnly
     return true
   }
 

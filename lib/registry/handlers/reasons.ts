@@ -1,10 +1,10 @@
 import { describeError } from '../../core/errors.ts'
 import { leaveReasons } from '../../core/leave-reason.ts'
-import type { PeerShare } from '../../core/lookup.ts'
+import type { Found, PeerShare } from '../../core/lookup.ts'
 import type { OciFailure } from '../http/oci-error.ts'
 import type { TransferAttempt } from '../transfer/transfer-attempt.ts'
 import type { TransferResult } from '../transfer/transfer-job.ts'
-import type { Found, Reason } from './exchange.ts'
+import type { Reason } from './exchange.ts'
 
 const maxNamed = 5
 
@@ -37,11 +37,11 @@ export function fromPeersReason(found: Found, attempts: readonly TransferAttempt
   )
   const from = sourcePeers.length === 0 ? 'from no peer' : `from ${sourcePeers.join(', ')}`
   const of =
-    found.flight === 'follow'
+    found.source === 'parent'
       ? '(still downloading)'
       : `(${sourcePeers.length} of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
   return {
-    code: found.flight === 'follow' ? 'shared-download' : 'peer',
+    code: found.source === 'parent' ? 'shared-download' : 'peer',
     text: failed.length === 0 ? `${from} ${of}` : `${from} ${of}; failed: ${list(failed)}`,
   }
 }

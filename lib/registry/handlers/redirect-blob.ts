@@ -19,7 +19,7 @@ export async function fromRedirect(
   { exchange, name, found }: BlobRequest,
   services: RedirectDeps,
 ): Promise<boolean> {
-  if (found.flight !== undefined) return false
+  if (found.source === 'parent') return false
   const { mode } = services.limits.transfer
   if (mode === 'proxy' || exchange.request.fromPeer) return false
   // Containerd sends credentials to any host that responds 401, and a pull secret covers the whole registry.

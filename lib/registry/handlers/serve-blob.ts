@@ -1,4 +1,5 @@
 import type { Digest } from '../../core/digest.ts'
+import { foundIn, hasCandidates } from '../../core/lookup.ts'
 import { applicableRange, isUnchanged } from '../http/conditional.ts'
 import type { Exchange } from './exchange.ts'
 import { fromPeers, type PeerDeps } from './from-peers.ts'
@@ -13,7 +14,7 @@ import type { BlobResponder } from './sources.ts'
 type BlobDeps = HeadDeps & DownloadDeps & StoreDeps & RedirectDeps & PeerDeps
 
 /** In order of preference. The last source always responds, if only with the 404 that sends containerd to the registry. */
-const sources: readonly BlobResponder<BlobDeps>[] = [fromOwnDownload, fromStore, fromRedirect, fromPeers]
+const sources: readonly BlobResponder<BlobDeps>[] = [fromStore, fromRedirect, fromPeers]
 
 /** `GET|HEAD /v2/<name>/blobs/<digest>` (OCI distribution specification, "Pulling blobs"). */
 export async function serveBlob(
@@ -28,9 +29,12 @@ export async function serveBlob(
   if (found === undefined) return
   if (isUnchanged(headers['if-none-match'], digest)) return exchange.notModified(digest)
   const rangeHeader = applicableRange(headers.range, headers['if-range']?.toString(), digest)
-  const request = { exchange, name, found, rangeHeader }
-  if (exchange.request.head) return headBlob(request, deps)
-  if (found.spool !== undefined && !exchange.request.fromPeer)
-    return (await fromSpool(request, deps, found.spool)) ? undefined : serveBlob(exchange, deps, name, digest)
-  for (const source of sources) if (await source(request, deps)) return
+  const request = { exchange, name, rangeHeader }
+  if (exchange.request.head)
+    return headBlob({ ...request, found: hasCandidates(found) ? found : foundIn('holders', found) }, deps)
+  if (hasCandidates(found)) {
+    for (const source of sources) if (await source({ ...request, found }, deps)) return
+  } else if (found.source === 'download' || exchange.request.fromPeer)
+    await fromOwnDownload({ ...request, found }, deps)
+  else if (!(await fromSpool({ ...request, found }, deps))) await serveBlob(exchange, deps, name, digest)
 }

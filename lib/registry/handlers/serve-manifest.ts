@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { wholeBody } from '../../core/byte-range.ts'
 import { hasExternalUrls } from '../../core/external-urls.ts'
-import type { LookupTarget } from '../../core/lookup.ts'
+import { type Found, foundIn, hasCandidates, type LookupTarget } from '../../core/lookup.ts'
 import { parseManifest } from '../../core/manifest.ts'
 import { maxManifestSizeBytes } from '../../core/media-types.ts'
 import { isUnchanged } from '../http/conditional.ts'
@@ -9,7 +9,7 @@ import type { RegistryRoute } from '../http/request.ts'
 import type { Manifest } from '../local/verified-cache.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import type { TransferDeps } from '../transfer/transfer-job.ts'
-import type { Exchange, Found } from './exchange.ts'
+import type { Exchange } from './exchange.ts'
 import { followFlight } from './follow-flight.ts'
 import { fromLocalStore, fromPeersReason, peerNames, sharesOf, transferFailure } from './reasons.ts'
 import { type DownloadDeps, isCommitted } from './serve-partial-blob.ts'
@@ -32,8 +32,9 @@ export async function serveManifest(
     'tag' in route
       ? { kind: 'tag', repository: route.name, tag: route.tag }
       : { kind: 'digest', repository: route.name, digest: route.digest }
-  const found = await exchange.lookup(services, target, 'manifest')
-  if (found === undefined) return
+  const answer = await exchange.lookup(services, target, 'manifest')
+  if (answer === undefined) return
+  const found = hasCandidates(answer) ? answer : foundIn('holders', answer)
   const { digest } = found
   if (isUnchanged(exchange.headers['if-none-match'], digest)) {
     exchange.notModified(digest)
@@ -48,7 +49,7 @@ export async function serveManifest(
     exchange.out.finish()
     return
   }
-  const manifest = await findManifest(exchange, services, route.name, found)
+  const manifest = await findManifest(exchange, services, route.name, found, answer.source === 'download')
   if (manifest === undefined) return
   exchange.contentHead(digest, manifest.mediaType, manifest.bytes.length)
   exchange.out.finishWith(manifest.bytes)
@@ -60,6 +61,7 @@ async function findManifest(
   services: ManifestDeps,
   name: string,
   found: Found,
+  isDownloading: boolean,
 ): Promise<Manifest | undefined> {
   const cached = found.guarded === true ? undefined : services.cache.manifest(found.digest)
   if (cached !== undefined) {
@@ -67,8 +69,8 @@ async function findManifest(
     exchange.reason = { code: 'cached', text: 'verified earlier, from memory' }
     return cached
   }
-  const here = found.flight === 'serve' && (await isCommitted(exchange, services, found.digest))
-  const local = await readLocal(exchange, services, here ? { ...found, local: true } : found)
+  const here = isDownloading && (await isCommitted(exchange, services, found.digest))
+  const local = await readLocal(exchange, services, here ? { ...found, source: 'store' } : found)
   if (local === 'answered') return undefined
   const bytes = local ?? (await readFromPeers(exchange, services, name, found))
   if (bytes === undefined) return undefined
@@ -131,7 +133,7 @@ async function readFromPeers(
       urgent: true,
       signal: exchange.out.signal,
       ...(isDownload && { name: { registry: found.registry, repository: name }, canFallBack: true }),
-      ...(found.flight === 'follow' ? followFlight(exchange, services, name, found) : {}),
+      ...(found.source === 'parent' ? followFlight(exchange, services, name, found) : {}),
     },
     { begin: () => {}, write: async (bytes) => void chunks.push(Uint8Array.from(bytes)) },
     services,

@@ -1,8 +1,9 @@
 import { type ByteRange, parseRangeHeader, rangeLength } from '../../core/byte-range.ts'
 import type { Digest } from '../../core/digest.ts'
+import type { FoundDownload, FoundSpool } from '../../core/lookup.ts'
 import type { BufferPool } from '../buffer-pool.ts'
 import { beginBody, finishBody, unsatisfiable } from './blob-answer.ts'
-import { type Exchange, type Found, unavailable } from './exchange.ts'
+import { type Exchange, unavailable } from './exchange.ts'
 import { PartialBlob } from './partial-blob.ts'
 import { storeFailed } from './reasons.ts'
 import type { Needs } from './services.ts'
@@ -18,10 +19,9 @@ const maxMisses = 3
  * stalls, the body ends with FIN.
  */
 export async function fromOwnDownload(
-  { exchange, name, found, rangeHeader }: BlobRequest,
+  { exchange, name, found, rangeHeader }: BlobRequest<FoundDownload | FoundSpool>,
   services: DownloadDeps,
-): Promise<boolean> {
-  if (found.flight !== 'serve' && found.flight !== 'spool') return false
+): Promise<void> {
   const target = { kind: 'digest', repository: name, digest: found.digest } as const
   const { anonymous, isListedLayer = false } = exchange.request
   const lookup = () =>
@@ -29,7 +29,6 @@ export async function fromOwnDownload(
   const growth = new PartialBlob(found.digest, services, { found, lookup })
   try {
     await send(exchange, services, found, growth, rangeHeader)
-    return true
   } finally {
     for (const from of ['memory', 'file'] as const) {
       const bytes = growth.readBytes[from]
@@ -62,7 +61,7 @@ export async function isCommitted(
 async function send(
   exchange: Exchange,
   services: DownloadDeps,
-  found: Found,
+  found: FoundDownload | FoundSpool,
   growth: PartialBlob,
   header: string | undefined,
 ): Promise<void> {
@@ -147,7 +146,11 @@ async function stream(
   await writing
 }
 
-function respondNotFound(exchange: Exchange, { digest, registry }: Found, why: string): void {
+function respondNotFound(
+  exchange: Exchange,
+  { digest, registry }: FoundDownload | FoundSpool,
+  why: string,
+): void {
   exchange.fail({
     status: 404,
     code: 'BLOB_UNKNOWN',

@@ -1,16 +1,17 @@
 import type { ByteRange } from '../../core/byte-range.ts'
 import { listedLayerParameter } from '../../core/candidate.ts'
+import type { Found, LookupAnswer } from '../../core/lookup.ts'
 import type { LocalBlob } from '../local/local-store.ts'
-import type { Exchange, Found } from './exchange.ts'
+import type { Exchange } from './exchange.ts'
 import { storeFailed } from './reasons.ts'
 import type { Needs } from './services.ts'
 
 /** A blob request whose lookup succeeded. */
-export interface BlobRequest {
+export interface BlobRequest<Answer = Found> {
   readonly exchange: Exchange
   /** The repository. */
   readonly name: string
-  readonly found: Found
+  readonly found: Answer
   /** The `Range` header, unless `If-Range` rules it out. */
   readonly rangeHeader: string | undefined
   /** The remainder of a response that another source started. */
@@ -36,9 +37,9 @@ export function peerPath(
 export async function openLocal(
   exchange: Exchange,
   services: Needs<'control' | 'store'>,
-  found: Found,
+  found: Extract<LookupAnswer, { found: true }>,
 ): Promise<LocalBlob | undefined> {
-  if (!found.local) return undefined
+  if (found.source !== 'store') return undefined
   try {
     const blob = await services.store.open(found.digest)
     if (blob !== undefined) return blob

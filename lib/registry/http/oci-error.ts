@@ -1,4 +1,4 @@
-import type { LookupAnswer, LookupMiss } from '../../core/lookup.ts'
+import type { LookupMiss, Miss } from '../../core/lookup.ts'
 import type { RequestReason } from '../../core/request-reason.ts'
 
 /** The applicable codes of the OCI distribution specification ("Error Codes"), and a few of Starling's own. */
@@ -81,7 +81,7 @@ const missAnswers: Record<LookupMiss, { status: number; code: OciErrorCode | 'un
 
 /** The error for a failed lookup. The control plane's `detail` replaces the generic message. */
 export function missFailure(
-  { miss, cause, detail: sentence, registry }: Extract<LookupAnswer, { found: false }>,
+  { miss, cause, detail: sentence, registry }: Miss,
   subject: MissSubject,
 ): OciFailure {
   const answer = missAnswers[miss]

@@ -34,7 +34,7 @@ export class NoPeersLeftError extends Error {}
 export interface HoldersOptions {
   readonly candidates: readonly Candidate[]
   /** A steward has assigned the first candidate. */
-  readonly isRelay?: true | undefined
+  readonly isRelay?: boolean
   /** The transfer fills a spool, so other nodes are pulling too. */
   readonly isSpooled?: boolean
   /** Looks up the current holders. Called while all known holders are busy. */

@@ -1,5 +1,5 @@
 import type { Digest } from '../../core/digest.ts'
-import { type BlobName, ingestStepBytes, type LookupQuery } from '../../core/lookup.ts'
+import { type BlobName, type Claim, ingestStepBytes } from '../../core/lookup.ts'
 import type { ParsedManifest } from '../../core/manifest.ts'
 import { CommitBacklog } from './commit-backlog.ts'
 import { Meter } from './meter.ts'
@@ -82,11 +82,7 @@ export class Pull {
   }
 
   /** Containerd requests a blob or a manifest. */
-  requested(
-    digest: Digest,
-    { isManifest, canRequeue }: NonNullable<LookupQuery['claim']>,
-    nowMs: number,
-  ): void {
+  requested(digest: Digest, { isManifest, canRequeue }: Claim, nowMs: number): void {
     this.touch(digest, nowMs)
     this.hasQueue ||= canRequeue === true
     this.start?.requested(digest, nowMs)

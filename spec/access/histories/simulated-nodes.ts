@@ -5,7 +5,7 @@ import { createImageAccess } from '../../../lib/access/service.ts'
 import { createCatalogService } from '../../../lib/catalog/service.ts'
 import type { NodeConfig } from '../../../lib/core/config.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
-import type { BlobName, LookupQuery } from '../../../lib/core/lookup.ts'
+import { type BlobName, hasCandidates, type LookupQuery } from '../../../lib/core/lookup.ts'
 import type { BroadcastBus, PeerRpc } from '../../../lib/core/messaging.ts'
 import { memberFeatures } from '../../../lib/core/peer.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
@@ -142,10 +142,10 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
       /** Containerd's request. Resolves to the digest if the mirror serves it. */
       async request(query: Omit<LookupQuery, 'registry' | 'fromPeer'>): Promise<Digest | undefined> {
         const answer = await control.lookup({ ...query, registry, fromPeer: false })
-        if (!answer.found) return undefined
-        const { digest, local, candidates, isListedLayer } = answer
+        if (!hasCandidates(answer)) return undefined
+        const { digest, source, candidates, isListedLayer } = answer
         const blob = { registry, repository: query.target.repository, digest }
-        return local ||
+        return source === 'store' ||
           (await readFrom(
             candidates.map(({ peer }) => peer.peerId),
             blob,

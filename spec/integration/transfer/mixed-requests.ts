@@ -41,7 +41,7 @@ class ForgetfulControl extends SpecControl {
 
   override async lookup(query: Parameters<SpecControl['lookup']>[0]): ReturnType<SpecControl['lookup']> {
     const answer = await super.lookup(query)
-    if (!answer.found || this.#lookups++ % 4 === 0) return answer
+    if (!('candidates' in answer) || this.#lookups++ % 4 === 0) return answer
     return { ...answer, candidates: [...answer.candidates].reverse() }
   }
 

@@ -37,7 +37,7 @@ test('a requeued request ends as a truncated body, with a length for containerd 
   await using node = await startPlane(credentials, { host: '127.0.43.2' })
   const digest = digestOf(randomBytes(10))
   node.control.lookup = async () => {
-    return { found: true, registry, digest, local: false, candidates: [], holders: 0, flight: 'requeue' }
+    return { found: true, registry, digest, source: 'requeue' }
   }
   for (const [userAgent, hasLength] of clients.slice(2)) {
     const headers = { 'user-agent': userAgent, range: 'bytes=0-' }

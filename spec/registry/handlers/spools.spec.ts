@@ -41,16 +41,7 @@ async function start(t: TestContext, { served = bytes, path = '' } = {}) {
     const isSpool = 'digest' in query.target && query.target.digest === digest && !query.claim?.isSpooled
     if (!isSpool || state.isDropped) return lookup(query)
     state.isAttached ||= !query.fromPeer
-    return {
-      found: true,
-      registry,
-      digest,
-      local: false,
-      candidates: [],
-      holders: 0,
-      flight: 'spool',
-      spool: state.spool,
-    }
+    return { found: true, source: 'spool', registry, digest, spool: state.spool, peers: [] }
   }
   const { endpoint } = stack.use(await startPlane(own, { host: '127.0.32.1', control }))
   fetchFrom(endpoint, own, blobPath(waiting)).catch(() => {})

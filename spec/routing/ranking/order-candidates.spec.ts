@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { hasCandidates } from '../../../lib/core/lookup.ts'
 import { orderCandidates } from '../../../lib/routing/ranking/order-candidates.ts'
 import { fc } from '../../support/fast-check.ts'
 import { idOf, pullingNode } from './pulling-node.ts'
@@ -88,7 +89,7 @@ test('a candidate carries its round trip, or that of its zone until it has been 
   const node = pullingNode({ holders: ['far0', 'far1', 'near'], roundTripsMs: { far0: 600 } })
   await node.lookup('config')
   const answer = await node.lookup('layer')
-  assert.ok(answer.found)
+  assert.ok(hasCandidates(answer))
   assert.deepEqual(
     answer.candidates.map(({ roundTripMs }) => roundTripMs),
     [undefined, 600, 600],

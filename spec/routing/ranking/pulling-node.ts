@@ -1,6 +1,11 @@
 import { setImmediate as settle } from 'node:timers/promises'
 import type { StoreBlob } from '../../../lib/core/content-store.ts'
-import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../../lib/core/lookup.ts'
+import {
+  hasCandidates,
+  progressIntervalMs,
+  type TransferReport,
+  type UploadLoad,
+} from '../../../lib/core/lookup.ts'
 import type { Member } from '../../../lib/core/peer.ts'
 import { OfferFilter } from '../../../lib/core/reference.ts'
 import { Claimant } from '../../../lib/flights/planner/claimant.ts'
@@ -307,7 +312,7 @@ export function pullingNode(options: NodeOptions = {}) {
     async sourceOf(blob: string, sizeBytes?: number): Promise<string> {
       const answer = await lookup(blob, sizeBytes)
       if (!answer.found) return 'registry'
-      return answer.candidates
+      return (hasCandidates(answer) ? answer.candidates : [])
         .map(({ peer, isReserve }) => (isReserve ? `(${peer.name})` : peer.name))
         .join(' ')
     },

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { hasCandidates } from '../../../lib/core/lookup.ts'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { idOf, pullingNode } from './pulling-node.ts'
 
@@ -11,7 +12,10 @@ function setUp() {
     /** The timeout for a parent, and the round trip from which a worker derives the one for a holder. */
     async timeouts() {
       const answer = await lookup('layer')
-      return [judge.patienceMs(2000), answer.found ? (answer.candidates[0]?.roundTripMs ?? 0) : undefined]
+      return [
+        judge.patienceMs(2000),
+        hasCandidates(answer) ? (answer.candidates[0]?.roundTripMs ?? 0) : undefined,
+      ]
     },
   }
 }

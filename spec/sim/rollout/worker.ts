@@ -2,10 +2,9 @@
  * A model of a worker thread's part in a pull: `fromPeers`, `Transfer` and `HolderAnswer`. The choice among a transfer's
  * holders and the replacement of parents are the real code.
  */
-import { type LookupAnswer, progressIntervalMs } from '../../../lib/core/lookup.ts'
+import { type Found, hasCandidates, type LookupAnswer, progressIntervalMs } from '../../../lib/core/lookup.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import { heldTailSizeBytes, maxBufferedSizeBytes, type Spool, SpoolState } from '../../../lib/core/spool.ts'
-import type { Found } from '../../../lib/registry/handlers/exchange.ts'
 import { type Claimer, claimAgain, followFlight } from '../../../lib/registry/handlers/follow-flight.ts'
 import { defaultRegistryLimits as limits } from '../../../lib/registry/limits.ts'
 import { type Holder, Holders, NoPeersLeftError } from '../../../lib/registry/transfer/holders.ts'
@@ -76,13 +75,13 @@ export class MirrorRequest {
         canRequeue: this.canRequeue,
       },
     })
-    if (answer.found && answer.spool !== undefined) {
+    if (answer.found && answer.source === 'spool') {
       this.#attached = new SpoolState(answer.spool)
       this.#startedMs = cluster.time.nowMs
       return this.drain()
     }
-    if (answer.found && answer.flight === 'requeue') this.requeue()
-    else if (answer.found) await this.#fromPeers(answer)
+    if (answer.found && answer.source === 'requeue') this.requeue()
+    else if (hasCandidates(answer)) await this.#fromPeers(answer)
     if (!this.#isClosed)
       this.node.containerd.declined(this.download, this.hasHeaders ? 'truncated' : 'not-found')
   }
@@ -191,7 +190,7 @@ export class MirrorRequest {
     const { control, cluster } = this.node
     const { time } = cluster
     const exchange = this.#claimer
-    this.#isFollowing = found.flight === 'follow'
+    this.#isFollowing = found.source === 'parent'
     const flight = this.#isFollowing
       ? followFlight(exchange, { control, limits }, imageName.repository, found)
       : undefined
@@ -202,6 +201,7 @@ export class MirrorRequest {
     const holders = new Holders({
       ...found,
       ...flight,
+      isRelay: found.source === 'relay',
       isSpooled: this.filled !== undefined,
       now: () => time.nowMs,
       patienceMs: limits.openBudgetMs,
