@@ -1,8 +1,10 @@
 /** `npm run docs:commands` generates docs/commands.md from the help text of the command line. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Command } from 'commander'
+import { Command } from 'commander'
+import { addNodeOptions } from '../lib/cli/find-node.ts'
 import { createProgram } from '../lib/cli/main.ts'
+import { outputOption } from '../lib/cli/output.ts'
 import { projectDir } from '../spec/support/project.ts'
 
 export const commandReferenceFile = join(projectDir, 'docs', 'commands.md')
@@ -25,15 +27,33 @@ export function helpOf(command: Command): string {
   return parts.join('')
 }
 
-/** Every command has this option, so the page lists it only once. */
-function withoutHelpOption(help: string): string {
-  return help.replace(/^ {2}-h, --help .*\n/m, '').replace('Options:\n\n', '')
+const optionPattern = /^ {2}(?:-\w, )?(--[\w-]+) .*\n(?: {4,}\S.*\n)*/gm
+const unwrapped = (text: string) => text.replace(/\s+/g, ' ')
+/** The page describes these options once. */
+const commonOptions =
+  helpOf(addNodeOptions(new Command().helpOption(false)).addOption(outputOption())).match(optionPattern) ?? []
+
+/** Omits `--help`, and only names the common options. */
+function shortened(help: string): string {
+  const common: string[] = []
+  const rest = help.replace(optionPattern, (text, flag: string) => {
+    if (commonOptions.some((option) => unwrapped(option) === unwrapped(text))) common.push(flag)
+    else if (flag !== '--help') return text
+    return ''
+  })
+  const line = common.length === 0 ? '' : `Common options: ${common.join(', ')}\n\n`
+  return rest.replace('Options:\n', `${line}Options:\n`).replace('Options:\n\n', '')
 }
 
 function sectionsOf(command: Command, level: number): string[] {
+  const help = helpOf(command)
+  const text =
+    level === 1
+      ? `${help}\nCommon options, for the commands that list them:\n${commonOptions.join('')}`
+      : shortened(help)
   return [
     level === 1 ? introduction : `${'#'.repeat(level)} ${pathOf(command)}`,
-    `\`\`\`text\n${level === 1 ? helpOf(command) : withoutHelpOption(helpOf(command))}\`\`\``,
+    `\`\`\`text\n${text}\`\`\``,
     ...command
       .createHelp()
       .visibleCommands(command)

@@ -26,7 +26,7 @@ export function addAgentCommand(program: Command, context: CliContext): void {
     .addOption(
       new Option(
         '--peer-service <namespace/name>',
-        'Kubernetes Service whose endpoints replace bootstrap while DNS fails',
+        'Kubernetes Service that lists the expected nodes, and replaces bootstrap while DNS fails',
       ).env('STARLING_PEER_SERVICE'),
     )
     .addHelpText(
