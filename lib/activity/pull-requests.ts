@@ -2,6 +2,7 @@ import { evictOldest } from '../core/bounded.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import type { RequestReport } from '../core/lookup.ts'
 import type { Clock } from '../core/ports.ts'
+import type { OfferFilter } from '../core/reference.ts'
 import { type ContentRequest, contentRequestOf, isMiss } from './content-request.ts'
 
 const maxManifests = 128
@@ -35,9 +36,9 @@ export class PullRequests {
   }
 
   record(report: RequestReport, isRunning: boolean): void {
-    const { registry, fromPeer, id, lazy, method, reasonCode, startedAtMs, peers } = report
-    // Starling's own commands send an ID. Peers must not learn the names of excluded images.
-    if (registry === undefined || fromPeer || id !== undefined || lazy || reasonCode === 'excluded') return
+    const { registry, fromPeer, id, lazy, method, startedAtMs, peers } = report
+    // Starling's own commands send an ID.
+    if (registry === undefined || fromPeer || id !== undefined || lazy) return
     const content = contentRequestOf(report)
     if (content === undefined || (content.kind === 'blobs' && method !== 'GET')) return
     const { kind, repository, target } = content
@@ -76,7 +77,12 @@ export class PullRequests {
       if (key === name || targets.has(request.target)) request.isStored = true
   }
 
-  all(): PullRequest[] {
-    return [...this.#requests.manifests.values(), ...this.#requests.blobs.values()]
+  /** Omits each repository in which an excluded image was requested, because peers receive the list of pulls. */
+  shared(filter: OfferFilter): PullRequest[] {
+    const all = [...this.#requests.manifests.values(), ...this.#requests.blobs.values()]
+    const isExcluded = ({ registry, repository, target }: PullRequest) =>
+      filter.excludes(registry, repository, target.includes(':') ? undefined : target)
+    const excluded = new Set(all.filter(isExcluded).map(({ repository }) => repository))
+    return all.filter(({ repository }) => !excluded.has(repository))
   }
 }

@@ -3,7 +3,9 @@ import type { NodeLoad } from '../activity/load.ts'
 import { PortChecks } from '../activity/port-checks.ts'
 import type { PullRequests } from '../activity/pull-requests.ts'
 import { RollCaller, rollCallIntervalMs } from '../activity/roll-caller.ts'
+import { offerFilter } from '../config/tag-policy.ts'
 import { toCandidate } from '../core/candidate.ts'
+import type { NodeConfig } from '../core/config.ts'
 import type { Credentials } from '../core/credentials.ts'
 import type { ExpectedNodes, Member } from '../core/peer.ts'
 import type { Clock, Logger, Service } from '../core/ports.ts'
@@ -22,6 +24,7 @@ export interface ClusterWatchOptions {
   readonly clock: Clock
   readonly log: Logger
   readonly credentials: Credentials
+  readonly config: () => NodeConfig
   readonly network: () => PeerNetwork | undefined
   readonly expectedNodes: ExpectedNodes | undefined
 }
@@ -37,7 +40,7 @@ export interface ClusterWatch extends Service {
 }
 
 export function createClusterWatch(
-  { clock, log, credentials, network, expectedNodes: nodes }: ClusterWatchOptions,
+  { clock, log, credentials, config, network, expectedNodes: nodes }: ClusterWatchOptions,
   own: (withHealth: boolean) => NodeLoad,
   requests: PullRequests,
 ): ClusterWatch {
@@ -52,7 +55,9 @@ export function createClusterWatch(
     async pulls() {
       const { localPulls } = await import('./status/local-pulls.ts')
       const running = network()
-      return running === undefined ? [] : localPulls(requests.all(), running, clock.wallMs())
+      return running === undefined
+        ? []
+        : localPulls(requests.shared(offerFilter(config())), running, clock.wallMs())
     },
   })
   const rollCaller =

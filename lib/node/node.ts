@@ -140,6 +140,7 @@ export async function startNode(
       clock,
       log,
       dataDir: config.dataDir,
+      config: () => settings.current().config,
       view: () => view,
       network: () => network(),
       credentials,

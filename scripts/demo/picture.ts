@@ -1,16 +1,13 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import type { FlightView, StatusView } from '../../lib/core/ops-view.ts'
 import { forwardPage } from '../../lib/ops/page/forward.ts'
 import { Browser } from '../../spec/support/browser.ts'
-import type { ClusterNode } from '../../spec/support/cluster/node-process.ts'
-import { eventually } from '../../spec/support/eventually.ts'
 import { smallPng } from '../../spec/support/small-png.ts'
 import { publish, type Scene } from './pulls.ts'
 
 const look = { width: 1200, height: 900 }
 /** The image must be large enough to capture its pull in progress. */
-const layersMib = [0.5, 40]
+const layersMib = [6, 34, 12]
 
 /** Saves a PNG of the top of the dashboard while the live nodes pull a new image. */
 export async function takePicture(scene: Scene, file: string): Promise<void> {
@@ -22,14 +19,14 @@ export async function takePicture(scene: Scene, file: string): Promise<void> {
   const pulls = Promise.all(live.map((node) => stores.pull(node, model.name, 'starling')))
   // It is awaited below.
   pulls.catch(() => {})
-  const seen = await eventually(() => findSteward(live), { what: 'a node coordinates the shared download' })
-  const page = await forwardPage(seen.opsSocket, 0)
+  const page = await forwardPage(cluster.node(1).opsSocket, 0)
   try {
     await browser.open(page.url)
-    const halfway = `[...document.querySelectorAll('#pulls .progress rect')]
+    const halfway = `[...document.querySelectorAll('#pulls summary rect')]
       .map((bar) => Number.parseFloat(bar.getAttribute('width')))
       .some((percent) => percent >= 40 && percent < 90)`
     await browser.until(halfway, 'the dashboard shows a half-finished pull', 60_000)
+    await browser.evaluate(`[...document.querySelectorAll('#pulls summary')].at(-1).click()`)
     const end = `Math.ceil(document.getElementById('pulls').parentElement.getBoundingClientRect().bottom + 8)`
     await browser.look({ ...look, height: await browser.evaluate<number>(end) })
     await mkdir(dirname(file), { recursive: true })
@@ -38,16 +35,4 @@ export async function takePicture(scene: Scene, file: string): Promise<void> {
   } finally {
     await page.stop()
   }
-}
-
-/** Finds the coordinator of the shared download, which knows all participants. @throws Error if there is none */
-async function findSteward(nodes: readonly ClusterNode[]): Promise<ClusterNode> {
-  const known = await Promise.all(
-    nodes.map(async (node) => ({ node, flights: (await node.ops<StatusView>('status')).flights ?? [] })),
-  )
-  const isWanted = ({ tree, sizeBytes }: FlightView) =>
-    tree.length === nodes.length && (sizeBytes ?? 0) > 2 ** 20
-  const steward = known.find(({ flights }) => flights.some(isWanted))
-  if (steward !== undefined) return steward.node
-  throw new Error(JSON.stringify(known.map(({ node, flights }) => ({ name: node.name, flights }))))
 }

@@ -7,6 +7,7 @@ import { PullRequests } from '../../lib/activity/pull-requests.ts'
 import type { ListedDownload } from '../../lib/core/content-store.ts'
 import type { Digest } from '../../lib/core/digest.ts'
 import type { RequestReport } from '../../lib/core/lookup.ts'
+import { OfferFilter } from '../../lib/core/reference.ts'
 import { fakeLoad } from '../support/fake-health.ts'
 import { fc } from '../support/fast-check.ts'
 
@@ -49,7 +50,8 @@ function node() {
     manifest: async (digest: Digest) => manifests.get(digest),
     resolve: () => undefined,
   }
-  const list = () => listPulls(requests.all(), store, time.nowMs)
+  const list = () =>
+    listPulls(requests.shared(new OfferFilter({ excluded: [/:secret$/] })), store, time.nowMs)
   const rows = async () => (await list()).map(({ image, bytes, sizeBytes }) => [image, bytes, sizeBytes])
   return { time, requests, downloads, request, download, list, rows }
 }
@@ -103,6 +105,16 @@ test('a pull keeps its tag while it waits for a download slot, and a pull by dig
   assert.equal((await rows())[0]?.[0], 'r.test/app:2')
   request(`manifests/${id('two')}`, { method: 'HEAD' })
   assert.equal((await rows())[0]?.[0], `r.test/app@${id('two')}`)
+})
+
+test('latest is listed by its tag, and an excluded image is not listed', async () => {
+  for (const tag of ['latest', 'secret']) {
+    const { request, download, rows } = node()
+    request(`manifests/${tag}`, { reasonCode: 'excluded' })
+    request(`manifests/${id('two')}`)
+    download('d', 5)
+    assert.deepEqual(await rows(), tag === 'latest' ? [['r.test/app:latest', 105, 200]] : [])
+  }
 })
 
 test('a long download from the registry stays listed until it is cancelled', async () => {
