@@ -11,29 +11,12 @@ import { advertisedEndpoints } from '../../lib/network/addresses.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
+import type { Manifest } from './chart-manifest.ts'
 
 const helm = await findOrFetch('helm')
 const chart = join(projectDir, 'deploy', 'helm', 'starling')
 const kustomizeFile = join(projectDir, 'deploy', 'kustomize', 'starling.yaml')
 const given = ['--set', 'image.repository=starling', '--set', 'trust.existingSecret=starling-authority']
-
-interface Manifest {
-  readonly kind: string
-  readonly metadata: { readonly name: string; readonly namespace: string }
-  readonly data?: Readonly<Record<string, string>>
-  readonly stringData?: Readonly<Record<string, string>>
-  readonly spec?: { readonly template?: { readonly spec: PodSpec } }
-}
-
-interface PodSpec {
-  readonly volumes: readonly {
-    readonly name: string
-    readonly hostPath?: { readonly path: string }
-    readonly secret?: { readonly items?: unknown }
-  }[]
-  readonly initContainers?: readonly { readonly name: string }[]
-  readonly containers: readonly { readonly volumeMounts: readonly { readonly name: string }[] }[]
-}
 
 describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
   const run = (...args: string[]) => runToEnd('path' in helm ? helm.path : 'helm', args)
