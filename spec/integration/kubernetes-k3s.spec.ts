@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/core/ops-view.ts'
@@ -52,7 +52,9 @@ describe('the Helm chart on the layout of K3s', { skip: 'missing' in programs &&
   after(() => cluster?.[Symbol.asyncDispose]())
 
   it(`follows ${page} from a clone to a pull from a peer, without a registry for its own image`, async () => {
-    const blocks = codeBlocks(page, 'sh')
+    // The last block is the way back.
+    const blocks = codeBlocks(page, 'sh').slice(0, -1)
+    await writeFile(join(cluster.dir, 'clone', 'policy.yaml'), codeBlocks(page, 'yaml').join(''))
     const trial = blocks.pop() ?? ''
     const name = /--image=docker\.io\/(\S+)/.exec(trial)?.[1] ?? ''
     const image = await sleepingImage('trial', 5_000_000)

@@ -1,17 +1,19 @@
 import assert from 'node:assert/strict'
-import { writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
-import { pullOnceAnnounced } from '../../support/kube/chart.ts'
+import { allShare, pullOnceAnnounced } from '../../support/kube/chart.ts'
 import { type KubeCluster, registryName } from '../../support/kube/cluster.ts'
 import { importImage, pushImage, sleepingImage } from '../../support/kube/images.ts'
 import { k3sLayout } from '../../support/kube/layouts.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
 import type { Shell } from '../../support/kube/workstation.ts'
 import { codeBlocks } from '../../support/manual.ts'
+import { projectDir } from '../../support/project.ts'
 
 const ports = { configured: 5443, unlisted: 5444 }
+const blockSetting = /`(config: .*?)`/.exec(await readFile(join(projectDir, 'docs/k3s.md'), 'utf8'))?.[1]
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 
 /**
@@ -31,7 +33,7 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
     await tryInstall()
     await annotate('=["agent","--disable-default-registry-endpoint","true"]')
     await assert.rejects(tryInstall(), /node-2/)
-    await shell('echo "config: {disable-default-registry-endpoint: true}" >policy.yaml')
+    await shell(`echo '${blockSetting}' >>policy.yaml`)
     await tryInstall()
   })
 
@@ -41,11 +43,16 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
         .join()
         .replace('registry.k8s.io', registryName)
         .replaceAll('registry.example.com', `${registryName}:${ports.configured}`)
-      await writeFile(join(getCluster().dir, 'clone', 'policy.yaml'), policy)
+      await writeFile(join(getCluster().dir, 'clone', 'policy.yaml'), `${policy}${blockSetting}\n`)
       await shell(install.replace('install', 'upgrade'))
       for (const node of nodes())
         await eventually(
-          async () => !(await node.type('ls', `${k3sLayout.configDir}/certs.d`)).includes('_default'),
+          () =>
+            node.type(
+              'grep',
+              '^server.*127.0.0.1',
+              `${k3sLayout.configDir}/certs.d/${registryName}/hosts.toml`,
+            ),
           waiting,
         )
     })
@@ -79,6 +86,18 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
       await registry.stop()
       assert.ok(!(await shell('kubectl starling images --node node-1 --output json')).includes(name))
       await assert.rejects(second.pull(name))
+    })
+
+    it('leaves no block and no generated file after the way back', async () => {
+      await shell(codeBlocks('docs/k3s.md', 'sh', 'Return to the embedded mirror').join(''))
+      for (const node of nodes()) {
+        const isClean = async () =>
+          (await node.run('grep', ['-r', 'starling', `${k3sLayout.configDir}/certs.d`])).code === 1
+        await eventually(isClean, waiting)
+      }
+      await nodes()[1].pull(`${registryName}/blocked/remote:1`)
+      await shell(install)
+      await allShare(getCluster())
     })
   })
 }

@@ -29,7 +29,7 @@ export async function openWorkstation(
   for (const name of ['bin', 'deploy', 'Dockerfile']) await symlink(join(projectDir, name), join(clone, name))
   await writeDockerArchive(join(bin, 'image.tar'), tag, await starlingImage())
   const logins = cluster.machines.map(
-    (node) => `${node.name}) exec ${quote(node.entry())} sh -c "cd /var/lib && $3";;`,
+    (node) => `${node.name} | *@${node.address}) exec ${quote(node.entry())} sh -c "cd /var/lib && $3";;`,
   )
   const platform = `linux/${process.arch === 'x64' ? 'amd64' : process.arch}`
   const scripts = {
@@ -38,10 +38,11 @@ export async function openWorkstation(
       "save --output $3 ${tag}") cp ${bin}/built.tar "$3";;
       *) exit 1;;
     esac`,
-    scp: 'ssh -T "$(echo "$2" | tr -d :)" "cat >$1" <"$1"',
+    scp: 'ssh -T "$(echo "$2" | tr -d "[]:")" "cat >$1" <"$1"',
     ssh: `case $2 in ${logins.join(' ')} *) exit 255;; esac`,
     sudo: 'exec "$@"',
-    helm: `exec ${programs.helm} "$@" ${quote(apiServerValues(cluster))}`,
+    helm: `[ "$1" != uninstall ] || exec ${programs.helm} "$@"
+      exec ${programs.helm} "$@" ${quote(apiServerValues(cluster))}`,
     kubectl: `exec ${programs.kubectl} "$@"`,
   }
   for (const [name, script] of Object.entries(scripts))
