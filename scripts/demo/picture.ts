@@ -22,7 +22,7 @@ export async function takePicture(scene: Scene, file: string): Promise<void> {
   const page = await forwardPage(cluster.node(1).opsSocket, 0)
   try {
     await browser.open(page.url)
-    const halfway = `[...document.querySelectorAll('#pulls summary rect')]
+    const halfway = `[...document.querySelectorAll('#pulls summary .from-peers')]
       .map((bar) => Number.parseFloat(bar.getAttribute('width')))
       .some((percent) => percent >= 40 && percent < 90)`
     await browser.until(halfway, 'the dashboard shows a half-finished pull', 60_000)
