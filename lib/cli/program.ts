@@ -46,11 +46,16 @@ export async function runProgram(
       context.setExitCode(error.exitCode === 0 ? exitCodes.ok : exitCodes.usage)
       return
     }
-    const lines = describeError(error).split('\n')
-    for (const line of lines) {
-      const hasPlace = error instanceof StarlingError && error.position !== undefined
-      context.note(hasPlace ? line : `starling: ${line}`)
-    }
-    context.setExitCode(exitCodeOf(error))
+    reportError(error, context)
   }
+}
+
+/** Prints an error without a stack, and sets its exit code. */
+export function reportError(error: unknown, context: CliContext): void {
+  const lines = describeError(error).split('\n')
+  for (const line of lines) {
+    const hasPlace = error instanceof StarlingError && error.position !== undefined
+    context.note(hasPlace ? line : `starling: ${line}`)
+  }
+  context.setExitCode(exitCodeOf(error))
 }

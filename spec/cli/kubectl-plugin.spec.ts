@@ -57,6 +57,14 @@ describe('the kubectl plugin', () => {
     assert.ok(!(await received()).includes('--step=receive'))
   })
 
+  it('ends with the exit code of a failed step, although kubectl exec hangs', async (test) => {
+    const { plugin } = await withPod(
+      test,
+      'case $* in *=receive*) echo exit 2; exec sleep 600 ;; *) echo exit 0 ;; esac',
+    )
+    assert.partialDeepStrictEqual(await plugin('import', '-'), { code: 2, stderr: '' })
+  })
+
   it("carries only a node's own report, under its own name", async (test) => {
     const { plugin, setPods } = await withPod(
       test,
@@ -64,7 +72,7 @@ describe('the kubectl plugin', () => {
         *--help) echo starling plugin ;;
         b:*=survey*) printf '%s\\n' 'survey {}' 'build {}' 'placement {}' 'a survey {}' ;;
         *=report*) cat ;;
-      esac`,
+      esac; echo exit 0`,
     )
     await setPods(['a', 'b'])
     const { stdout } = await plugin('import', '-', '--node=a')

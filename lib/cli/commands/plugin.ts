@@ -1,11 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { StarlingError } from '../../core/errors.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
 import { outputOption } from '../output.ts'
 import type { PluginStep, StepOptions } from '../plugin/step.ts'
-
-/** The plugin gives up on a pod that prints nothing, because `kubectl exec` does not notice a dead node. */
-const heartbeatIntervalMs = 2000
 
 /** Adds the hidden commands that `kubectl starling import` and `remove` run in each pod. Their help is the plugin's. */
 export function addPluginCommands(program: Command, context: CliContext): void {
@@ -22,15 +18,8 @@ export function addPluginCommands(program: Command, context: CliContext): void {
       .addOption(new Option('--step <name>', 'step to run').makeOptionMandatory().hideHelp())
       .addOption(new Option('--id <id>', "ID of the plugin's run").makeOptionMandatory().hideHelp())
       .action(async (args: readonly string[], options: StepOptions) => {
-        const step = new Map(Object.entries(await load())).get(options.step)
-        if (step === undefined)
-          throw new StarlingError('USAGE', `unknown step ${options.step}`, {
-            hint: "use this version's plugin",
-          })
-        const { readConfig } = await import('../../config/config-files.ts')
-        const config = await readConfig(options.config)
-        const heartbeat = setInterval(() => context.write('\n'), heartbeatIntervalMs)
-        await step({ args, options, config, context }).finally(() => clearInterval(heartbeat))
+        const { runStep } = await import('../plugin/step.ts')
+        await runStep(await load(), { args, options, context })
       })
 
   addSteps(

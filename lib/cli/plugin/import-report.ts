@@ -26,8 +26,8 @@ export function placedBuilds(input: StepInput): PlacedBuild[] {
 }
 
 /** On the receiving node: prints the result. An offline node fails only an import with `--copies all`. */
-export async function reportImport({ config, options, context }: StepCall): Promise<void> {
-  const input = await StepInput.read(process.stdin)
+export async function reportImport({ config, options, context, stdin }: StepCall): Promise<void> {
+  const input = await StepInput.read(stdin)
   const surveys = new Map(input.from('survey'))
   const committed = input.nodes('done', 'commit')
   const unfinished = [...surveys.keys()].filter((node) => !committed.includes(node))

@@ -1,6 +1,7 @@
 // The steps of `kubectl starling import`, in the order in which the plugin runs them.
 
 import { mirrorAccess } from '../../config/hosts/configure.ts'
+import { StarlingError } from '../../core/errors.ts'
 import type { ImageWriter } from '../../core/image-writer.ts'
 import { formatPlatform } from '../../core/platform.ts'
 import { cancelRun, unlessCancelled } from '../../import/cluster/cancel.ts'
@@ -21,7 +22,15 @@ import { createProgressLine } from '../progress.ts'
 import { placedBuilds, reportImport } from './import-report.ts'
 import type { StepCall } from './step.ts'
 
-export const importSteps = { receive, survey, plan, fetch, commit, report: reportImport, discard }
+export const importSteps = { check, receive, survey, plan, fetch, commit, report: reportImport, discard }
+
+/** On the receiving node: rejects invalid arguments before any archive is sent. */
+async function check({ args, options }: StepCall): Promise<void> {
+  if ((args.length === 0) === (options.repair === undefined)) {
+    const hint = 'for example docker save app:dev | kubectl starling import -'
+    throw new StarlingError('USAGE', 'import needs either archives or --repair', { hint })
+  }
+}
 
 /** On the receiving node: stages the archive on standard input, or a pinned copy. */
 async function receive(call: StepCall): Promise<void> {
@@ -39,7 +48,7 @@ async function receive(call: StepCall): Promise<void> {
       store: config.store,
       platform,
       name,
-      stream: process.stdin,
+      stream: call.stdin,
       signal,
       plan: stagingPlan(staging, staged),
     }
@@ -54,12 +63,12 @@ async function receive(call: StepCall): Promise<void> {
 
 /** On every node: reports its state. */
 async function survey(call: StepCall): Promise<void> {
-  await writeSurvey(call, (await StepInput.read(process.stdin)).all('build'))
+  await writeSurvey(call, (await StepInput.read(call.stdin)).all('build'))
 }
 
 /** On the receiving node: names the nodes that must still fetch a copy, and those that keep one. */
-async function plan({ context }: StepCall): Promise<void> {
-  const input = await StepInput.read(process.stdin)
+async function plan({ context, stdin }: StepCall): Promise<void> {
+  const input = await StepInput.read(stdin)
   const surveys = new Map(input.from('survey'))
   const cluster = {
     surveys,
@@ -78,7 +87,7 @@ async function plan({ context }: StepCall): Promise<void> {
 /** On each future holder: stages its copies from peers. */
 async function fetch(call: StepCall): Promise<void> {
   const { config, options } = call
-  const placed = placedBuilds(await StepInput.read(process.stdin))
+  const placed = placedBuilds(await StepInput.read(call.stdin))
   await changeStore(call, async (writer, signal) => {
     for (const build of placed.filter(({ nodes }) => nodes.includes(config.node.name))) {
       const line = createProgressLine(`copying to ${config.node.name}`, options.progress)
@@ -94,7 +103,7 @@ async function fetch(call: StepCall): Promise<void> {
 
 /** On the holders, and then on the other nodes: moves the tags. */
 async function commit(call: StepCall): Promise<void> {
-  const placed = placedBuilds(await StepInput.read(process.stdin))
+  const placed = placedBuilds(await StepInput.read(call.stdin))
   await changeStore(call, async (writer) => {
     for (const { target, record, nodes } of placed)
       await commitBuild(writer, target, record, nodes.includes(call.config.node.name))

@@ -29,7 +29,7 @@ async function survey(call: StepCall): Promise<void> {
 /** On one node: names the holders, and requests a confirmation if an import would be lost. */
 async function plan(call: StepCall): Promise<void> {
   const { options, context } = call
-  for (const { image, digests, nodes, isLastCopy } of removals(call, await StepInput.read(process.stdin))) {
+  for (const { image, digests, nodes, isLastCopy } of removals(call, await StepInput.read(call.stdin))) {
     context.write(formatMessage('removal', { image, digests }))
     for (const node of nodes) context.write(`release ${node}\n`)
     if (!isLastCopy || options.yes) continue
@@ -41,7 +41,7 @@ async function plan(call: StepCall): Promise<void> {
 /** On each holder: removes the images that the operator specified. */
 async function commit(call: StepCall): Promise<void> {
   const { config, context, options } = call
-  const planned = (await StepInput.read(process.stdin)).all('removal')
+  const planned = (await StepInput.read(call.stdin)).all('removal')
   if (options.dryRun || (options.node ?? config.node.name) !== config.node.name) return
   const onWait = () => context.note(`waiting for an import on ${config.node.name}`)
   await withImportLock(config.dataDir, { onWait }, async () => {
@@ -53,7 +53,7 @@ async function commit(call: StepCall): Promise<void> {
 /** On one node: prints the result. It fails if an image was not found, or may remain on a node. */
 async function report(call: StepCall): Promise<void> {
   const { options, context } = call
-  const input = await StepInput.read(process.stdin)
+  const input = await StepInput.read(call.stdin)
   const missed = input
     .from('failed')
     .flatMap(([node]) => ((options.node ?? node) === node ? [node] : []))

@@ -1,6 +1,15 @@
+import { PassThrough, type Readable } from 'node:stream'
+import { finished } from 'node:stream/promises'
+import { readConfig } from '../../config/config-files.ts'
 import type { NodeConfig } from '../../core/config.ts'
-import type { CliContext } from '../context.ts'
+import { StarlingError } from '../../core/errors.ts'
+import { type CliContext, exitCodes } from '../context.ts'
 import type { OutputFormat } from '../output.ts'
+import { reportError } from '../program.ts'
+
+/** The plugin gives up on a pod that prints nothing, because `kubectl exec` does not notice a dead node. */
+const heartbeatIntervalMs = 2000
+const drainTimeoutMs = 10_000
 
 export interface StepOptions {
   readonly config: string
@@ -24,6 +33,39 @@ export interface StepCall {
   readonly options: StepOptions
   readonly config: NodeConfig
   readonly context: CliContext
+  readonly stdin: Readable
 }
 
 export type PluginStep = (call: StepCall) => Promise<void>
+
+/**
+ * Runs a step, and prints `exit CODE` as its last line. The process's own exit code is of no use: `kubectl exec` hangs if a
+ * command exits with much unread input, as after an error early in an archive.
+ */
+export async function runStep(
+  steps: Readonly<Record<string, PluginStep>>,
+  call: Omit<StepCall, 'config' | 'stdin'>,
+): Promise<void> {
+  const { options } = call
+  let exitCode: number = exitCodes.ok
+  const setExitCode = (code: number) => {
+    exitCode = code
+  }
+  const context = { ...call.context, setExitCode }
+  const heartbeat = setInterval(() => context.write('\n'), heartbeatIntervalMs)
+  const stdin = process.stdin.pipe(new PassThrough())
+  try {
+    const step = new Map(Object.entries(steps)).get(options.step)
+    if (step === undefined)
+      throw new StarlingError('USAGE', `unknown step ${options.step}`, { hint: "use this version's plugin" })
+    await step({ ...call, context, stdin, config: await readConfig(options.config) })
+  } catch (error) {
+    reportError(error, context)
+  }
+  clearInterval(heartbeat)
+  context.write(`exit ${exitCode}\n`)
+  process.stdin.unpipe().resume()
+  await finished(process.stdin, { writable: false, signal: AbortSignal.timeout(drainTimeoutMs) }).catch(() =>
+    process.stdin.destroy(),
+  )
+}
