@@ -124,6 +124,11 @@ describe('kubectl starling import and remove, with a registry that requires cred
       waiting,
     )
     assert.ok(message.startsWith(nameOf(away)), message)
+    const dispute = await eventually(
+      async () => (await problem(others[0], 'TAG_DISPUTED')) || undefined,
+      waiting,
+    )
+    for (const node of lab.nodes) assert.equal(dispute.split(nameOf(node)).length, 2, dispute)
     assert.equal((await kubectl.plugin('import', '--repair', name, '--node', nameOf(away))).code, 2)
     await succeed(...message.replace(/.*kubectl starling /, '').split(' '))
     assert.equal(await pull(away), image.config.digest)

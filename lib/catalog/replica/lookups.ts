@@ -58,12 +58,21 @@ export function findGrants({ tags, origins }: ReplicaState, repository: string, 
 }
 
 /** Implements `CatalogService.tagHolders`. */
-export function tagHolders({ tags, origins }: ReplicaState, repository: string, tag: string): PeerId[][] {
+export function tagHolders(
+  { tags, origins }: ReplicaState,
+  repository: string,
+  tag: string,
+): { digest: Digest; holders: PeerId[] }[] {
   return (tag === 'latest' ? [tag, reservedTags.latest] : [tag])
     .flatMap((announced) => [...tags.named(repository, announced)])
-    .map((id) => [...tags.postings.holders(id)].map((index) => origins.at(index)))
-    .map((side) => side.flatMap(({ live, peerId }) => (live ? [peerId] : [])))
-    .filter((side) => side.length > 0)
+    .map((id) => ({
+      digest: tags.pair(id).digest,
+      holders: [...tags.postings.holders(id)]
+        .map((index) => origins.at(index))
+        .flatMap(({ live, peerId }) => (live ? [peerId] : [])),
+    }))
+    .filter(({ holders }) => holders.length > 0)
+    .sort((a, b) => (a.digest < b.digest ? -1 : 1))
 }
 
 function findPairs(state: ReplicaState, repository: string, tag: string): TagLookup {

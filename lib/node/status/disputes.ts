@@ -39,11 +39,13 @@ export function disputeLines(
       disputed -= 1
       continue
     }
-    const shown = sides.map(
+    // A node that still has the content of an earlier build takes no side.
+    const tagged = catalog.tagHolders(first.registry, first.repository, first.tag)
+    const shown = tagged.map(
       ({ digest, holders }) => `${digest.slice(0, 19)} on ${someOf(holders.map(nameOf).sort(), maxNames)}`,
     )
     const rules = settings.tagRules?.(first.registry)
-    const counted = sides.map(({ digest, holders }) => ({ digest, holders: holders.length }))
+    const counted = tagged.map(({ digest, holders }) => ({ digest, holders: holders.length }))
     const verdict =
       rules?.disputed === 'majority'
         ? `${majorityDigest(counted)?.slice(0, 19)} is served`

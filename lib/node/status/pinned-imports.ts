@@ -74,7 +74,10 @@ function otherBuild({ name, missed, platforms, reference }: PinnedCopy, sources:
   if (tag === undefined) return undefined
   const { peerId, name: self } = sources.membership.self().record
   const sides = sources.catalog.tagHolders(registry, repository, tag)
-  const others = namesOf(sides.filter((side) => !side.includes(peerId)).flat(), sources).sort()
+  const others = namesOf(
+    sides.flatMap(({ holders }) => (holders.includes(peerId) ? [] : holders)),
+    sources,
+  ).sort()
   if (others.length === 0) return undefined
   // Each platform may have its own build. A `latest` that is not shared is unknown here.
   const isAgreed = (platforms.length === 0 ? ['all'] : platforms).map(parsePlatform).every((platform) => {
