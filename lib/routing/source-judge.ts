@@ -162,7 +162,7 @@ export class SourceJudge extends PeerRanking implements SourceModel {
       isMoved,
       blocksLead,
       isRoleEnded,
-      isDead: !isReachable(this.member(peerId)?.state ?? 'alive'),
+      isDead: this.member(peerId)?.state === 'dead',
       isSilent: silentMs >= this.patienceMs(defaultFlightSettings.patienceMs),
       isFlowing: silentMs <= 1.2 * progressIntervalMs,
       candidateOf: (other) => this.parentOf(other),

@@ -31,7 +31,7 @@ export interface Facts extends Situation, SpoolFacts {
   readonly isMoved: boolean
   readonly blocksLead: boolean
   readonly isRoleEnded: boolean
-  /** Membership has declared the peer dead, or the peer has left the cluster. */
+  /** Membership has declared the peer dead. A peer that has left may only be reloading, and has the usual timeouts. */
   readonly isDead: boolean
   /** The peer has sent nothing to any request of this node for a parent's timeout. */
   readonly isSilent: boolean
@@ -165,7 +165,7 @@ export const rules = {
 
   'lost-parent': ({ lost, isMetered }) => lost && !(isMetered && lost === 'unresponsive') && leave(lost),
 
-  // A peer that still delivers is kept, because it may be shutting down, or wrongly suspected.
+  // A peer that still delivers is kept, because only its probes may be failing.
   'dead-peer': (facts) =>
     facts.isDead && facts.isSilent && isWaiting(facts) && !facts.isMetered && leave('unresponsive'),
 
