@@ -34,7 +34,9 @@ export class PullParts {
     const complete = catalog.completeHolders(registry, digest, parts) ?? []
     // A node that has the image only under another name may refuse its layers.
     const named = new Set(
-      isDigest(reference) ? complete : catalog.tagHolders(registry, repository, reference).flat(),
+      isDigest(reference)
+        ? complete
+        : catalog.tagHolders(registry, repository, reference).flatMap(({ holders }) => holders),
     )
     return complete.some((peerId) => named.has(peerId))
   }
