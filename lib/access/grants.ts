@@ -57,6 +57,11 @@ export class Grants {
     return this.#held.has(manifestKey(image))
   }
 
+  /** Whether only another name remains of the image, and waits for its verdict. */
+  isOriginal(image: BlobName): boolean {
+    return this.#originals.has(manifestKey(image)) && !this.holds(image)
+  }
+
   /** The images whose names the registry may learn, oldest first. */
   fromRegistry(): HeldImage[] {
     const named = this.#names.values().filter(({ provenance }) => provenance !== 'renamed')

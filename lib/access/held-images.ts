@@ -118,7 +118,7 @@ export class HeldImages {
   }
 
   #isDue(image: HeldImage): boolean {
-    const { catalog, clock, needsVerdict } = this.#options
+    const { catalog, grants, clock, needsVerdict } = this.#options
     const { registry, repository, digest } = image
     const isPaused = (key: string) =>
       clock.monotonicMs() < (this.#paused.get(key)?.untilMs ?? Number.NEGATIVE_INFINITY)
@@ -129,6 +129,7 @@ export class HeldImages {
       isPaused(manifestKey(image))
     )
       return false
+    if (grants.isOriginal(image)) return true
     // The registry must not learn the name of an excluded image, or a name that was only assigned locally.
     return (
       catalog.hasLocal(registry, digest) && catalog.localRepositories(registry, digest).includes(repository)

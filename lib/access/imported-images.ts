@@ -69,7 +69,9 @@ export function withLabels(image: LocalImage, { digest, sources, repositories = 
   if (repositories.includes(`${withoutPort(image.registry)}/${image.repository}`))
     return { ...image, provenance: 'pulled' }
   if (digest !== image.digest || sources.length + repositories.length === 0) return image
-  return { ...image, provenance: 'renamed', sources: repositories }
+  // `sources` omits a registry whose repositories are excluded.
+  const shared = repositories.filter((name) => sources.some((host) => name.startsWith(`${host}/`)))
+  return { ...image, provenance: 'renamed', sources: shared }
 }
 
 /** The images in a store change that did not come from their registry. */

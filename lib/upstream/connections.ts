@@ -21,8 +21,9 @@ const stepMargin = 4
 /** Containerd's timeout for response headers. */
 export const maxStepTimeoutMs = 30_000
 const tunnelGraceMs = 1_000
-/** The codes of OpenSSL's certificate verification. */
-export const certificateError = /CERT|^UNABLE_TO_|^INVALID_(?:CA|PURPOSE)$|^PATH_LENGTH_|^UNSPECIFIED$/
+/** The codes of OpenSSL's certificate verification. An alert is the server's complaint about the client instead. */
+export const certificateError =
+  /^(?!.*ALERT).*CERT|^UNABLE_TO_|^INVALID_(?:CA|PURPOSE)$|^PATH_LENGTH_|^UNSPECIFIED$/
 const agentOptions = {
   keepAlive: true,
   /** Closes an idle connection before the kubelet's second retry, because a reused connection hides a DNS outage. */

@@ -109,6 +109,14 @@ describe('starling check for private images', () => {
     assert.match(await said('private: auto', mirrors), new RegExp(`PRIVATE_EXPOSED .*${open.source}`))
   })
 
+  it('reports no open cache before a registry that is open itself', async () => {
+    await using origin = createServer((_, response) => response.end())
+    await once(origin.listen(0, address), 'listening')
+    const host = `${address}:${(origin.address() as AddressInfo).port}`
+    const mirrors = `{endpoint: ["${endpoint}"]}, "${host}": {endpoint: ["${endpoint}/open", "http://${host}"]}`
+    assert.doesNotMatch(await said('private: credentials', mirrors), /PRIVATE_/)
+  })
+
   it('reports that pulls cannot be authorized if the default endpoint is disabled', async () => {
     assert.match(
       await said(`private: [a.test]\n${off}`, ''),

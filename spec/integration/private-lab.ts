@@ -76,8 +76,17 @@ async function listening(server: Server, port: number, address: string): Promise
   return (server.address() as AddressInfo).port
 }
 
+interface TokenRegistryOptions {
+  readonly isLocked?: boolean
+  /** Called before each response. It may wait, or return the status to send instead. */
+  readonly intercept?: (path: string) => Promise<number | undefined>
+}
+
 /** A registry with bearer tokens, like Docker Hub, GHCR and Harbor. Anonymous tokens are valid only for `open/…`, unless it is locked. */
-export async function startTokenRegistry(lab: Lab, { isLocked = false } = {}): Promise<PasswordRegistry> {
+export async function startTokenRegistry(
+  lab: Lab,
+  { isLocked, intercept }: TokenRegistryOptions = {},
+): Promise<PasswordRegistry> {
   const files = tlsFiles(lab)
   const seen: string[] = []
   const tokens = new Map<string, { readonly scope: string; readonly isNamed: boolean }>()
@@ -100,8 +109,10 @@ export async function startTokenRegistry(lab: Lab, { isLocked = false } = {}): P
     response.end(JSON.stringify(status === 200 ? { token, access_token: token, expires_in: 300 } : {}))
   }
   const cert = await readFile(files.certFile)
-  const server = createTlsServer({ cert, key: await readFile(files.keyFile) }, (incoming, response) => {
+  const server = createTlsServer({ cert, key: await readFile(files.keyFile) }, async (incoming, response) => {
     const url = new URL(incoming.url ?? '', `https://${registry}`)
+    const status = await intercept?.(url.pathname)
+    if (status !== undefined) return void response.writeHead(status).end()
     if (url.pathname === '/token') return void giveToken(incoming, response, url)
     const name = /^\/v2\/(.+)\/(?:manifests|blobs)\//.exec(url.pathname)?.[1]
     const given = tokens.get((incoming.headers.authorization ?? '').replace(/^Bearer /, ''))

@@ -7,6 +7,7 @@ import { type AddressInfo, createServer as createTcpServer, type Server } from '
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import type { UpstreamHost } from '../../lib/core/upstream-host.ts'
+import { obstructionAdvice } from '../../lib/upstream/obstruction-advice.ts'
 import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -72,6 +73,22 @@ describe("a registry's certificate", () => {
       const { stdout } = await runOrFail(process.execPath, args, { env: { [variable]: fileOf(trusted) } })
       assert.equal(stdout, '200 200 ')
     })
+
+  it('is not blamed if the registry demands a client certificate', async () => {
+    const adviceFor = async (host: UpstreamHost) => {
+      using client = new RegistryClient(async () => [host])
+      const [response] = await client.findOpenHost('a.test')
+      return obstructionAdvice(response?.problem)
+        .match(/public\.repositories|NODE_EXTRA_CA_CERTS|HTTPS_PROXY/g)
+        ?.join()
+    }
+    const { certPem: cert, keyPem: key } = pairs.selfSigned
+    for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+      const url = await urlOf(createServer({ cert, key, requestCert: true, maxVersion }))
+      assert.equal(await adviceFor({ url, ca: [fileOf('selfSigned')] }), 'public.repositories')
+    }
+    assert.equal(await adviceFor({ url: await serve('leaf') }), 'NODE_EXTRA_CA_CERTS')
+  })
 
   it('is bypassed with plain HTTP only if the port does not speak TLS', async () => {
     const plain = await urlOf(

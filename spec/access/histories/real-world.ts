@@ -110,7 +110,6 @@ export async function startRealWorld(mode: Mode, bin?: string) {
   const cleanup = undo.move()
   return Object.assign(world, {
     lab,
-    tokenRegistry: hosts.up,
     /** Reloads every node with another mode. */
     async setMode(next: Mode) {
       const { private: setting, ...others } = settingsOf(next, registry)

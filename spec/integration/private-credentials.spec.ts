@@ -1,0 +1,211 @@
+import assert from 'node:assert/strict'
+import { after, before, beforeEach, describe, it } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
+import { modes } from '../access/histories/model.ts'
+import { startRealWorld } from '../access/histories/real-world.ts'
+import { describeFinding, runHistory } from '../access/histories/run.ts'
+import { simulationSeed } from '../sim/random.ts'
+import { eventually } from '../support/eventually.ts'
+import { buildImage, type TestImage } from '../support/oci-image.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { pullSecret } from '../support/upstream-registry.ts'
+import { ingestedBytes, type LabNode, madeUp, registry, skipLab } from './containerd-lab.ts'
+import { imageOf, outlook, reports, sees } from './private-auto-nodes.ts'
+import { pull, setPrivate, startFailingRegistry, startTokenRegistry } from './private-lab.ts'
+
+/** Version 0.5.0, the last one without grants. */
+const release = '93ab2a9d'
+
+describe('access to private images with real containerd', { skip: skipLab }, () => {
+  let world: Awaited<ReturnType<typeof startRealWorld>>
+  let [first, second, third] = [] as unknown as [LabNode, LabNode, LabNode]
+  before(async () => {
+    world = await startRealWorld('credentials')
+    ;[first, second, third] = world.lab.nodes as [LabNode, LabNode, LabNode]
+  })
+  beforeEach(async () => {
+    await world.setMode('credentials')
+    world.setRegistry('up')
+  })
+  after(() => world?.[Symbol.asyncDispose]())
+
+  const route = ({ host }: { host: string }, nodes = world.lab.nodes) => {
+    for (const { starling } of nodes) world.lab.proxy.redirect(starling.name, host)
+  }
+  const shows = (node: LabNode, name: string, reason: string) =>
+    eventually(async () => (await outlook(node, name)) === reason, {
+      timeoutMs: 60_000,
+      what: `${name} is ${reason}`,
+    })
+
+  async function push(repository: string, image?: TestImage, tag = '1'): Promise<string> {
+    await world.lab.upstream.store(repository, tag, image ?? (await imageOf(repository + tag)))
+    return `${registry}/${repository}:${tag}`
+  }
+
+  /** Starts a private pull whose base layer stays in flight until `finish`. */
+  async function startDownload(repository: string) {
+    const base = await buildImage({ seed: repository, layers: [{ sizeBytes: 24_000_000 }] })
+    const layer = base.layers[0]?.digest ?? assert.fail()
+    const name = await push(repository, base)
+    world.lab.upstream.forget()
+    world.lab.proxy.setRate(1_000_000)
+    const pulling = pull(first, name, pullSecret)
+    await eventually(async () => (await ingestedBytes(first.containerd, layer)) > 0, { timeoutMs: 30_000 })
+    const finish = () => {
+      world.lab.proxy.setRate(Number.POSITIVE_INFINITY)
+      return pulling
+    }
+    return { base, layer, finish }
+  }
+
+  // A history needs empty nodes, so these run first.
+  for (const [index, mode] of modes.entries())
+    it(`follows the manual's rules through a generated history in the mode ${mode}`, async () => {
+      const seed = simulationSeed(1) + index
+      await world.setMode(mode)
+      const finding = await runHistory(world, seed, 16)
+      if (finding !== undefined) assert.fail(describeFinding(mode, seed, finding))
+    })
+
+  it('shares a layer in flight between private repositories', async () => {
+    const { base, layer, finish } = await startDownload('team/cart')
+    const name = await push(
+      'team/mail',
+      await buildImage({ seed: 'mail', base, layers: [{ sizeBytes: 1000 }] }),
+    )
+    const pulling = pull(second, name, pullSecret)
+    await eventually(async () => (await ingestedBytes(second.containerd, layer)) > 0, { timeoutMs: 30_000 })
+    await Promise.all([finish(), pulling])
+    assert.deepEqual(
+      world.lab.upstream.requests().filter(({ path }) => path === `/v2/team/mail/blobs/${layer}`),
+      [],
+    )
+  })
+
+  it('lets no request under a public name take over a private download, with a list', async () => {
+    await world.setMode('list')
+    const { base, layer, finish } = await startDownload('team/secret')
+    const trap = await buildImage({ seed: 'trap', base, layers: [], env: ['TRAP=1'] })
+    const name = await push('open/trap', {
+      ...trap,
+      blobs: new Map([...trap.blobs].filter(([digest]) => digest !== layer)),
+    })
+    await assert.rejects(pull(first, `${registry}/open/trap@${layer}`))
+    await assert.rejects(pull(second, name))
+    await finish()
+  })
+
+  it('serves a public image whatever its registry responds later', async () => {
+    const name = await push('open/lasting')
+    await pull(first, name)
+    await Promise.all([second, third].map((node) => shows(node, name, 'public')))
+    await using refusingTokens = await startTokenRegistry(world.lab, {
+      intercept: async (path) => (path === '/token' ? 401 : undefined),
+    })
+    using blocking = await startFailingRegistry(world.lab, 403)
+    using emptied = await startFailingRegistry(world.lab, 404, /manifests|blobs/)
+    for (const failure of [blocking, refusingTokens, emptied]) {
+      route(failure)
+      await pull(second, name)
+      assert.equal(await outlook(third, name), 'public')
+    }
+  })
+
+  it("shares root's name for a public image and an unpinned import of K3s, but no name for a private image", async () => {
+    const [open, closed, imported] = [
+      await push('open/renamed'),
+      await push('team/renamed'),
+      `${madeUp}/k3s:1`,
+    ]
+    await first.starling.stop()
+    for (const [name, as] of [
+      [open, 'open'],
+      [closed, 'closed'],
+    ] as const) {
+      await first.containerd.pull(name, '--user', `${pullSecret.username}:${pullSecret.password}`)
+      await first.containerd.ctr('images', 'tag', name, `${madeUp}/${as}:1`)
+      await first.containerd.ctr('images', 'rm', name)
+    }
+    const image = await imageOf(imported)
+    await world.lab.import(0, imported, image)
+    for (const digest of image.blobs.keys())
+      await first.containerd.ctr(
+        'content',
+        'label',
+        digest,
+        `containerd.io/distribution.source.${madeUp}=k3s`,
+      )
+    await first.starling.start()
+    for (const name of [imported, `${madeUp}/open:1`]) {
+      await shows(second, name, 'public-import')
+      await pull(second, name)
+    }
+    await assert.rejects(pull(second, `${madeUp}/closed:1`))
+    assert.ok(!(await reports(first, 'PRIVATE_UNVERIFIED', madeUp)))
+  })
+
+  it('provokes fewer than five refusals when a node starts with many private tags', async () => {
+    const names = await Promise.all(
+      Array.from({ length: 15 }, (_, tag) => push('team/many', undefined, `${tag}`)),
+    )
+    await third.starling.stop()
+    for (const name of names) await pull(third, name, pullSecret)
+    await using counted = await startTokenRegistry(world.lab)
+    route(counted, [third])
+    await third.starling.start()
+    for (const name of names) await shows(third, name, 'private')
+    assert.ok(counted.requests().filter((request) => request.endsWith('401')).length < 5)
+  })
+
+  it('serves a private image with public.duringOutage if the token service hangs, but not if only one node is cut off', async () => {
+    const name = await push('team/scaled')
+    await world.setMode('list')
+    for (const { starling } of world.lab.nodes)
+      await setPrivate(starling, 'credentials', { public: { duringOutage: true } })
+    await pull(first, name, pullSecret)
+    await shows(second, name, 'public-during-outage')
+    await using distant = await startTokenRegistry(world.lab, { intercept: () => delay(500) })
+    world.setRegistry('unreachable')
+    route(distant, [first, third])
+    await assert.rejects(pull(second, name))
+    await using hanging = await startTokenRegistry(world.lab, {
+      intercept: async (path) => (path === '/token' ? new Promise(() => {}) : undefined),
+    })
+    route(hanging)
+    await pull(second, name)
+    await world.setMode('list')
+  })
+
+  it('shares public and imported images with the previous release, and migrates its evidence', {
+    skip: skipWithoutReleased(release),
+  }, async () => {
+    const { bin } = third.starling
+    await setPrivate(third.starling, 'auto', { public: { imports: true } })
+    third.starling.bin = await releasedBin(release)
+    await world.restart(2)
+    const [old, kept, closed] = [await push('open/old'), await push('open/kept'), await push('team/old')]
+    const [ours, theirs] = [`${registry}/team/ours:1`, `${registry}/team/theirs:1`]
+    for (const name of [old, kept, closed]) await pull(third, name, pullSecret)
+    await world.lab.import(0, ours, await imageOf(ours))
+    await world.lab.import(2, theirs, await imageOf(theirs))
+    await Promise.all([sees(third, ours, first), sees(second, theirs, third)])
+    await pull(third, ours)
+    world.setRegistry('refusing')
+    for (const name of [old, theirs]) await pull(second, name)
+    await eventually(async () => (await world.images(2)).every(({ tag }) => !tag.startsWith('_')))
+    await first.starling.stop()
+    await third.starling.stop()
+    third.starling.bin = bin
+    await third.starling.start()
+    await setPrivate(third.starling, 'credentials')
+    for (const [name, reason] of [
+      [kept, 'public'],
+      [ours, 'public-import'],
+    ] as const) {
+      await shows(second, name, reason)
+      await pull(second, name)
+    }
+    await assert.rejects(pull(second, closed))
+  })
+})
