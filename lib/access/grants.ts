@@ -8,11 +8,26 @@ import { imageKey } from '../core/store-view.ts'
 import type { Evidence } from './evidence.ts'
 import { type LocalImage, localImages, withLabels, withoutPort } from './imported-images.ts'
 import { type ImageFacts, imageAccess, modeOf } from './rules/image-access.ts'
-import { type AccessVerdict, byDigest, type HeldImage, type ManifestName, manifestKey } from './verdict.ts'
+import {
+  type AccessVerdict,
+  byDigest,
+  type HeldImage,
+  keyOf,
+  type ManifestName,
+  manifestKey,
+} from './verdict.ts'
 
 const maxBorrowed = 4_096
 /** How long a peer's report counts in a cluster whose catalog cannot carry grants. */
 const reportMs = 60_000
+/** A pull that takes longer keeps its grant only if a holder is still live. */
+const maxPullMs = 3_600_000
+
+/** Grants for an image that this node does not hold. */
+interface Lease {
+  readonly kinds: readonly GrantKind[]
+  readonly untilMs: number
+}
 
 export type GrantFacts = Pick<ImageFacts, 'importProof' | 'wasServed'>
 
@@ -35,9 +50,9 @@ export class Grants {
   #held = new Map<string, LocalImage[]>()
   /** The images from which `renamed` names without a grant were made. */
   #originals = new Map<string, HeldImage>()
-  readonly #reported = createLru<string, { kinds: readonly GrantKind[]; untilMs: number }>(maxBorrowed)
+  readonly #reported = createLru<string, Lease>(maxBorrowed)
   /** The grants through which pulls have begun, because the holder may leave before the image is unpacked. */
-  readonly #used = createLru<string, readonly GrantKind[]>(maxBorrowed)
+  readonly #used = createLru<string, Lease>(maxBorrowed)
   #isListed = false
 
   constructor(options: GrantsOptions) {
@@ -88,21 +103,25 @@ export class Grants {
 
   /** Notes a peer's report, which stands in for the catalog while the cluster has nodes of version 0.5.0 or earlier. */
   reported(image: BlobName, { importProof, wasServed }: GrantFacts): void {
-    const { catalog, clock } = this.#options
+    const { catalog } = this.#options
     const kinds = [...(importProof ? [importProof] : []), ...(wasServed ? (['served'] as const) : [])]
     if (kinds.length === 0 || catalog.carriesGrants()) return
-    const all = [...new Set([...kinds, ...this.#ofPeers(image)])]
-    this.#reported.set(manifestKey(image), { kinds: all, untilMs: clock.monotonicMs() + reportMs })
+    this.#reported.set(manifestKey(image), this.#lease([...kinds, ...this.#ofPeers(image)], reportMs))
   }
 
-  /** Call when the mirror has resolved a pull, or has left it to the registry. */
-  pullBegan(image: HeldImage, isOpen: boolean): void {
+  /** Call when the mirror has resolved a pull through a grant. */
+  pullGranted(image: HeldImage): void {
     const key = manifestKey(image)
-    const kinds = isOpen ? [...this.#own(image), ...this.#ofPeers(image)] : []
-    this.#used.set(key, kinds.length > 0 ? kinds : undefined)
+    this.#used.set(key, this.#lease([...this.#own(image), ...this.#ofPeers(image)], maxPullMs))
     // The pull adds source labels, after which a build looks like any pulled image.
-    const builds = isOpen ? this.#held.get(key)?.filter(({ provenance }) => provenance === 'built') : []
+    const builds = this.#held.get(key)?.filter(({ provenance }) => provenance === 'built')
     for (const build of builds ?? []) this.#options.evidence.addImported(build)
+  }
+
+  /** Call for any other pull. The registry may resolve it to any manifest of the repository. */
+  pullDeclined(name: ManifestName): void {
+    const prefix = keyOf({ ...name, reference: '' })
+    for (const key of [...this.#used.keys()]) if (key.startsWith(prefix)) this.#used.delete(key)
   }
 
   /** Returns the names that are new since the first listing. */
@@ -219,13 +238,22 @@ export class Grants {
   }
 
   #ofPeers(image: BlobName): readonly GrantKind[] {
-    const { catalog, clock } = this.#options
-    const { kinds = [], untilMs = 0 } = this.#reported.peek(manifestKey(image)) ?? {}
-    return [...catalog.peerGrants(image), ...(clock.monotonicMs() < untilMs ? kinds : [])]
+    return [
+      ...this.#options.catalog.peerGrants(image),
+      ...this.#valid(this.#reported.peek(manifestKey(image))),
+    ]
   }
 
   #borrowed(image: BlobName): readonly GrantKind[] {
-    return [...this.#ofPeers(image), ...(this.#used.peek(manifestKey(image)) ?? [])]
+    return [...this.#ofPeers(image), ...this.#valid(this.#used.peek(manifestKey(image)))]
+  }
+
+  #lease(kinds: readonly GrantKind[], forMs: number): Lease {
+    return { kinds: [...new Set(kinds)], untilMs: this.#options.clock.monotonicMs() + forMs }
+  }
+
+  #valid(lease: Lease | undefined): readonly GrantKind[] {
+    return lease !== undefined && this.#options.clock.monotonicMs() < lease.untilMs ? lease.kinds : []
   }
 }
 

@@ -172,10 +172,11 @@ export class OpenImages {
     if (isException)
       log.warn({ ...name }, 'a private image is served without authorization: its registry is down')
     this.#leftToRegistry.set(keyOf(name), isOpen ? undefined : hasProbeFailed)
-    for (const image of this.#held(name)) {
-      grants.pullBegan(image, isOpen && !isException)
+    if (!isOpen || isException) grants.pullDeclined(name)
+    for (const image of isOpen ? this.#held(name) : []) {
+      if (!isException) grants.pullGranted(image)
       // CRI also names the pulled image by its digest.
-      if (isOpen) this.#leftToRegistry.delete(keyOf(byDigest(name, image.digest)))
+      this.#leftToRegistry.delete(keyOf(byDigest(name, image.digest)))
     }
     return isOpen
   }

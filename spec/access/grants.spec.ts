@@ -35,6 +35,18 @@ describe('private: credentials', () => {
     assert.equal(await other.isOpen(), false)
   })
 
+  it('gives no grant to a pull with credentials after a failed pull through an import that is gone', async () => {
+    await using world = await startCredentials(401)
+    const [importer, other] = [await world.start(), await world.start()]
+    importer.add('app:1', { imported: true })
+    assert.equal(await other.isOpen(), true)
+    importer.remove('app:1')
+    world.later(401)
+    assert.equal(await other.isOpen('unheld'), false)
+    other.add(`app@${digestOf('1')}`)
+    assert.equal(other.isKnownOpen('1'), false)
+  })
+
   it('ends the grant of an import with its name, although the node holds the image under another tag', async () => {
     await using world = await startCredentials(401)
     const { add, remove, isOpen } = await world.start({ holds: ['app:1'] })
