@@ -2,7 +2,7 @@
 export const securityClaims: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   'private-images': {
     'The registry authorizes each pull, and layers come from peers': ['integration/private-images'],
-    'Each mode follows its rules in any history': ['access/histories'],
+    'Each mode follows its rules in any history': ['access/histories', 'integration/private-credentials'],
     'Private content is served only under its own name': [
       'routing/private-images',
       'routing/registry-of-digest',
@@ -20,7 +20,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   'registry-outages': {
     'Each image shows whether it needs its registry': ['integration/private-auto'],
     'Private images are served only by choice, and only while the registry is down': [
-      'access/open-images',
+      'access/public-settings',
       'upstream/classify',
     ],
   },
