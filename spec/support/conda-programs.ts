@@ -15,10 +15,14 @@ const packages = {
   'kube-controller-manager': 'kubernetes-server=1.34',
   'kube-scheduler': 'kubernetes-server=1.34',
   kubelet: 'kubernetes-node=1.34',
+  'oldest-kube-apiserver': 'kubernetes-server=1.25',
 } as const
 
 /** Programs that are cached under another name than in their package. */
-const packagedNames: Readonly<Record<string, string>> = { helm3: 'helm' }
+const packagedNames: Readonly<Record<string, string>> = {
+  helm3: 'helm',
+  'oldest-kube-apiserver': 'kube-apiserver',
+}
 
 export type CondaProgram = keyof typeof packages
 

@@ -37,7 +37,9 @@ export async function releasedBin(commit = firstRelease): Promise<string> {
 async function build(commit: string, builtDir: string): Promise<void> {
   await using source = await releasedSource(commit)
   const built = join(source.path, 'dist')
-  const script = commit === firstRelease ? 'spec/support/build.ts' : 'scripts/build.ts'
+  const script = existsSync(join(source.path, 'scripts/build.ts'))
+    ? 'scripts/build.ts'
+    : 'spec/support/build.ts'
   // Released builds fail on any warning of the bundler, including its warning about a slow machine.
   const scriptFile = join(source.path, script)
   const text = await readFile(scriptFile, 'utf8')

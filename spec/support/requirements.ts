@@ -1,11 +1,12 @@
-import { accessSync, constants } from 'node:fs'
+import { accessSync, constants, existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 
 /** Debian keeps some programs out of the path of ordinary users. */
 const searchPath = [...(process.env.PATH ?? '').split(delimiter), '/usr/local/sbin', '/usr/sbin', '/sbin']
 
-/** Where a program is installed, or undefined. */
+/** Where a program is installed, or undefined. An absolute path names any file, such as a library. */
 export function findProgram(name: string): string | undefined {
+  if (name.startsWith('/')) return existsSync(name) ? name : undefined
   for (const folder of searchPath) {
     if (folder === '') continue
     try {

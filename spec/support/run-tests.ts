@@ -1,6 +1,6 @@
 /**
  * `npm test` runs lint, type checks, the unit and simulation specs, and one integration test per main feature.
- * `npm run test:all` runs every spec. Both exit with 1 if something failed or no test ran.
+ * `npm run test:all` runs every spec of the gate. Both exit with 1 if something failed or no test ran.
  */
 import { join } from 'node:path'
 import { builtBin } from './built.ts'
@@ -14,6 +14,7 @@ import {
   findSpecs,
   folderOf,
   groupsOf,
+  isPreRelease,
   nameFilterOf,
   type Selection,
   startsNodes,
@@ -88,30 +89,34 @@ function changedFiles(revision: string): string[] {
 }
 
 /** `deferred` lists the files that a change affects, but whose slow tests do not run. */
-function select({ words, all, rest, changed: revision }: RunnerOptions): {
+function select({ words, all, rest, release = false, changed: revision }: RunnerOptions): {
   selected: Selected
   deferred: readonly string[]
 } {
-  const selection = rest ? 'rest' : all || words.length > 0 ? 'all' : 'quick'
+  const selection = rest ? 'rest' : all || release || words.length > 0 ? 'all' : 'quick'
   const isNamed = (file: string) => words.length === 0 || words.some((word) => file.includes(word))
-  const specs = findSpecs(selection).filter(isNamed)
+  const isOfRun = (file: string) => isPreRelease(file) === release
+  const specs = findSpecs(selection).filter(isNamed).filter(isOfRun)
   const unknown = words.find((word) => !specs.some((file) => file.includes(word)))
-  if (unknown !== undefined) fail(`no spec file has ${unknown} in its path`)
+  if (unknown !== undefined)
+    fail(`no selected spec file has ${unknown} in its path; spec/pre-release needs --release`)
   if (revision === undefined)
     return { selected: new Map(specs.map((file) => [file, selection])), deferred: [] }
   const changed = changedFiles(revision)
-  const affected = specsOf(changed, selection === 'quick' ? findSpecs('all') : specs, readSource)
+  const affected = specsOf(changed, findSpecs(rest ? 'rest' : 'all').filter(isNamed), readSource)
   print(`${changed.length} files changed, which affects ${affected.length} spec files`)
-  const { complete, deferred } = splitAffected(affected, changed, selection)
+  const { complete, deferred } = splitAffected(affected.filter(isOfRun), changed, selection)
   const selected = new Map<string, Selection>(complete.map((file) => [file, rest ? 'rest' : 'all']))
   for (const file of deferred) if (specs.includes(file)) selected.set(file, 'quick')
-  return { selected, deferred }
+  return { selected, deferred: [...deferred, ...affected.filter((file) => !isOfRun(file))] }
 }
 
 function printDeferred(files: readonly string[]): void {
   if (files.length === 0) return
   print(`\n${files.map((file) => `deferred: ${file}`).join('\n')}`)
-  print(`The slow tests of these ${files.length} affected files did not run. Add --all to run them.`)
+  print(
+    `The slow tests of these ${files.length} affected files did not run. Run them with --all, or spec/pre-release with --release.`,
+  )
 }
 
 async function main(): Promise<void> {
@@ -126,7 +131,9 @@ async function main(): Promise<void> {
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
   if (!options.install) forbidFetching()
   const [parts] = await Promise.all([
-    options.words.length === 0 && !options.rest && options.checks ? runChecks() : ([] as Part[]),
+    options.words.length === 0 && !options.rest && !options.release && options.checks
+      ? runChecks()
+      : ([] as Part[]),
     options.install ? installMissingPackages(packages, print) : undefined,
   ])
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()

@@ -62,8 +62,6 @@ function apiServerFlags(dir: string, address: string): string[] {
     `--admission-control-config-file=${join(dir, 'admission.json')}`,
     `--token-auth-file=${join(dir, 'tokens.csv')}`,
     '--enable-priority-and-fairness=false',
-    // This etcd does not support the request, and the API server would log that several times per second.
-    '--feature-gates=SizeBasedListCostEstimate=false',
   ]
 }
 
@@ -122,13 +120,13 @@ const corefile = (address: string, config: string, hosts: string) => `.:53 {
 /**
  * Starts the control plane and waits until the API server is ready.
  * @param address the address on which all components listen, on their default ports
- * @param hosts a hosts file with additional names for the DNS server
+ * @param hosts a hosts file with additional names for the DNS server. Without it, only the API server starts, and may be of any version.
  */
 export async function startControlPlane(
   programs: KubePrograms,
   dir: string,
   address: string,
-  hosts: string,
+  hosts?: string,
 ): Promise<ControlPlane> {
   await mkdir(dir, { recursive: true })
   const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
@@ -148,7 +146,6 @@ export async function startControlPlane(
   await writeFile(join(dir, 'ca.key'), ca.keyPem, secret)
   await writeFile(config, kubeconfig(address, token), secret)
   await writeFile(join(dir, 'admission.json'), JSON.stringify(admission))
-  await writeFile(join(dir, 'Corefile'), corefile(address, config, hosts))
 
   // Do not pass the host's proxy variables to the cluster.
   const env = { PATH: `${join(projectDir, 'bin')}:${process.env.PATH}`, HOME: dir, KUBECONFIG: config }
@@ -198,7 +195,9 @@ export async function startControlPlane(
   const clients = `http://${address}:2379`
   const etcd = ['--listen-client-urls', clients, '--advertise-client-urls', clients, '--unsafe-no-fsync']
   start('etcd', '--data-dir', join(dir, 'etcd'), ...etcd, '--listen-peer-urls', `http://${address}:2380`)
-  start('kube-apiserver', ...apiServerFlags(dir, address))
+  // This etcd does not support the request, and the API server would log that several times per second.
+  const gates = hosts === undefined ? [] : ['--feature-gates=SizeBasedListCostEstimate=false']
+  start('kube-apiserver', ...apiServerFlags(dir, address), ...gates)
   try {
     // Helm needs this namespace, which the API server creates shortly after it starts.
     const isReady = () => controlPlane.get('namespaces/kube-system')
@@ -207,6 +206,8 @@ export async function startControlPlane(
     await undo.disposeAsync()
     throw error
   }
+  if (hosts === undefined) return controlPlane
+  await writeFile(join(dir, 'Corefile'), corefile(address, config, hosts))
   const common = [`--kubeconfig=${config}`, '--leader-elect=false', `--bind-address=${address}`]
   const keys = [
     `--service-account-private-key-file=${accounts}`,

@@ -15,7 +15,7 @@ export interface TestGroup {
 }
 
 /** These specs start nodes, containerd or builds, and would disturb each other if many ran on a small machine. */
-const heavyFolders: ReadonlySet<string> = new Set(['integration', 'packaging', 'robustness'])
+const heavyFolders: ReadonlySet<string> = new Set(['integration', 'packaging', 'pre-release', 'robustness'])
 
 /** Whether a spec file starts enough processes to justify building the program first. */
 export function startsNodes(file: string): boolean {
@@ -81,6 +81,11 @@ function isLongSimulation(file: string): boolean {
   return folderOf(file) === 'sim' && longSpecs.has(file) && file !== 'spec/sim/scenarios.spec.ts'
 }
 
+/** These specs are too slow for the gate, and run only with `--release`. */
+export const isPreRelease = (file: string): boolean => folderOf(file) === 'pre-release'
+
+const runsAlone = (file: string) => aloneSpecs.has(file) || isPreRelease(file)
+
 export type Selection = 'quick' | 'rest' | 'all'
 
 /** The name prefix of a file's tests in the quick run: `''` for all, undefined for none. */
@@ -115,7 +120,7 @@ export function findSpecs(selection: Selection): string[] {
  */
 export function groupsOf(files: readonly string[]): TestGroup[] {
   const light = files.filter((file) => !startsNodes(file) && !aloneSpecs.has(file) && !isLongSimulation(file))
-  const together = files.filter((file) => startsNodes(file) && !aloneSpecs.has(file))
+  const together = files.filter((file) => startsNodes(file) && !runsAlone(file))
   const longestFirst = new Set([...longestSpecs.filter((file) => together.includes(file)), ...together])
   return [
     {
@@ -127,7 +132,7 @@ export function groupsOf(files: readonly string[]): TestGroup[] {
     { files: light, concurrency: { min: 4, max: 6 }, timeoutMs: 4 * 60_000 },
     { files: [...longestFirst], concurrency: { min: 2, max: 4 }, timeoutMs: 15 * 60_000 },
     {
-      files: files.filter((file) => aloneSpecs.has(file)),
+      files: files.filter(runsAlone),
       concurrency: { min: 1, max: 1 },
       timeoutMs: 10 * 60_000,
     },

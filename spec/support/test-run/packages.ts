@@ -5,7 +5,7 @@ import { installationFailed } from '../test-cache.ts'
 import { dependencyReader, readSource } from './dependencies.ts'
 import { withoutServices } from './services.ts'
 
-/** Debian packages that the integration tests use, each with a program that shows whether it is installed. */
+/** Debian packages that the integration tests use, each with a program or file that shows whether it is installed. */
 export const packages: Readonly<Record<string, string>> = {
   containerd: 'containerd',
   runc: 'runc',
@@ -17,6 +17,8 @@ export const packages: Readonly<Record<string, string>> = {
   ethtool: 'ethtool',
   'kubernetes-client': 'kubectl',
   'qemu-user': 'qemu-aarch64',
+  'libstdc++6-arm64-cross': '/usr/aarch64-linux-gnu/lib/libstdc++.so.6',
+  'libatomic1-arm64-cross': '/usr/aarch64-linux-gnu/lib/libatomic.so.1',
   zsh: 'zsh',
   fish: 'fish',
   prometheus: 'promtool',
