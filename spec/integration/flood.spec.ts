@@ -15,20 +15,22 @@ import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { startOwned } from '../support/processes.ts'
 import type { FloodPlan, FloodReport } from './flood/plan.ts'
 
-const seconds = 15
+const seconds = 45
 const rates = { udp: 3_000, p2p: 1_000, registry: 1_000 }
 /** The sender shares two cores with the cluster, so it may fall slightly short of its rate. */
 const minRate = 0.9 * (rates.udp + rates.p2p + rates.registry)
-const settledAfterMs = 5_000
-/** This includes the growth of malloc's arenas, which ends only after about 30 s. */
+/** The arenas of malloc grow for about this long. */
+const settledAfterMs = 30_000
 const maxGrowthMib = 16
+/** The limit for the entire flood, above the memory before it. The usual peak is about 60 MiB. */
+const maxPeakMib = 96
 const strangers = 100
 const ports = { p2pPort: 5001, registryPort: 6443 }
 
-/** Resident memory of a process in MiB (proc_pid_status(5)). */
-async function residentMib(node: ClusterNode): Promise<number> {
+/** The current or peak resident memory of a process in MiB (proc_pid_status(5)). */
+async function residentMib(node: ClusterNode, field: 'VmRSS' | 'VmHWM' = 'VmRSS'): Promise<number> {
   const status = await readFile(`/proc/${node.pid}/status`, 'utf8')
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1]) / 1024
+  return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(status)?.[1]) / 1024
 }
 
 async function makePlan(target: ClusterNode, member: ClusterNode): Promise<FloodPlan> {
@@ -106,7 +108,7 @@ const refusals = [
 ] as const
 
 describe('a flood of malformed frames on all ports of a node', () => {
-  it('causes no crash, raises median memory by at most 16 MiB after its fifth second, and disturbs neither membership nor pulls', async (t) => {
+  it('causes no crash, limits peak memory and its median growth after 30 s, and disturbs neither membership nor pulls', async (t) => {
     await withCluster({ nodes: 3, bin: await builtBin() }, async (cluster) => {
       const [target, holder, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
       const [near, far] = await Promise.all(
@@ -129,27 +131,29 @@ describe('a flood of malformed frames on all ports of a node', () => {
       const ended = flooded.finally(() => {
         over = true
       })
-      await delay(settledAfterMs)
-      const settledMib = await residentMib(target)
+      let settledMib = idleMib
       const pullsMs: number[] = []
       const residents: number[] = []
       while (!over) {
         pullsMs.push(...(await pullBoth()))
         residents.push(await residentMib(target))
+        if (performance.now() - startedMs <= settledAfterMs) settledMib = median(residents.slice(-5))
         await Promise.race([ended, delay(1_000)])
       }
       // Garbage collection is unpredictable, so a single sample does not show the retained memory.
       const finalMib = median(residents.slice(-5))
+      const peakMib = await residentMib(target, 'VmHWM')
       const report = await ended
 
       const sent = report.sent.udp + report.sent.p2p + report.sent.registry
       const rate = sent / ((performance.now() - startedMs) / 1000)
       const mib = (value: number) => `${value.toFixed(1)} MiB`
       t.diagnostic(
-        `${sent} frames, ${Math.round(rate)} a second; resident ${mib(idleMib)} before, ${mib(settledMib)} after 5 s, ${mib(finalMib)} after ${seconds} s; ${pullsMs.length} pulls, the slowest took ${Math.round(Math.max(...pullsMs))} ms`,
+        `${sent} frames, ${Math.round(rate)} a second; resident ${mib(idleMib)} before, ${mib(settledMib)} when settled, ${mib(peakMib)} at the peak, ${mib(finalMib)} after ${seconds} s; ${pullsMs.length} pulls, the slowest took ${Math.round(Math.max(...pullsMs))} ms`,
       )
       assert.ok(sent / report.seconds >= minRate, `only ${Math.round(sent / report.seconds)} frames a second`)
       assert.ok(pullsMs.length >= 10)
+      assert.ok(peakMib <= idleMib + maxPeakMib, `its peak was ${mib(peakMib - idleMib)} higher`)
       assert.ok(finalMib <= settledMib + maxGrowthMib, `it grew by ${mib(finalMib - settledMib)}`)
       for (const [metric, labels, atLeast] of refusals) {
         const count = (await target.metric(metric, labels)) ?? 0
