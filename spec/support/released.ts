@@ -68,7 +68,7 @@ export async function releasedSource(commit = firstRelease): Promise<TempFolder>
   if (await hasSameDependencies(path)) {
     await symlink(join(projectDir, 'node_modules'), join(path, 'node_modules'))
   } else {
-    await runNpm(['ci', '--prefer-offline'], { cwd: path, timeoutMs: 300_000 })
+    await runNpm(['ci', '--prefer-offline', '--ignore-scripts'], { cwd: path, timeoutMs: 300_000 })
   }
   return {
     path,
