@@ -46,6 +46,7 @@ const repeatedSpecs: ReadonlySet<string> = new Set(['spec/integration/join.spec.
 /** The longest files start first, so that none of them is left running alone at the end. */
 const longestSpecs: readonly string[] = [
   'spec/integration/kubernetes.spec.ts',
+  'spec/integration/kubernetes-import.spec.ts',
   'spec/integration/install.spec.ts',
   'spec/packaging/dockerfile.spec.ts',
   'spec/integration/install-systemd.spec.ts',
