@@ -36,16 +36,15 @@ test("a registry's HTTP endpoint hides an image although its HTTPS fallback is d
     [],
     (_, { response }) => isHidden && Boolean(response.writeHead(404, notFound).end()),
   )
-  const { host } = new URL(origin.url)
-  await using lab = await start({ private: 'auto' }, { mirrors: [host] })
+  // The origin is its own HTTP proxy, so that it has the registry's name.
+  await using lab = await start({ private: 'auto' }, { envOf: () => ({ HTTP_PROXY: origin.url }) })
   for (const { starling } of lab.nodes) {
-    await writeFile(
-      starling.registriesFile,
-      JSON.stringify({ mirrors: { [host]: { endpoint: [origin.url, `https://${host}`] } } }),
-    )
+    lab.proxy.redirect(starling.name, new URL(origin.url).host)
+    const mirrors = { [registry]: { endpoint: [`http://${registry}`] } }
+    await writeFile(starling.registriesFile, JSON.stringify({ mirrors }))
     await run(starling, 'configure')
   }
-  const name = `${host}/team/app:1`
+  const name = `${registry}/team/app:1`
   await pull(lab.node(0), name)
   await shows(lab.node(1), name, 'public')
   isHidden = true

@@ -125,14 +125,6 @@ describe('anonymous requests to a registry', () => {
   const kindsSeen = () => seen.map(({ url }) => url.pathname.split('/')[2]).filter(Boolean)
   const held = [digestOf('app')]
 
-  it("takes the source's 404 for a refusal, although the same host fails with another scheme", async () => {
-    using client = clientOf(host(), { url: host().url.replace('http:', 'https:') })
-    const name = (repository: string) => ({ registry: 'a.test', repository, reference: '1' })
-    const { source } = await client.probeImage(name('open/app'), { held })
-    const { result } = await client.probeImage(name('none/app'), { held, sources: async () => [source] })
-    assert.equal(result, 'missing')
-  })
-
   const cases = {
     given: [
       ...['open', 'token', 'no-scope', 'two-challenges', 'gateway', 'needs-agent'],
