@@ -12,6 +12,8 @@ import { LayoutWriter } from '../../lib/stores/oci-layout/writer.ts'
 import { createLogger, type RootLogger } from '../../lib/system/logger.ts'
 import { unpackBundle } from '../cli/unpack-bundle.ts'
 import { eventually } from '../support/eventually.ts'
+import { runToEnd } from '../support/processes.ts'
+import { starlingBin } from '../support/starling-program.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { mark, piece, ways, yamlWays } from './broken-files.ts'
 
@@ -300,6 +302,7 @@ configs:
       'events',
       'drain-check node-1',
       'spread r.test/a:1',
+      'remove r.test/a:1',
       'token list',
       'token delete abcdefghij',
       'node list',
@@ -313,6 +316,13 @@ configs:
       'cleanup',
     ])
       await run('', `${line} --config`, config())
+    // These steps read standard input, so they need their own process.
+    for (const line of ['plugin import', 'plugin remove']) {
+      lines.push(line)
+      const words = [...line.split(' '), 'r.test/a:1', '--step=survey', '--id=test', '--config', config()]
+      const { stdout, stderr } = await runToEnd(process.execPath, [starlingBin, ...words], { input: '' })
+      said.push({ where: line, text: stdout + stderr })
+    }
     await run('', 'version')
     await run('', 'config schema')
     await run('', 'completion bash')

@@ -96,7 +96,7 @@ describe('the kubelet', { skip: containerdAvailable() ?? false }, () => {
     const store = {
       type: 'containerd',
       socket: containerd.socket,
-      namespaces: [],
+      namespaces: ['k8s.io'],
       contentPath: undefined,
     } as const
     const puller = await openCriPuller(store)
