@@ -23,7 +23,7 @@ const decisionMs = 4_500
 const holdersHeadStartMs = 500
 /** A slow holder delays a private pull by this much at most. If it reports an import later, the kubelet's retry succeeds. */
 const importWaitMs = 1_500
-/** After this time without a response from the registry, peers are queried concurrently. */
+/** If the registry has not responded this long after a decision began, peers are queried concurrently. */
 const registryHeadStartMs = 1_000
 /** How long peers may take to contradict evidence that would open an image. */
 const peerEvidenceWaitMs = 2_000
@@ -208,7 +208,8 @@ export class OpenImages {
   /** Evidence arrives and tags move during the waits, so every test reads the current state. */
   async #decideByProbe(name: ManifestName): Promise<PullDecision> {
     const exceptions = this.#options.settings().public
-    const endMs = performance.now() + decisionMs
+    const startedMs = performance.now()
+    const endMs = startedMs + decisionMs
     const unknown = this.#imagesOf(name).filter((image) => !this.accessOf(image).isOpen)
     const learning = this.#learn(unknown, 'holders')
     const importReports = upTo(importWaitMs, learning)
@@ -218,7 +219,7 @@ export class OpenImages {
     const needsCurrent = exceptions?.duringOutage === true
     const held = this.#imagesOf(name).map(({ digest }) => digest)
     const probing = this.#probes.probe(this.#rootOf(name), { held, learning, needsCurrent })
-    const early = await upTo(registryHeadStartMs, probing)
+    const early = await upTo(startedMs + registryHeadStartMs - performance.now(), probing)
     const queried = early === undefined || early.result === 'unknown' ? this.#imagesOf(name) : []
     const [first] = queried
     const needsOutage = needsCurrent && first !== undefined && !this.accessOfName(name, 'obstructed').isOpen
@@ -275,7 +276,9 @@ export class OpenImages {
     )
       this.#noteAirGap(registry)
     if (purpose !== 'recheck' || this.#heldDigests(query).length === 0) return this.peers.report(query)
-    const state = this.unverified.isUpForContainerd(registry) ? 'up' : await this.#witnesses.check(query)
+    const state = this.unverified.isUpForContainerd(registry)
+      ? 'up'
+      : await this.#witnesses.check(query, { isForPeer: true })
     return { ...this.peers.report(query), isRegistryUp: state === 'up', isRegistryDown: state === 'down' }
   }
 

@@ -18,12 +18,12 @@ export class OutageWitnesses {
   }
 
   /** This node's own view. Concurrent callers share the requests. Never rejects. */
-  async check(name: ManifestName): Promise<OutageCheck> {
-    const key = keyOf(name)
+  async check(name: ManifestName, { isForPeer = false } = {}): Promise<OutageCheck> {
+    const key = `${keyOf(name)} ${isForPeer}`
     if (!this.#running.has(key) && this.#running.size < maxChecks)
       this.#running.set(
         key,
-        this.#client.checkOutage(name).finally(() => this.#running.delete(key)),
+        this.#client.checkOutage(name, isForPeer).finally(() => this.#running.delete(key)),
       )
     return this.#running.get(key) ?? 'unclear'
   }

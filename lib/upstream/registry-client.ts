@@ -260,9 +260,12 @@ export class RegistryClient implements Disposable {
   }
 
   /** Finds out within three seconds whether every host fails to respond about an image. Never rejects. */
-  async checkOutage({ registry, repository, reference }: ManifestName): Promise<OutageCheck> {
+  async checkOutage(
+    { registry, repository, reference }: ManifestName,
+    isBrief: boolean,
+  ): Promise<OutageCheck> {
     const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
-    return checkOutage(this.#session, hosts ?? [], { repository, reference })
+    return checkOutage(this.#session, hosts ?? [], { repository, reference }, isBrief)
   }
 
   /** Finds out whether any host of the registry is up, without naming a repository. */

@@ -62,6 +62,16 @@ describe('the public settings', () => {
     assert.equal(await cutOff.isOpen(), false)
   })
 
+  it('duringOutage: lets a distant peer confirm that the registry drops all packets', async () => {
+    await using world = await startWorld(401, { duringOutage: true })
+    const { images, isOpen } = await world.start()
+    await isOpen()
+    const report = images.report.bind(images)
+    images.report = (query) => delay(600).then(() => report(query))
+    world.later('hang')
+    assert.equal(await (await world.start()).isOpen(), true)
+  })
+
   it('duringOutage: knows after a restart that containerd reaches the registry, until Starling does too', async () => {
     await using world = await startWorld(401, { duringOutage: true })
     const before = await world.start()
