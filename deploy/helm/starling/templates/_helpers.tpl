@@ -92,7 +92,7 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- define "starling.updateStrategy" -}}
 {{- $strategy := deepCopy (.Values.updateStrategy | default dict) }}
 {{- $rolling := $strategy.rollingUpdate | default dict }}
-{{- /* `--reuse-values` from a chart before 0.5.0, which had no peersFromApi, carries over that chart's default. */}}
+{{- /* `--reuse-values` from a chart without peersFromApi carries over that chart's default. */}}
 {{- if and (kindIs "invalid" .Values.peersFromApi) (eq (toString $rolling.maxUnavailable) "10%") }}{{ $_ := unset $rolling "maxUnavailable" }}{{ end }}
 {{- if and (ne (toString $strategy.type) "OnDelete") (not (hasKey $rolling "maxUnavailable")) }}
 {{- $nodes := int (include "starling.runningStatus" . | fromYaml).desiredNumberScheduled }}
