@@ -1,12 +1,13 @@
 import type { CatalogService, Grant, GrantKind } from '../core/cluster.ts'
 import type { StoreBlob, StoreChange } from '../core/content-store.ts'
+import { withoutPort } from '../core/image-labels.ts'
 import type { BlobName } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
 import type { AccessSettings } from '../core/settings.ts'
 import { imageKey } from '../core/store-view.ts'
 import type { Evidence } from './evidence.ts'
-import { type LocalImage, localImages, withLabels, withoutPort } from './imported-images.ts'
+import { type LocalImage, localImages, withLabels } from './imported-images.ts'
 import { type ImageFacts, imageAccess, modeOf } from './rules/image-access.ts'
 import {
   type AccessVerdict,

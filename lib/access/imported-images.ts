@@ -1,5 +1,6 @@
 import type { StoreBlob, StoreChange, StoreImage } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
+import { withoutPort } from '../core/image-labels.ts'
 import { parseStoredName } from '../core/reference.ts'
 import { imageKey, pushMarkers } from '../core/store-view.ts'
 import type { HeldImage } from './verdict.ts'
@@ -26,9 +27,6 @@ export interface LocalImage extends HeldImage {
   readonly pushMarkers: readonly Digest[]
   readonly stored: StoreImage
 }
-
-/** A registry's name as source labels have it. */
-export const withoutPort = (registry: string): string => registry.replace(/:\d+$/, '')
 
 /**
  * Yields the names in a store change. Containerd puts a source label on everything that it pulls, and Docker and BuildKit on

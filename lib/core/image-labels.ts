@@ -53,9 +53,12 @@ export const isPinnedByOthers = (labels: Labels): boolean =>
   labels[imageLabels.ownPin] === foreignPin ||
   Object.entries(labels).some(([key, value]) => /^io\.cattle\..+\.pinned$/.test(key) && value === 'pinned')
 
+/** A registry's name as source labels have it. */
+export const withoutPort = (registry: string): string => registry.replace(/:\d+$/, '')
+
 /** The key of containerd's distribution source label, which omits the registry's port. */
 export function sourceLabel(reference: Reference): readonly [key: string, repository: string] {
-  const host = reference.registry.replace(/:\d+$/, '')
+  const host = withoutPort(reference.registry)
   return [`containerd.io/distribution.source.${host}`, reference.repository]
 }
 

@@ -1,6 +1,7 @@
 import type { Expectation, LocalOrigin } from '../../core/cluster.ts'
 import type { StoreBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
+import { withoutPort } from '../../core/image-labels.ts'
 import { createLru } from '../../core/lru.ts'
 import { canonicalRegistry } from '../../core/reference.ts'
 
@@ -10,14 +11,9 @@ const maxExpected = 16_384
 /** Beyond this many repositories, the source of a download counts as unknown until the blob is stored. */
 const maxSources = 64
 
-/** The host of a registry without its port, as containerd's source label has it. */
-function hostOf(registry: string): string {
-  return registry.replace(/:\d+$/, '')
-}
-
 /** The repositories of a registry in a blob's source labels. */
 export function labelledRepositories(registry: string, { repositories = [] }: StoreBlob): string[] {
-  const prefix = `${hostOf(registry)}/`
+  const prefix = `${withoutPort(registry)}/`
   return repositories.flatMap((name) => (name.startsWith(prefix) ? name.slice(prefix.length) : []))
 }
 
@@ -44,12 +40,14 @@ export class SourceLabels {
     const isKnown = known.some((name) => name.registry === registry && name.repository === repository)
     if (repository !== undefined && !isKnown && known.length <= maxSources)
       this.#requested.set(digest, [...known, { registry, repository }])
-    if (hostOf(registry) !== registry) this.#expected.set(digest, registry)
+    if (withoutPort(registry) !== registry) this.#expected.set(digest, registry)
   }
 
   /** Updates the registries used by local images. Returns the hosts whose labels became ambiguous or unambiguous. */
   setNamed(registries: Iterable<string>): ReadonlySet<string> {
-    const withPort = new Set([...registries].filter((registry) => hostOf(registry) !== registry).map(hostOf))
+    const withPort = new Set(
+      [...registries].filter((registry) => withoutPort(registry) !== registry).map(withoutPort),
+    )
     const changed = withPort.symmetricDifference(this.#withPort)
     this.#withPort = withPort
     return changed
@@ -69,7 +67,7 @@ export class SourceLabels {
     if (this.#excluded.has(digest)) return []
     const expected = this.#expected.peek(digest)
     return sources.map(canonicalRegistry).flatMap((host) => {
-      if (expected !== undefined && hostOf(expected) === host) return [expected]
+      if (expected !== undefined && withoutPort(expected) === host) return [expected]
       return this.#withPort.has(host) ? [] : [host]
     })
   }
