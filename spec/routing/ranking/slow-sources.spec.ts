@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
-import { megabyte, type NodeOptions, type Pull, pullingNode, unlimited } from './pulling-node.ts'
+import { idOf, megabyte, type NodeOptions, type Pull, pullingNode, unlimited } from './pulling-node.ts'
 
 /** 2 Mbit/s. The default registry is 400 times faster. */
 const slow = megabyte / 4
@@ -241,13 +241,14 @@ describe('among several holders', () => {
 
 describe('a node that downloads a layer of the pull from the registry itself', () => {
   /** The trials beside that download, after an earlier pull has used all three slots. */
-  async function trialsWith(streams: number): Promise<number> {
+  async function trialsWith(streams: number, hasNewTransfer = false): Promise<number> {
     const { pull, judge, state, beginPull, wait } = pullingNode()
     await pull('holder', { rate: 100 * megabyte, streams: 3, blob: 'earlier' })
     await wait(sourcePolicy.queueAgeMs)
     await beginPull()
     const own = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('own') }
     judge.sources.own.started(own, {}, state.nowMs)
+    if (hasNewTransfer) judge.started(idOf('holder'))
     await pull('holder', { rate: slow, streams })
     return state.trials
   }
@@ -258,5 +259,9 @@ describe('a node that downloads a layer of the pull from the registry itself', (
 
   it('runs a trial if slow transfers keep that download in the queue', async () => {
     assert.notEqual(await trialsWith(3), 0)
+  })
+
+  it('counts the slot of a transfer that has not reported its progress yet', async () => {
+    assert.notEqual(await trialsWith(2, true), 0)
   })
 })
