@@ -1,4 +1,4 @@
-import type { WhereView } from '../../lib/core/ops-view.ts'
+import type { ImageView, WhereView } from '../../lib/core/ops-view.ts'
 import { waitHolders } from '../integration/containerd-lab.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -52,6 +52,20 @@ export async function waitAnnounced(
     const knowsTag = async () =>
       ((await starling.ops<WhereView>(`where/${reference}`)).tagHolders ?? 0) === holders.length
     await eventually(knowsTag, { what: `${starling.name} knows the tag from every holder` })
+  }
+}
+
+/** Waits until the nodes promise the image for an outage. A holder needs about a second to learn that a new image is public. */
+export async function waitAvailableOffline(nodes: readonly MirrorNode[], reference: string): Promise<void> {
+  for (const { starling } of nodes) {
+    const isPromised = async () =>
+      (await starling.ops<ImageView[]>('images')).find((image) => image.reference === reference)
+        ?.withoutRegistry?.pullable
+    // After an earlier outage, the holder pauses its requests for up to a minute.
+    await eventually(isPromised, {
+      timeoutMs: 90_000,
+      what: `${starling.name} shows that the image survives an outage`,
+    })
   }
 }
 

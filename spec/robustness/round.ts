@@ -11,7 +11,14 @@ import { prepareHistory } from './history.ts'
 import { watchLayer } from './layer-progress.ts'
 import { isUnavoidableFailure, noticeMs } from './link-outage.ts'
 import type { RoundPlan } from './plan.ts'
-import { headStartMs, type Pull, removeImage, startPull, waitAnnounced } from './pull.ts'
+import {
+  headStartMs,
+  type Pull,
+  removeImage,
+  startPull,
+  waitAnnounced,
+  waitAvailableOffline,
+} from './pull.ts'
 import { unavoidableCopies } from './registry-limit.ts'
 import { linkRate, type Machine, type MirrorNode, type Testbed } from './testbed.ts'
 import { slowUplinkMbit } from './uplink.ts'
@@ -77,6 +84,7 @@ export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: numbe
   const holderPulls = await Promise.all(holders.map((holder) => resultOf(round, holder)))
   const names = holderPulls.filter(({ error }) => error === undefined).map(({ machine }) => machine)
   await waitAnnounced(pullers, reference, names)
+  if (plan.uplink === 'outage') await waitAvailableOffline(pullers, reference)
 
   const bytesBefore = await testbed.uplink.receivedBytes()
   const { victim, missed, comparisons, injected, repaired } = await pullAndCompare(round)

@@ -2,7 +2,7 @@ import { availableParallelism } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
 import { endBy, startOwned } from '../../support/processes.ts'
 import type { RealisticImageSpec } from '../../support/realistic-image.ts'
-import { waitAnnounced } from '../pull.ts'
+import { waitAnnounced, waitAvailableOffline } from '../pull.ts'
 import { slowDownDisk } from '../slow-disk.ts'
 import { outageSettings } from '../testbed.ts'
 import { healthyUplinkRate } from '../uplink.ts'
@@ -118,6 +118,7 @@ export const situations = {
       const spec = { layerCount: 3, sizes: 'even', sizeBytes: 12 * mb } as const
       const pulls = []
       for (const node of scene.others) pulls.push({ node, image: await scene.hold(spec) })
+      for (const { image } of pulls) await waitAvailableOffline([scene.first], image.reference)
       await scene.testbed.uplink.block('reject', scene.repair)
       await Promise.all(pulls.map(({ node, image }) => scene.pull([node], image)))
     },
@@ -146,6 +147,7 @@ export const situations = {
     copies: 0,
     async play(scene) {
       const image = await scene.hold({ layerCount: 3, sizeBytes: mb })
+      await waitAvailableOffline([scene.first], image.reference)
       await scene.testbed.uplink.block('reject', scene.repair)
       await scene.pull(scene.others, image)
     },
