@@ -7,7 +7,7 @@ import { reminderMs } from './replica/announcement-pace.ts'
 import { type Checkpoint, signCheckpoint } from './replica/checkpoint.ts'
 import { deltaContentBytes, encodeDelta } from './replica/delta.ts'
 import { changeSize, type ElementChange, maxInventoryElements, noChange } from './replica/elements.ts'
-import { takeOwnChanges } from './replica/own-changes.ts'
+import { areRedundant, takeOwnChanges } from './replica/own-changes.ts'
 import { replace } from './replica/replace.ts'
 
 /** A change that needs more messages than this is announced as a bare checkpoint, and peers fetch the content. */
@@ -69,9 +69,20 @@ export class CatalogPublisher {
     this.#scheduled.add(mirrored)
     this.#context.timers.after(waitMs, () => {
       this.#scheduled.delete(mirrored)
-      if (this.#layersInFlight(mirrored).length > 0) this.#postpone(mirrored)
+      if (this.#layersInFlight(mirrored).length > 0 || this.#canWait(mirrored)) this.#postpone(mirrored)
       else this.#enqueue(mirrored, () => this.#announce(mirrored))
     })
+  }
+
+  /** A new node copies many images in a row, and each announcement costs every node CPU time, so redundant ones share a message. */
+  #canWait(mirrored: MirroredRegistry): boolean {
+    const { name, state, pending } = mirrored
+    const { flights, clock } = this.#context.options
+    const quietMs = clock.monotonicMs() - (this.#sentMs.get(mirrored) ?? Number.NEGATIVE_INFINITY)
+    if (flights === undefined || pending.size === 0 || quietMs >= flightGapMs) return false
+    return areRedundant(state, this.#context.local, pending, (digest) =>
+      flights.hasEnoughHolders(name, digest),
+    )
   }
 
   /** The pending changes, if they are only layers and this node takes part in a flight. */
@@ -192,7 +203,7 @@ export class CatalogPublisher {
       if (this.#context.isOver(mirrored) || mirrored.state.origins.self.checkpoint !== checkpoint) return
       const { clock, metrics, flights } = this.#context.options
       // The reminder is postponed during a pull, whose next delta also shows peers that they have missed one.
-      if (flights?.hasRoles() === true) this.#remindOf(mirrored, checkpoint)
+      if (flights?.hasRoles() === true || this.#postponed.has(mirrored)) this.#remindOf(mirrored, checkpoint)
       else if (this.#context.pace.isBusy(clock.monotonicMs()))
         metrics.count('starling_catalog_reminders_left_out_total')
       else this.#broadcast(mirrored, 'reminder', checkpoint)

@@ -57,6 +57,28 @@ export function takeOwnChanges(
   return { change, isLarge }
 }
 
+/**
+ * Whether the `pending` elements change no peer's pull: they only add digests with enough holders, and names for those that a live
+ * peer announces too.
+ */
+export function areRedundant(
+  state: ReplicaState,
+  local: LocalInventory,
+  pending: ElementsByText,
+  hasEnoughHolders: (digest: Digest) => boolean,
+): boolean {
+  const { registry, tags, origins } = state
+  const isKnown = (element: Digest | TagPair) => {
+    if (isDigest(element)) return hasEnoughHolders(element)
+    const id = tags.table.find(keyOf(element))
+    return id >= 0 && tags.postings.countIn(id, origins.othersMask) > 0 && hasEnoughHolders(element.digest)
+  }
+  return pending.values().every((element) => {
+    const isOffered = local.offers(registry, element)
+    return isOffered === isAnnounced(state, element) || (isOffered && isKnown(element))
+  })
+}
+
 function isAnnounced({ origins, digests, tags }: ReplicaState, element: Digest | TagPair): boolean {
   const { sets } = origins.self
   const [{ table }, ids] = isDigest(element) ? [digests, sets.digests] : [tags, sets.tags]

@@ -104,3 +104,32 @@ it('batches layers during a flight, but announces a tag without delay', async ()
 it('postpones layers that already have enough holders', async () => {
   assert.deepEqual(await rollOut(true), { forLayers: [], forTag: ['delta'], afterwards: ['reminder'] })
 })
+
+it('batches a series of images that peers announce too, but delays no new name and no removal', async () => {
+  const time = new ManualTime()
+  const flights = { hasRoles: () => false, hasEnoughHolders: () => true }
+  const node = makeNode({ clock: time.clock, timers: time.timers, flights })
+  const other = new TestOrigin()
+  const known = ['1', '2', '3', '4'].map((tag) => ({ repository: 'app', tag, digest: digestOf(tag) }))
+  await node.catalog.start()
+  node.catalog.setOriginState(other.peerId, 'live')
+  node.receive(encodeDelta(other.step({ add: known.map(({ digest }) => digest), tag: known })))
+  await node.catalog.applyStoreChange({ type: 'snapshot', images: [], blobs: [] })
+  const tagsWithin = async (durationMs: number) => {
+    await time.pass(durationMs)
+    return node.published.splice(0).map(({ change }) => change?.addTags.map(({ tag }) => tag).join())
+  }
+  const nameOf = (tag: string) => ({ namespace: 'k8s.io', name: `${registry}/app:${tag}` })
+  const pull = async (tag: string, target = digestOf(tag)) => {
+    const blobs = [{ digest: target, sizeBytes: 1, sources: [], children: undefined }]
+    await node.catalog.applyStoreChange({ type: 'image-put', image: { ...nameOf(tag), target }, blobs })
+    return tagsWithin(200)
+  }
+  await tagsWithin(9100 - (time.clock.monotonicMs() % 3000))
+  assert.deepEqual([await pull('1'), await pull('2'), await pull('3')], [['1'], [], []])
+  assert.deepEqual(await tagsWithin(2500), ['2,3'])
+  assert.deepEqual(await pull('4', digestOf('1')), ['4'])
+  await node.catalog.applyStoreChange({ type: 'image-deleted', ...nameOf('2') })
+  assert.deepEqual(await tagsWithin(200), [''])
+  await node.catalog.stop()
+})
