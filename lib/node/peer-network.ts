@@ -308,10 +308,12 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     hasInventory: () => hasInventory,
     async start() {
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)
-      await services.start(imageAccess, sources.rates, flights, readAhead.spools, portRecheck, {
+      await services.start(imageAccess, sources.rates, readAhead.spools, portRecheck, {
         start: () => store.start(onStoreChange),
         stop: () => store.stop(),
       })
+      // Flights stop first, because they would take the store's closed files for cancelled downloads.
+      await services.start(flights)
       expelRevoked(credentials.current())
       timers.push(
         every(config.auditIntervalMs, audit),
