@@ -1,15 +1,27 @@
 import type { Digest } from '../core/digest.ts'
 import type { BlobName } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
-import { listedBlobs } from './rules/ordinary-layers.ts'
+import { isPlainIndex, listedBlobs } from './rules/ordinary-layers.ts'
+import { manifestKey } from './verdict.ts'
 
 const maxManifests = 256
 /** No runtime can mount more layers. A longer manifest shares none with other repositories. */
 const maxBlobs = 512
+/** The same holds for a manifest with more ancestors. */
+const maxAncestors = 16
+
+export interface ManifestStore {
+  /** Reads a verified manifest from the local store. */
+  readonly readLocal: (digest: Digest) => Promise<Uint8Array | undefined>
+  /** See `ContentStore.manifestParents`. */
+  readonly parentsOf: (digest: Digest) => Promise<readonly Digest[]>
+}
 
 interface Entry extends BlobName {
+  /** Whether the store had only indexes above it at the time of its request. */
+  readonly isValidated: Promise<boolean>
   reading?: Promise<void> | undefined
-  blobs?: ReturnType<typeof listedBlobs>
+  blobs: ReturnType<typeof listedBlobs> | undefined
 }
 
 /**
@@ -18,15 +30,16 @@ interface Entry extends BlobName {
  */
 export class PulledManifests {
   readonly #entries = createLru<string, Entry>(maxManifests)
-  readonly #readLocal: (digest: Digest) => Promise<Uint8Array | undefined>
+  readonly #store: ManifestStore
 
-  constructor(readLocal: (digest: Digest) => Promise<Uint8Array | undefined>) {
-    this.#readLocal = readLocal
+  constructor(store: ManifestStore) {
+    this.#store = store
   }
 
   requested(manifest: BlobName): void {
-    const key = `${manifest.registry}/${manifest.repository}@${manifest.digest}`
-    if (this.#entries.get(key) === undefined) this.#entries.set(key, { ...manifest })
+    const isValidated = this.#hasOnlyIndexesAbove(manifest).catch(() => false)
+    const blobs = this.#entries.get(manifestKey(manifest))?.blobs
+    this.#entries.set(manifestKey(manifest), { ...manifest, isValidated, blobs })
   }
 
   /** Whether a manifest of the blob's repository lists it as an ordinary layer. Never rejects. */
@@ -35,7 +48,8 @@ export class PulledManifests {
     await Promise.all(own.map((entry) => this.#read(entry)))
     // A registry does not validate a manifest that was pushed as a blob of another.
     const isNested = (entry: Entry) => own.some(({ blobs }) => blobs?.has(entry.digest))
-    return own.some((entry) => entry.blobs?.get(digest) === 'layer' && !isNested(entry))
+    const listing = own.filter((entry) => entry.blobs?.get(digest) === 'layer' && !isNested(entry))
+    return (await Promise.all(listing.map(({ isValidated }) => isValidated))).includes(true)
   }
 
   /** The role of a digest in each manifest of the registry that has been read. */
@@ -43,6 +57,19 @@ export class PulledManifests {
     return this.#of(registry).flatMap((entry) =>
       entry.digest === digest ? 'other' : (entry.blobs?.get(digest) ?? []),
     )
+  }
+
+  /** Containerd does not request a parent that it has stored, so only the store shows how a pull has reached a manifest. */
+  async #hasOnlyIndexesAbove(manifest: BlobName): Promise<boolean> {
+    const { parentsOf, readLocal } = this.#store
+    const ancestors = new Set(await parentsOf(manifest.digest))
+    for (const digest of ancestors) {
+      const bytes = ancestors.size > maxAncestors ? undefined : await readLocal(digest)
+      if (bytes === undefined || !isPlainIndex(bytes)) return false
+      if (await this.#entries.peek(manifestKey({ ...manifest, digest }))?.isValidated) continue
+      for (const parent of await parentsOf(digest)) ancestors.add(parent)
+    }
+    return true
   }
 
   #of(registry: string): Entry[] {
@@ -53,7 +80,7 @@ export class PulledManifests {
   #read(entry: Entry): Promise<void> | undefined {
     if (entry.blobs !== undefined) return undefined
     entry.reading = Promise.resolve(entry.reading).then(async () => {
-      const bytes = entry.blobs ? undefined : await this.#readLocal(entry.digest).catch(() => undefined)
+      const bytes = entry.blobs ? undefined : await this.#store.readLocal(entry.digest).catch(() => undefined)
       if (bytes === undefined) return
       const blobs = listedBlobs(bytes)
       entry.blobs = blobs.size > maxBlobs ? new Map() : blobs

@@ -1,14 +1,13 @@
 import type { CatalogService } from '../core/cluster.ts'
-import type { Digest } from '../core/digest.ts'
 import type { BlobName, LookupQuery } from '../core/lookup.ts'
 import type { AccessSettings } from '../core/settings.ts'
 import type { OpenImages } from './open-images.ts'
-import { PulledManifests } from './pulled-manifests.ts'
+import { type ManifestStore, PulledManifests } from './pulled-manifests.ts'
 import { type BlobFacts, blobAccess, mayShareLayers } from './rules/blob-access.ts'
 import { imageAccess, isGuarded, isListedPrivate, type RepositoryName } from './rules/image-access.ts'
 import { byDigest } from './verdict.ts'
 
-export interface RequestAccessOptions {
+export interface RequestAccessOptions extends ManifestStore {
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'localOrigin'>
   readonly settings: () => AccessSettings
   /** The original repositories that a rewritten name may stand for. */
@@ -16,8 +15,6 @@ export interface RequestAccessOptions {
   readonly images: Pick<OpenImages, 'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf'>
   /** Whether a live node has imported the image under this repository. */
   readonly isImport: (image: BlobName) => boolean
-  /** Reads a verified manifest from the local store. */
-  readonly readLocal: (digest: Digest) => Promise<Uint8Array | undefined>
 }
 
 /**
@@ -31,7 +28,7 @@ export class RequestAccess {
 
   constructor(options: RequestAccessOptions) {
     this.#options = options
-    this.#manifests = new PulledManifests(options.readLocal)
+    this.#manifests = new PulledManifests(options)
   }
 
   /** Can the registry have private images? */

@@ -32,7 +32,7 @@ const listedProbeIntervalMs = 60_000
 
 export interface ImageAccessOptions
   extends Pick<OpenImagesOptions, 'client' | 'clock' | 'log' | 'settings'>,
-    Pick<RequestAccessOptions, 'originalsOf' | 'readLocal'> {
+    Pick<RequestAccessOptions, 'originalsOf' | 'readLocal' | 'parentsOf'> {
   readonly upstream: Pick<UpstreamReach, 'responds'>
   readonly rpc: PeerRpc
   readonly membership: Pick<MembershipService, 'members'>

@@ -131,6 +131,11 @@ export interface ContentStore {
    * keeps polling detects a stall, so an idle node sends no checks.
    */
   pollStalled?(): boolean
+  /**
+   * The stored blobs through which a pull has reached this digest as a manifest or index. The result includes running pulls.
+   * @throws StarlingError STORE_UNAVAILABLE
+   */
+  manifestParents?(digest: Digest): Promise<readonly Digest[]>
   /** Rescans the store, and reports a snapshot if anything differs. */
   audit(): Promise<void>
   reader(): BlobReader

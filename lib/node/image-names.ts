@@ -8,7 +8,7 @@ import { TagSource } from '../routing/tag-source.ts'
 import type { ManifestReader } from './manifest-reader.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 
-interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'quarantine'> {
+interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'quarantine' | 'store'> {
   readonly rpc: PeerRpc
   readonly manifests: ManifestReader
 }
@@ -16,7 +16,7 @@ interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'quarantine
 /** Creates the services behind a pull's first request, which decide on access to the image and resolve its tag. */
 export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
   const { config, settings, registryClient: client, upstream, clock, rng, log } = options
-  const { catalog, membership, manifests, quarantine, rpc } = parts
+  const { catalog, membership, manifests, quarantine, rpc, store } = parts
   const tagRules = (registry: string): TagRules =>
     settings.current().tagRules?.(registry) ?? { resolve: true, disputed: 'refuse' }
   const machineTags = new MachineTags({ catalog, membership, read: manifests.read, machine: hostPlatform() })
@@ -40,6 +40,7 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
     mirrors: () => settings.current().mirrors,
     originalsOf: originalNamesIn(catalog, tagRules),
     readLocal: manifests.readLocal,
+    parentsOf: async (digest) => store.manifestParents?.(digest) ?? [],
     log: log.child({ part: 'registry' }),
   })
   return { tagRules, machineTags, tagSource, imageAccess }

@@ -183,7 +183,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     spoolOf: (digest) => readAhead.spools.get(digest),
     sources: judge,
   })
-  const names = createImageNames(options, { catalog, membership, manifests, quarantine, rpc })
+  const names = createImageNames(options, { catalog, membership, manifests, quarantine, rpc, store })
   const { tagRules, machineTags, tagSource, imageAccess } = names
   const createdMs = clock.monotonicMs()
   const bypassedTags = new Set<Reference>()

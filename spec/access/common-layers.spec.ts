@@ -105,7 +105,7 @@ describe("a pull's manifest", () => {
   it('counts for its own repository once it is stored, unless it is a blob of another manifest', async () => {
     const [inner, outer] = [fakeDigest('inner'), fakeDigest('outer')]
     const store = new Map([[outer, manifest({ layers: [{ digest: inner }] })]])
-    const pulls = new PulledManifests(async (one) => store.get(one))
+    const pulls = new PulledManifests({ readLocal: async (one) => store.get(one), parentsOf: async () => [] })
     const lists = (repository = 'mail') => pulls.listsLayer({ registry, repository, digest })
     pulls.requested({ registry, repository: 'mail', digest: inner })
     assert.equal(await lists(), false)
@@ -114,4 +114,23 @@ describe("a pull's manifest", () => {
     pulls.requested({ registry, repository: 'mail', digest: outer })
     assert.equal(await lists(), false)
   })
+
+  const index = Buffer.from('{"manifests":[]}')
+  for (const [above, ancestors, counts] of [
+    ['two indexes', [index, index], true],
+    ['a manifest', [manifest({})], false],
+    ['an index inside a manifest', [index, manifest({})], false],
+    ['a manifest that looks like an index', [Buffer.from('{"manifests":[],"Layers":[]}')], false],
+    ['an unreadable blob', [undefined], false],
+  ] as const)
+    it(`${counts ? 'counts' : 'does not count'} below ${above} that containerd had stored before`, async () => {
+      const chain = [manifest({}), ...ancestors]
+      const digests = chain.map((_, depth) => fakeDigest(`depth ${depth}`))
+      const pulls = new PulledManifests({
+        readLocal: async (one) => chain[digests.indexOf(one)],
+        parentsOf: async (one) => digests.filter((_, depth) => digests[depth - 1] === one),
+      })
+      pulls.requested({ registry, repository: 'mail', digest: fakeDigest('depth 0') })
+      assert.equal(await pulls.listsLayer({ registry, repository: 'mail', digest }), counts)
+    })
 })

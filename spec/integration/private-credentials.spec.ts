@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { text } from 'node:stream/consumers'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { modes } from '../access/histories/model.ts'
@@ -6,10 +7,11 @@ import { startRealWorld } from '../access/histories/real-world.ts'
 import { describeFinding, runHistory } from '../access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { eventually } from '../support/eventually.ts'
-import { buildImage, type TestImage } from '../support/oci-image.ts'
+import { buildImage, buildIndex, hostPlatform, manifestBlob, type TestImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
-import { ingestedBytes, type LabNode, madeUp, registry, skipLab } from './containerd-lab.ts'
+import { digestOnDisk, ingestedBytes, type LabNode, madeUp, registry, skipLab } from './containerd-lab.ts'
 import { imageOf, outlook, reports, sees } from './private-auto-nodes.ts'
 import { pull, setPrivate, startFailingRegistry, startTokenRegistry } from './private-lab.ts'
 
@@ -82,6 +84,32 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
       [],
     )
   })
+
+  for (const nested of ['manifest', 'index'])
+    it(`shares no layer with a nested ${nested} whose parent the node has already stored`, async () => {
+      const base = await buildImage({ seed: `vault ${nested}`, layers: [{ sizeBytes: 1000 }] })
+      const layer = base.layers[0]?.digest ?? assert.fail()
+      const vault = await push(`team/vault-${nested}`, base)
+      await pull(first, vault, pullSecret)
+      await sees(second, vault, first)
+      const image = await buildImage({ seed: `inner ${nested}`, base, layers: [] })
+      const inner = nested === 'index' ? await buildIndex([{ image, platform: hostPlatform() }]) : image
+      const outer = await manifestBlob({ config: image.config, layers: [inner.root] })
+      const { digest } = outer.descriptor
+      const blobs = new Map(inner.blobs).set(digest, outer)
+      blobs.delete(layer)
+      const name = await push(`team/outer-${nested}`, { root: outer.descriptor, blobs })
+      const ingest = ['-a', second.containerd.socket, '-n', 'k8s.io', 'content', 'ingest', digest]
+      await runOrFail('ctr', ingest, { input: await text(outer.bytes()) })
+      const outcome = await pull(second, name, pullSecret).then(
+        () => 'pulled',
+        () => 'failed',
+      )
+      assert.deepEqual([outcome, await digestOnDisk(second.containerd, layer)], ['failed', undefined])
+      assert.ok(
+        world.lab.upstream.requests().some(({ path }) => path === `/v2/team/outer-${nested}/blobs/${layer}`),
+      )
+    })
 
   it('lets no request under a public name take over a private download, with a list', async () => {
     await world.setMode('list')

@@ -162,7 +162,7 @@ export function bytesBlob(mediaType: string, bytes: Uint8Array): Promise<TestBlo
   return blobOf(mediaType, () => Readable.from(bytes.length === 0 ? [] : [bytes]))
 }
 
-function manifestBlob(fields: object): Promise<TestBlob> {
+export function manifestBlob(fields: object): Promise<TestBlob> {
   return jsonBlob(mediaTypes.ociManifest, {
     schemaVersion: 2,
     mediaType: mediaTypes.ociManifest,

@@ -52,6 +52,7 @@ export function testControl(options: TestControlOptions): RegistryControl {
         accessOf: () => ({ isOpen: false, reason: 'private' }),
       },
       isImport: () => false,
+      parentsOf: async () => [],
       readLocal: async () => undefined,
     }),
     upstream: { decidesTag: async () => false },

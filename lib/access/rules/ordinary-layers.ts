@@ -15,6 +15,13 @@ function isUnambiguous(value: unknown): value is Record<string, unknown> {
   return isObject(value) && !Object.keys(value).some(isVariant)
 }
 
+/** Whether a registry and containerd can take the data only for an index, whose manifests the registry has validated. */
+export function isPlainIndex(bytes: Uint8Array): boolean {
+  if (!isIndexMediaType(parseManifest(bytes)?.mediaType ?? '')) return false
+  const document: unknown = JSON.parse(new TextDecoder().decode(bytes))
+  return isUnambiguous(document) && !('layers' in document || 'config' in document)
+}
+
 /**
  * Lists the configuration and the layers of an image manifest, and marks each ordinary layer: one that a validating registry
  * requires in the manifest's repository. The result is empty for an index or any other data.

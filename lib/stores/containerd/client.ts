@@ -112,10 +112,9 @@ export class ContainerdClient {
     return answer?.info == null ? undefined : toContentInfo(answer.info)
   }
 
-  /** Lists the namespace's blobs, or only the given ones. Skips digest algorithms other than SHA-256. */
-  async *contents(namespace: string, only?: readonly Digest[]): AsyncGenerator<ContentInfo> {
-    const filters = only?.map((digest) => `digest=="${digest}"`) ?? []
-    const timeoutMs = only === undefined ? callBounds.listTimeoutMs : this.#callTimeoutMs
+  /** Lists the namespace's blobs, or those that match any of containerd's filters. Skips digest algorithms other than SHA-256. */
+  async *contents(namespace: string, filters: readonly string[] = []): AsyncGenerator<ContentInfo> {
+    const timeoutMs = filters.length === 0 ? callBounds.listTimeoutMs : this.#callTimeoutMs
     const stream = this.#stream(this.#protocol.contentList, { filters }, namespace, timeoutMs)
     try {
       for await (const message of stream) {

@@ -41,8 +41,9 @@ async function readRecords(
   const records = new Map<Digest, ContentInfo[]>(digests.map((digest) => [digest, []]))
   const add = (info: ContentInfo | undefined): void => void (info && records.get(info.digest)?.push(info))
   const isListingCheaper = digests.length > callsPerListing + view.blobs.size / scannedPerCall
+  const filters = digests.map((digest) => `digest=="${digest}"`)
   for (const namespace of namespaces) {
-    if (isListingCheaper) for await (const info of client.contents(namespace, digests)) add(info)
+    if (isListingCheaper) for await (const info of client.contents(namespace, filters)) add(info)
     else await forEachBounded(digests, concurrency, (one) => client.contentInfo(namespace, one).then(add))
   }
   return records

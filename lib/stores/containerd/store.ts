@@ -12,6 +12,7 @@ import { ContainerdClient } from './client.ts'
 import { reportNamespaces, resolveContentPath } from './content-path.ts'
 import { defaultTiming, type SessionContext, type StoreTiming } from './context.ts'
 import { ManifestCache } from './manifest-cache.ts'
+import { manifestParents } from './manifest-parents.ts'
 import { probeSocket, probeVersion } from './probe.ts'
 import { Session } from './session.ts'
 
@@ -83,6 +84,12 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     const end = () => Object.assign(check, { isRunning: false })
     this.#client.version().then(end, end)
     return false
+  }
+
+  async manifestParents(digest: Digest): Promise<readonly Digest[]> {
+    if (this.#client === undefined)
+      throw new StarlingError('STORE_UNAVAILABLE', 'containerd is not connected')
+    return manifestParents(this.#client, this.#options.namespaces, digest)
   }
 
   async audit(): Promise<void> {

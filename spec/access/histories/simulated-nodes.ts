@@ -109,6 +109,7 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
       mirrors: () => mirrors,
       upstream: { responds: async () => true },
       originalsOf: (_, asked) => [asked],
+      parentsOf: async () => [],
       readLocal: async (digest) => store.data.get(digest),
     })
     const read = async (blob: BlobName & { readonly isRemote?: boolean }) =>
