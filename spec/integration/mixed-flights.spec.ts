@@ -3,12 +3,12 @@ import { after, before, describe, it } from 'node:test'
 import { fastestSnapshotter } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { latestRelease, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { ingestedBytes, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 import { mib } from './flights-lab.ts'
 
-const releases = ['38b9156e', latestRelease]
+const releases = ['38b9156e', release040]
 /** The download takes three seconds, so the other nodes join it in mid-transfer. */
 const [sizeBytes, bytesPerSecond] = [24 * mib, 8 * mib]
 

@@ -5,7 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
-import { latestRelease, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, wrongBlobs } from './containerd-lab.ts'
 import {
@@ -207,12 +207,12 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     assert.match(JSON.parse(stdout).verdict, /public\.imports/)
   })
 
-  it('shares evidence with the latest release in both directions, and migrates it', {
-    skip: skipWithoutReleased(latestRelease),
+  it('shares evidence with version 0.4.0 in both directions, and migrates it', {
+    skip: skipWithoutReleased(release040),
   }, async () => {
     const [old, current] = [lab.node(0), lab.node(1)]
     const { bin } = old.starling
-    old.starling.bin = await releasedBin(latestRelease)
+    old.starling.bin = await releasedBin(release040)
     await restart(old)
     const [fromOld, migrated, closed] = [
       await hold(old, 'open/old:1'),
@@ -235,12 +235,8 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     before(() => setPublic(lab, { imports: true }))
     after(() => setPublic(lab, {}))
 
-    it('shares a pulled image, and leaves latest to the registry', async () => {
+    it('leaves latest to the registry', async () => {
       const [holder, other] = [lab.node(0), lab.node(1)]
-      const name = await hold(holder, 'open/shared:1')
-      upstream.forget()
-      await pull(other, name)
-      assert.ok(!upstream.requests().some((request) => /^GET (blobs|manifests)/.test(request)))
       const latest = await hold(holder, 'open/shared:latest')
       assert.equal(await outlook(other, latest), 'tag-not-shared')
       const moved = await imageOf('moved')

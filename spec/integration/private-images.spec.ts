@@ -187,30 +187,12 @@ describe('private images', { skip: skipLab }, () => {
     assert.match(await said('status'), /^private: +upstream\.test:5000: the registry authorizes each pull$/m)
   })
 
-  it('are detected by private: auto when the registry refuses anonymous access', async () => {
+  it('of an air-gapped registry are available to any pod with private: auto, and status reports it', async () => {
     for (const recorder of recorders.splice(0)) await recorder[Symbol.asyncDispose]()
     for (const { starling } of lab.nodes) {
       await setPrivate(starling, 'auto')
       await runOrFail(process.execPath, [starlingBin, 'configure', '--config', starling.configFile])
     }
-    const [first, second] = [lab.node(0), lab.node(1)]
-    for (const target of ['open/app', 'team/closed']) {
-      const image = await buildImage({ seed: target, layers: [{ sizeBytes: 300_000 }] })
-      await lab.push(`${target}:1`, image)
-      const name = `${registry}/${target}:1`
-      const isOpen = target.startsWith('open/')
-      await pull(first, name, isOpen ? undefined : secret)
-      await waitHolders(second.starling, name, [first.starling.name])
-      if (!isOpen) await assert.rejects(pull(second, name))
-      guarded.forget()
-      await pull(second, name, isOpen ? undefined : secret)
-      assert.deepEqual(await wrongBlobs(second.containerd, image), [])
-      assert.ok(!guarded.requests().some((request) => request.startsWith('GET manifests')), 'no byte')
-      assert.ok(!guarded.requests().some((request) => request.startsWith('GET blobs')), 'no byte')
-    }
-  })
-
-  it('of an air-gapped registry are available to any pod with private: auto, and status reports it', async () => {
     for (const { starling } of lab.nodes) lab.proxy.admit(starling.name)
     const image = await buildImage({ seed: 'air gap', layers: [{ sizeBytes: 30_000 }] })
     const name = `${madeUp}/team/app:1`

@@ -16,7 +16,7 @@ import { eventually } from '../support/eventually.ts'
 import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { latestRelease, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { withoutAes } from '../support/without-aes.ts'
 import { skipLab, waitHolders } from './containerd-lab.ts'
 
@@ -97,10 +97,10 @@ describe('nodes with and without AES instructions', { skip: !hasHardwareAes && '
   })
 
   it('reuse stored checksums after a rollback and an upgrade', {
-    skip: skipWithoutReleased(latestRelease),
+    skip: skipWithoutReleased(release040),
   }, async () => {
     for (const [bin, sums] of [
-      [await releasedBin(latestRelease), 'crc32'],
+      [await releasedBin(release040), 'crc32'],
       [weak.bin, 'gmac'],
     ] as const) {
       const blob = await shareBlob(weak, fast, sums)

@@ -58,9 +58,11 @@ export async function waitAnnounced(
 /** Waits until the nodes promise the image for an outage. A holder needs about a second to learn that a new image is public. */
 export async function waitAvailableOffline(nodes: readonly MirrorNode[], reference: string): Promise<void> {
   for (const { starling } of nodes) {
-    const isPromised = async () =>
-      (await starling.ops<ImageView[]>('images')).find((image) => image.reference === reference)
-        ?.withoutRegistry?.pullable
+    const isPromised = async () => {
+      const image = (await starling.ops<ImageView[]>('images')).find((one) => one.reference === reference)
+      // A benchmark's baseline may be too old to predict outages.
+      return image?.withoutRegistry?.pullable ?? image?.local
+    }
     // After an earlier outage, the holder pauses its requests for up to a minute.
     await eventually(isPromised, {
       timeoutMs: 90_000,

@@ -12,8 +12,8 @@ import type { TempFolder } from './temp-folder.ts'
 const firstRelease = 'da9c491'
 /** Version 0.3.0, from which the test of the systemd installation upgrades. */
 export const previousRelease = '38b9156e'
-/** Version 0.4.0, the newest release. */
-export const latestRelease = '848043de'
+/** Version 0.4.0, the last one with evidence per repository. */
+export const release040 = '848043de'
 
 /** The build is cached, because it is slow and a commit never changes. */
 const builtDirOf = (commit: string) => join(projectDir, 'node_modules', '.cache', `starling-${commit}`)

@@ -60,6 +60,8 @@ const longestSpecs: readonly string[] = [
 
 /** These files run alone. Most measure memory, latency or throughput, which another file would distort. */
 const aloneSpecs: ReadonlySet<string> = new Set([
+  // A fast holder that is starved of CPU is not clearly faster than a slow one.
+  'spec/integration/bad-holders.spec.ts',
   'spec/integration/committed-blobs.spec.ts',
   // A leader that is starved of CPU loses its followers, which then claim each layer separately.
   'spec/integration/event-counts.spec.ts',
