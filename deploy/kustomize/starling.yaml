@@ -9,7 +9,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   hard: {pods: 1M}
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -38,7 +38,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -86,7 +86,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
@@ -100,7 +100,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "starling"}
 subjects:
@@ -116,7 +116,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -137,7 +137,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
   annotations: {starling/keys-outside-release: "true"}
 spec:
@@ -154,7 +154,7 @@ spec:
       labels:
         app.kubernetes.io/name: starling
         app.kubernetes.io/instance: "starling"
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: 741a46fceedaaa6f0da3704cae71ca52560d2e9e8a6d5479328af1f06311d9c1
@@ -179,7 +179,7 @@ spec:
           type: spc_t
       containers:
         - name: starling
-          image: "starling:0.5.0"
+          image: "starling:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - agent
