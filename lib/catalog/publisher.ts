@@ -35,6 +35,8 @@ export class CatalogPublisher {
   readonly #scheduled = new Set<MirroredRegistry>()
   readonly #postponed = new Set<MirroredRegistry>()
   readonly #sentMs = new WeakMap<MirroredRegistry, number>()
+  /** The registries whose last announcement has added an image. */
+  readonly #inSeries = new WeakSet<MirroredRegistry>()
   readonly #turns = new SerialQueue()
 
   constructor(context: CatalogContext, epochs: EpochStore) {
@@ -76,6 +78,7 @@ export class CatalogPublisher {
 
   /** A new node copies many images in a row, and each announcement costs every node CPU time, so redundant ones share a message. */
   #canWait(mirrored: MirroredRegistry): boolean {
+    if (!this.#inSeries.has(mirrored)) return false
     const { name, state, pending } = mirrored
     const { flights, clock } = this.#context.options
     const quietMs = clock.monotonicMs() - (this.#sentMs.get(mirrored) ?? Number.NEGATIVE_INFINITY)
@@ -190,6 +193,8 @@ export class CatalogPublisher {
   #send(mirrored: MirroredRegistry, checkpoint: Checkpoint, change: ElementChange | undefined): void {
     const nowMs = this.#context.options.clock.monotonicMs()
     this.#sentMs.set(mirrored, nowMs)
+    if (change?.addTags.length) this.#inSeries.add(mirrored)
+    else this.#inSeries.delete(mirrored)
     const gapSeconds = this.#context.pace.gapMs(nowMs) / 1000
     this.#context.options.metrics.set('starling_catalog_announcement_gap_seconds', gapSeconds)
     this.#context.changed(mirrored)

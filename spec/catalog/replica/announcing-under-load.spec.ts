@@ -105,7 +105,7 @@ it('postpones layers that already have enough holders', async () => {
   assert.deepEqual(await rollOut(true), { forLayers: [], forTag: ['delta'], afterwards: ['reminder'] })
 })
 
-it('batches a series of images that peers announce too, but delays no new name and no removal', async () => {
+it('batches a series of images that peers announce too, but delays no single image, new name or removal', async () => {
   const time = new ManualTime()
   const flights = { hasRoles: () => false, hasEnoughHolders: () => true }
   const node = makeNode({ clock: time.clock, timers: time.timers, flights })
@@ -131,5 +131,6 @@ it('batches a series of images that peers announce too, but delays no new name a
   assert.deepEqual(await pull('4', digestOf('1')), ['4'])
   await node.catalog.applyStoreChange({ type: 'image-deleted', ...nameOf('2') })
   assert.deepEqual(await tagsWithin(200), [''])
+  assert.deepEqual(await pull('2'), ['2'])
   await node.catalog.stop()
 })
