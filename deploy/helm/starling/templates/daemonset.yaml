@@ -110,6 +110,7 @@ spec:
             - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: STARLING_POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: STARLING_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: STARLING_IMPORTS_DIR, value: /etc/starling-imports}
             # With --external-ip, the agent replaces this value if its Node has an ExternalIP.
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             {{- if include "starling.peersFromApi" . }}
@@ -145,6 +146,7 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}
+            - {name: imports, mountPath: /etc/starling-imports, readOnly: true}
             - {name: run, mountPath: /run/starling}
             - {name: data, mountPath: {{ .Values.dataDir }}}
             # The directory is mounted because containerd recreates its socket when it restarts.
@@ -165,6 +167,8 @@ spec:
       volumes:
         - {name: config, secret: {secretName: {{ include "starling.name" . }}, defaultMode: 0400}}
         - {name: authority, secret: {secretName: {{ include "starling.authority" . }}, defaultMode: 0400{{ if $kubeletMounts }}, items: [{key: psk, path: psk}]{{ end }}}}
+        # "kubectl starling import" writes this ConfigMap. It is outside the release, so that a rollback undoes no import.
+        - {name: imports, configMap: {name: starling-imports, optional: true}}
         - {name: run, emptyDir: {medium: Memory}}
         - {name: data, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
         - {name: socket, hostPath: {path: {{ dir $containerd.socket }}, type: Directory}}
