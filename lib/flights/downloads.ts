@@ -21,7 +21,7 @@ export interface DownloadStore {
 export type SpoolFinder = (digest: Digest) => SpoolState | undefined
 
 /** A complete but uncommitted download up to this size is hashed, to learn whether it was corrupt. */
-const maxJudgedBytes = 4 * 2 ** 30
+const maxVerifiedBytes = 4 * 2 ** 30
 const readSizeBytes = 2 ** 20
 
 /** Downloads of the local containerd, as its store shows them. They stay open while this node has a role. */
@@ -30,7 +30,7 @@ export class Downloads {
   readonly #spoolOf: SpoolFinder
   readonly #open = new Map<string, GrowingBlob>()
   readonly #listeners = new WeakMap<GrowingBlob, (() => void) | undefined>()
-  readonly #judged = new Map<string, Promise<Progress | undefined>>()
+  readonly #verifications = new Map<string, Promise<Progress | undefined>>()
   #reader: { readonly of: string; readonly reader: BlobReader } | undefined
   #isClosed = false
 
@@ -53,8 +53,8 @@ export class Downloads {
    */
   async look(key: FlightKey, needsContainerd = true): Promise<Progress | undefined> {
     const text = keyText(key)
-    const judged = this.#judged.get(text)
-    if (judged !== undefined) return await judged
+    const running = this.#verifications.get(text)
+    if (running !== undefined) return await running
     try {
       const known = this.#open.get(text)
       const blob = known ?? (await this.#openDownload(key))
@@ -74,7 +74,7 @@ export class Downloads {
         }
       const isWhole =
         state === 'gone' && sizeBytes !== undefined && sizeBytes > 0 && reachedBytes === sizeBytes
-      if (isWhole && sizeBytes <= maxJudgedBytes) return await this.#judge(key, blob, sizeBytes)
+      if (isWhole && sizeBytes <= maxVerifiedBytes) return await this.#verify(key, blob, sizeBytes)
     } catch {
       // An unreadable download is treated as gone.
     }
@@ -102,23 +102,23 @@ export class Downloads {
 
   /** Like `look`, but treats a download that is being hashed as gone instead of waiting. */
   async peek(key: FlightKey): Promise<Progress | undefined> {
-    return this.#judged.has(keyText(key)) ? undefined : await this.look(key)
+    return this.#verifications.has(keyText(key)) ? undefined : await this.look(key)
   }
 
   /** Hashes the file, which is still open: a pull may also have been cancelled after its last byte. */
-  async #judge(key: FlightKey, blob: GrowingBlob, sizeBytes: number): Promise<Progress | undefined> {
+  async #verify(key: FlightKey, blob: GrowingBlob, sizeBytes: number): Promise<Progress | undefined> {
     const text = keyText(key)
-    const known = this.#judged.get(text)
+    const known = this.#verifications.get(text)
     if (known !== undefined) return await known
     this.#open.delete(text)
-    const judging = isWrong(blob, key.digest, sizeBytes)
+    const verification = isWrong(blob, key.digest, sizeBytes)
       .catch(() => false)
       .then((wrong) => (wrong ? ({ state: 'wrong', offset: sizeBytes, sizeBytes } as const) : undefined))
-    this.#judged.set(text, judging)
+    this.#verifications.set(text, verification)
     try {
-      return await judging
+      return await verification
     } finally {
-      this.#judged.delete(text)
+      this.#verifications.delete(text)
       await blob.close().catch(() => {})
     }
   }

@@ -17,7 +17,7 @@ import type { QueuedDownload } from './planner/download-queue.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
 import { type ImageName, isReadDirectly } from './planner/image-leaders.ts'
 import type { FlightMessage, Progress } from './planner/messages.ts'
-import type { FollowerVerdict } from './planner/role-health.ts'
+import type { FlightFacts } from './planner/role-health.ts'
 import { defaultFlightSettings } from './planner/settings.ts'
 import { Steward } from './planner/steward.ts'
 import { StewardRunner } from './steward-runner.ts'
@@ -65,7 +65,7 @@ export interface FlightsService extends Service {
   /** Containerd is resolving an image, which is its first step in a pull. */
   beginPull(image: ImageName): void
   /** See `Claimant.watch`. */
-  watch(progress: TransferProgress, uploadRate: number | undefined): FollowerVerdict
+  watch(progress: TransferProgress, uploadRate: number | undefined): FlightFacts
   /** See `RegistryControl.sendHeadersEarly`. */
   sendHeadersEarly(request: WaitingRequest): Promise<number | undefined>
   /** Lists containerd's open downloads. Never rejects. */

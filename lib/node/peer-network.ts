@@ -66,7 +66,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
 
   const attestations = new AttestationStore({ ...common, logger: log, dataDir: config.dataDir })
   const host = createHost({ ...common, attestations, logger: log.child({ part: 'network' }) })
-  const roundTripMs = (peerId: PeerId): number => judge.roundTripMs(peerId)
+  const roundTripMs = (peerId: PeerId): number => selector.roundTripMs(peerId)
   const rpc = allowForDistance(host, roundTripMs)
   const udp = createUdpTransport({
     ...common,
@@ -115,8 +115,9 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       hasRoles: (): boolean => flights.hasRoles(),
       // Two holders are enough to seed a flight, and the catalog still lists the blob if one of them fails.
       hasEnoughHolders: (name, digest): boolean =>
-        judge.candidatesFor(name, digest).candidates.filter(({ peer }) => judge.isHealthyAndNear(peer.peerId))
-          .length >= 2,
+        selector
+          .candidatesFor(name, digest)
+          .candidates.filter(({ peer }) => selector.isHealthyAndNear(peer.peerId)).length >= 2,
     },
     isWithheld: (digest) => integrity.isWithheld(digest),
     dataDir: config.dataDir,
@@ -146,7 +147,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     reverify: (digest) => integrity.reverify(digest),
     changed(peerId, state) {
       // A peer that leaves quarantine starts without its earlier penalties.
-      if (state === 'out') judge.sources.peers.forget(peerId)
+      if (state === 'out') selector.sources.peers.forget(peerId)
     },
     log: log.child({ part: 'quarantine' }),
   })
@@ -163,7 +164,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     transfer: () => transfer,
     settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
   })
-  const { judge, manifests, readAhead } = sources
+  const { selector, manifests, readAhead } = sources
   const flights = createNodeFlights({
     peerId: set.peerId,
     membership,
@@ -181,7 +182,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     maxConcurrentUploads: () => transfer.upload.atOnce,
     isWithheld: (digest) => integrity.isWithheld(digest),
     spoolOf: (digest) => readAhead.spools.get(digest),
-    sources: judge,
+    sources: selector,
   })
   const names = createImageNames(options, { catalog, membership, manifests, quarantine, rpc, store })
   const { tagRules, machineTags, tagSource, imageAccess } = names
@@ -200,7 +201,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     machineTags,
     tagSource,
     filter,
-    judge,
+    selector,
     readAhead,
     isOffline: watchOffline(options.upstream, clock, () => link.downSinceMs()),
     clock,
@@ -244,7 +245,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId), record.features)
     if (state === 'dead') gone.closeConnections(peerId)
     // Refuting a suspicion is no sign of recovery: a peer on a congested link does so repeatedly.
-    if (state === 'alive' && change.from !== 'suspect') judge.sources.peers.recovered(peerId)
+    if (state === 'alive' && change.from !== 'suspect') selector.sources.peers.recovered(peerId)
     flights.memberChanged(change)
     options.observer.memberChanged(change)
   })
@@ -274,7 +275,13 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     log: log.child({ part: 'revocations' }),
     metrics,
   })
-  const portRecheck = createPortRecheck({ peers: judge.sources.peers, membership, credentials, clock, rng })
+  const portRecheck = createPortRecheck({
+    peers: selector.sources.peers,
+    membership,
+    credentials,
+    clock,
+    rng,
+  })
   const services = new ServiceStack(log)
 
   return {
@@ -302,9 +309,9 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
         privateHash: hashPrivate(next.config.private, next.config.public, next.config.privateMode),
       })
     },
-    order: (members) => judge.order(members),
-    avoidedOf: (peerId) => avoidedView(judge.penaltyOf(peerId), clock),
-    silence: () => judge.sources.peers.silence(clock.monotonicMs()),
+    order: (members) => selector.order(members),
+    avoidedOf: (peerId) => avoidedView(selector.penaltyOf(peerId), clock),
+    silence: () => selector.sources.peers.silence(clock.monotonicMs()),
     hasInventory: () => hasInventory,
     async start() {
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)

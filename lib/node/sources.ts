@@ -9,12 +9,12 @@ import { ratesFile } from '../routing/rates/file.ts'
 import { ImportedBlobs } from '../routing/rates/imported-blobs.ts'
 import { RateService } from '../routing/rates/service.ts'
 import type { ReadAhead } from '../routing/read-ahead.ts'
-import { SourceJudge, type SourceJudgeOptions } from '../routing/source-judge.ts'
+import { SourceSelector, type SourceSelectorOptions } from '../routing/source-selector.ts'
 import { createManifestReader, type ManifestReader, type ManifestReaderOptions } from './manifest-reader.ts'
 import type { PeerNetworkOptions } from './peer-network-parts.ts'
 import { createReadAhead } from './read-ahead.ts'
 
-type Parts = Pick<SourceJudgeOptions, 'catalog' | 'membership' | 'quarantine' | 'heard' | 'settings'> &
+type Parts = Pick<SourceSelectorOptions, 'catalog' | 'membership' | 'quarantine' | 'heard' | 'settings'> &
   Omit<ManifestReaderOptions, 'order' | 'clock'> & {
     readonly rpc: PeerRpc
     readonly downloads: () => FlightsService
@@ -22,7 +22,7 @@ type Parts = Pick<SourceJudgeOptions, 'catalog' | 'membership' | 'quarantine' | 
   }
 
 export interface NodeSources {
-  readonly judge: SourceJudge
+  readonly selector: SourceSelector
   readonly rates: Service
   readonly manifests: ManifestReader
   readonly readAhead: ReadAhead
@@ -30,8 +30,8 @@ export interface NodeSources {
 }
 
 /**
- * Creates the `SourceJudge`, which chooses between peers and the registry, the service that shares registry download
- * rates within the zone, and the readers that use the judge's choices.
+ * Creates the `SourceSelector`, which chooses between peers and the registry, the service that shares registry download
+ * rates within the zone, and the readers that use the selector's choices.
  */
 export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSources {
   const { config, upstream, registryClient, clock, rng, log, metrics } = options
@@ -48,7 +48,7 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
         ? { isImported: imported.has(digest), downloadRate: await writeRate(store, digest) }
         : {},
   })
-  const judge = new SourceJudge({
+  const selector = new SourceSelector({
     ...parts,
     rates,
     clock,
@@ -66,20 +66,20 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
   const manifests: ManifestReader = createManifestReader({
     ...parts,
     clock,
-    order: (members) => judge.order(members),
+    order: (members) => selector.order(members),
   })
   return {
-    judge,
+    selector,
     manifests,
     readAhead: createReadAhead(options, {
       ...parts,
-      sources: judge.sources,
+      sources: selector.sources,
       flights: parts.downloads,
     }),
     rates,
     storeChanged(change) {
       imported.storeChanged(change)
-      judge.storeChanged(change)
+      selector.storeChanged(change)
     },
   }
 }

@@ -34,7 +34,7 @@ const hints: Readonly<Record<TransferReport['outcome'], PeerHint | undefined>> =
   busy: 'answered',
 }
 
-/** The reasons for leaving a source that a worker observes itself. Any other one is a verdict of the judge. */
+/** The reasons for leaving a source that a worker observes itself. Any other one is a decision of the selector. */
 const failureReasons: Readonly<Partial<Record<TransferReport['outcome'], LeaveReason>>> = {
   refused: 'failed',
   unreachable: 'failed',
@@ -50,7 +50,7 @@ const failureReasons: Readonly<Partial<Record<TransferReport['outcome'], LeaveRe
  * hints for membership.
  */
 export function createRegistryControl(options: RegistryControlOptions): RegistryControl {
-  const { membership, judge, flights, readAhead, quarantine, log, metrics } = options
+  const { membership, selector, flights, readAhead, quarantine, log, metrics } = options
   return {
     ...createLookups(options),
     flight: async (note) => flights.note(note),
@@ -58,18 +58,18 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     isOffline: async (registry) => options.isOffline(registry),
     async progressed(reported) {
       const { progress = reported, facts } = readAhead?.observe(reported) ?? {}
-      const { uploadRate } = judge.sources.peers.of(progress.peerId)
+      const { uploadRate } = selector.sources.peers.of(progress.peerId)
       // The role of a dropped spool may belong to a direct transfer now.
       const follower = facts?.isSpoolDropped ? undefined : flights.watch(progress, uploadRate)
-      const verdict = await judge.progressed(progress, follower, facts)
-      readAhead?.enforce(progress, verdict)
-      return verdict
+      const decision = await selector.progressed(progress, follower, facts)
+      readAhead?.enforce(progress, decision)
+      return decision
     },
     readAhead: async (blob) => readAhead?.plan(blob) ?? [],
-    isLastSource: (request) => judge.isLastSource(request),
-    transferStarted: (peerId) => judge.started(peerId),
+    isLastSource: (request) => selector.isLastSource(request),
+    transferStarted: (peerId) => selector.started(peerId),
     transferred(report) {
-      judge.finished(report)
+      selector.finished(report)
       readAhead?.finished(report)
       const hint = hints[report.outcome]
       if (hint !== undefined) membership.hint(report.peerId, hint)

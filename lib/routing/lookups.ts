@@ -20,12 +20,12 @@ import { findInOtherRegistries } from './other-registries.ts'
 import type { ReadAhead } from './read-ahead.ts'
 import { createReferences, type ReferencesOptions } from './references.ts'
 import { createRegistryNames, type RegistryNamesOptions } from './registry-names.ts'
-import { fallingBack, type SourceJudge } from './source-judge.ts'
+import { fallingBack, type SourceSelector } from './source-selector.ts'
 
 export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions {
   readonly membership: MembershipService
   readonly readAhead?: ReadAhead
-  readonly judge: SourceJudge
+  readonly selector: SourceSelector
   readonly flights: LookupFlights
   /** Whether the first scan of the store is still running. */
   readonly isListing: () => boolean
@@ -33,7 +33,7 @@ export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions {
 
 /** Creates the lookups, which use the in-memory catalog. */
 export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lookup' | 'list'> {
-  const { catalog, access, judge, flights, readAhead, clock, metrics } = options
+  const { catalog, access, selector, flights, readAhead, clock, metrics } = options
   const { registryOfQuery, list } = createRegistryNames(options)
   const { leftToUpstream, resolve, isExcluded } = createReferences(options)
 
@@ -89,40 +89,40 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       const other = held.found || target.kind === 'tag' ? undefined : findInOtherRegistries(blob, options)
       if (!head) return other ?? held
       beginPull(blob, other ?? held)
-      return judge.withoutAvoided(blob, other ?? held, 'head')
+      return selector.withoutAvoided(blob, other ?? held, 'head')
     }
 
     const isShared = !isExcluded(blob.registry, blob.repository)
     const isStored = held.found && held.source === 'store'
     // An index leads to one manifest for each platform, and each of those images has its own leader.
     if (claim.isManifest) flights.beginPull(blob)
-    const step = claim.isSpooled ? undefined : await judge.requested(blob, claim, isStored)
+    const step = claim.isSpooled ? undefined : await selector.requested(blob, claim, isStored)
     if (isStored) return held
     if (step === 'requeue') return requeued(blob)
     if (step === 'trial') readAhead?.spools.drop(blob.digest, true)
     if (step === 'trial' && isShared) await flights.lead(blob)
     if (step !== undefined) return fallingBack(blob, leaveReasons[step])
 
-    const holders = await judge.withoutAvoided(blob, judge.withAwaited(blob, held))
+    const holders = await selector.withoutAvoided(blob, selector.withAwaited(blob, held))
     const filled = claim.isSpooled ? readAhead?.spools.named(blob) : undefined
     if (claim.isSpooled && filled === undefined)
       return miss(blob.registry, 'not-local', 'the read-ahead has ended')
     const terms = {
       ...claim,
       isAhead: filled?.isAttached === false,
-      hasOtherImages: judge.hasOtherImages(blob),
+      hasOtherImages: selector.hasOtherImages(blob),
     }
     const shared =
       readAhead?.attach(blob, claim, holders.found) ??
-      (isShared ? await joinFlight(blob, terms, holders, flights, judge) : holders)
+      (isShared ? await joinFlight(blob, terms, holders, flights, selector) : holders)
     const other = shared.found ? undefined : findInOtherRegistries(blob, options)
-    const answer = other === undefined ? shared : await judge.withoutAvoided(blob, other)
-    if (!claim.isSpooled) judge.answered(blob, claim, answer, other ?? held)
+    const answer = other === undefined ? shared : await selector.withoutAvoided(blob, other)
+    if (!claim.isSpooled) selector.answered(blob, claim, answer, other ?? held)
     return answer
   }
 
   function beginPull(image: Omit<BlobName, 'digest'>, answer: Found | Miss): void {
-    judge.beginPull(image, answer.found ? answer.digest : undefined)
+    selector.beginPull(image, answer.found ? answer.digest : undefined)
     flights.beginPull(image)
   }
 
@@ -143,7 +143,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       const repository = isDownload && access.guards(registry) ? blob.repository : undefined
       catalog.expect(registry, digest, { isExcluded: isExcluded(registry, blob.repository), repository })
     }
-    const { candidates, holders } = judge.candidatesFor(registry, digest)
+    const { candidates, holders } = selector.candidatesFor(registry, digest)
     if (isLocal && access.canServe(blob, query)) return foundIn('store', blob, candidates, holders)
     if (candidates.length > 0) return foundIn('holders', blob, candidates, holders)
     if (holders > 0) {

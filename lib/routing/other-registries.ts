@@ -10,7 +10,7 @@ export interface OtherRegistriesOptions {
   readonly catalog: Pick<CatalogService, 'registries' | 'hasLocal'>
   readonly membership: Pick<MembershipService, 'get' | 'self'>
   readonly access: Pick<RequestAccess, 'guards' | 'canServe'>
-  readonly judge: Pick<PeerRanking, 'candidatesFor'>
+  readonly selector: Pick<PeerRanking, 'candidatesFor'>
 }
 
 /**
@@ -21,7 +21,7 @@ export interface OtherRegistriesOptions {
  */
 export function findInOtherRegistries(
   { registry, digest }: BlobName,
-  { catalog, membership, access, judge }: OtherRegistriesOptions,
+  { catalog, membership, access, selector }: OtherRegistriesOptions,
 ): Found | undefined {
   // The client is not authorized for any repository of the other registry, even one with the same name as its own. This
   // repository name does not exist, so a holder serves only public content under it.
@@ -33,7 +33,7 @@ export function findInOtherRegistries(
     if (other === registry) continue
     local ||= catalog.hasLocal(other, digest) && access.canServe({ registry: other, repository, digest })
     const guards = access.guards(other)
-    for (const candidate of judge.candidatesFor(other, digest).candidates) {
+    for (const candidate of selector.candidatesFor(other, digest).candidates) {
       const { peerId } = candidate.peer
       if (!enforcesRules(peerId, guards, membership)) continue
       // A peer may hold the digest under several registries. One without access rules is preferred, because the peer

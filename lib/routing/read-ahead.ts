@@ -10,9 +10,9 @@ import {
   type FoundSpool,
   ingestStepBytes,
   progressIntervalMs,
+  type TransferDecision,
   type TransferProgress,
   type TransferReport,
-  type TransferVerdict,
 } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Logger } from '../core/ports.ts'
@@ -63,12 +63,12 @@ export class ReadAhead {
     }
   }
 
-  /** Performs the part of a verdict that concerns spools. */
-  enforce(progress: TransferProgress, verdict: TransferVerdict): void {
+  /** Performs the part of a decision that concerns spools. */
+  enforce(progress: TransferProgress, decision: TransferDecision): void {
     const { sources } = this.#options
-    const { action } = verdict
+    const { action } = decision
     const state = this.spools.named(progress)
-    if ('readsAhead' in verdict) sources.pulls.of(progress).plannedMs = this.#nowMs
+    if ('readsAhead' in decision) sources.pulls.of(progress).plannedMs = this.#nowMs
     // A direct transfer may have taken over from a dropped spool.
     if (progress.isSpooled && state === undefined) return
     if (action === 'detach' && state !== undefined) state.isAttached = false

@@ -16,7 +16,7 @@ import {
   recordingMetrics,
 } from '../support/fake-cluster.ts'
 import { noFlights, testControl } from '../support/registry-control.ts'
-import { testJudge } from '../support/source-judge.ts'
+import { testSelector } from '../support/source-selector.ts'
 
 const registry = 'docker.io'
 const digest = fakeDigest('layer')
@@ -26,7 +26,7 @@ const parent = fakeMember('parent')
 const dead = fakeMember('dead', { state: 'dead' })
 const members = [self, parent, dead]
 const memberOf = (peerId: PeerId) => members.find(({ record }) => record.peerId === peerId)
-const judge = testJudge({ membership: fakeMembership(members) })
+const selector = testSelector({ membership: fakeMembership(members) })
 
 const query: LookupQuery = {
   registry,
@@ -66,28 +66,28 @@ async function lookUp(asked: LookupQuery, flights: Partial<LookupFlights>): Prom
 
 describe('the result of a lookup with flights', () => {
   it('is the parent that the steward assigns, if it is alive', async () => {
-    const answer = await joinFlight(blob, claim, nobody, flying(parent.record.peerId), judge)
+    const answer = await joinFlight(blob, claim, nobody, flying(parent.record.peerId), selector)
     assert.ok(hasCandidates(answer))
     assert.equal(answer.source, 'parent')
     assert.deepEqual(
       answer.candidates.map(({ peer }) => peer.name),
       ['parent'],
     )
-    assert.equal(await joinFlight(blob, claim, nobody, flying(dead.record.peerId), judge), nobody)
+    assert.equal(await joinFlight(blob, claim, nobody, flying(dead.record.peerId), selector), nobody)
   })
 
   it('is another parent if the steward names a lost one again, which this node cannot use', async () => {
     const verdicts = [dead, parent].map(({ record }) => [record.peerId])
     const flights = { ...flying(), holdersFor: async () => verdicts.shift() ?? [] }
     const again = { lost: [dead.record.peerId] }
-    const answer = await joinFlight(blob, again, nobody, flights, judge)
+    const answer = await joinFlight(blob, again, nobody, flights, selector)
     assert.deepEqual(hasCandidates(answer) && answer.candidates.map(({ peer }) => peer.name), ['parent'])
   })
 
   it('is a miss for a leader, with an explanation, and for a node that falls back to the registry', async () => {
-    const leads = await joinFlight(blob, claim, nobody, flying(undefined, true), judge)
+    const leads = await joinFlight(blob, claim, nobody, flying(undefined, true), selector)
     assert.match(leads.found ? '' : leads.detail, /nobody has it; this node downloads it from the registry/)
-    assert.equal(await joinFlight(blob, claim, nobody, flying(), judge), nobody)
+    assert.equal(await joinFlight(blob, claim, nobody, flying(), selector), nobody)
   })
 
   it('offers a download in progress to a peer, without claiming the blob', async () => {
@@ -124,7 +124,7 @@ describe('the result of a lookup with flights', () => {
   ] as const) {
     it(`is ${zone ? 'a local parent' : 'unchanged'} with four holders in ${zone ? 'another' : 'this'} zone`, async () => {
       const holders = ['a', 'b', 'c', 'd'].map((name) => fakeMember(name, { zone }))
-      const peers = testJudge({ membership: fakeMembership([...members, ...holders]) })
+      const peers = testSelector({ membership: fakeMembership([...members, ...holders]) })
       const many = foundIn('holders', key, holders.map(toCandidate))
       const answer = await joinFlight(blob, claim, many, flying(parent.record.peerId), peers)
       assert.ok(hasCandidates(answer))
@@ -153,7 +153,7 @@ describe('flights of a node', () => {
       isEnabled: () => enabled,
       hasLocal: () => false,
       isWithheld: () => isWithheld,
-      sources: judge,
+      sources: selector,
       maxConcurrentUploads: () => 256,
       datagrams: { send: () => {}, onDatagram: () => {}, available: () => true },
       rpc: { request: async () => [], handle: () => {} },

@@ -4,8 +4,8 @@ import type {
   Candidate,
   FlightNote,
   RegistryControl,
+  TransferDecision,
   TransferProgress,
-  TransferVerdict,
 } from '../../lib/core/lookup.ts'
 import { MemoryBlobs, registry, SpecControl } from './harness.ts'
 
@@ -92,7 +92,7 @@ export class FlightControl extends SpecControl {
     this.notes.push(note)
   }
 
-  override async progressed(progress: TransferProgress): Promise<TransferVerdict> {
+  override async progressed(progress: TransferProgress): Promise<TransferDecision> {
     this.progress.push(progress)
     return this.lostParents.has(progress.peerId)
       ? { action: 'leave', reason: 'parent-failed' }

@@ -13,9 +13,9 @@ import {
   type HolderRequest,
   type RegistryControl,
   type RequestReport,
+  type TransferDecision,
   type TransferProgress,
   type TransferReport,
-  type TransferVerdict,
 } from '../../lib/core/lookup.ts'
 import type { Endpoint } from '../../lib/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../lib/core/ports.ts'
@@ -155,7 +155,7 @@ export class SpecControl implements RegistryControl {
 
   async flight(_note: FlightNote): Promise<void> {}
 
-  async progressed(_progress: TransferProgress): Promise<TransferVerdict> {
+  async progressed(_progress: TransferProgress): Promise<TransferDecision> {
     return { action: 'stay', isFlowing: false }
   }
 

@@ -7,7 +7,7 @@ import { QuarantineList } from '../../lib/routing/quarantine/list.ts'
 import { eventually } from '../support/eventually.ts'
 import { fakeCatalog, fakeMember, fakeMembership, recordingLog } from '../support/fake-cluster.ts'
 import { testControl } from '../support/registry-control.ts'
-import { testJudge } from '../support/source-judge.ts'
+import { testSelector } from '../support/source-selector.ts'
 import { makeTestCluster } from '../support/test-trust.ts'
 import { blobPath, digestOf, fetchFrom, peerOf, registry, SpecControl, startPlane } from './harness.ts'
 import { misbehaviours, startHostilePeer } from './hostile-peer.ts'
@@ -70,7 +70,7 @@ test('after the only holder sends corrupt data, a retry gets 404 without contact
       catalog,
       membership,
       mirrors: () => ({ names: [registry], wildcard: false }),
-      judge: testJudge({
+      selector: testSelector({
         catalog,
         membership,
         quarantine: { has: (peerId) => list.has(peerId, Date.now()) },

@@ -11,7 +11,7 @@ import {
   recordingMetrics,
 } from '../support/fake-cluster.ts'
 import { testControl } from '../support/registry-control.ts'
-import { testJudge } from '../support/source-judge.ts'
+import { testSelector } from '../support/source-selector.ts'
 
 const self = fakeMember('self', { self: true })
 const alive = fakeMember('node-a')
@@ -58,7 +58,11 @@ function setUp(
     mirrors: () => mirrors,
     ...(tagRules === undefined ? {} : { tagRules }),
     ...(isReachable === undefined ? {} : { upstream: { decidesTag: isReachable } }),
-    judge: testJudge({ catalog, membership, quarantine: { has: (peerId) => inQuarantine.includes(peerId) } }),
+    selector: testSelector({
+      catalog,
+      membership,
+      quarantine: { has: (peerId) => inQuarantine.includes(peerId) },
+    }),
     quarantine: {
       markCorrupt: (peerId, { evidence }) => void condemned.push(`${peerId} ${evidence}`),
     },

@@ -13,7 +13,7 @@ import {
   recordingMetrics,
 } from '../support/fake-cluster.ts'
 import { noFlights, testControl } from '../support/registry-control.ts'
-import { testJudge } from '../support/source-judge.ts'
+import { testSelector } from '../support/source-selector.ts'
 
 const registry = 'registry.test'
 const repository = 'team/app'
@@ -36,10 +36,10 @@ async function start(t: TestContext, hasSpace = true) {
     expect: (_: string, one: string) => void seen.expected.push(one),
   }
   const readManifest = async () => ({ mediaType: '', children: [digest], childSizes: [sizeBytes] })
-  const judge = testJudge({ catalog, clock, readManifest })
+  const selector = testSelector({ catalog, clock, readManifest })
   const list = async () => [digest, foreign].map((one) => ({ digest: one, sizeBytes, reachedBytes: 0 }))
   const readAhead = new ReadAhead({
-    sources: judge.sources,
+    sources: selector.sources,
     flights: () => ({ list, serves: () => true, abandon() {} }),
     hasLocal: (_, one) => node.stored.has(one),
     nameOf: () => undefined,
@@ -56,7 +56,7 @@ async function start(t: TestContext, hasSpace = true) {
   t.after(() => readAhead.spools.stop())
   const control = testControl({
     catalog,
-    judge,
+    selector,
     readAhead,
     membership: fakeMembership([]),
     mirrors: () => ({ names: [registry], wildcard: false }),

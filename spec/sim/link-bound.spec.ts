@@ -196,8 +196,8 @@ test('no spool, role or request remains after any mix of completed, failed and c
     cluster.inject(anyNode(), seed % 2 === 0 ? 'killed' : 'frozen')
     await cluster.finish()
     await cluster.run(10_000)
-    for (const { readAhead, flights, judge } of nodes.filter(({ fault }) => fault === undefined)) {
-      const requests = [...judge.sources.peers.all()].reduce((sum, [, { running }]) => sum + running, 0)
+    for (const { readAhead, flights, selector } of nodes.filter(({ fault }) => fault === undefined)) {
+      const requests = [...selector.sources.peers.all()].reduce((sum, [, { running }]) => sum + running, 0)
       assert.deepEqual([readAhead.spools.all(), flights.hasRoles(), requests], [[], false, 0], `seed ${seed}`)
     }
   }

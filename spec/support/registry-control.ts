@@ -7,7 +7,7 @@ import { originalNamesIn } from '../../lib/routing/original-names.ts'
 import { TagSource } from '../../lib/routing/tag-source.ts'
 import { systemClock } from '../../lib/system/clock.ts'
 import { recordingLog, recordingMetrics } from './fake-cluster.ts'
-import { testJudge } from './source-judge.ts'
+import { testSelector } from './source-selector.ts'
 
 type TestControlOptions = Pick<RegistryControlOptions, 'catalog' | 'membership' | 'mirrors'> &
   Partial<RegistryControlOptions> & { readonly private?: readonly string[] }
@@ -66,7 +66,7 @@ export function testControl(options: TestControlOptions): RegistryControl {
     }),
     bypassedTags: new Set(),
     filter: new OfferFilter(),
-    judge: options.judge ?? testJudge({ catalog, membership }),
+    selector: options.selector ?? testSelector({ catalog, membership }),
     flights: noFlights,
     quarantine: { markCorrupt: ignore },
     isListing: () => false,

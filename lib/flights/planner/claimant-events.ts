@@ -71,7 +71,7 @@ export type ClaimantEffect =
   | { readonly type: 'look'; readonly key: FlightKey }
   | { readonly type: 'ended'; readonly key: FlightKey; readonly role: Role; readonly why: RoleEnd }
 
-/** The node's model of its sources, which judges rates and remembers the penalties (see lib/routing/ranking). */
+/** The node's model of its sources, which evaluates rates and remembers the penalties (see lib/routing/ranking). */
 export interface SourceModel {
   /** The peers to which the registry is preferred. */
   skipped(): readonly PeerId[]

@@ -6,7 +6,7 @@ import type { ImageLeaders } from './image-leaders.ts'
 import type { FlightMessage } from './messages.ts'
 import {
   type Conditions,
-  type FollowerVerdict,
+  type FlightFacts,
   isUnresponsive,
   parentLoss,
   parentToRestore,
@@ -32,13 +32,13 @@ export class ParentMonitor {
     this.#parts = parts
   }
 
-  /** `isBusy`: the transfer advances, or waits for a reason that its node's followers need not judge. */
+  /** `isBusy`: the transfer advances, or waits for a reason that its node's followers need not evaluate. */
   progressed(
     role: OwnRole | undefined,
     progress: TransferProgress,
     uploadRate: number | undefined,
     conditions: Conditions,
-  ): { readonly verdict: FollowerVerdict; readonly isBusy: boolean } {
+  ): { readonly facts: FlightFacts; readonly isBusy: boolean } {
     const { settings, sources, waits, leaders } = this.#parts
     const { peerId, offset, bytes, waitedMs, isParent } = progress
     const { nowMs } = conditions
@@ -47,7 +47,7 @@ export class ParentMonitor {
     if (role?.role !== 'follow')
       // A request to a holder has its own timeout.
       return {
-        verdict: isParent ? { parent: unknownParent, isRoleEnded: true } : undefined,
+        facts: isParent ? { parent: unknownParent, isRoleEnded: true } : undefined,
         isBusy: bytes > 0 || (isWaiting && !isParent),
       }
     noteSource(role, (progress.isStripe && !isParent && role.parent) || peerId, isParent, nowMs)
@@ -55,14 +55,14 @@ export class ParentMonitor {
     const hasBacklog = recordTransferCheck(role, { offset, isWaiting, uploadRate }, nowMs)
     const isBusy = bytes > 0 || (isWaiting && !(isParent && hasBacklog))
     const isMoved = role.nextParent !== undefined
-    if (!isParent) return { verdict: { backTo: parentToRestore(role), isMoved }, isBusy }
+    if (!isParent) return { facts: { backTo: parentToRestore(role), isMoved }, isBusy }
     if (isUnresponsive(role, conditions, settings)) sources.unresponsive(peerId)
     role.isAhead ||= progress.isAhead === true
     const blocksLead = waits.hasQueuedLead() && waits.isIdle(role, nowMs)
     const lost =
       parentLoss(role, conditions, settings) ?? (waits.shouldYield(role, nowMs) ? 'slot-needed' : undefined)
     return {
-      verdict: { parent: parentView(role, hasBacklog, conditions), lost, isMoved, blocksLead },
+      facts: { parent: parentView(role, hasBacklog, conditions), lost, isMoved, blocksLead },
       isBusy,
     }
   }

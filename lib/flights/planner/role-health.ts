@@ -1,4 +1,4 @@
-/** The facts that parents and followers exchange. Rates are judged elsewhere: see lib/routing/ranking. */
+/** The facts that parents and followers exchange. Rates are evaluated elsewhere: see lib/routing/ranking. */
 import type { LeaveReason } from '../../core/leave-reason.ts'
 import { downloadSlots, ingestStepBytes, type ParentView } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
@@ -67,7 +67,7 @@ export function statusFor(
     return { ...role.progress, state, quietMs, activeMs, ...(role.isSuccessor && { isReplacement: true }) }
   }
   if (role !== undefined) {
-    // A follower with a pending claim has left its source, so its children must not judge it by that source.
+    // A follower with a pending claim has left its source, so its children must not evaluate it by that source.
     if (claim !== undefined) return { ...reportedProgress(role, conditions), quietMs: 0 }
     const ancestors = ancestorsOf(role)
     if (ancestors.includes(child)) return { ...role.progress, state: 'gone', quietMs: 0 }
@@ -186,7 +186,7 @@ function leaderRate({ parentStatus, waitsSinceMs }: OwnRole, { nowMs, patienceMs
 }
 
 /** A flight's facts about a running transfer. Undefined if it is not part of one. */
-export type FollowerVerdict =
+export type FlightFacts =
   | {
       /** Absent if the peer is a holder. */
       readonly parent?: ParentView

@@ -11,8 +11,8 @@ import type {
   RegistryControl,
   RegistryListQuery,
   RequestReport,
+  TransferDecision,
   TransferProgress,
-  TransferVerdict,
   WaitingRequest,
 } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
@@ -39,7 +39,7 @@ type Notice =
   | { readonly notify: 'answering'; readonly value: readonly RequestReport[]; readonly thread: string }
   | { readonly notify: 'requested'; readonly values: readonly RequestReport[]; readonly dropped: number }
 
-type Result = boolean | number | undefined | LookupAnswer | ListAnswer | TransferVerdict | readonly Spool[]
+type Result = boolean | number | undefined | LookupAnswer | ListAnswer | TransferDecision | readonly Spool[]
 
 type Answer =
   | { readonly id: number; readonly answer: Result }
@@ -140,7 +140,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
         (id) => ({ ask: 'lookup', id, query }),
         query.claim === undefined && query.target.kind !== 'tag' ? options.timeoutMs : options.claimTimeoutMs,
       ),
-    progressed: (query) => ask<TransferVerdict>((id) => ({ ask: 'progressed', id, query })),
+    progressed: (query) => ask<TransferDecision>((id) => ({ ask: 'progressed', id, query })),
     readAhead: (query) => ask<readonly Spool[]>((id) => ({ ask: 'readAhead', id, query })),
     isLastSource: (query) => ask<boolean>((id) => ({ ask: 'isLastSource', id, query })),
     sendHeadersEarly: (query) => ask<number | undefined>((id) => ({ ask: 'sendHeadersEarly', id, query })),

@@ -66,7 +66,7 @@ export class HolderAnswer {
     this.#isParent = parents?.has(holder.peer.peerId) === true
     const holderTimeoutMs = deps.limits.stallTimeoutMs + roundTrips * holder.roundTripMs
     this.#stallTimeoutMs = Math.round(this.#isParent ? (parents?.timeoutMs ?? 0) : holderTimeoutMs)
-    // Without a verdict, the request stays with its peer.
+    // Without a decision, the request stays with its peer.
     const firstTickMs = deps.now() + progressIntervalMs / 2
     this.#stopTicks = every(progressIntervalMs, () => {
       if (deps.now() >= firstTickMs) this.#tick().catch(() => {})
@@ -173,13 +173,13 @@ export class HolderAnswer {
     this.#cancel()
   }
 
-  /** Reports the progress, and follows the control plane's verdict. */
+  /** Reports the progress, and follows the control plane's decision. */
   async #tick(): Promise<void> {
     const { control, metrics } = this.#deps
     const { name, digest, wanted, isSpooled, canFallBack = false } = this.#job
     this.#parkIfUnread()
     if (name === undefined) return
-    const verdict = await control.progressed({
+    const decision = await control.progressed({
       ...name,
       ...this.#takeMeasurements(),
       canFallBack,
@@ -191,20 +191,20 @@ export class HolderAnswer {
       isStripe: this.#holders.isStripe(this.holder),
       ...(isSpooled && { isSpooled }),
     })
-    if ('readsAhead' in verdict) this.#deps.fillSpools?.({ ...name, digest })
+    if ('readsAhead' in decision) this.#deps.fillSpools?.({ ...name, digest })
     // The control plane has counted on a release, even if this request has ended meanwhile.
-    if (verdict.action === 'release' || verdict.action === 'requeue')
-      this.#job.release(verdict.action, verdict.reason)
+    if (decision.action === 'release' || decision.action === 'requeue')
+      this.#job.release(decision.action, decision.reason)
     if (this.#isEnded) return
-    if ('isFlowing' in verdict) {
-      this.#isFlowing = verdict.isFlowing
-      this.attempt.sawPeerData ||= verdict.isFlowing
-      if (verdict.action === 'ask-load') await this.#askLoad()
-    } else if (verdict.action !== 'switch') {
-      this.#abandon(new HolderFailure('failed', 'slow', leaveReasons[verdict.reason]))
-    } else if (this.#holders.prefer(verdict.to, this.holder)) {
+    if ('isFlowing' in decision) {
+      this.#isFlowing = decision.isFlowing
+      this.attempt.sawPeerData ||= decision.isFlowing
+      if (decision.action === 'ask-load') await this.#askLoad()
+    } else if (decision.action !== 'switch') {
+      this.#abandon(new HolderFailure('failed', 'slow', leaveReasons[decision.reason]))
+    } else if (this.#holders.prefer(decision.to, this.holder)) {
       metrics?.count('starling_hedges_total', { outcome: 'sent' })
-      this.#abandon(new HolderFailure('slow', 'slow', leaveReasons[verdict.reason]))
+      this.#abandon(new HolderFailure('slow', 'slow', leaveReasons[decision.reason]))
     }
   }
 

@@ -24,7 +24,7 @@ export interface Holder {
   /** A valid response was interrupted, so one retry is worthwhile. */
   wasInterrupted: boolean
   wasRetried: boolean
-  /** Its last request was ended by a verdict, not by a failure. */
+  /** Its last request was ended by a decision, not by a failure. */
   wasSlow: boolean
 }
 

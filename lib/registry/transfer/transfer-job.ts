@@ -95,7 +95,7 @@ export interface TransferDeps {
 export interface TransferResult {
   /**
    * `ended-early`: the client has a part of the body, and no holder is left. `disputed`: the holders disagree about
-   * the content, and nothing was sent. `release` and `requeue`: see `TransferVerdict`.
+   * the content, and nothing was sent. `release` and `requeue`: see `TransferDecision`.
    */
   readonly outcome:
     | 'finished'

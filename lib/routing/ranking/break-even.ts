@@ -14,7 +14,7 @@ export interface RateEvidence {
   readonly sharers: number
   /** The remaining bytes of the running transfers. */
   readonly remainingBytes: number
-  /** The shortest period that is judged. */
+  /** The shortest period that is evaluated. */
   readonly minWindowMs: number
 }
 

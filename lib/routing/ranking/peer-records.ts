@@ -53,7 +53,7 @@ export class PeerRecord {
     return Math.max(peers, requests / Math.max(1, this.running))
   }
 
-  /** Its current rate for all its peers, judged by this node's share. Undefined if a configured limit explains it. */
+  /** Its current rate for all its peers, estimated from this node's share. Undefined if a configured limit explains it. */
   get uploadRate(): number | undefined {
     const rate = this.meter.rate(sourcePolicy.measuredMs) ?? Number.POSITIVE_INFINITY
     return rate * sourcePolicy.limitTolerance >= this.load.limitBytesPerSecond

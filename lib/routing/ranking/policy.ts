@@ -14,7 +14,7 @@ export const sourcePolicy = {
   nearCostMs: 500,
   /** The cost of moving to another zone or to the registry. A pull with less time left stays where it is. */
   farCostMs: 3000,
-  /** A new connection needs about this many round trips to reach its rate. Until then it is not judged. */
+  /** A new connection needs about this many round trips to reach its rate. Until then it is not evaluated. */
   slowStartRoundTrips: 10,
   /** A rate counts as measured after this much waiting or this many bytes. Less shows only latency or a burst. */
   measuredMs: 1000,

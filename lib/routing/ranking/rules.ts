@@ -1,11 +1,11 @@
-/** The rules for a running transfer, in the order of their precedence. The first ruling is final. */
+/** The rules for a running transfer, in the order of their precedence. The first rule that applies decides. */
 import type { LeaveReason } from '../../core/leave-reason.ts'
-import { type Candidate, progressIntervalMs, type TransferVerdict } from '../../core/lookup.ts'
+import { type Candidate, progressIntervalMs, type TransferDecision } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import { type Assessment, starvedRate } from './assessment.ts'
 import { provenHolder } from './faster-holder.ts'
 import { isSevere } from './penalty.ts'
-import { type Comparison, isProvenSlow, provingTrial, trialReason } from './registry-verdict.ts'
+import { type RateFacts, starvedRate } from './rate-facts.ts'
+import { type Comparison, isProvenSlow, provingTrial, trialReason } from './registry-comparison.ts'
 import type { Knowledge, Situation } from './situation.ts'
 import type { TrialStep } from './trial.ts'
 import type { RateSample } from './zone-rates.ts'
@@ -22,10 +22,10 @@ export interface SpoolFacts {
 /** Facts that are costly, or that need I/O, are functions. Only a rule that depends on one calls it. */
 export interface Facts extends Situation, SpoolFacts {
   readonly known: Knowledge
-  readonly assessment: Assessment | undefined
+  readonly rates: RateFacts | undefined
   /** The zone's rates of the blob's registry. */
   readonly samples: readonly RateSample[]
-  /** See `FollowerVerdict`. */
+  /** See `FlightFacts`. */
   readonly lost: LeaveReason | undefined
   readonly backTo: PeerId | undefined
   readonly isMoved: boolean
@@ -48,42 +48,43 @@ export interface Facts extends Situation, SpoolFacts {
   readonly nowMs: number
 }
 
-export interface Ruling {
-  readonly verdict: TransferVerdict
+/** The decision for the worker, and its effects in the control plane. */
+export interface RuleResult {
+  readonly decision: TransferDecision
   readonly penalty?: { readonly peerId: PeerId; readonly cause: 'slower-than-peer' | 'slower-than-registry' }
   /** Begins, updates or concludes a trial. */
   readonly comparison?: Comparison
 }
 
-type Outcome = Ruling | false | undefined
+type Outcome = RuleResult | false | undefined
 type Rule = (facts: Facts) => Outcome | Promise<Outcome>
 
-const leave = (reason: LeaveReason): Ruling => ({ verdict: { action: 'leave', reason } })
-const release = (reason: LeaveReason): Ruling => ({ verdict: { action: 'release', reason } })
+const leave = (reason: LeaveReason): RuleResult => ({ decision: { action: 'leave', reason } })
+const release = (reason: LeaveReason): RuleResult => ({ decision: { action: 'release', reason } })
 
-function stay({ isFlowing, isReadAheadDue }: Facts): Ruling {
-  return { verdict: { action: 'stay', isFlowing, ...(isReadAheadDue() && { readsAhead: true }) } }
+function stay({ isFlowing, isReadAheadDue }: Facts): RuleResult {
+  return { decision: { action: 'stay', isFlowing, ...(isReadAheadDue() && { readsAhead: true }) } }
 }
 
 function switchTo(
   facts: Facts,
   peerId: PeerId,
   reason: LeaveReason = 'slower-than-peer',
-): Ruling | undefined {
+): RuleResult | undefined {
   const to = facts.candidateOf(peerId)
-  return to && { verdict: { action: 'switch', reason, to } }
+  return to && { decision: { action: 'switch', reason, to } }
 }
 
 /** Ends containerd's request. A spool needs no slot, so its transfer continues. */
-function freeSlot({ progress: { isSpooled, bytes } }: Facts, reason: LeaveReason): Ruling {
-  return isSpooled ? { verdict: { action: 'detach', reason, isFlowing: bytes > 0 } } : release(reason)
+function freeSlot({ progress: { isSpooled, bytes } }: Facts, reason: LeaveReason): RuleResult {
+  return isSpooled ? { decision: { action: 'detach', reason, isFlowing: bytes > 0 } } : release(reason)
 }
 
 /** Leaves a peer to which the registry is preferred. Undefined if no other source works. */
 async function avoid(
   facts: Facts,
   cause: 'unresponsive' | 'slower-than-registry',
-): Promise<Ruling | undefined> {
+): Promise<RuleResult | undefined> {
   const { parent, progress, known, isMetered } = facts
   const holders = facts.holders().filter((peerId) => peerId !== progress.peerId)
   const near = holders.find((peerId) => known.zoneOf(peerId) === undefined)
@@ -95,7 +96,7 @@ async function avoid(
 }
 
 /** Penalizes the peer or its root after a trial. A parent gets time to leave that root first: see `avoided-root`. */
-async function preferRegistry(facts: Facts, peerId: PeerId): Promise<Ruling> {
+async function preferRegistry(facts: Facts, peerId: PeerId): Promise<RuleResult> {
   const cause = 'slower-than-registry'
   const left = peerId === facts.progress.peerId ? await avoid(facts, cause) : undefined
   return { ...(left ?? stay(facts)), penalty: { peerId, cause } }
@@ -106,21 +107,13 @@ const isWaiting = ({ progress }: Facts) => progress.waitedMs >= progressInterval
 const canResume = ({ progress }: Facts) => progress.hasResponded && progress.offset > progress.startOffset
 const causeOf = ({ known, progress, nowMs }: Facts) => known.peers.penaltyOf(progress.peerId, nowMs)?.cause
 
-function isRateJudged(facts: Facts): boolean {
+function comparesRates(facts: Facts): boolean {
   return !facts.isMetered && !isSevere(causeOf(facts))
 }
 
 /** The parent or its root in this zone, if a trial of this pull has found it too slow. */
-function provenSlow({
-  parent,
-  assessment,
-  known,
-  progress,
-  pull,
-  samples,
-  nowMs,
-}: Facts): PeerId | undefined {
-  if (assessment?.comparison === undefined) return undefined
+function provenSlow({ parent, rates, known, progress, pull, samples, nowMs }: Facts): PeerId | undefined {
+  if (rates?.comparison === undefined) return undefined
   const roots = parent?.root !== undefined && known.zoneOf(parent.root) === undefined ? [parent.root] : []
   return [...roots, progress.peerId].find((one) =>
     samples.some((sample) => isProvenSlow(one, sample, pull.beganMs, nowMs)),
@@ -129,17 +122,17 @@ function provenSlow({
 
 /** A rule that compares rates. It waits for the peer's current load, which may excuse a low one. */
 const byRate =
-  (rule: (assessment: Assessment, facts: Facts) => ReturnType<Rule>): Rule =>
+  (rule: (rates: RateFacts, facts: Facts) => ReturnType<Rule>): Rule =>
   (facts) =>
-    facts.assessment &&
-    isRateJudged(facts) &&
+    facts.rates &&
+    comparesRates(facts) &&
     !provenSlow(facts) &&
     loadState(facts) === 'known' &&
-    rule(facts.assessment, facts)
+    rule(facts.rates, facts)
 
 /** Whether a trial has shown that the registry is faster than the source, or one is needed. */
-export function mayUseRegistry({ assessment, samples, self, nowMs }: Facts): boolean {
-  const comparison = assessment?.comparison
+export function mayUseRegistry({ rates, samples, self, nowMs }: Facts): boolean {
+  const comparison = rates?.comparison
   return Boolean(
     comparison && (provingTrial(comparison, samples, nowMs) ?? trialReason(comparison, samples, self)),
   )
@@ -147,12 +140,11 @@ export function mayUseRegistry({ assessment, samples, self, nowMs }: Facts): boo
 
 /** Other nodes may have joined or left the rollout since the peer's response began. */
 function loadState(facts: Facts): 'known' | 'requested' | 'outdated' {
-  const { assessment, known, progress, timeoutMs, nowMs } = facts
-  if (assessment?.kind !== 'link') return 'known'
+  const { rates, known, progress, timeoutMs, nowMs } = facts
+  if (rates?.kind !== 'link') return 'known'
   const { sharers, loadAtMs, loadAskedMs } = known.peers.of(progress.peerId)
-  const isAtRisk = assessment.faster !== undefined || assessment.isSlowRelay || mayUseRegistry(facts)
-  const isSharingOutdated =
-    sharers > 1 && assessment.comparison !== undefined && nowMs - loadAtMs > 2 * timeoutMs
+  const isAtRisk = rates.faster !== undefined || rates.isSlowRelay || mayUseRegistry(facts)
+  const isSharingOutdated = sharers > 1 && rates.comparison !== undefined && nowMs - loadAtMs > 2 * timeoutMs
   if (!(isAtRisk ? nowMs - loadAtMs > timeoutMs / 2 : isSharingOutdated)) return 'known'
   if (nowMs - loadAskedMs < timeoutMs / 2) return 'requested'
   return nowMs - loadAskedMs > 2 * timeoutMs ? 'outdated' : 'known'
@@ -169,7 +161,7 @@ export const rules = {
   'dead-peer': (facts) =>
     facts.isDead && facts.isSilent && isWaiting(facts) && !facts.isMetered && leave('unresponsive'),
 
-  // No rule can judge a parent without its status. A repeated request claims a new role, and blames no peer.
+  // No rule can evaluate a parent without its status. A repeated request claims a new role, and blames no peer.
   'ended-role'(facts) {
     if (!facts.isRoleEnded || !isWaiting(facts)) return undefined
     return canResume(facts) ? release('reassigned') : facts.isSilent && leave('reassigned')
@@ -181,23 +173,22 @@ export const rules = {
   async 'open-trial'(facts) {
     const step = await facts.trialStep()
     return step === 'requeue'
-      ? { verdict: { action: step, reason: 'trial' } }
+      ? { decision: { action: step, reason: 'trial' } }
       : step && freeSlot(facts, 'trial')
   },
 
   // A parent's own link is compared with the holders by `faster-holder`.
   'proven-holder'(facts) {
-    const { parent, assessment, known, progress } = facts
-    const waitsForNearParent =
-      parent && assessment?.kind !== 'link' && known.zoneOf(progress.peerId) === undefined
+    const { parent, rates, known, progress } = facts
+    const waitsForNearParent = parent && rates?.kind !== 'link' && known.zoneOf(progress.peerId) === undefined
     const to =
-      waitsForNearParent && isRateJudged(facts) && provenHolder(facts, starvedRate(facts, known), known)
+      waitsForNearParent && comparesRates(facts) && provenHolder(facts, starvedRate(facts, known), known)
     return to ? switchTo(facts, to) : undefined
   },
 
   // A relay is as slow as its root, so it needs no trial of its own.
   'proven-slow'(facts) {
-    const peerId = isRateJudged(facts) ? provenSlow(facts) : undefined
+    const peerId = comparesRates(facts) ? provenSlow(facts) : undefined
     const isNew = peerId !== undefined && !isSevere(facts.known.peers.penaltyOf(peerId, facts.nowMs)?.cause)
     return isNew && preferRegistry(facts, peerId)
   },
@@ -214,8 +205,8 @@ export const rules = {
   'faster-holder': byRate(({ faster }, facts) => {
     const { peerId } = facts.progress
     const isBlamed = faster?.isMeasured === true && (facts.parent?.bottleneck ?? 'link') === 'link'
-    const ruling = faster && switchTo(facts, faster.to)
-    return ruling && { ...ruling, ...(isBlamed && { penalty: { peerId, cause: 'slower-than-peer' } }) }
+    const result = faster && switchTo(facts, faster.to)
+    return result && { ...result, ...(isBlamed && { penalty: { peerId, cause: 'slower-than-peer' } }) }
   }),
 
   'slow-relay': byRate(
@@ -255,20 +246,20 @@ export const rules = {
   'back-to-parent': (facts) => facts.backTo !== undefined && switchTo(facts, facts.backTo),
 
   'outdated-load': (facts) =>
-    isRateJudged(facts) &&
-    loadState(facts) === 'outdated' && { verdict: { action: 'ask-load', isFlowing: facts.isFlowing } },
+    comparesRates(facts) &&
+    loadState(facts) === 'outdated' && { decision: { action: 'ask-load', isFlowing: facts.isFlowing } },
 
   'slow-source': byRate(({ comparison }, facts) => comparison && { ...stay(facts), comparison }),
 } satisfies Record<string, Rule>
 
 export type RuleName = keyof typeof rules
 
-/** The first ruling, and the name of its rule. If no rule applies, the transfer stays. */
-export async function decide(facts: Facts): Promise<Ruling & { readonly rule?: RuleName }> {
+/** The result of the first rule that applies, and its name. If no rule applies, the transfer stays. */
+export async function decide(facts: Facts): Promise<RuleResult & { readonly rule?: RuleName }> {
   for (const [rule, apply] of Object.entries(rules) as [RuleName, Rule][]) {
     const outcome = apply(facts)
-    const ruling = outcome && (await outcome)
-    if (ruling) return { ...ruling, rule }
+    const result = outcome && (await outcome)
+    if (result) return { ...result, rule }
   }
   return stay(facts)
 }

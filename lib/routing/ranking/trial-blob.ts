@@ -1,7 +1,7 @@
 import type { Digest } from '../../core/digest.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { sourcePolicy } from './policy.ts'
-import { type Comparison, type TrialReason, trialReason } from './registry-verdict.ts'
+import { type Comparison, type TrialReason, trialReason } from './registry-comparison.ts'
 import { expectedRate, type RateSample } from './zone-rates.ts'
 
 /** A blob that containerd is waiting for, and its missing bytes. */

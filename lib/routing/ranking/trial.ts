@@ -16,7 +16,7 @@ import {
 } from './own-downloads.ts'
 import { sourcePolicy } from './policy.ts'
 import type { Pull } from './pulls.ts'
-import type { Comparison } from './registry-verdict.ts'
+import type { Comparison } from './registry-comparison.ts'
 import type { PendingBlob } from './trial-blob.ts'
 
 /** A request that holds one of containerd's download slots. */

@@ -3,7 +3,7 @@ import { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { ClaimantEffect, Want } from '../../../lib/flights/planner/claimant-events.ts'
 import type { FlightMessage } from '../../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../../lib/flights/planner/settings.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 import { key, peer } from './support.ts'
 
 export const settings = defaultFlightSettings
@@ -28,7 +28,7 @@ export function want(request: number, more: Partial<Want> = {}): { type: 'want' 
 }
 
 /** @param isHeld whether the node's store has the blob */
-export function claimant(isHeld = false, sources = testJudge()): Claimant {
+export function claimant(isHeld = false, sources = testSelector()): Claimant {
   return new Claimant(settings, {
     stewardsOf: () => [first, second],
     isHeld: () => isHeld,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClaimantEffect } from '../../../lib/flights/planner/claimant-events.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 import {
   claimant,
   first,
@@ -81,7 +81,7 @@ test('a claim does not time out while the node is starved of CPU', () => {
 })
 
 test('a claim waits longer while all peers respond slowly, and then accepts the second steward', () => {
-  const sources = testJudge({
+  const sources = testSelector({
     membership: fakeMembership([
       { ...fakeMember('first'), record: { ...fakeMember('first').record, peerId: first } },
     ]),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Claimant } from '../../../lib/flights/planner/claimant.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 import { claimant, parent, verdict, want, watch } from './claimant-support.ts'
 import { key, peer } from './support.ts'
 
@@ -9,7 +9,7 @@ const image = { registry: key.registry, repository: 'team/app' }
 
 /** A node that follows `parent` for the first blob of a pull. */
 function follower(leader = parent): Claimant {
-  const own = claimant(false, Object.assign(testJudge(), { isHealthyAndNear: () => true }))
+  const own = claimant(false, Object.assign(testSelector(), { isHealthyAndNear: () => true }))
   own.step(want(1), 0)
   const given = verdict(1, 'follow')
   own.step({ ...given, message: { ...given.message, leader } }, 0)

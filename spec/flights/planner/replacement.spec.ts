@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { Claimant } from '../../../lib/flights/planner/claimant.ts'
 import type { ClaimantEffect } from '../../../lib/flights/planner/claimant-events.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 import {
   claimant,
   first,
@@ -30,7 +30,7 @@ test('a new steward is not blamed for the attempts that its predecessor has igno
     stewardsOf: () => stewards,
     isHeld: () => false,
     isExpected: () => false,
-    sources: testJudge(),
+    sources: testSelector(),
   }
   const own = new Claimant(settings, view)
   own.step(want(1), 0)
@@ -42,7 +42,7 @@ test('a new steward is not blamed for the attempts that its predecessor has igno
 })
 
 test('the stand-in of a steward that has refused a connection appoints a leader without the full timeout', () => {
-  const sources = testJudge()
+  const sources = testSelector()
   sources.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs: 1 })
   const own = claimant(false, sources)
   own.step(want(1), 0)
@@ -76,7 +76,7 @@ test('a parent in another zone is accepted from the stand-in only after the firs
   const far = fakeMember('far', { zone: 'far' })
   const own = claimant(
     false,
-    testJudge({ membership: fakeMembership([{ ...far, record: { ...far.record, peerId: parent } }]) }),
+    testSelector({ membership: fakeMembership([{ ...far, record: { ...far.record, peerId: parent } }]) }),
   )
   own.step(want(1), 0)
   assert.deepEqual(own.step(verdict(1, 'follow', second), 600), [])

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 import {
   claimant,
   client,
@@ -41,9 +41,9 @@ test('a follower that stops reading from a holder is stuck, unless it has the co
 })
 
 test('a claim bypasses an unresponsive peer as a steward, and excludes it as a parent', () => {
-  const judge = testJudge()
-  judge.unresponsive(first)
-  const effects = claimant(false, judge).step(want(1), 0)
+  const selector = testSelector()
+  selector.unresponsive(first)
+  const effects = claimant(false, selector).step(want(1), 0)
   assert.deepEqual(sent(effects, 'claim'), [first, second])
   for (const effect of effects)
     assert.deepEqual(effect.type === 'send' && effect.message.type === 'claim' && effect.message.lost, [
@@ -57,10 +57,10 @@ test('a claim also goes to the stand-in after one timeout of the steward, but no
     [1, [first]],
   ] as const) {
     let nowMs = 0
-    const judge = testJudge({ clock: { monotonicMs: () => nowMs, wallMs: () => nowMs } })
+    const selector = testSelector({ clock: { monotonicMs: () => nowMs, wallMs: () => nowMs } })
     nowMs += durationMs
-    judge.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs })
-    assert.deepEqual(sent(claimant(false, judge).step(want(1), nowMs), 'claim'), stewards)
+    selector.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs })
+    assert.deepEqual(sent(claimant(false, selector).step(want(1), nowMs), 'claim'), stewards)
   }
 })
 

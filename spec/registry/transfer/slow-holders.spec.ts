@@ -9,7 +9,7 @@ import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
 import { within } from '../../../lib/system/within.ts'
 import { eventually } from '../../support/eventually.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 import { blobPath, candidateOf, digestOf, fetchFrom, SpecControl, startIdle, startPlane } from '../harness.ts'
 import { startHostilePeer } from '../hostile-peer.ts'
@@ -18,9 +18,9 @@ const cluster = await makeTestCluster({ nodes: ['puller', 'holder', 'other'].map
 const node = (name: string) => cluster.get(name) as CredentialSet
 const mib = 2 ** 20
 
-/** Applies the real judge, with a registry that sustains any rate if it is reachable. */
+/** Applies the real selector, with a registry that sustains any rate if it is reachable. */
 class FastRegistryControl extends SpecControl {
-  readonly judge
+  readonly selector
 
   constructor({
     isMetered = false,
@@ -29,7 +29,7 @@ class FastRegistryControl extends SpecControl {
   } = {}) {
     super()
     const member = fakeMember('holder')
-    this.judge = testJudge({
+    this.selector = testSelector({
       membership: fakeMembership([
         { ...member, record: { ...member.record, peerId: node('holder').peerId } },
       ]),
@@ -40,18 +40,18 @@ class FastRegistryControl extends SpecControl {
   }
 
   override async progressed(progress: TransferProgress) {
-    const verdict = await this.judge.progressed(progress, undefined)
-    if (verdict.action === 'release') this.judge.grew(progress.digest, mib, mib)
-    return verdict
+    const decision = await this.selector.progressed(progress, undefined)
+    if (decision.action === 'release') this.selector.grew(progress.digest, mib, mib)
+    return decision
   }
 
   override isLastSource(request: HolderRequest) {
-    return this.judge.isLastSource(request)
+    return this.selector.isLastSource(request)
   }
 
   override transferred(report: TransferReport): void {
     super.transferred(report)
-    this.judge.finished(report)
+    this.selector.finished(report)
   }
 }
 
@@ -75,7 +75,7 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
     },
   )
   const control = new FastRegistryControl()
-  // Only the verdict can end the requests in time.
+  // Only the decision can end the requests in time.
   await using puller = await startPlane(node('puller'), { control, limits: { openBudgetMs: 60_000 } })
   puller.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
   const get = (digest: Digest) => fetchFrom(puller.endpoint, node('puller'), blobPath(digest))
@@ -85,7 +85,7 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
     (await Promise.all([first, get(digestOf(Buffer.from('other')))])).map(({ status }) => status),
     [404, 404],
   )
-  assert.equal(control.judge.penaltyOf(node('holder').peerId)?.cause, 'slower-than-registry')
+  assert.equal(control.selector.penaltyOf(node('holder').peerId)?.cause, 'slower-than-registry')
   // The starved request is repeated once per timeout, and not in a loop.
   assert.ok(requests <= 6, `${requests} requests`)
 })
@@ -122,7 +122,7 @@ describe('the only holder, if its first three requests stall', { concurrency: tr
     })
 })
 
-it('a verdict ends a request immediately, also if only a few bytes are outstanding', async () => {
+it('a decision ends a request immediately, also if only a few bytes are outstanding', async () => {
   const blob = randomBytes(10_000)
   await using holder = await startHostilePeer(node('holder'), '127.0.11.20', blob, ({ head, response }) => {
     head()

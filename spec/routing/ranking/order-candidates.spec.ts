@@ -38,7 +38,7 @@ for (const { says, holders, busy, failed = [], order } of [
 ]) {
   test(says, async () => {
     const node = pullingNode({ holders })
-    if (busy !== undefined) node.judge.started(idOf(busy))
+    if (busy !== undefined) node.selector.started(idOf(busy))
     for (const name of failed) node.report(name, 'broken', 100)
     for (let round = 0; round < 10; round++) assert.equal(await node.sourceOf('layer'), order)
   })
@@ -76,7 +76,7 @@ test('balances requests across equal holders, and counts each until it ends', as
   const load = new Map<string, number>()
   for (let request = 0; request < 400; request++) {
     const [name = ''] = (await node.sourceOf('layer')).split(' ')
-    node.judge.started(idOf(name))
+    node.selector.started(idOf(name))
     load.set(name, (load.get(name) ?? 0) + 1)
   }
   for (const count of load.values()) assert.ok(count >= 90 && count <= 110, `${count} of 400`)

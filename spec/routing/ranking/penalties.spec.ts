@@ -9,7 +9,7 @@ const { penaltyMs, maxPenaltyMs, forgetMs } = sourcePolicy
 /** Makes the holder fail, waits for the end of its penalty, and returns the duration. */
 async function serveOnePenalty(node: ReturnType<typeof pullingNode>): Promise<number> {
   node.report('holder', 'refused', 1, { status: 500 })
-  const durationMs = (node.judge.penaltyOf(idOf('holder'))?.untilMs ?? 0) - node.state.nowMs
+  const durationMs = (node.selector.penaltyOf(idOf('holder'))?.untilMs ?? 0) - node.state.nowMs
   await node.wait(durationMs)
   return durationMs
 }

@@ -37,8 +37,8 @@ async function waitForBlob({ resolveMs, sizeBytes = 2000, earlier = 0, ...option
       canFallBack: true,
       hasResponded: false,
     }
-    const verdict = await node.judge.progressed(progress, undefined)
-    if ('reason' in verdict && verdict.reason === 'late-metadata')
+    const decision = await node.selector.progressed(progress, undefined)
+    if ('reason' in decision && decision.reason === 'late-metadata')
       return { node, afterMs: node.state.nowMs - startedMs }
   }
   return { node, afterMs: undefined }
@@ -74,7 +74,7 @@ describe("a pull's metadata", () => {
 
 it('a trial chooses among the layers, although the downloads were listed before them', async () => {
   const { node } = await waitForBlob({ resolveMs: 50, isMetered: true })
-  const pull = node.judge.sources.pulls.of({
+  const pull = node.selector.sources.pulls.of({
     registry: 'registry.test',
     repository: 'team/app',
     digest: fakeDigest('blob'),

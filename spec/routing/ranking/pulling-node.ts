@@ -22,7 +22,7 @@ import {
   recordingMetrics,
 } from '../../support/fake-cluster.ts'
 import { noFlights, testControl } from '../../support/registry-control.ts'
-import { loneRates, testJudge } from '../../support/source-judge.ts'
+import { loneRates, testSelector } from '../../support/source-selector.ts'
 
 export const megabyte = 1_000_000
 export const unlimited = Number.POSITIVE_INFINITY
@@ -82,7 +82,7 @@ export interface Pull {
   readonly meanwhile?: (elapsedMs: number) => unknown
 }
 
-/** The control plane of a pulling node on a simulated clock: the real lookups, judge and claimant. */
+/** The control plane of a pulling node on a simulated clock: the real lookups, selector and claimant. */
 export function pullingNode(options: NodeOptions = {}) {
   const {
     holders = ['holder'],
@@ -112,7 +112,7 @@ export function pullingNode(options: NodeOptions = {}) {
   const rates = Object.assign(loneRates(membership, clock), {
     askHolder: async () => ({ isImported: options.isImported }),
   })
-  const judge = testJudge({
+  const selector = testSelector({
     catalog,
     membership,
     clock,
@@ -136,13 +136,13 @@ export function pullingNode(options: NodeOptions = {}) {
     stewardsOf: () => [steward],
     isHeld: () => false,
     isExpected: () => false,
-    sources: judge,
+    sources: selector,
   })
   const control = testControl({
     catalog,
     membership,
     clock,
-    judge,
+    selector,
     log: recordingLog(),
     metrics: recordingMetrics(),
     mirrors: () => ({ names: [registry], wildcard: false }),
@@ -168,7 +168,7 @@ export function pullingNode(options: NodeOptions = {}) {
 
   /** Containerd has committed a blob. */
   function store(blob: string, sizeBytes = 10 * megabyte): void {
-    judge.storeChanged({ type: 'blob-put', blob: { digest: fakeDigest(blob), sizeBytes } as StoreBlob })
+    selector.storeChanged({ type: 'blob-put', blob: { digest: fakeDigest(blob), sizeBytes } as StoreBlob })
   }
 
   function lookup(blob: string, sizeBytes = 10 * megabyte, name = repository) {
@@ -261,7 +261,7 @@ export function pullingNode(options: NodeOptions = {}) {
       const sentBytes = ((typeof rate === 'number' ? rate : rate(elapsedMs)) * waitedMs) / 1000 / streams
       const bytes = Math.min(Math.round(sentBytes), sizeBytes - request.offset)
       request.offset += bytes
-      const verdict = await control.progressed({
+      const decision = await control.progressed({
         registry,
         repository,
         digest: fakeDigest(request.blob),
@@ -276,13 +276,13 @@ export function pullingNode(options: NodeOptions = {}) {
         startOffset: 0,
         hasResponded: false,
       })
-      request.load = verdict.action === 'ask-load' ? laterLoad : undefined
-      if (verdict.action === 'requeue') {
+      request.load = decision.action === 'ask-load' ? laterLoad : undefined
+      if (decision.action === 'requeue') {
         await rotate()
         if (status !== undefined) follow({ registry, digest: fakeDigest(request.blob) }, name, sizeBytes)
       }
-      if (verdict.action === 'leave' || verdict.action === 'release') result = 'left'
-      if (verdict.action === 'switch') result = verdict.to.peer.name
+      if (decision.action === 'leave' || decision.action === 'release') result = 'left'
+      if (decision.action === 'switch') result = decision.to.peer.name
     }
     const afterMs = state.nowMs - startedMs
     const outcome = result === 'stayed' ? 'complete' : 'slow'
@@ -293,7 +293,7 @@ export function pullingNode(options: NodeOptions = {}) {
 
   return {
     state,
-    judge,
+    selector,
     rates,
     queue,
     wait,
@@ -334,6 +334,6 @@ export function pullingNode(options: NodeOptions = {}) {
           ...more,
         })
     },
-    causeOf: (name: string) => judge.penaltyOf(idOf(name))?.cause,
+    causeOf: (name: string) => selector.penaltyOf(idOf(name))?.cause,
   }
 }

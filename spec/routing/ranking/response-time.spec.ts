@@ -5,15 +5,15 @@ import { sourcePolicy } from '../../../lib/routing/ranking/policy.ts'
 import { idOf, pullingNode } from './pulling-node.ts'
 
 function setUp() {
-  const { judge, lookup, wait } = pullingNode()
+  const { selector, lookup, wait } = pullingNode()
   return {
     wait,
-    respond: (name: string, tookMs: number) => judge.responded(idOf(name), tookMs),
+    respond: (name: string, tookMs: number) => selector.responded(idOf(name), tookMs),
     /** The timeout for a parent, and the round trip from which a worker derives the one for a holder. */
     async timeouts() {
       const answer = await lookup('layer')
       return [
-        judge.patienceMs(2000),
+        selector.patienceMs(2000),
         hasCandidates(answer) ? (answer.candidates[0]?.roundTripMs ?? 0) : undefined,
       ]
     },

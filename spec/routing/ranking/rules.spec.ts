@@ -3,13 +3,13 @@ import { test } from 'node:test'
 import type { AvoidCause, Candidate, ParentView, TransferProgress } from '../../../lib/core/lookup.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import { unknownParent } from '../../../lib/flights/planner/role-health.ts'
-import type { Assessment } from '../../../lib/routing/ranking/assessment.ts'
 import { PeerRecords } from '../../../lib/routing/ranking/peer-records.ts'
 import { Pull } from '../../../lib/routing/ranking/pulls.ts'
-import type { Comparison } from '../../../lib/routing/ranking/registry-verdict.ts'
+import type { RateFacts } from '../../../lib/routing/ranking/rate-facts.ts'
+import type { Comparison } from '../../../lib/routing/ranking/registry-comparison.ts'
 import { decide, type Facts, type RuleName } from '../../../lib/routing/ranking/rules.ts'
 import { fakeDigest, fakeMember, fakeMembership, recordingLog } from '../../support/fake-cluster.ts'
-import { testJudge } from '../../support/source-judge.ts'
+import { testSelector } from '../../support/source-selector.ts'
 
 const [self, peer, other] = ['self', 'peer', 'other'] as [PeerId, PeerId, PeerId]
 const nowMs = 10_000
@@ -47,7 +47,7 @@ const comparison: Comparison = {
   pullBeganMs: 0,
   isInconclusive: false,
 }
-const healthy: Assessment = { kind: 'link', faster: undefined, isSlowRelay: false, comparison: undefined }
+const healthy: RateFacts = { kind: 'link', faster: undefined, isSlowRelay: false, comparison: undefined }
 const slow = { ...healthy, comparison }
 const trial = {
   node: self,
@@ -83,7 +83,7 @@ function factsWith({ prepare, ...change }: Change): Facts {
     isOverloaded: false,
     holders: () => [peer],
     known: { peers, zoneOf: () => undefined, peakRate: rate, remainingBytes: 90 * rate },
-    assessment: undefined,
+    rates: undefined,
     samples: [],
     lost: undefined,
     backTo: undefined,
@@ -105,7 +105,7 @@ function factsWith({ prepare, ...change }: Change): Facts {
   }
 }
 
-/** For each rule: facts that trigger it, its ruling, and variations with their rulings. Without a ruling, no rule may apply. */
+/** For each rule: facts that trigger it, its decision, and variations with their decisions. Without a decision, no rule may apply. */
 const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
   'dropped-spool': [{ isSpoolDropped: true }, 'release reassigned'],
   'slow-disk': [{ isDiskBound: true, progress: spooled }, 'release reassigned', [{ progress }]],
@@ -141,24 +141,24 @@ const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
     [{ prepare() {} }],
   ],
   'proven-slow': [
-    { assessment: slow, samples: [{ ...trial, isFaster: true }] },
+    { rates: slow, samples: [{ ...trial, isFaster: true }] },
     'leave slower-than-registry avoiding peer',
     [{ parent, samples: [{ ...trial, against: other, isFaster: true }] }, 'stay avoiding other'],
   ],
   'faster-registry': [
-    { assessment: slow, samples: [trial] },
+    { rates: slow, samples: [trial] },
     'leave slower-than-registry avoiding peer',
     [{ holders: () => [peer, other] }, 'switch slower-than-registry to other avoiding peer'],
     [{ canRegistryReplace: async () => false }, 'stay avoiding peer'],
   ],
   'faster-holder': [
-    { assessment: { ...healthy, faster: { to: other, isMeasured: true } } },
+    { rates: { ...healthy, faster: { to: other, isMeasured: true } } },
     'switch slower-than-peer to other avoiding peer',
     [{ parent }, 'switch slower-than-peer to other'],
     [{ candidateOf: () => undefined }],
   ],
   'slow-relay': [
-    { assessment: { ...healthy, isSlowRelay: true } },
+    { rates: { ...healthy, isSlowRelay: true } },
     'leave slower-than-peer avoiding peer',
     [{ isMetered: true }],
   ],
@@ -181,21 +181,21 @@ const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
   ],
   'back-to-parent': [{ backTo: other }, 'switch slower-than-peer to other'],
   'outdated-load': [
-    { assessment: slow, prepare: (peers) => Object.assign(peers.of(peer), { loadAtMs: 0 }) },
+    { rates: slow, prepare: (peers) => Object.assign(peers.of(peer), { loadAtMs: 0 }) },
     'ask-load',
-    [{ assessment: healthy }],
+    [{ rates: healthy }],
   ],
-  'slow-source': [{ assessment: slow }, 'stay', [{ assessment: healthy }]],
+  'slow-source': [{ rates: slow }, 'stay', [{ rates: healthy }]],
 }
 
-for (const [name, [trigger, ruling, ...variations]] of Object.entries(cases)) {
-  test(`${name} decides: ${ruling}`, async () => {
-    for (const [change, expected] of [[{}, ruling] as const, ...variations]) {
-      const { rule, verdict, penalty } = await decide(factsWith({ ...trigger, ...change }))
+for (const [name, [trigger, summary, ...variations]] of Object.entries(cases)) {
+  test(`${name} decides: ${summary}`, async () => {
+    for (const [change, expected] of [[{}, summary] as const, ...variations]) {
+      const { rule, decision, penalty } = await decide(factsWith({ ...trigger, ...change }))
       const words = [
-        verdict.action,
-        'reason' in verdict && verdict.reason,
-        'to' in verdict && `to ${verdict.to.peer.peerId}`,
+        decision.action,
+        'reason' in decision && decision.reason,
+        'to' in decision && `to ${decision.to.peer.peerId}`,
         penalty && `avoiding ${penalty.peerId}`,
       ]
       assert.deepEqual([rule, words.filter(Boolean).join(' ')], [expected && name, expected ?? 'stay'])
@@ -206,8 +206,8 @@ for (const [name, [trigger, ruling, ...variations]] of Object.entries(cases)) {
 test('a transfer leaves a dead member, and the log names the rule', async () => {
   const dead = fakeMember('dead', { state: 'dead' })
   const log = recordingLog()
-  const judge = testJudge({ membership: fakeMembership([dead]), log })
-  const { action } = await judge.progressed(
+  const selector = testSelector({ membership: fakeMembership([dead]), log })
+  const { action } = await selector.progressed(
     { ...progress, peerId: dead.record.peerId, bytes: 0 },
     { parent: unknownParent },
   )

@@ -10,7 +10,7 @@ function setUp(options: NodeOptions = {}) {
     ...node,
     timeOut: (name: string) => node.report(name, 'unreachable', 2000, { reason: 'no connection' }),
     respond: (name: string) => node.report(name, 'complete', 10, { bytes: megabyte }),
-    view: () => node.judge.sources.peers.silence(node.state.nowMs),
+    view: () => node.selector.sources.peers.silence(node.state.nowMs),
   }
 }
 
@@ -53,9 +53,9 @@ describe('a peer with an unreachable registry port', () => {
   })
 
   it('remains the last source in an air gap until its timeouts have wasted ten seconds', async () => {
-    const { timeOut, judge, state } = setUp({ isReachable: false, access: 'absent', holders: ['a', 'b'] })
+    const { timeOut, selector, state } = setUp({ isReachable: false, access: 'absent', holders: ['a', 'b'] })
     const isLast = () =>
-      judge.isLastSource({
+      selector.isLastSource({
         registry: 'registry.test',
         repository: 'team/app',
         digest: fakeDigest('layer'),
@@ -63,13 +63,13 @@ describe('a peer with an unreachable registry port', () => {
         unavailability: 'stalled',
       })
     assert.deepEqual([await isLast(), state.reachChecks], [false, 0], 'another holder is healthy')
-    const verdicts = []
+    const decisions = []
     for (let time = 0; time < 6; time++) {
       timeOut('b')
-      verdicts.push(await isLast())
+      decisions.push(await isLast())
       timeOut('a')
     }
-    assert.deepEqual([verdicts, state.reachChecks], [[true, true, true, true, true, false], 1])
+    assert.deepEqual([decisions, state.reachChecks], [[true, true, true, true, true, false], 1])
   })
 
   it('is reported with its error, and the view shows when no peer responds', async () => {
@@ -89,15 +89,15 @@ describe('a peer with an unreachable registry port', () => {
 describe('a holder whose connection stalls', () => {
   /** Whether the holder is requested again after its first and its second timeout. */
   async function retries(name: string, peers: number, roundTripMs = 300): Promise<boolean[]> {
-    const { judge, pull, report } = pullingNode({ holders: [name], roundTripsMs: { [name]: roundTripMs } })
+    const { selector, pull, report } = pullingNode({ holders: [name], roundTripsMs: { [name]: roundTripMs } })
     await pull(name, { rate: megabyte, sizeBytes: megabyte, load: { peers, limitBytesPerSecond: unlimited } })
     const blob = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('next') }
-    const verdicts = []
+    const decisions = []
     for (let time = 0; time < 2; time++) {
       report(name, 'stalled', 2000 + 4 * roundTripMs)
-      verdicts.push(await judge.isLastSource({ ...blob, peerId: idOf(name), unavailability: 'stalled' }))
+      decisions.push(await selector.isLastSource({ ...blob, peerId: idOf(name), unavailability: 'stalled' }))
     }
-    return verdicts
+    return decisions
   }
 
   it('gets one more if other nodes share the link to its zone', async () => {

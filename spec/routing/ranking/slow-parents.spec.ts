@@ -83,21 +83,21 @@ test('a follower on a metered link waits 20 s for an unresponsive parent', async
 })
 
 test('a follower leaves a parent that has delayed another transfer', async () => {
-  const { pull, judge } = pullingNode({ holders: [] })
-  const meanwhile = (elapsedMs: number) => elapsedMs === 1000 && judge.unresponsive(idOf('parent'))
+  const { pull, selector } = pullingNode({ holders: [] })
+  const meanwhile = (elapsedMs: number) => elapsedMs === 1000 && selector.unresponsive(idOf('parent'))
   assert.deepEqual(await pull('parent', { ...leaderAt(slow), meanwhile }), { result: 'left', afterMs: 1000 })
 })
 
 test('a follower leaves a parent whose data never arrives, although its other downloads are fast', async () => {
-  const { pull, judge, causeOf, state } = pullingNode({ holders: [] })
-  const meanwhile = () => judge.sources.received(8 * megabyte, 500, state.nowMs)
+  const { pull, selector, causeOf, state } = pullingNode({ holders: [] })
+  const meanwhile = () => selector.sources.received(8 * megabyte, 500, state.nowMs)
   const { result, afterMs } = await pull('parent', { rate: 0, status: complete, meanwhile })
   assert.deepEqual([result, causeOf('parent')], ['left', 'unresponsive'])
   assert.ok(afterMs <= soonMs / 2, `after ${afterMs} ms`)
 })
 
 test('a transfer whose role has ended, for example in a reload, does not penalize its parent', async () => {
-  const { judge, causeOf } = pullingNode()
+  const { selector, causeOf } = pullingNode()
   const blob = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('layer') }
   const progress = {
     ...blob,
@@ -107,7 +107,7 @@ test('a transfer whose role has ended, for example in a reload, does not penaliz
     bytes: 0,
     waitedMs: 500,
   }
-  const { action } = await judge.progressed(
+  const { action } = await selector.progressed(
     { ...progress, isParent: true, ...client },
     { parent: unknownParent },
   )
@@ -181,8 +181,8 @@ test('a follower moves to a holder that it has found fast, whatever excuse its p
 })
 
 test('a follower leaves a parent whose own source it skips', async () => {
-  const { pull, judge, causeOf } = pullingNode()
-  judge.unresponsive(idOf('holder'))
+  const { pull, selector, causeOf } = pullingNode()
+  selector.unresponsive(idOf('holder'))
   const status = () => ({ state: 'open', offset: 0, quietMs: 0, ancestors: [idOf('holder')] }) as const
   assert.deepEqual(
     [(await pull('parent', { rate: 0, status })).result, causeOf('parent')],

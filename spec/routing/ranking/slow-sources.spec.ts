@@ -131,7 +131,7 @@ describe('a holder is kept', () => {
   })
 })
 
-describe('the verdict', () => {
+describe('the decision', () => {
   for (const [registryRate, expected] of [
     [2 * megabyte, 'stayed'],
     [20 * megabyte, 'left'],
@@ -242,13 +242,13 @@ describe('among several holders', () => {
 describe('a node that downloads a layer of the pull from the registry itself', () => {
   /** The trials beside that download, after an earlier pull has used all three slots. */
   async function trialsWith(streams: number, hasNewTransfer = false): Promise<number> {
-    const { pull, judge, state, beginPull, wait } = pullingNode()
+    const { pull, selector, state, beginPull, wait } = pullingNode()
     await pull('holder', { rate: 100 * megabyte, streams: 3, blob: 'earlier' })
     await wait(sourcePolicy.queueAgeMs)
     await beginPull()
     const own = { registry: 'registry.test', repository: 'team/app', digest: fakeDigest('own') }
-    judge.sources.own.started(own, {}, state.nowMs)
-    if (hasNewTransfer) judge.started(idOf('holder'))
+    selector.sources.own.started(own, {}, state.nowMs)
+    if (hasNewTransfer) selector.started(idOf('holder'))
     await pull('holder', { rate: slow, streams })
     return state.trials
   }

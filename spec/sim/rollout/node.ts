@@ -11,7 +11,7 @@ import { createFlightsService, type FlightsService } from '../../../lib/flights/
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
 import { RateService } from '../../../lib/routing/rates/service.ts'
 import { ReadAhead } from '../../../lib/routing/read-ahead.ts'
-import { SourceJudge } from '../../../lib/routing/source-judge.ts'
+import { SourceSelector } from '../../../lib/routing/source-selector.ts'
 import type { BlobAccess } from '../../../lib/upstream/registry-client.ts'
 import { digestOf, peer } from '../../flights/planner/support.ts'
 import { testControl } from '../../support/registry-control.ts'
@@ -42,7 +42,7 @@ export class SimNode implements Machine {
   /** `transfer.upload.bytesPerSecond`. */
   readonly uploadLimit = new Link(Number.POSITIVE_INFINITY)
   readonly containerd: Containerd = new Containerd(this)
-  readonly judge: SourceJudge
+  readonly selector: SourceSelector
   readonly rates: RateService
   readonly flights: FlightsService
   readonly readAhead: ReadAhead
@@ -100,7 +100,7 @@ export class SimNode implements Machine {
       // A blob shares the link with the pull's other downloads.
       originOf: async () => ({ downloadRate: this.registryRate / network.slots }),
     })
-    this.judge = new SourceJudge({
+    this.selector = new SourceSelector({
       ...common,
       rates: this.rates,
       downloads: () => this.flights,
@@ -128,7 +128,7 @@ export class SimNode implements Machine {
     this.readAhead = new ReadAhead({
       ...common,
       hasLocal,
-      sources: this.judge.sources,
+      sources: this.selector.sources,
       flights: () => this.flights,
       nameOf: (peerId) => cluster.node(peerId).name,
       maxBytes: () => network.readAheadBytes,
@@ -138,7 +138,7 @@ export class SimNode implements Machine {
       ...common,
       ...transports,
       self: this.peerId,
-      sources: this.judge,
+      sources: this.selector,
       hasLocal,
       members: membership.members,
       memberOf: membership.get,
@@ -157,7 +157,7 @@ export class SimNode implements Machine {
     })
     this.control = testControl({
       ...common,
-      judge: this.judge,
+      selector: this.selector,
       flights: this.flights,
       readAhead: this.readAhead,
       mirrors: () => ({ names: [imageName.registry], wildcard: false }),
@@ -196,7 +196,7 @@ export class SimNode implements Machine {
     void this.control
       .lookup({ registry: imageName.registry, target, fromPeer: false, head: true })
       .then(() =>
-        this.judge.sources.pulls.of({ ...imageName, digest: manifest }).manifests.set(manifest, undefined),
+        this.selector.sources.pulls.of({ ...imageName, digest: manifest }).manifests.set(manifest, undefined),
       )
     this.#layers = layers
     this.containerd.pull(layers, config)
@@ -255,7 +255,7 @@ export class SimNode implements Machine {
     this.trace(`${digest.slice(7, 11)} is stored (${sizeBytes} bytes)`)
     const blob = { digest, sizeBytes } as StoreBlob
     const notify = () => {
-      this.judge.storeChanged({ type: 'blob-put', blob })
+      this.selector.storeChanged({ type: 'blob-put', blob })
       this.flights.storeChanged({ type: 'blob-put', blob })
       this.cluster.announce(this, digest)
     }
@@ -307,7 +307,11 @@ export class SimNode implements Machine {
       new Promise((resolve, reject) => {
         const to = cluster.node(peerId)
         cluster.messages++
-        time.after(timeoutMs + 6 * this.judge.roundTripMs(peerId), () => reject(new Error('timeout')), this)
+        time.after(
+          timeoutMs + 6 * this.selector.roundTripMs(peerId),
+          () => reject(new Error('timeout')),
+          this,
+        )
         if (this.fault === 'isolated' || to.fault === 'isolated') return
         const respond = async () => {
           const frames = await Array.fromAsync(to.handlers.get(protocol)?.(this.peerId, body) ?? [])

@@ -174,7 +174,7 @@ export class PeerAnswer implements Flow {
       offset,
       sizeBytes: this.#hasHeaders ? download.sizeBytes : undefined,
     }
-    const verdict = await control.progressed({
+    const decision = await control.progressed({
       ...imageName,
       ...place,
       ...this.#takeMeasurements(),
@@ -184,15 +184,16 @@ export class PeerAnswer implements Flow {
       isStripe: this.#holders.isStripe(this.#holder),
       isSpooled: this.#request.filled !== undefined,
     })
-    if ('readsAhead' in verdict) void this.#request.readAhead()
-    if (verdict.action === 'release' || verdict.action === 'requeue') this.#request.released = verdict.action
+    if ('readsAhead' in decision) void this.#request.readAhead()
+    if (decision.action === 'release' || decision.action === 'requeue')
+      this.#request.released = decision.action
     if (this.#attempt.outcome !== undefined) return
-    if ('isFlowing' in verdict) this.#isFlowing = verdict.isFlowing
-    else if (verdict.action !== 'switch') this.#fail('failed', 'slow', verdict.reason)
-    else if (this.#holders.prefer(verdict.to, this.#holder)) {
-      this.#fail('slow', 'slow', `switch to ${verdict.to.peer.name}`)
+    if ('isFlowing' in decision) this.#isFlowing = decision.isFlowing
+    else if (decision.action !== 'switch') this.#fail('failed', 'slow', decision.reason)
+    else if (this.#holders.prefer(decision.to, this.#holder)) {
+      this.#fail('slow', 'slow', `switch to ${decision.to.peer.name}`)
     }
-    if (verdict.action !== 'ask-load' || this.#isCut) return
+    if (decision.action !== 'ask-load' || this.#isCut) return
     const askLoad = () => {
       this.#load = this.peer.loadFor(this.#node)
     }

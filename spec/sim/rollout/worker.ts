@@ -26,7 +26,7 @@ export class MirrorRequest {
   answer: PeerAnswer | undefined
   /** When the transfer gives up unless it has sent data. */
   deadlineMs = 0
-  /** The verdict that has ended the transfer. */
+  /** The decision that has ended the transfer. */
   released: 'release' | 'requeue' | undefined
   readonly start: number
   #startedMs = 0

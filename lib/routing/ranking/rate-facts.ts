@@ -3,7 +3,7 @@ import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
 import { fasterHolder, isSlowRelay } from './faster-holder.ts'
 import { sourcePolicy } from './policy.ts'
 import type { Pull } from './pulls.ts'
-import type { Comparison } from './registry-verdict.ts'
+import type { Comparison } from './registry-comparison.ts'
 import type { Knowledge, Situation } from './situation.ts'
 import type { Suspect } from './zone-rates.ts'
 
@@ -12,7 +12,7 @@ const infinite = Number.POSITIVE_INFINITY
 type Evidence = RateEvidence & Pick<Suspect, 'kind'>
 
 /** How a transfer's source compares with its alternatives. `rules.ts` draws the conclusions. */
-export interface Assessment extends Pick<Suspect, 'kind'> {
+export interface RateFacts extends Pick<Suspect, 'kind'> {
   readonly faster: ReturnType<typeof fasterHolder>
   readonly isSlowRelay: boolean
   /** Present if the source is slow enough for the registry to matter. */
@@ -20,23 +20,23 @@ export interface Assessment extends Pick<Suspect, 'kind'> {
 }
 
 /** Undefined while the peer cannot be blamed for the delay. */
-export function assess(situation: Situation, known: Knowledge, nowMs: number): Assessment | undefined {
+export function rateFacts(situation: Situation, known: Knowledge, nowMs: number): RateFacts | undefined {
   const { progress, parent } = situation
   const evidence = evidenceOf(situation, known, nowMs)
   if (evidence === undefined) return undefined
   // A parent that waits for its own source gets time to leave that source first.
   const factor = parent?.bottleneck === 'source' ? 3 : 1
-  const judged = { ...evidence, minWindowMs: factor * evidence.minWindowMs }
+  const patient = { ...evidence, minWindowMs: factor * evidence.minWindowMs }
   // Transfers from other peers may be filling this node's link, so an alternative must beat all of them together.
   const totalRate = latestRate({ ...evidence, meter: situation.pull.total, minBytesPerSecond: 0 })
-  const far = Math.max(totalRate, breakEvenRate(judged, factor * sourcePolicy.farCostMs))
+  const far = Math.max(totalRate, breakEvenRate(patient, factor * sourcePolicy.farCostMs))
   const near = Math.max(totalRate, breakEvenRate(evidence, sourcePolicy.nearCostMs))
   return {
     kind: evidence.kind,
     faster: fasterHolder(situation, near, far, known),
     isSlowRelay: isSlowRelay(situation, near, known),
     comparison:
-      far < infinite && progress.canFallBack ? compare(situation, known, judged, far, totalRate) : undefined,
+      far < infinite && progress.canFallBack ? compare(situation, known, patient, far, totalRate) : undefined,
   }
 }
 

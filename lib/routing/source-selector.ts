@@ -9,30 +9,30 @@ import {
   type LookupAnswer,
   type Miss,
   progressIntervalMs,
+  type TransferDecision,
   type TransferProgress,
   type TransferReport,
-  type TransferVerdict,
 } from '../core/lookup.ts'
 import type { ParsedManifest } from '../core/manifest.ts'
 import { isReachable } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Metrics } from '../core/ports.ts'
 import type { SourceModel } from '../flights/planner/claimant-events.ts'
-import type { FollowerVerdict } from '../flights/planner/role-health.ts'
+import type { FlightFacts } from '../flights/planner/role-health.ts'
 import { defaultFlightSettings } from '../flights/planner/settings.ts'
 import { within } from '../system/within.ts'
 import { Fallback, type FallbackOptions } from './fallback.ts'
 import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
-import { assess } from './ranking/assessment.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import { isMetadata, PullStart } from './ranking/pull-start.ts'
 import type { Pull } from './ranking/pulls.ts'
+import { rateFacts } from './ranking/rate-facts.ts'
 import { decide, type Facts, mayUseRegistry, type SpoolFacts } from './ranking/rules.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from './registry-trials.ts'
 
-export interface SourceJudgeOptions
+export interface SourceSelectorOptions
   extends PeerRankingOptions,
     Pick<RegistryTrialsOptions, 'sampleBlob'>,
     Pick<FallbackOptions, 'isReachable' | 'checkAccess'> {
@@ -49,12 +49,12 @@ const noSpools: SpoolFacts = { isSpoolDropped: false, isDiskBound: false, isRead
  * Applies the model of the sources (`ranking/`) to the lookups and running transfers of all threads. Workers replace a
  * holder that fails, but only `progressed` moves a working transfer, and only `isLastSource` lets one fall back.
  */
-export class SourceJudge extends PeerRanking implements SourceModel {
-  readonly #options: SourceJudgeOptions
+export class SourceSelector extends PeerRanking implements SourceModel {
+  readonly #options: SourceSelectorOptions
   readonly #fallback: Fallback
   readonly #trials: RegistryTrials
 
-  constructor(options: SourceJudgeOptions) {
+  constructor(options: SourceSelectorOptions) {
     super(options)
     this.#options = options
     const { sources } = this
@@ -106,31 +106,31 @@ export class SourceJudge extends PeerRanking implements SourceModel {
   /** Decides whether a running transfer stays with its peer. @param follower undefined if the peer is a holder */
   async progressed(
     progress: TransferProgress,
-    follower: FollowerVerdict,
+    follower: FlightFacts,
     spools = noSpools,
-  ): Promise<TransferVerdict> {
+  ): Promise<TransferDecision> {
     const { log, metrics } = this.#options
     const { peerId, digest } = progress
     const facts = { ...this.#record(progress, follower), ...spools }
     // The responses are cached, and may take as long over a slow link as the request for the peer's load.
     if (mayUseRegistry(facts)) void this.#fallback.mayTry(progress, this.#holderOf(facts))
-    const { rule, verdict, penalty, comparison } = await decide(facts)
+    const { rule, decision, penalty, comparison } = await decide(facts)
     if (comparison !== undefined) this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
     if (penalty !== undefined && !this.isSkipped(penalty.peerId))
       this.observe(penalty.peerId, () => this.sources.avoid(penalty.peerId, penalty.cause, this.nowMs), rule)
-    if (verdict.action === 'ask-load') this.sources.peers.of(peerId).loadAskedMs = this.nowMs
-    const fields = { rule, action: verdict.action, digest, peer: this.member(peerId)?.record.name }
-    if ('reason' in verdict) {
-      metrics.count('starling_sources_left_total', { reason: verdict.reason })
+    if (decision.action === 'ask-load') this.sources.peers.of(peerId).loadAskedMs = this.nowMs
+    const fields = { rule, action: decision.action, digest, peer: this.member(peerId)?.record.name }
+    if ('reason' in decision) {
+      metrics.count('starling_sources_left_total', { reason: decision.reason })
       const message =
-        verdict.action === 'detach' ? 'a transfer frees its download slot' : 'a transfer leaves its peer'
-      log.info({ ...fields, reason: verdict.reason }, message)
+        decision.action === 'detach' ? 'a transfer frees its download slot' : 'a transfer leaves its peer'
+      log.info({ ...fields, reason: decision.reason }, message)
     } else if (rule !== undefined) log.debug(fields, 'a transfer stays with its peer')
-    return verdict
+    return decision
   }
 
   /** Records a transfer's progress, and returns the facts for the rules. */
-  #record(progress: TransferProgress, follower: FollowerVerdict): Omit<Facts, keyof SpoolFacts> {
+  #record(progress: TransferProgress, follower: FlightFacts): Omit<Facts, keyof SpoolFacts> {
     const { sources, self, nowMs } = this
     const { peerId, registry } = progress
     const { parent, lost, backTo, isMoved = false, blocksLead = false, isRoleEnded = false } = follower ?? {}
@@ -149,13 +149,13 @@ export class SourceJudge extends PeerRanking implements SourceModel {
     this.observe(peerId, () => sources.progressed(situation, nowMs))
     const known = sources.knowledge(pull, nowMs)
     const isMetered = this.#options.settings().isMetered && pull.total.rate(sourcePolicy.meteredWaitMs) !== 0
-    const assessment = isMetered || this.isSkipped(peerId) ? undefined : assess(situation, known, nowMs)
+    const rates = isMetered || this.isSkipped(peerId) ? undefined : rateFacts(situation, known, nowMs)
     const samples = this.#options.rates.samples(registry)
     const silentMs = nowMs - sources.peers.of(peerId).receivedAtMs
     return {
       ...situation,
       known,
-      assessment,
+      rates,
       samples,
       lost,
       backTo,

@@ -1,7 +1,7 @@
 import type { Clock } from '../../lib/core/ports.ts'
 import { defaultRegistryLimits } from '../../lib/registry/limits.ts'
 import { RateService, type RateServiceOptions } from '../../lib/routing/rates/service.ts'
-import { SourceJudge, type SourceJudgeOptions } from '../../lib/routing/source-judge.ts'
+import { SourceSelector, type SourceSelectorOptions } from '../../lib/routing/source-selector.ts'
 import { systemClock } from '../../lib/system/clock.ts'
 import { seededRng } from '../sim/random.ts'
 import { fakeCatalog, fakeMembership, recordingLog, recordingMetrics } from './fake-cluster.ts'
@@ -17,10 +17,10 @@ export function loneRates(membership: RateServiceOptions['membership'], clock: C
   })
 }
 
-/** A real judge with default settings. Unless specified, the cluster has no other node and no registry is reachable. */
-export function testJudge(options: Partial<SourceJudgeOptions> = {}): SourceJudge {
+/** A real selector with default settings. Unless specified, the cluster has no other node and no registry is reachable. */
+export function testSelector(options: Partial<SourceSelectorOptions> = {}): SourceSelector {
   const { membership = fakeMembership([]), clock = systemClock } = options
-  return new SourceJudge({
+  return new SourceSelector({
     catalog: fakeCatalog({ registries: [] }),
     membership,
     clock,

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
-import { type Comparison, provingTrial, trialReason } from '../../../lib/routing/ranking/registry-verdict.ts'
+import {
+  type Comparison,
+  provingTrial,
+  trialReason,
+} from '../../../lib/routing/ranking/registry-comparison.ts'
 import { chooseTrialBlob } from '../../../lib/routing/ranking/trial-blob.ts'
 import type { RateSample } from '../../../lib/routing/ranking/zone-rates.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
