@@ -256,7 +256,9 @@ export class OpenImages {
   async pulled(image: HeldImage): Promise<void> {
     if (!this.#leftToRegistry.delete(keyOf(image))) return
     const { result, cause, problem } = await this.#probes.verify(image, { held: [image.digest] })
-    if (result === 'unknown' && cause !== 'rate-limit') this.unverified.add(image, problem, true)
+    // The embedded mirror may have served the pull instead of the registry.
+    const isProof = this.#options.settings().hasEmbeddedMirror?.(image.registry) !== true
+    if (result === 'unknown' && cause !== 'rate-limit') this.unverified.add(image, problem, isProof)
   }
 
   /** Probes one unverified registry again, if any is due. Never rejects. */

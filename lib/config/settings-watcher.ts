@@ -9,6 +9,7 @@ import type { Value } from '../core/value.ts'
 import { Poll } from '../system/poll.ts'
 import { keysByEffect, keysNeedingRestart } from './change-effects.ts'
 import { readConfig, readRegistries } from './config-files.ts'
+import { type HostsSnapshot, unknownHosts } from './hosts/hosts-snapshot.ts'
 import { emptyRegistries, type RegistriesPlan } from './registries-file.ts'
 import { accessSettings, flightRules, tagRules } from './tag-policy.ts'
 
@@ -32,6 +33,8 @@ export interface SettingsWatcherOptions {
   /** Reads and checks the trust files of a configuration; undefined: they do not change. */
   readonly loadCredentials?: ((config: NodeConfig) => Promise<CredentialSet>) | undefined
   readonly credentials?: Value<CredentialSet> | undefined
+  /** Returns the latest state of containerd's hosts.toml files. */
+  readonly hosts?: () => HostsSnapshot
   readonly log: Logger
   readonly metrics: Metrics
 }
@@ -56,9 +59,17 @@ const fixedKeys = keysByEffect('next start')
  * StarlingError REGISTRIES_INVALID.
  */
 export function createSettingsWatcher(options: SettingsWatcherOptions): SettingsWatcher {
-  const { config: first, configFile, credentials, sharingAllowed, log, metrics } = options
+  const {
+    config: first,
+    configFile,
+    credentials,
+    sharingAllowed,
+    hosts = () => unknownHosts,
+    log,
+    metrics,
+  } = options
   const listeners = new Set<(settings: NodeSettings) => void>()
-  let current = settingsOf(first, emptyRegistries(first.registries))
+  let current = settingsOf(first, emptyRegistries(first.registries), hosts)
   let problem: string | undefined
   let pending: readonly string[] = []
   let seen = ''
@@ -152,7 +163,7 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
     pending = keysNeedingRestart(first, config)
     // Keys that need a restart keep their old values, so that all parts agree.
     const fixed = Object.fromEntries(fixedKeys.map((key) => [key, first[key]]))
-    current = settingsOf({ ...config, ...fixed }, registries)
+    current = settingsOf({ ...config, ...fixed }, registries, hosts)
     if (differs(current.mirrors, before.mirrors)) {
       const { names, wildcard } = current.mirrors
       log.info({ file: registries.file, mirrors: names, wildcard }, 'mirrored registries changed')
@@ -164,7 +175,7 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
 
   return {
     async start() {
-      current = settingsOf(first, await readAllowedRegistries(first))
+      current = settingsOf(first, await readAllowedRegistries(first), hosts)
       seen = await fingerprint()
       unsubscribe = sharingAllowed?.subscribe(() => void poll.now())
       poll.start()
@@ -185,13 +196,17 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
   }
 }
 
-function settingsOf(config: NodeConfig, registries: RegistriesPlan): NodeSettings {
+function settingsOf(
+  config: NodeConfig,
+  registries: RegistriesPlan,
+  hosts: () => HostsSnapshot,
+): NodeSettings {
   return {
     config,
     registries,
     mirrors: registries.mirrors,
-    tagRules: tagRules(config, registries),
-    access: accessSettings(config, registries),
+    tagRules: tagRules(config, registries, hosts),
+    access: accessSettings(config, hosts),
     flights: flightRules(config),
   }
 }

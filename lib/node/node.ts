@@ -115,6 +115,13 @@ export async function startNode(
         revocations.some((entry) => entry.peerId === peerId)
       )
     }
+    const hosts = createHostsTomlSync({
+      ...common,
+      async knowsReferrers(config) {
+        const { knowsReferrers } = await import('../containerd-config/running-containerd.ts')
+        return knowsReferrers(config)
+      },
+    })
     const settings = createSettingsWatcher({
       ...common,
       configFile,
@@ -122,6 +129,7 @@ export async function startNode(
       sharingAllowed: copies.sharingAllowed(agent?.sharingAllowed),
       credentials,
       loadCredentials: loadTrust,
+      hosts: hosts.snapshot,
     })
     await running.start(settings)
 
@@ -147,13 +155,6 @@ export async function startNode(
       expectedNodes,
       upstream,
       moved,
-    })
-    const hosts = createHostsTomlSync({
-      ...common,
-      async knowsReferrers(config) {
-        const { knowsReferrers } = await import('../containerd-config/running-containerd.ts')
-        return knowsReferrers(config)
-      },
     })
     const containerd = createContainerdWatch(() => settings.current().config)
     const spread = createNodeSpread({

@@ -7,6 +7,7 @@ import { privateLines } from '../../lib/check/private-check.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
+import { startCertsLab } from '../config/hosts/certs-lab.ts'
 import { reserveAddress } from '../support/cluster/network.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
 import { codedLine } from '../support/problems.ts'
@@ -35,8 +36,13 @@ describe('starling check for private images', () => {
   // Keeps all requests on this machine.
   process.env.HTTPS_PROXY = `http://${address}:9`
 
-  const said = async (config: string, mirrors: string, repositories: readonly string[] = []) => {
-    const node = parseConfig(`${config}\ncertsDir: /nowhere\n`, 'c.yaml', { hostname: 'h' })
+  const said = async (
+    config: string,
+    mirrors: string,
+    repositories: readonly string[] = [],
+    certsDir = '/nowhere',
+  ) => {
+    const node = parseConfig(`${config}\ncertsDir: ${certsDir}\n`, 'c.yaml', { hostname: 'h' })
     const registries = parseRegistries(`mirrors: {a.test: ${mirrors}}`, 'r.yaml')
     const images = repositories.map((repository) => ({
       reference: `a.test/${repository}:1`,
@@ -118,11 +124,14 @@ describe('starling check for private images', () => {
   })
 
   it('reports that pulls cannot be authorized if the default endpoint is disabled', async () => {
+    await using lab = await startCertsLab()
+    const certsDir = await lab.lay({})
+    await lab.configure(certsDir, 'mirrors: {a.test: }', off)
     assert.match(
-      await said(`private: [a.test]\n${off}`, ''),
+      await said(`private: [a.test]\n${off}`, '', [], certsDir),
       /^PRIVATE_UNENFORCEABLE .*a\.test .*disable-default/,
     )
-    assert.match(await said(`private: auto\n${off}`, ''), /PRIVATE_EXPOSED .*a\.test: /)
+    assert.match(await said(`private: auto\n${off}`, '', [], certsDir), /PRIVATE_EXPOSED .*a\.test: /)
   })
 
   it('warns that the plain port serves no private images', async () =>

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { imageAccess, isGuarded, modeOf } from '../../lib/access/rules/image-access.ts'
+import { imageAccess, modeOf } from '../../lib/access/rules/image-access.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
-import { parseRegistries } from '../../lib/config/registries-file.ts'
-import { accessSettings } from '../../lib/config/tag-policy.ts'
 import type { StarlingError } from '../../lib/core/errors.ts'
 
 const configOf = (text: string) => parseConfig(text, 'c.yaml', { hostname: 'h' })
@@ -35,22 +33,6 @@ describe('private', () => {
     assert.deepEqual(read('credentials\npublic: {duringOutage: true}'), ['credentials', 'auto', true])
     assert.deepEqual(read('credentials\npublic: {imports: false}'), ['credentials', 'auto', false])
     assert.deepEqual(read('auto'), ['auto', 'auto', false])
-  })
-
-  it('auto queries every registry that has an upstream endpoint', () => {
-    const off = 'private: auto\ndisable-default-registry-endpoint: true\n'
-    const registries = parseRegistries('mirrors: {a.io: , b.io: {endpoint: [e.test]}}', 'r')
-    const rules = [
-      accessSettings(configOf('private: auto'), registries),
-      accessSettings(configOf(off), registries),
-    ]
-    assert.deepEqual(
-      rules.map((settings) => [isGuarded(settings, 'a.io'), isGuarded(settings, 'b.io')]),
-      [
-        [true, true],
-        [false, true],
-      ],
-    )
   })
 
   for (const [written, message] of [

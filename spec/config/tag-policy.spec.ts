@@ -1,18 +1,32 @@
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
+import { after, before, describe, it } from 'node:test'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import { readHostsSnapshot, unknownHosts } from '../../lib/config/hosts/hosts-snapshot.ts'
 import { parseRegistries } from '../../lib/config/registries-file.ts'
 import { offerFilter, tagRules } from '../../lib/config/tag-policy.ts'
 import type { StarlingError } from '../../lib/core/errors.ts'
+import { type CertsLab, startCertsLab } from './hosts/certs-lab.ts'
 
 const configOf = (text: string) => parseConfig(text, 'c.yaml', { hostname: 'h' })
-const disputedAt = (config: string, registries: string, registry = 'a.io') =>
-  tagRules(configOf(config), parseRegistries(registries, 'r'))(registry).disputed
 const off = 'disable-default-registry-endpoint: true'
 
 describe('a tag on which nodes disagree', () => {
+  let lab: CertsLab
+  before(async () => {
+    lab = await startCertsLab()
+  })
+  after(() => lab[Symbol.asyncDispose]())
+
+  async function disputedAt(settings: string, registries: string) {
+    const certsDir = await lab.lay({})
+    await lab.configure(certsDir, registries, settings)
+    const config = lab.configOf(certsDir, settings)
+    const hosts = await readHostsSnapshot(config)
+    return tagRules(config, parseRegistries(registries, 'r'), () => hosts)('a.io').disputed
+  }
+
   const rows: readonly (readonly [config: string, registries: string, disputed: 'refuse' | 'majority'])[] = [
-    ['{}', 'mirrors: {a.io: }', 'refuse'],
+    ['disputedTags: auto', 'mirrors: {a.io: }', 'refuse'],
     [off, 'mirrors: {a.io: }', 'majority'],
     [off, 'mirrors: {"*": }', 'majority'],
     [off, 'mirrors: {a.io: {endpoint: [e]}}', 'refuse'],
@@ -25,14 +39,14 @@ describe('a tag on which nodes disagree', () => {
     ['disputedTags: majority', 'mirrors: {a.io: {endpoint: [e]}}', 'majority'],
   ]
   for (const [config, registries, disputed] of rows) {
-    it(`${config.replace('\n', ', ')}; ${registries.replace('\n', '; ')}: ${disputed}`, () =>
-      assert.equal(disputedAt(config, registries), disputed))
+    it(`${config.replace('\n', ', ')}; ${registries.replace('\n', '; ')}: ${disputed}`, async () =>
+      assert.equal(await disputedAt(config, registries), disputed))
   }
 })
 
 describe('tag resolution by peers', () => {
   const resolveAt = (config: string, registry: string) =>
-    tagRules(configOf(config), parseRegistries('mirrors: {"*": }', 'r'))(registry).resolve
+    tagRules(configOf(config), parseRegistries('mirrors: {"*": }', 'r'), () => unknownHosts)(registry).resolve
   for (const [config, registry, resolve] of [
     ['{}', 'a.io', true],
     ['resolveTags: false', 'a.io', false],

@@ -77,7 +77,7 @@ describe('tag resolution between nodes', () => {
 
   it('without a fallback, the digest with the most holders is served with a warning', async () => {
     const node = cluster.node(2)
-    await change(node, { 'disable-default-registry-endpoint': true })
+    await change(node, { 'disable-default-registry-endpoint': true, manageHosts: true })
     await eventually(async () => (await node.fetch(pathOf('1'))).status === 200, waits)
     const { headers } = await node.fetch(pathOf('1'))
     assert.equal(headers['docker-content-digest'], many.root.digest)

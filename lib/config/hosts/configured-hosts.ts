@@ -2,6 +2,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { NodeConfig } from '../../core/config.ts'
 import { formatEndpoint } from '../../core/peer.ts'
+import { isEmbeddedMirror } from './embedded-mirror.ts'
 import { addressOf, type HostEntry } from './host-entry.ts'
 import { foldersOf } from './hosts-lookup.ts'
 import { type ConfiguredHosts, readHostsToml, registryOnly } from './hosts-read.ts'
@@ -24,11 +25,31 @@ export async function findHostsToml(
   for (const folder of foldersOf(registry)) {
     const dir = join(certsDir, folder)
     if ((await stat(dir).catch(() => undefined)) === undefined) continue
-    const text = await readFile(join(dir, 'hosts.toml'), 'utf8').catch(() => '')
-    const read = readHostsToml(text, isK3sCertsDir(certsDir))
-    return text === '' || 'problem' in read ? undefined : { ...read, dir }
+    const file = await readHostsTomlIn(certsDir, folder)
+    return file && { ...file, dir }
   }
   return undefined
+}
+
+/** Returns undefined if the directory's hosts.toml is missing, empty, unreadable or invalid. */
+export async function readHostsTomlIn(
+  certsDir: string,
+  folder: string,
+): Promise<ConfiguredHosts | undefined> {
+  const text = await readFile(join(certsDir, folder, 'hosts.toml'), 'utf8').catch(() => '')
+  const read = readHostsToml(text, isK3sCertsDir(certsDir))
+  return text === '' || 'problem' in read ? undefined : read
+}
+
+/**
+ * The hosts outside the cluster that take part in a pull. The embedded mirror is not one: it serves any image that a node holds, so
+ * its responses prove nothing about access, outages or rates.
+ */
+export function upstreamEntries(config: NodeConfig, { hosts, server }: ConfiguredHosts): HostEntry[] {
+  const isOwn = ownMirror(config)
+  return [...hosts, server]
+    .filter((host) => !isOwn(host) && !isEmbeddedMirror(host))
+    .filter(({ capabilities }) => capabilities?.some((name) => name === 'pull' || name === 'resolve') ?? true)
 }
 
 /** The default endpoint that containerd derives from a registry name. */

@@ -14,6 +14,7 @@ import {
 } from './configure.ts'
 import { dockerPaths, isReadByDocker } from './docker-daemon.ts'
 import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-coverage.ts'
+import { type HostsSnapshot, readHostsSnapshot, unknownHosts } from './hosts-snapshot.ts'
 
 /** Limits how long the mirror is missing after K3s or RKE2 regenerates `certs.d`. */
 const pollIntervalMs = 2_000
@@ -32,6 +33,8 @@ export interface HostsTomlSync extends Service {
   problem(): string | undefined
   /** Reports registries for which containerd does not use this node. */
   bypassWarning(): Verdict | undefined
+  /** The state of the files after the last update or check. */
+  snapshot(): HostsSnapshot
 }
 
 export interface HostsTomlSyncOptions {
@@ -45,6 +48,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   let wanted: WantedHosts | undefined
   let problem: string | undefined
   let bypassWarning: Verdict | undefined
+  let snapshot = unknownHosts
   let isDockerHost = false
   let keptDir: string | undefined
   let referrers: Promise<boolean> | undefined
@@ -80,6 +84,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     isDockerHost = await isReadByDocker(config.certsDir)
     if (config.manageHosts === true) await update(config, registries)
     else problem = (await refusedPulls(config.certsDir, registries))?.reason
+    snapshot = await readHostsSnapshot(config)
     bypassWarning = await checkMirrorBypass(config, registries).catch(() => undefined)
   }
 
@@ -133,6 +138,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
         return undefined
       })
     },
+    snapshot: () => snapshot,
     problem: () => problem,
     bypassWarning: () => bypassWarning,
   }

@@ -10,13 +10,13 @@ import type { RegistriesPlan } from '../registries-file.ts'
 import { rewriterOf } from '../rewritten-names.ts'
 import { resolveTagsOf } from '../tag-policy.ts'
 import { mirrorAccess } from './configure.ts'
-import { findHostsToml, ownMirror, registryUrl } from './configured-hosts.ts'
+import { findHostsToml, registryUrl, upstreamEntries } from './configured-hosts.ts'
 import { addressOf, type HostEntry, hasCredentials } from './host-entry.ts'
 import { desiredHosts, settingsOf } from './registry-hosts.ts'
 
 /**
- * The hosts that containerd tries for a registry, in order and without the local mirror. They come from its hosts.toml. If Starling
- * cannot read one, containerd is configured elsewhere and may have replaced the registry, so only explicit settings count.
+ * The hosts that containerd tries for a registry, in order and without the cluster's mirrors. They come from its hosts.toml. If Starling
+ * cannot read one, containerd is configured elsewhere and may have replaced the registry, so only explicit endpoints count.
  * @returns undefined if the hosts are unknown
  */
 export async function upstreamHosts(
@@ -25,10 +25,10 @@ export async function upstreamHosts(
   registry: string,
 ): Promise<UpstreamHost[] | undefined> {
   const file = await findHostsToml(config.certsDir, registry)
-  const entries = file === undefined ? declaredHosts(config, plan, registry) : [...file.hosts, file.server]
-  if (entries === undefined) return undefined
-  const isMirror = ownMirror(config)
-  const usable = entries.filter((entry) => !isMirror(entry) && entry.capabilities?.includes('pull') !== false)
+  const entries = file === undefined ? declaredHosts(config, plan, registry) : upstreamEntries(config, file)
+  const usable = entries.filter((entry) => entry.capabilities?.includes('pull') !== false)
+  // An empty list opens the registry's images to every pod, so only a file without any upstream host may cause it.
+  if (usable.length === 0 && (file === undefined || entries.length > 0)) return undefined
   const authenticated = await hostsWithCriCredentials(config.certsDir)
   return usable.map((entry) => {
     const url = addressOf({ ...entry, url: entry.url ?? registryUrl(registry) })
@@ -68,20 +68,19 @@ export function unknownHostsProblem(
   return `${config.certsDir} has no readable hosts.toml for ${someOf(affected)}, so Starling does not query these registries and ${effect}; run starling configure, or list every host that containerd uses, including the registry itself, under endpoint in ${plan.file}`
 }
 
-/** The endpoints in registries.yaml. The default endpoint counts only if it is listed, or known to be disabled. */
-function declaredHosts(config: NodeConfig, plan: RegistriesPlan, registry: string): HostEntry[] | undefined {
+/** The endpoints in registries.yaml. The default endpoint counts only if it is listed. */
+function declaredHosts(config: NodeConfig, plan: RegistriesPlan, registry: string): HostEntry[] {
   const disableDefaultEndpoint = config.disableDefaultRegistryEndpoint ?? false
   const own = <T extends { readonly registry: string }>(list: readonly T[]) =>
     list.find((entry) => entry.registry === registry) ?? list.find((entry) => entry.registry === '*')
   const desired = own(desiredHosts(plan, { mirror: mirrorAccess(config), disableDefaultEndpoint }))
-  const isMirror = ownMirror(config)
-  const all = [...(desired?.hosts ?? []), desired?.server ?? { url: undefined }].filter(
-    (host) => !isMirror(host),
-  )
+  const all = upstreamEntries(config, {
+    hosts: desired?.hosts ?? [],
+    server: desired?.server ?? { url: undefined },
+  })
   const standard = addressOf({ url: registryUrl(registry) })
   const isListed = own(plan.entries)?.endpoints.some((endpoint) => addressOf(endpoint) === standard) === true
-  const declared = all.filter((host) => host.url !== undefined && (isListed || addressOf(host) !== standard))
-  return declared.length === 0 && all.length > 0 ? undefined : declared
+  return all.filter((host) => host.url !== undefined && (isListed || addressOf(host) !== standard))
 }
 
 /** The hosts with `registry.configs.*.auth` in the config.toml next to `certs.d`. K3s and RKE2 write their credentials there. */

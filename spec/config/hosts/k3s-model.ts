@@ -31,3 +31,17 @@ export async function startK3s(
     await writeFile(join(certsDir, name, 'hosts.toml'), `${headerOf(program)}\n${text}`)
   }
 }
+
+/** The table that K3s or RKE2 writes for its embedded mirror. */
+export function embeddedTable(
+  program = 'k3s',
+  address = '127.0.0.1:9345',
+  dataDir = `/var/lib/rancher/${program}`,
+): string {
+  const client = `${dataDir}/agent/client-${program}-controller`
+  return `[host."https://${address}/v2"]
+  capabilities = ["pull", "resolve"]
+  ca = ["${dataDir}/agent/server-ca.crt"]
+  client = [["${client}.crt", "${client}.key"]]
+`
+}

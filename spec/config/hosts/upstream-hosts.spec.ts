@@ -51,7 +51,17 @@ describe("containerd's upstream hosts", () => {
       { entry: '{endpoint: [e, "https://r.test"]}' },
       ['https://e/v2', 'https://r.test/v2'],
     ],
-    ['are none if the default endpoint is disabled', { config: disabled }, []],
+    [
+      'are unknown without a hosts.toml, even if the default endpoint is disabled',
+      { config: disabled },
+      undefined,
+    ],
+    ['are none if hosts.toml lists only the mirror', { hostsToml: `server = "${mirror}"` }, []],
+    [
+      'are unknown if the registry only resolves tags',
+      { hostsToml: `capabilities = ["resolve"]\n[host."${mirror}"]` },
+      undefined,
+    ],
     [
       'end with the registry if hosts.toml has no server',
       { hostsToml: `[host."${mirror}"]` },

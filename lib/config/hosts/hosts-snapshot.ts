@@ -1,0 +1,51 @@
+import { readdir } from 'node:fs/promises'
+import { isShareable } from '../../core/cluster.ts'
+import type { NodeConfig } from '../../core/config.ts'
+import { readHostsTomlIn, upstreamEntries } from './configured-hosts.ts'
+import { isEmbeddedMirror } from './embedded-mirror.ts'
+import { foldersOf, hostOfFolder } from './hosts-lookup.ts'
+
+/** Facts from containerd's hosts.toml files, for decisions that cannot wait for the disk. */
+export interface HostsSnapshot {
+  /** Whether the registry's file lists only mirrors inside the cluster. False if the file is missing or unreadable. */
+  hasNoUpstream(registry: string): boolean
+  /** Whether the registry's file lists the embedded mirror of K3s or RKE2. */
+  hasEmbeddedMirror(registry: string): boolean
+  /** The registries whose own file lists the embedded mirror, sorted. `*` stands for `_default`. */
+  readonly embeddedRegistries: readonly string[]
+}
+
+interface FileFacts {
+  readonly hasNoUpstream: boolean
+  readonly hasEmbeddedMirror: boolean
+}
+
+/** The state before the files are read. */
+export const unknownHosts = snapshotOf(new Map())
+
+/** Reads every hosts.toml in `certsDir`. Never rejects. */
+export async function readHostsSnapshot(config: NodeConfig): Promise<HostsSnapshot> {
+  const byFolder = new Map<string, FileFacts>()
+  for (const folder of await readdir(config.certsDir).catch(() => [])) {
+    const file = await readHostsTomlIn(config.certsDir, folder)
+    byFolder.set(folder, {
+      hasNoUpstream: file !== undefined && upstreamEntries(config, file).length === 0,
+      hasEmbeddedMirror: file !== undefined && [...file.hosts, file.server].some(isEmbeddedMirror),
+    })
+  }
+  return snapshotOf(byFolder)
+}
+
+function snapshotOf(byFolder: ReadonlyMap<string, FileFacts>): HostsSnapshot {
+  const factsOf = (registry: string) =>
+    byFolder.get(foldersOf(registry).find((folder) => byFolder.has(folder)) ?? '')
+  return {
+    hasNoUpstream: (registry) => factsOf(registry)?.hasNoUpstream === true,
+    hasEmbeddedMirror: (registry) => factsOf(registry)?.hasEmbeddedMirror === true,
+    embeddedRegistries: [...byFolder]
+      .flatMap(([folder, { hasEmbeddedMirror }]) => (hasEmbeddedMirror ? hostOfFolder(folder) : []))
+      // K3s also writes a directory for the mirror's own address.
+      .filter(isShareable)
+      .sort(),
+  }
+}
