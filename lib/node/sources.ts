@@ -57,6 +57,9 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
     isReachable: (registry) => upstream.isReachable(registry),
     sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
     checkAccess: (blob) => registryClient.blobAccess(blob),
+    isEmbeddedSource: ({ registry, digest }) =>
+      options.settings.current().access?.hasEmbeddedMirror?.(registry) === true &&
+      parts.catalog.findHolders(registry, digest, 1).peers.length > 0,
     async readManifest(digest) {
       const bytes = await manifests.readLocal(digest).catch(() => undefined)
       return bytes && parseManifest(bytes)

@@ -17,6 +17,11 @@ export interface FallbackOptions {
   readonly isReachable: (registry: string) => Promise<boolean>
   /** Requests a blob's first byte without credentials. Never rejects. */
   readonly checkAccess: (blob: BlobName) => Promise<BlobAccess>
+  /**
+   * Whether the embedded mirror of K3s or RKE2 would serve the blob after a 404. It uses the same holders, so it neither replaces a
+   * slow one nor shows the registry's rate.
+   */
+  readonly isEmbeddedSource?: (blob: BlobName) => boolean
   readonly clock: Clock
   readonly metrics: Metrics
 }
@@ -37,6 +42,7 @@ export class Fallback {
    * @param holder undefined if a leader is downloading the blob
    */
   async mayTry(blob: BlobName, holder: PeerId | undefined): Promise<boolean> {
+    if (this.#options.isEmbeddedSource?.(blob)) return false
     const repository = this.#options.sources.registries.repository(blob)
     const isLeader = holder === undefined
     const [isImported] = await Promise.all([this.#isImport(blob, holder), this.#check(blob)])
@@ -53,6 +59,7 @@ export class Fallback {
     const { peers: records, registries } = this.#options.sources
     if (peers.every((peerId) => records.penaltyOf(peerId, this.#nowMs)?.cause === 'unresponsive'))
       return this.isUp(blob, peers)
+    if (this.#options.isEmbeddedSource?.(blob)) return false
     const repository = registries.repository(blob)
     const access = repository.access(this.#nowMs)
     void this.#check(blob)

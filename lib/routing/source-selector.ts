@@ -35,7 +35,7 @@ import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from 
 export interface SourceSelectorOptions
   extends PeerRankingOptions,
     Pick<RegistryTrialsOptions, 'sampleBlob'>,
-    Pick<FallbackOptions, 'isReachable' | 'checkAccess'> {
+    Pick<FallbackOptions, 'isReachable' | 'checkAccess' | 'isEmbeddedSource'> {
   readonly rates: RegistryTrialsOptions['rates'] & Pick<RateService, 'askHolder'>
   readonly downloads: () => LocalDownloads
   /** Reads from the local store. Never rejects. */
@@ -239,7 +239,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
   /** Records the source to which containerd was sent. @param offered the catalog's answer */
   answered(blob: BlobName, claim: Claim, answer: LookupAnswer, offered: LookupAnswer): void {
     const { own, registries } = this.sources
-    if (answer.found) own.abandoned(blob.digest)
+    if (answer.found || this.#options.isEmbeddedSource?.(blob)) own.abandoned(blob.digest)
     else own.started(blob, claim, this.nowMs)
     if (!answer.found && offered.found && claim.lost.length === 0)
       registries.sentToRegistry(blob.digest, this.nowMs)
