@@ -43,6 +43,7 @@ metadata:
 type: Opaque
 stringData:
   config.yaml: |
+    # revision: e6fcf2a3bfe0
     bootstrap:
     - starling-nodes.starling.svc:5001
     certsDir: /etc/containerd/certs.d
@@ -139,7 +140,9 @@ metadata:
     app.kubernetes.io/instance: "starling"
     app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-  annotations: {starling/keys-outside-release: "true"}
+  annotations:
+    starling/keys-outside-release: "true"
+    starling/config-revision: "e6fcf2a3bfe0"
 spec:
   selector:
     matchLabels:
@@ -190,6 +193,7 @@ spec:
             - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: STARLING_POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: STARLING_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: STARLING_IMPORTS_DIR, value: /etc/starling-imports}
             # With --external-ip, the agent replaces this value if its Node has an ExternalIP.
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: STARLING_PEER_SERVICE, value: starling/starling-nodes}
@@ -225,6 +229,7 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}
+            - {name: imports, mountPath: /etc/starling-imports, readOnly: true}
             - {name: run, mountPath: /run/starling}
             - {name: data, mountPath: /var/lib/starling}
             # The directory is mounted because containerd recreates its socket when it restarts.
@@ -236,6 +241,8 @@ spec:
       volumes:
         - {name: config, secret: {secretName: starling, defaultMode: 0400}}
         - {name: authority, secret: {secretName: starling-authority, defaultMode: 0400}}
+        # "kubectl starling import" writes this ConfigMap. It is outside the release, so that a rollback undoes no import.
+        - {name: imports, configMap: {name: starling-imports, optional: true}}
         - {name: run, emptyDir: {medium: Memory}}
         - {name: data, hostPath: {path: /var/lib/starling, type: DirectoryOrCreate}}
         - {name: socket, hostPath: {path: /run/containerd, type: Directory}}

@@ -12,7 +12,7 @@ import { sumTraffic, type TrafficTotals } from './traffic.ts'
 const worstFirst = ['error', 'unknown', 'warning', 'healthy'] as const
 const listOrder = [...worstFirst, 'left']
 
-type Findings = Pick<NodeHealthView, 'health' | 'unknownReason' | 'problems' | 'traffic'>
+type Findings = Pick<NodeHealthView, 'health' | 'unknownReason' | 'configRevision' | 'problems' | 'traffic'>
 
 export interface ClusterFacts {
   readonly self: NodeIdentity
@@ -59,21 +59,46 @@ export function clusterHealthView(facts: ClusterFacts): ClusterHealthView {
   nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(own, ignored) })
   for (const { record, state } of live)
     nodes.push(peerEntry(record, state, findingsOf(responses.get(record.peerId), ignored)))
-  nodes.sort(
-    (a, b) => listOrder.indexOf(a.health) - listOrder.indexOf(b.health) || (a.name < b.name ? -1 : 1),
-  )
-
-  const counts = { healthy: 0, warning: 0, error: 0, unknown: 0, left: 0 }
-  for (const { health } of nodes) counts[health]++
-  const worst = worstFirst.find((health) => counts[health] > 0) ?? 'unknown'
+  const ranked = rankNodes(nodes)
   const loads = [own, ...live.map(({ record }) => responses.get(record.peerId))]
   const totals = loads.flatMap((load) => load?.health?.totals ?? [])
   const sinceMs = totals.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), nowMs)
   return {
-    health: facts.peers === undefined && worst !== 'error' ? 'unknown' : worst,
-    counts,
+    health: facts.peers === undefined && ranked.health !== 'error' ? 'unknown' : ranked.health,
+    counts: ranked.counts,
     traffic: totalsView({ ...sumTraffic(totals), sinceMs }),
-    nodes,
+    nodes: ranked.nodes,
+  }
+}
+
+/** Adds an error to each node that has loaded another revision of the configuration. A node that reports none cannot be compared. */
+export function expectingRevision(
+  cluster: ClusterHealthView,
+  revision: string | undefined,
+): ClusterHealthView {
+  const isOutdated = ({ configRevision = revision }: NodeHealthView) => configRevision !== revision
+  if (revision === undefined || !cluster.nodes.some(isOutdated)) return cluster
+  const nodes = cluster.nodes.map((node): NodeHealthView => {
+    if (!isOutdated(node)) return node
+    const message = `the node uses revision ${node.configRevision} of the settings instead of ${revision}`
+    return {
+      ...node,
+      health: 'error',
+      problems: [{ ...problem('CONFIG_OUTDATED', message), count: 1 }, ...node.problems],
+    }
+  })
+  return { ...cluster, ...rankNodes(nodes) }
+}
+
+function rankNodes(nodes: readonly NodeHealthView[]): Omit<ClusterHealthView, 'traffic'> {
+  const counts = { healthy: 0, warning: 0, error: 0, unknown: 0, left: 0 }
+  for (const { health } of nodes) counts[health]++
+  return {
+    health: worstFirst.find((health) => counts[health] > 0) ?? 'unknown',
+    counts,
+    nodes: nodes.toSorted(
+      (a, b) => listOrder.indexOf(a.health) - listOrder.indexOf(b.health) || (a.name < b.name ? -1 : 1),
+    ),
   }
 }
 
@@ -137,6 +162,7 @@ function findingsOf(load: NodeLoad | undefined, ignoredCodes: readonly string[])
     }))
   return {
     health: problems[0]?.severity ?? 'healthy',
+    ...(load.health.configRevision !== undefined && { configRevision: load.health.configRevision }),
     problems,
     traffic: { ...totalsView(load.health.totals), uploadBytesPerSecond: load.uploadBytesPerSecond },
   }

@@ -23,6 +23,8 @@ export interface HealthReport {
   readonly totals: TrafficTotals
   /** Some of the failed peers. A node that started after a failure does not have that peer in its member list. */
   readonly downPeers: readonly NodeIdentity[]
+  /** See `NodeConfig.revision`. */
+  readonly configRevision?: string | undefined
 }
 
 export interface NodeLoad {
@@ -70,6 +72,7 @@ const field = {
   withPulls: 18,
   checkPort: 19,
   pullCount: 20,
+  configRevision: 21,
 } as const
 const rollCallField = { source: 1, expected: 2, unnamed: 3, missing: 4 } as const
 const missingField = { name: 1, forMs: 2 } as const
@@ -119,6 +122,7 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
   }
   writer.uint(field.rate, Math.round(uploadBytesPerSecond)).uint(field.sinceMs, health?.totals.sinceMs)
   writer.uint(field.pullCount, load.pullCount).messages(field.pull, load.pulls ?? [], writePull)
+  writer.string(field.configRevision, health?.configRevision)
   const downPeers = health?.downPeers.slice(0, Math.ceil(maxMessageLength / downPeerLength)) ?? []
   writer.messages(field.downPeer, downPeers, (entry, peer) => {
     for (const [index, key] of identityFields.entries()) entry.string(index + 1, peer[key])
@@ -143,6 +147,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const downPeers: NodeIdentity[] = []
   const pulls: ImagePull[] = []
   let rollCall: RollCall | undefined
+  const revision: { configRevision?: string } = {}
   readVersioned(
     body,
     (part) => {
@@ -151,6 +156,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       if (isNumber) numbers.set(part.number, part.uint())
       else if (part.number === field.rollCall) rollCall = readRollCall(part)
       else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
+      else if (part.number === field.configRevision) revision.configRevision = part.string()
       else if (part.number === field.downPeer) downPeers.push(readIdentity(part))
       else if (part.number === field.problem && problems.length < maxProblems)
         problems.push(readProblem(part))
@@ -178,7 +184,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const load = {
     lastHour: readTraffic(field.lastHour),
     uploadBytesPerSecond: read(field.rate),
-    ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers } }),
+    ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers, ...revision } }),
     ...(numbers.has(field.pullCount) && { pullCount: read(field.pullCount), pulls }),
   }
   return { type: 'response', id, load }

@@ -50,7 +50,7 @@ export async function waitForCluster(
       throw error
     })
     if (cluster !== undefined && (isOperational(cluster) || leftMs() === 0)) return cluster
-    const reason = cluster === undefined ? 'the local node is not responding' : countsText(cluster)
+    const reason = cluster === undefined ? 'the local node is not responding' : waitingText(cluster)
     if (reason !== lastReason) onWaiting(reason)
     lastReason = reason
     await delay(Math.min(pollIntervalMs, leftMs()))
@@ -86,6 +86,14 @@ export function clusterText(cluster: ClusterHealthView): string {
   })
   const more = nodes.length - rows.length
   return `${facts}\n${table}${more > 0 ? `and ${more} more; --output json lists all nodes\n` : ''}`
+}
+
+function waitingText(cluster: ClusterHealthView): string {
+  const outdated = cluster.nodes.filter(({ problems }) =>
+    problems.some(({ code }) => code === 'CONFIG_OUTDATED'),
+  )
+  if (outdated.length === 0) return countsText(cluster)
+  return `the new settings are not loaded yet on ${listSome(outdated.map(({ name }) => name))}`
 }
 
 function countsText({ health, counts }: ClusterHealthView): string {

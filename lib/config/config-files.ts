@@ -10,6 +10,9 @@ import { type LoadedConfig, parseConfigFile } from './config-file.ts'
 import type { NodeRole } from './join-config.ts'
 import { emptyRegistries, parseRegistries, type RegistriesPlan } from './registries-file.ts'
 
+/** A comment instead of a key, so that older versions accept the file. */
+const revisionLine = /^# revision: ([\w.-]{1,40})\r?\n/
+
 const reasons: Readonly<Record<string, readonly [message: string, hint: string]>> = {
   ENOENT: ['the file does not exist', 'specify another file with --config, or create it'],
   EACCES: ['this user has no permission to read the file', 'run as root or change its owner'],
@@ -83,7 +86,8 @@ export async function readConfigFile(file: string, role?: NodeRole): Promise<Loa
       position: { file },
     })
   }
-  return read
+  const revision = revisionLine.exec(new TextDecoder().decode(content))?.[1]
+  return revision === undefined ? read : { ...read, config: { ...read.config, revision } }
 }
 
 /**

@@ -177,6 +177,12 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
     async start() {
       current = settingsOf(first, await readAllowedRegistries(first), hosts)
       seen = await fingerprint()
+      // The kubelet may have replaced the file while the node was starting.
+      if (
+        first.revision !== undefined &&
+        (await readOwnConfig().catch(() => undefined))?.revision !== first.revision
+      )
+        seen = ''
       unsubscribe = sharingAllowed?.subscribe(() => void poll.now())
       poll.start()
     },

@@ -14,6 +14,7 @@ const warning = (fix: string) => ({ severity: 'warning', fix }) as const
 export const problemCatalog = {
   CONFIG_REJECTED: error('Correct the file at the reported position'),
   CONFIG_INEFFECTIVE: warning('Correct or remove the setting'),
+  CONFIG_OUTDATED: error('Wait up to two minutes for the kubelet to update the file'),
   RESTART_REQUIRED: warning('Restart Starling'),
   NODE_NOT_RUNNING: warning('Start Starling, or run the command as its user'),
   SHARING_OFF: warning('List a registry under mirrors, and enable embedded-registry on any servers'),
@@ -78,6 +79,8 @@ export const problemCatalog = {
   PRIVATE_UNENFORCEABLE: error('Configure only endpoints that require credentials for that registry'),
   PRIVATE_NOT_SERVED: warning('Connect containerd to the TLS listener'),
   CREDENTIALS_AT_RISK: warning('Set transfer.mode to proxy'),
+  EMBEDDED_MIRROR_ON: warning('Run starling check, and then turn off embedded-registry in K3s or RKE2'),
+  EMBEDDED_MIRROR_NEEDED: warning('Apply the reported fix before you turn off the embedded mirror'),
   PROXY_IGNORED: warning('Upgrade to Node.js 24.5 or later'),
 
   REGISTRY_UNREACHABLE: warning("Check the registry, and Starling's DNS and proxy settings"),

@@ -83,6 +83,7 @@ export function createActivity(options: ActivityOptions): Activity {
     const report = {
       problems: summarizeProblems(view().status(), view().ready()),
       totals: history.totals(),
+      configRevision: options.config().revision,
       downPeers: cluster
         .peers()
         .flatMap((peer) => (isDown(peer, clock.wallMs(), rollCaller?.latest()) ? peer.record : [])),

@@ -47,6 +47,17 @@ describe('the kubectl plugin', () => {
     assert.deepEqual(JSON.parse((await plugin('status', '-o', 'json')).stdout), { health: 'error' })
   })
 
+  it("waits for the revision of the chart's values", async (test) => {
+    const { plugin } = await withPod(
+      test,
+      'case $* in *--help) echo --cluster --revision ;; *) echo "$@" ;; esac',
+    )
+    assert.equal(
+      (await plugin('status', '--wait')).stdout,
+      'status --cluster --wait=5m --revision=0123abcd\n',
+    )
+  })
+
   it('shows the status of a version without --cluster, and sends it no archive', async (test) => {
     const { plugin, received } = await withPod(test, 'case $* in *--help) echo Usage ;; *) echo "$@" ;; esac')
     assert.partialDeepStrictEqual(await plugin('status', '--cluster', '--wait'), {

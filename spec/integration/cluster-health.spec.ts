@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import type { RecentPull } from '../../lib/cli/recent-pulls.ts'
 import type {
@@ -136,6 +137,31 @@ describe('cluster health with containerd', { skip: skipLab }, () => {
     lab.admit(node)
     await kubeletPull(node, name)
     await eventually(async () => (await lastPulls())[0]?.[0] === 'complete')
+  })
+
+  it('waits until every node has loaded the expected revision of the settings', async () => {
+    const deliver = async (index: number, revision: string) => {
+      const { configFile } = lab.node(index).starling
+      await writeFile(configFile, `# revision: ${revision}\n${await readFile(configFile, 'utf8')}`)
+    }
+    await Promise.all([deliver(0, 'new'), deliver(2, 'old')])
+    await eventually(
+      async () => {
+        const { code, nodes } = await status(0, '--revision=new')
+        assert.deepEqual(
+          [code, nodes[0]?.name, nodes[0]?.problems[0]?.code],
+          [1, 'node-3', 'CONFIG_OUTDATED'],
+        )
+        return true
+      },
+      { timeoutMs },
+    )
+    const waiting = status(0, '--revision=new', '--wait', '1m')
+    await deliver(2, 'new')
+    assert.partialDeepStrictEqual(await waiting, {
+      code: 0,
+      nodes: [{ name: 'node-3', configRevision: 'new' }],
+    })
   })
 
   it("fails for another node's error, and waits for its repair", async () => {

@@ -16,6 +16,7 @@ export async function fakeKubectl(dir: string, starling: string) {
     while [ "\${1#-}" != "$1" ]; do shift; done
     case $* in
       get*' pods '*) cat ${dir}/pods ;;
+      get*config-revision*) echo 0123abcd ;;
       get*' daemonsets '*) grep -c . ${dir}/pods ;;
       get*' controllerrevisions '*) echo current ;;
       exec*)

@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander'
+import { expectingRevision } from '../../activity/cluster-health.ts'
 import type { ClusterStatusView, FlightView, ImportView, KeepView, StatusView } from '../../core/ops-view.ts'
 import { formatSize } from '../../core/units.ts'
 import { clusterText, isOperational, waitForCluster } from '../cluster-status.ts'
@@ -22,6 +23,7 @@ interface Options extends NodeOptions {
   readonly output: OutputFormat
   readonly cluster?: true
   readonly wait?: number
+  readonly revision?: string
 }
 
 const maxFlights = 12
@@ -40,6 +42,12 @@ export function addStatusCommand(program: Command, context: CliContext): void {
         .argParser(parseDuration)
         .implies({ cluster: true }),
     )
+    .addOption(
+      new Option(
+        '--revision <id>',
+        'revision of the chart values that every node must have loaded; kubectl starling sets it',
+      ).implies({ cluster: true }),
+    )
     .addOption(outputOption())
     .addHelpText(
       'after',
@@ -52,7 +60,8 @@ export function addStatusCommand(program: Command, context: CliContext): void {
     .action(async (options: Options) => {
       const node = await findNode(options)
       if (options.cluster !== true) return print(context, options.output, await node.status(), statusText)
-      const cluster = await waitForCluster(node, options.wait ?? 0, (reason) =>
+      const source = { cluster: async () => expectingRevision(await node.cluster(), options.revision) }
+      const cluster = await waitForCluster(source, options.wait ?? 0, (reason) =>
         context.note(`waiting: ${reason}`),
       )
       print(context, options.output, cluster, clusterText)

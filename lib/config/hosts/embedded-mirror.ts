@@ -1,3 +1,4 @@
+import { someOf } from '../../core/some-of.ts'
 import type { HostEntry } from './host-entry.ts'
 
 const loopbackApi = /^https:\/\/(?:127\.0\.0\.1|\[::1\]):\d+(?:\/v2)?$/
@@ -19,4 +20,11 @@ export function embeddedMirrorOf({
 /** Whether the host is the embedded mirror of K3s or RKE2. Check `server` too: it is the last host of a file without a fallback. */
 export function isEmbeddedMirror(host: Pick<HostEntry, 'url' | 'client'>): boolean {
   return embeddedMirrorOf(host) !== undefined
+}
+
+/** Describes what the embedded mirror exposes. Undefined if no registry uses it. */
+export function embeddedMirrorProblem(registries: readonly string[]): string | undefined {
+  if (registries.length === 0) return undefined
+  const scope = registries.includes('*') ? '' : ` of ${someOf(registries, 3)}`
+  return `the embedded mirror is on, and still serves private images${scope} to any pod`
 }

@@ -28,6 +28,8 @@ export const nodeHealth = object(
     health: choice('healthy', 'warning', 'error', 'unknown', 'left'),
     /** Why the health is unknown. `unsupported`: the node's version does not report it. */
     unknownReason: optional(choice('down', 'no-response', 'unsupported')),
+    /** Identifies the chart values that the node has loaded. Absent without the chart, and up to 0.6.0. */
+    configRevision: optional(text),
     /** One entry per code, errors first. */
     problems: list(
       object({

@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ownMirror, registryUrl } from '../../config/hosts/configured-hosts.ts'
+import { isEmbeddedMirror } from '../../config/hosts/embedded-mirror.ts'
 import { foldersOf } from '../../config/hosts/hosts-lookup.ts'
 import { type ConfiguredHosts, readHostsToml } from '../../config/hosts/hosts-read.ts'
 import { isK3sCertsDir } from '../../config/hosts/k3s-rules.ts'
@@ -13,7 +14,7 @@ type Step = ExplainView['steps'][number]
 
 export interface ExplainedHosts {
   readonly step: Step
-  /** The hosts that containerd tries after this node, or all hosts if this node is not listed. */
+  /** The hosts that containerd tries after this node, or all hosts if this node is not listed. It omits the embedded mirror. */
   readonly next: readonly string[]
   readonly asksMirror: boolean
 }
@@ -68,22 +69,26 @@ function inOrder(
   const isOwn = (url: string): boolean => isMirror({ url })
   const all = [...hosts, server].map(({ url }) => url ?? registryUrl(registry))
   const at = all.findIndex(isOwn)
-  const next = [...new Set(all.slice(at + 1).filter((url) => !isOwn(url)))].map(withoutPassword)
+  const embedded = [...hosts, server].find(isEmbeddedMirror)?.url
+  const next = [...new Set(all.slice(at + 1).filter((url) => !isOwn(url) && url !== embedded))].map(
+    withoutPassword,
+  )
   const whose = isDefault
     ? 'the default for registries without their own directory'
     : "the registry's own file"
   const took = `containerd uses ${file}, ${whose}`
   if (at === -1) {
-    const text = `${took}: it does not list this node, so containerd tries ${next.join(', then ')}; run starling configure`
+    const text = `${took}: it does not list this node, so containerd tries ${[...new Set(all)].map(withoutPassword).join(', then ')}; run starling configure`
     return { step: { step: 'hosts', state: 'bad', code: 'mirror-absent', text }, next, asksMirror: false }
   }
   if (at === 0) {
+    const then = embedded === undefined ? '' : ', and the embedded mirror may serve what it declines'
     return {
       step: {
         step: 'hosts',
         state: 'good',
         code: 'mirror-first',
-        text: `${took}: this node is the first host`,
+        text: `${took}: this node is the first host${then}`,
       },
       next,
       asksMirror: true,

@@ -1,5 +1,6 @@
 // Collects the problems of a running node. Each is derived from current state, so it disappears with its cause.
 
+import { embeddedMirrorProblem } from '../../config/hosts/embedded-mirror.ts'
 import { unknownHostsProblem } from '../../config/hosts/upstream-hosts.ts'
 import type { CheckLine } from '../../core/check-line.ts'
 import type { ImportView } from '../../core/ops-view.ts'
@@ -52,6 +53,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
     unknownHostsProblem(settings.current(), sources.registryClient.registriesWithUnknownHosts()),
   )
   add('HOSTS_BROKEN', sources.hosts.problem())
+  add('EMBEDDED_MIRROR_ON', embeddedMirrorProblem(sources.hosts.snapshot().embeddedRegistries))
   problems.push(...sources.clusterProblems())
   add('COPIES_MISSING', ...(sources.reconciler?.problems() ?? []))
   if (config.keep !== undefined && !isJoined) {

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { createConfig } from '../../../lib/config/create-config.ts'
 import { explainHosts } from '../../../lib/node/status/explain-hosts.ts'
+import { embeddedTable } from '../../config/hosts/k3s-model.ts'
 import { assertMentions } from '../../support/errors.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
@@ -30,6 +31,16 @@ for (const [what, folder, text, state, asksMirror, next, code, value] of [
     'https://registry.test',
     'mirror-first',
     '_default/hosts.toml',
+  ],
+  [
+    'the embedded mirror',
+    'registry.test',
+    `[host."${mirror}"]\n${embeddedTable()}`,
+    'good',
+    true,
+    'https://registry.test',
+    'mirror-first',
+    'embedded',
   ],
   [
     'another mirror first',

@@ -44,7 +44,9 @@ metadata:
   name: {{ include "starling.name" . }}
   namespace: {{ include "starling.namespace" . }}
   labels: {{- include "starling.labels" . | nindent 4 }}
-  annotations: {starling/keys-outside-release: "true"}
+  annotations:
+    starling/keys-outside-release: "true"
+    starling/config-revision: {{ include "starling.configRevision" . | quote }}
 spec:
   selector:
     matchLabels: {{- include "starling.selector" . | nindent 6 }}

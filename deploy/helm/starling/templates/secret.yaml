@@ -9,6 +9,7 @@ metadata:
 type: Opaque
 stringData:
   config.yaml: |
+    # revision: {{ include "starling.configRevision" . }}
     {{- include "starling.config" . | nindent 4 }}
   registries.yaml: |
     {{- include "starling.registries" . | nindent 4 }}
