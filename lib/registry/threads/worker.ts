@@ -10,12 +10,15 @@ import { every } from '../../system/ticker.ts'
 import { watchOthers } from '../../system/watchdog/watchdog.ts'
 import { RecentBytes } from '../transfer/recent-bytes.ts'
 import { SharedFlow } from '../transfer/shared-flow.ts'
+import { limitBursts } from './burst-limit.ts'
 import { createControlClient } from './control-channel.ts'
 import { DataPlane } from './data-plane.ts'
 import { MessageBatch } from './message-batch.ts'
 import type { FromWorker, MetricChange, RegistryWorkerData, ToWorker } from './messages.ts'
 
 const inFlightIntervalMs = 1_000
+/** Several for each connection that a worker accepts. */
+const maxReportsPerTurn = 4096
 
 /** The entry of a worker thread that serves the registry API; `host` starts and replaces it. */
 
@@ -23,11 +26,15 @@ function send(message: FromWorker): void {
   parentPort?.postMessage(message)
 }
 
+const report = limitBursts(maxReportsPerTurn, send, (count) =>
+  createWorkerLog({}).warn({ count }, 'a worker dropped log lines and metrics in a burst'),
+)
+
 function createWorkerLog(base: object): Logger {
   const line =
     (level: 'debug' | 'info' | 'warn' | 'error') =>
     (fields: object, message: string): void =>
-      send({ type: 'log', level, fields: { ...base, ...fields }, message })
+      report({ type: 'log', level, fields: { ...base, ...fields }, message })
   return {
     debug: line('debug'),
     info: line('info'),
@@ -37,7 +44,7 @@ function createWorkerLog(base: object): Logger {
   }
 }
 
-const changes = new MessageBatch<MetricChange>((items) => send({ type: 'metrics', changes: items }))
+const changes = new MessageBatch<MetricChange>((items) => report({ type: 'metrics', changes: items }))
 
 const metrics: Metrics = {
   count: (name, labels = {}, value = 1) => changes.push({ kind: 'count', name, value, labels }),

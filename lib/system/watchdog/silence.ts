@@ -18,10 +18,16 @@ export function hangTimeMs(id: number, before: Threads, after: Threads, tickMs: 
   const now = after.get(id)
   if (now === undefined) return 0
   const within = (ms: number): number => Math.max(0, Math.min(tickMs, ms))
-  if (now.state === 'R') return within(now.ranMs - (before.get(id)?.ranMs ?? now.ranMs))
+  if (now.state === 'R') return within(cpuTimeMs(id, before, after))
   if (now.state !== 'S') return 0
   const starved = [...after].map(([other, times]) => starvedMs(before.get(other) ?? times, times, tickMs))
   return within(tickMs - Math.max(...starved))
+}
+
+/** Returns the CPU time that a thread has used between two readings, or 0 if either lacks the thread. */
+export function cpuTimeMs(id: number, before: Threads, after: Threads): number {
+  const [first, last] = [before.get(id), after.get(id)]
+  return first && last ? last.ranMs - first.ranMs : 0
 }
 
 /** Estimates the time spent waiting for a CPU. The kernel updates its counter only when the thread runs again. */

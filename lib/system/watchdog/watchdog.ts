@@ -3,7 +3,7 @@ import { write } from 'node:fs'
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
 import { every } from '../ticker.ts'
 import { isDebugged, ownThreadId, readThreads, threadName, threadStartTicks } from './own-threads.ts'
-import { hangTimeMs, type Threads } from './silence.ts'
+import { cpuTimeMs, hangTimeMs, type Threads } from './silence.ts'
 
 /**
  * The threads of a node monitor each other through heartbeats. If one hangs, the process is killed so that the service
@@ -98,15 +98,16 @@ class Watchdog {
     const before = this.#before
     const after = readThreads()
     this.#before = after
-    // A late check means that the whole process was stopped or CPU-starved, so ignore this interval.
-    if (tickMs > 2 * intervalMs) return
+    // A late check may mean that the process was stopped or CPU-starved, so only CPU time counts. It must count, because
+    // a spinning thread can delay every check with its messages.
+    const countedMs = tickMs > 2 * intervalMs ? cpuTimeMs : hangTimeMs
     for (const slot of quiet) {
       const id = Atomics.load(this.#slots, slot + field.id)
       if (((threadStartTicks(id) ?? -1) | 0) !== Atomics.load(this.#slots, slot + field.began)) {
         Atomics.store(this.#slots, slot + field.id, 0)
         continue
       }
-      const silentMs = (this.#silent.get(slot) ?? 0) + hangTimeMs(id, before, after, tickMs)
+      const silentMs = (this.#silent.get(slot) ?? 0) + countedMs(id, before, after, tickMs)
       this.#silent.set(slot, silentMs)
       if (silentMs < limitMs) continue
       this.#silent.clear()

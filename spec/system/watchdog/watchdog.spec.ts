@@ -34,6 +34,12 @@ describe('a process with the thread watchdog', { concurrency: true }, () => {
       assert.ok(line.silentMs >= 500 && line.silentMs < 2000, stderr)
     })
 
+  it('is killed if a spinning worker delays every check with its messages', async () => {
+    const args = [program, 'worker', 'floods the main thread']
+    const { stderr } = await runToEnd(process.execPath, args, { timeoutMs: 30_000 })
+    assert.equal(JSON.parse(stderr.trim().split('\n').at(-1) || '{}').part, 'watchdog')
+  })
+
   const skip = skipWithout('root', 'unshare', 'prlimit')
   it('is killed even as PID 1 of a container, which ignores its own signals', {
     skip,
