@@ -3,7 +3,8 @@ ARG BUILD_IMAGE=docker.io/library/node:26-bookworm-slim
 ARG RUNTIME_IMAGE=docker.io/library/node:26-bookworm-slim
 
 # The build's output suits every platform, and the last stage runs no command, so cross-building needs no emulation.
-FROM --platform=$BUILDPLATFORM ${BUILD_IMAGE} AS build
+# Docker's classic builder does not set BUILDPLATFORM, and takes "linux" as its own platform.
+FROM --platform=${BUILDPLATFORM:-linux} ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci
@@ -21,7 +22,6 @@ LABEL org.opencontainers.image.title="starling" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 ENV NODE_ENV=production MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 PATH=/opt/starling/bin:$PATH
-# This includes libexec/pause-*, the static programs that the pods of `starling spread --as-pods` run.
 COPY --from=build /src/dist /opt/starling
 COPY --from=build --chown=65532:65532 /empty /var/lib/starling
 COPY --from=build --chown=65532:65532 /empty /run/starling

@@ -1,5 +1,5 @@
 /**
- * `npm run build [-- DIRECTORY]` builds the publishable package, by default in dist/. It contains the
+ * `npm run build [-- DIRECTORY [--no-declarations]]` builds the publishable package, by default in dist/. It contains the
  * bundled program, the public type declarations, runtime assets and the manual. Bundling the 1,300 modules
  * saves 0.47 CPU seconds and 23 MiB at startup.
  */
@@ -148,6 +148,6 @@ async function declare(target: string): Promise<void> {
 
 if (import.meta.main) {
   const target = resolve(process.argv[2] ?? join(projectDir, 'dist'))
-  await buildPackage(target)
+  await buildPackage(target, process.argv[3] === '--no-declarations')
   process.stdout.write(`Built ${target}\n`)
 }

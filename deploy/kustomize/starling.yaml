@@ -160,6 +160,7 @@ spec:
         app.kubernetes.io/version: "0.6.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
+        kubectl.kubernetes.io/default-container: starling
         checksum/config: 741a46fceedaaa6f0da3704cae71ca52560d2e9e8a6d5479328af1f06311d9c1
     spec:
       serviceAccountName: starling
@@ -184,6 +185,17 @@ spec:
         - name: starling
           image: "starling:0.6.0"
           imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 128Mi
           args:
             - agent
             - --config
@@ -198,10 +210,6 @@ spec:
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: STARLING_PEER_SERVICE, value: starling/starling-nodes}
             - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
           ports:
             - {name: p2p, containerPort: 5001}
             - {name: p2p-udp, containerPort: 5001, protocol: UDP}
@@ -220,12 +228,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          resources:
-            limits:
-              memory: 512Mi
-            requests:
-              cpu: 50m
-              memory: 128Mi
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}

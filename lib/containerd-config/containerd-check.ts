@@ -91,7 +91,8 @@ function likelyVersion(file: ConfigFile | undefined): ContainerdVersion {
   return typeof version === 'number' && version > 2 ? [2, version > 3 ? 3 : 1] : [1, 7]
 }
 
-function withRestart(line: CheckLine, file: string): CheckLine {
+/** Turns a good `config_path` into a warning, because containerd has not loaded `file` yet. */
+export function withRestart(line: CheckLine, file: string): CheckLine {
   if (line.what !== 'config_path of CRI' || line.verdict !== 'ok') return line
   const detail = `${line.detail}, but ${file} was changed after containerd started; restart containerd`
   return { what: line.what, ...warning('CONTAINERD_RESTART_REQUIRED', detail, mirrorBypassed) }

@@ -14,23 +14,33 @@ export interface ConfigText extends ConfigFile {
 
 /**
  * Reads config.toml and its imports, in containerd's order.
+ * @param locate maps a path on the host to a path in this process
  * @throws Error with a one-line message that names the file; `cause` is set for I/O errors only
  */
-export async function readContainerdFiles(file: string): Promise<ConfigText[]> {
+export async function readContainerdFiles(
+  file: string,
+  locate = (path: string) => path,
+): Promise<ConfigText[]> {
   const files = new Map<string, ConfigText>()
   const waiting = [file]
   for (let path = waiting.shift(); path !== undefined && files.size < maxFiles; path = waiting.shift()) {
     if (files.has(path)) continue
-    const read = await readConfigFile(path)
+    const read = await readConfigFile(path, locate(path))
     files.set(path, read)
     for (const wanted of Array.isArray(read.content.imports) ? read.content.imports : []) {
       if (typeof wanted !== 'string') continue
       const full = isAbsolute(wanted) ? wanted : join(dirname(path), wanted)
       if (!full.includes('*')) waiting.push(full)
-      else waiting.push(...(await Array.fromAsync(glob(full))).sort())
+      else waiting.push(...(await matchesOf(full, locate)))
     }
   }
   return [...files.values()]
+}
+
+async function matchesOf(pattern: string, locate: (path: string) => string): Promise<string[]> {
+  const dir = pattern.slice(0, pattern.lastIndexOf('/', pattern.indexOf('*')) + 1)
+  const names = await Array.fromAsync(glob(pattern.slice(dir.length), { cwd: locate(dir || '.') }))
+  return names.map((name) => join(dir, name)).sort()
 }
 
 /**
@@ -42,13 +52,13 @@ export async function readK0sDropIns(socket: string): Promise<ConfigText[]> {
   const paths = (await Array.fromAsync(glob(`${k0sDropInDir}/*.toml`))).sort().slice(0, maxFiles)
   return [
     { path: k0sFile, text: '', content: { version: 3 } },
-    ...(await Promise.all(paths.map(readConfigFile))),
+    ...(await Promise.all(paths.map((path) => readConfigFile(path)))),
   ]
 }
 
-async function readConfigFile(path: string): Promise<ConfigText> {
+async function readConfigFile(path: string, located = path): Promise<ConfigText> {
   try {
-    const text = await readFile(path, 'utf8')
+    const text = await readFile(located, 'utf8')
     return { path, text, content: table(parse(text)) }
   } catch (error) {
     if (!(error instanceof TomlError)) {

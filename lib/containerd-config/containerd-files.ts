@@ -6,7 +6,7 @@ const rancherFiles = ['k3s', 'rke2'].map(
   (name) => `/var/lib/rancher/${name}/agent/etc/containerd/config.toml`,
 )
 /** Talos Linux; its /etc/containerd belongs to a containerd that runs no pods, and is not mounted into them. */
-const talosFile = '/etc/cri/conf.d/cri.toml'
+export const talosFile = '/etc/cri/conf.d/cri.toml'
 export const k0sFile = '/etc/k0s/containerd.toml'
 export const k0sDropInDir = '/etc/k0s/containerd.d'
 

@@ -32,6 +32,7 @@ export const errorCodes = {
   FRAME_TOO_LARGE: 'A frame is larger than its bound',
   OPS_SOCKET_FAILED: 'The ops socket cannot be opened',
   OPS_UNAVAILABLE: 'No node answers on the ops socket',
+  INSTALL_FAILED: 'An installation on a cluster, or its removal, cannot continue',
   NOT_FOUND: 'What was asked for is not here',
   USAGE: 'The command line cannot be used',
   INTERNAL: 'A defect in Starling',

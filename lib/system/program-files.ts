@@ -4,7 +4,8 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 /** Base URL for locating program files. Bundling merges modules, so only paths relative to package.json are stable. */
 export const packageFileUrl: URL = pathToFileURL(findPackageJSON(import.meta.url) ?? '')
 
-const isSource = import.meta.url.endsWith('.ts')
+/** Whether the program runs from a clone instead of a build. */
+export const isSource = import.meta.url.endsWith('.ts')
 
 /** Resolves a worker's entry point: `.ts` in the repository, `.js` in the built package. `path` has no extension. */
 export function workerEntry(path: string): URL {

@@ -1,8 +1,8 @@
-import { readFile } from 'node:fs/promises'
 import type { OutgoingHttpHeaders } from 'node:http'
 import { createSecureContext, getCACertificates, type SecureContext } from 'node:tls'
 import { createLru } from '../core/lru.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
+import { readHostCa } from '../system/host-ca-files.ts'
 import { outcomeOf } from './classify.ts'
 import {
   type BodyConsumer,
@@ -118,7 +118,7 @@ export class AnonymousSession {
   }
 
   async #senderFor(host: UpstreamHost, stepTimeoutMs: number): Promise<Send> {
-    const ca = await Promise.all((host.ca ?? []).map((file) => readFile(file, 'utf8').catch(() => '')))
+    const ca = await Promise.all((host.ca ?? []).map((file) => readHostCa(file)))
     const sendWith = (
       trust: HttpRequest['tls'],
       ...[url, method, headers, maxBodySizeBytes, consume]: Parameters<Send>

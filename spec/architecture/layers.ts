@@ -17,6 +17,7 @@ const layers: readonly (readonly string[])[] = [
   ['import', 'supervisor'],
   ['node'],
   ['check', 'install'],
+  ['installer'],
   ['cli'],
   ['bin'],
 ]
@@ -31,6 +32,7 @@ const pureFolders = [
   'lib/routing/ranking/',
   'lib/spread/plan/',
   'lib/kubernetes/pre-pull/',
+  'lib/installer/plan/',
 ]
 
 /** `core`, `membership`, …, `bin`. Undefined for lib/index.ts and for files outside the product. */

@@ -1,12 +1,18 @@
 # Starling's container image.
 image:
-  # Required. The image that you built from the Dockerfile and pushed, or imported on each node.
+  # An image from the Dockerfile. It is required unless you use `kubectl starling install`.
   repository: ""
   # Defaults to the chart's appVersion.
   tag: ""
   # A digest (sha256:…) to use instead of the tag.
   digest: ""
   pullPolicy: IfNotPresent
+# Without image.repository, Starling runs on the Node.js image. `kubectl starling install` stores the program in ConfigMaps,
+# and sets digest, parts and version here.
+program:
+  # The official image, or a mirror of it. Without a tag or digest, nodeTag applies.
+  nodeImage: docker.io/library/node
+  nodeTag: 26.15.1-bookworm-slim
 # Secrets for pulling Starling's own image.
 imagePullSecrets: []
 
@@ -14,6 +20,8 @@ imagePullSecrets: []
 mirrors: {}
 # The configs section of registries.yaml: registry credentials and TLS settings. It is stored in a Secret.
 registryConfigs: {}
+# Trust the CAs of each node's operating system and hosts.toml files. An init container copies them from a read-only mount of the host.
+hostCAs: false
 # Regular expressions for registry/repository:tag. Matching images are neither advertised nor served.
 excludeReferences: []
 # The images whose pulls the upstream registry authorizes using the pod's credentials: credentials (recommended: all that were neither
@@ -33,6 +41,8 @@ config: {}
 # Containerd's paths on the nodes. The presets directory has values for common distributions.
 containerd:
   socket: /run/containerd/containerd.sock
+  # For the socket's directory. Set None if it is not on a shared mount, as on hosts without systemd.
+  mountPropagation: HostToContainer
   contentPath: /var/lib/containerd/io.containerd.content.v1.content
   namespaces: [k8s.io]
   # The directory of the hosts.toml files. It must match containerd's config_path.

@@ -1,16 +1,18 @@
 /** Builds the DaemonSet or Deployment whose pods make kubelets pull and keep a workload's images. */
+import { pausePrograms } from './pause-program.ts'
 import { type PlacementOptions, placementOf } from './placement.ts'
 import type { Fields, Workload, WorkloadImage } from './workloads.ts'
 
 export interface PrePullOptions extends PlacementOptions {
-  /** Starling's image, which contains the pause program. */
+  /** An image with Node.js, such as the one on which Starling runs. */
   readonly helperImage: string
 }
 
 const pauseMount = { name: 'pause', mountPath: '/.starling' }
 const pausePath = `${pauseMount.mountPath}/pause`
-/** Node.js is the only program that every base of Starling's image has. */
-const copyPause = `fs.copyFileSync('/opt/starling/libexec/pause-' + process.arch, '${pausePath}')`
+const pauseByArch = pausePrograms().map(([arch, program]) => `${arch}: '${program.toString('base64')}'`)
+/** The script contains the programs, because Node.js is all that every helper image has. */
+const copyPause = `fs.writeFileSync('${pausePath}', {${pauseByArch.join(', ')}}[process.arch], {encoding: 'base64', mode: 0o755})`
 const nonRootId = 65_532
 const securityContext = {
   allowPrivilegeEscalation: false,

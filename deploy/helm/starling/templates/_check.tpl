@@ -45,7 +45,7 @@ annotation. An administrator of one namespace may not list Nodes, and is recogni
 {{- $arguments := pick (.metadata.annotations | default dict) "k3s.io/node-args" "rke2.io/node-args" | values | join "" }}
 {{- $flag := `"--disable-default-registry-endpoint"` }}
 {{- if contains $flag (replace (print $flag `,"false"`) "" $arguments) }}
-{{- fail (printf "the node %s runs with --disable-default-registry-endpoint, but these values could let it contact the registries; set mirrors and config.disable-default-registry-endpoint as in docs/k3s.md#2-replace-the-embedded-mirror" .metadata.name) }}
+{{- fail (printf "the node %s runs with --disable-default-registry-endpoint, but these values could let it contact the registries; run kubectl starling install, or use the values that it prints with --dry-run" .metadata.name) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -20,12 +20,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{- define "starling.image" -}}
-{{- $image := .Values.image }}
-{{- $repository := required "image.repository is required: build the image from the Dockerfile, push it or import it on each node, and set its repository here" $image.repository }}
-{{- if $image.digest }}{{ $repository }}@{{ $image.digest }}{{ else }}{{ $repository }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
-{{- end }}
-
 {{- /* Not empty if the nodes use their kubelets' certificates. */}}
 {{- define "starling.usesKubelet" -}}
 {{- if eq (.Values.trust.certificates | default "") "kubelet" }}true{{ end }}
@@ -155,10 +149,19 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- toYaml (mergeOverwrite $own (deepCopy .Values.config)) }}
 {{- end }}
 
-{{- /* Helm merges maps, so a default of "*" in values.yaml would remain beside the user's registries. Older values files set it to null. */}}
+{{- /*
+Not empty if mirrors has "*" without a value beside other registries. Older values files remove the former default that way, so
+it must not start to share every registry.
+*/}}
+{{- define "starling.dropsWildcard" -}}
+{{- $mirrors := .Values.mirrors | default dict }}
+{{- if and (kindIs "invalid" (get $mirrors "*")) (gt (len $mirrors) 1) }}true{{ end }}
+{{- end }}
+
+{{- /* Helm merges maps, so a default of "*" in values.yaml would remain beside the user's registries. */}}
 {{- define "starling.registries" -}}
 {{- $mirrors := .Values.mirrors | default dict }}
-{{- if kindIs "invalid" (get $mirrors "*") }}{{ $mirrors = omit $mirrors "*" }}{{ end }}
+{{- if include "starling.dropsWildcard" . }}{{ $mirrors = omit $mirrors "*" }}{{ end }}
 {{- if and (kindIs "map" .Values.mirrors) (not .Values.mirrors) }}{{ $mirrors = dict "*" dict }}{{ end }}
 {{- toYaml (dict "mirrors" $mirrors "configs" .Values.registryConfigs) }}
 {{- end }}

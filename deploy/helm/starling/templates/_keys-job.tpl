@@ -44,17 +44,18 @@ The pod stays there as Terminating, and the anti-affinity sends its replacement 
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      {{- if include "starling.usesProgram" . }}
+      initContainers: {{- include "starling.programLoader" . | nindent 8 }}
+      volumes: {{- include "starling.programVolumes" . | nindent 8 }}
+      {{- end }}
       containers:
         - name: keys
-          image: {{ include "starling.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "starling.commandContainer" . | nindent 10 }}
           args: [trust, secret, --create, --name={{ include "starling.authority" . }}, --namespace={{ include "starling.namespace" . }}{{ if include "starling.usesKubelet" . }}, --psk-only{{ end }}]
           {{- with .Values.extraEnv }}
           env: {{- toYaml . | nindent 12 }}
           {{- end }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- with include "starling.programMount" . }}
+          volumeMounts: {{- nindent 12 . }}
+          {{- end }}
 {{- end }}

@@ -57,6 +57,7 @@ spec:
         {{- include "starling.labels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
+        kubectl.kubernetes.io/default-container: starling
         checksum/config: {{ include "starling.startChecksum" . }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
@@ -84,13 +85,24 @@ spec:
         {{- with .Values.seLinuxOptions }}
         seLinuxOptions: {{- toYaml . | nindent 10 }}
         {{- end }}
-      {{- with .Values.extraInitContainers }}
-      initContainers: {{- toYaml . | nindent 8 }}
+      {{- if or (include "starling.usesProgram" .) .Values.hostCAs .Values.extraInitContainers }}
+      initContainers:
+        {{- with include "starling.programLoader" . }}{{ nindent 8 . }}{{ end }}
+        {{- with .Values.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- if .Values.hostCAs }}
+        # The paths differ between nodes, and a missing one would keep the pod from starting, so the files are copied.
+        - name: host-cas
+          {{- include "starling.commandContainer" . | nindent 10 }}
+          args: [installer, copy-cas, {{ quote $containerd.certsDir }}, /etc/starling-cas]
+          volumeMounts:
+            - {name: host, mountPath: /host, readOnly: true}
+            - {name: host-cas, mountPath: /etc/starling-cas}
+            {{- with include "starling.programMount" . }}{{ nindent 12 . }}{{ end }}
+        {{- end }}
       {{- end }}
       containers:
         - name: starling
-          image: {{ include "starling.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "starling.commandContainer" . | nindent 10 }}
           args:
             - agent
             - --config
@@ -121,11 +133,14 @@ spec:
             {{- with .Values.zoneLabel }}
             - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ printf "metadata.labels['%s']" . | quote }}}}}
             {{- end }}
+            {{- with include "starling.programEnv" . }}{{ nindent 12 . }}{{ end }}
+            {{- if .Values.hostCAs }}
+            - {name: STARLING_HOST_CA_DIR, value: /etc/starling-cas}
+            {{- if not (toJson .Values.extraEnv | contains `"SSL_CERT_FILE"`) }}
+            - {name: SSL_CERT_FILE, value: /etc/starling-cas/system.pem}
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
           ports:
             - {name: p2p, containerPort: {{ .Values.ports.p2p }}}
             - {name: p2p-udp, containerPort: {{ .Values.ports.p2p }}, protocol: UDP}
@@ -144,7 +159,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}
@@ -152,7 +166,7 @@ spec:
             - {name: run, mountPath: /run/starling}
             - {name: data, mountPath: {{ .Values.dataDir }}}
             # The directory is mounted because containerd recreates its socket when it restarts.
-            - {name: socket, mountPath: {{ dir $containerd.socket }}, readOnly: true, mountPropagation: HostToContainer}
+            - {name: socket, mountPath: {{ dir $containerd.socket }}, readOnly: true, mountPropagation: {{ $containerd.mountPropagation | default "HostToContainer" }}}
             - {name: content, mountPath: {{ $containerd.contentPath }}, readOnly: true}
             {{- if $containerd.manageHosts }}
             # "starling check" reads containerd's config.toml, which is usually next to certs.d.
@@ -164,6 +178,10 @@ spec:
             {{- end }}
             {{- range $index, $path := keys $kubeletMounts | sortAlpha }}
             - {name: kubelet-{{ $index }}, mountPath: {{ quote $path }}, readOnly: true}
+            {{- end }}
+            {{- with include "starling.programMount" . }}{{ nindent 12 . }}{{ end }}
+            {{- if .Values.hostCAs }}
+            - {name: host-cas, mountPath: /etc/starling-cas, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
@@ -184,5 +202,10 @@ spec:
         {{- end }}
         {{- range $index, $path := keys $kubeletMounts | sortAlpha }}
         - {name: kubelet-{{ $index }}, hostPath: {path: {{ quote $path }}, type: {{ get $kubeletMounts $path }}}}
+        {{- end }}
+        {{- with include "starling.programVolumes" . }}{{ nindent 8 . }}{{ end }}
+        {{- if .Values.hostCAs }}
+        - {name: host, hostPath: {path: /, type: Directory}}
+        - {name: host-cas, emptyDir: {}}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
