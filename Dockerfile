@@ -14,7 +14,7 @@ RUN npm run build
 RUN mkdir -p /empty
 
 FROM ${RUNTIME_IMAGE}
-ARG VERSION=0.6.0
+ARG VERSION=0.7.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="starling" \
       org.opencontainers.image.description="A peer-to-peer registry mirror that runs on every containerd node" \
