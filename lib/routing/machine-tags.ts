@@ -4,11 +4,19 @@ import type { CatalogService, MembershipService, TagLookup } from '../core/clust
 import type { Digest } from '../core/digest.ts'
 import { bestFor, formatPlatform, type Platform, readPlatform } from '../core/platform.ts'
 import { someOf } from '../core/some-of.ts'
+import { type ImageIdentity, readIdentity } from './image-identity.ts'
 
 /** One image that a tag can resolve to, with its platform if it has one. */
 interface MachineImage {
   readonly digest: Digest
   readonly platform: Platform | undefined
+}
+
+/** A target of a tag, with the manifest that one platform would pull from it. */
+interface Side {
+  readonly digest: Digest
+  readonly holders: number
+  readonly manifest: Digest
 }
 
 /** The resolution of a tag for one platform. `foreign` means that nodes hold it only for other platforms. */
@@ -45,6 +53,7 @@ const maxKnownImages = 32_768
 const maxImages = 1024
 /** The limit on the configs and layers in the cache. */
 const maxKnownBlobs = 16_384
+const maxIdentities = 1024
 /** The limit on digests examined for one tag, because each can cost a request. */
 const maxSides = 8
 /** Limits the reads for index entries without a platform and for nested indexes. */
@@ -60,6 +69,8 @@ export class MachineTags {
   readonly #known: LRUCache<Digest, readonly MachineImage[], Pick<TagName, 'registry' | 'repository'>>
   /** The config and layers of each manifest. */
   readonly #blobs: LRUCache<Digest, readonly Digest[], Pick<TagName, 'registry' | 'repository'>>
+  /** By manifest. Only disputes need them. */
+  readonly #identities: LRUCache<Digest, ImageIdentity, Pick<TagName, 'registry' | 'repository'>>
 
   constructor(options: MachineTagsOptions) {
     this.#options = options
@@ -67,6 +78,12 @@ export class MachineTags {
       maxSize: maxKnownImages,
       sizeCalculation: (images) => images.length + 1,
       fetchMethod: (digest, _, { context }) => this.#imagesOf(digest, context, 0),
+    })
+    this.#identities = new LRUCache({
+      maxSize: maxIdentities,
+      sizeCalculation: () => 1,
+      fetchMethod: (manifest, _, { context: { registry, repository } }) =>
+        readIdentity(manifest, (digest, kind) => options.read({ registry, repository, digest, kind })),
     })
     this.#blobs = new LRUCache({
       maxSize: maxKnownBlobs,
@@ -83,8 +100,7 @@ export class MachineTags {
     const found = this.#options.catalog.findTag(name.registry, name.repository, name.tag)
     const reading = this.#readUnknown(name, found)
     if (reading.length > 0) await Promise.all(reading)
-    if (options.majority === true && found.state === 'disputed')
-      await Promise.all(sidesOf(found).map(({ digest }) => this.partsOf(name, digest, options.platform)))
+    if (found.state === 'disputed') await this.#readRivals(name, found, options)
     return this.#narrow(name, found, options)
   }
 
@@ -106,7 +122,9 @@ export class MachineTags {
    */
   known(name: TagName, options: MachineTagOptions = {}): MachineTag {
     const found = this.#options.catalog.findTag(name.registry, name.repository, name.tag)
-    return this.#readUnknown(name, found).length > 0 ? found : this.#narrow(name, found, options)
+    if (this.#readUnknown(name, found).length > 0) return found
+    if (found.state === 'disputed') void this.#readRivals(name, found, options)
+    return this.#narrow(name, found, options)
   }
 
   #readUnknown(name: TagName, found: TagLookup): Promise<unknown>[] {
@@ -115,33 +133,62 @@ export class MachineTags {
       .map(({ digest }) => this.#known.fetch(digest, { context: name }).catch(() => undefined))
   }
 
+  /** Reads the facts by which different manifests for one platform are compared. Never rejects. */
+  async #readRivals(context: TagName, found: TagLookup, { platform }: MachineTagOptions): Promise<void> {
+    const manifests = [...new Set(this.#sidesFor(found, platform).map(({ manifest }) => manifest))]
+    if (manifests.length < 2) return
+    await Promise.allSettled(
+      manifests.flatMap((one) => [
+        this.#blobs.fetch(one, { context }),
+        this.#identities.fetch(one, { context }),
+      ]),
+    )
+  }
+
+  #sidesFor(found: TagLookup, platform = this.#options.machine): Side[] {
+    const hasNative = sidesOf(found).some(({ digest }) => bestFor(this.#known.get(digest) ?? [], platform))
+    return sidesOf(found).flatMap(({ digest, holders }) => {
+      const images = this.#known.get(digest) ?? []
+      const own = hasNative ? bestFor(images, platform) : images.find(isPortable)
+      return own === undefined ? [] : { digest, holders, manifest: own.digest }
+    })
+  }
+
+  /**
+   * Merges the sides that run the same image, such as an index and its image, or a pull and an archive. A complete one represents
+   * them, and then the smallest: its compressed layers are probably those that the registry could serve too.
+   */
+  #distinctImages(sides: readonly Side[], isComplete: (side: Side) => boolean): Side[] {
+    const identityOf = ({ manifest }: Side) =>
+      this.#identities.get(manifest) ?? { id: manifest, sizeBytes: 0 }
+    const isBetter = (a: Side, b: Side) =>
+      isComplete(a) === isComplete(b) ? identityOf(a).sizeBytes < identityOf(b).sizeBytes : isComplete(a)
+    return [...Map.groupBy(sides, (side) => identityOf(side).id).values()].map((same) =>
+      same.reduce((best, side) => ({
+        ...(isBetter(side, best) ? side : best),
+        holders: best.holders + side.holders,
+      })),
+    )
+  }
+
   #narrow({ registry, repository, tag }: TagName, found: TagLookup, options: MachineTagOptions): MachineTag {
     const { catalog, machine } = this.#options
     const { platform = machine, majority = false } = options
     if (found.state === 'unknown') return found
-    /** Groups by the platform's manifest, so that an index and the image in it do not count as a dispute. */
-    const meanings = new Map<Digest, { digest: Digest; holders: number }>()
-    const others: string[] = []
-    const hasNative = sidesOf(found).some(({ digest }) => bestFor(this.#known.get(digest) ?? [], platform))
-    for (const { digest, holders } of sidesOf(found)) {
-      const images = this.#known.get(digest)
-      const own = hasNative ? bestFor(images ?? [], platform) : images?.find(isPortable)
-      if (own === undefined) {
-        others.push(`${this.#holdersOf(registry, digest)} ${describePlatforms(images)}`)
-        continue
-      }
-      const same = meanings.get(own.digest)
-      meanings.set(own.digest, { digest: same?.digest ?? digest, holders: holders + (same?.holders ?? 0) })
+    const isHeld = (digest: Digest) =>
+      catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
+    const isComplete = ({ manifest }: Side) =>
+      isHeld(manifest) && this.#blobs.get(manifest)?.every(isHeld) === true
+    const images = this.#distinctImages(this.#sidesFor(found, platform), isComplete)
+    if (majority && images.length > 1) {
+      const complete = images.filter(isComplete)
+      const best = complete.length > 0 ? complete : images.filter(({ manifest }) => isHeld(manifest))
+      if (best.length > 0) return lookupOf(best)
     }
-    if (majority && meanings.size > 1) {
-      const isHeld = (digest: Digest) =>
-        catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
-      const held = [...meanings].filter(([manifest]) => isHeld(manifest))
-      const complete = held.filter(([manifest]) => this.#blobs.get(manifest)?.every(isHeld))
-      const best = complete.length > 0 ? complete : held
-      if (best.length > 0) return lookupOf(best.map(([, side]) => side))
-    }
-    if (meanings.size > 0) return lookupOf([...meanings.values()])
+    if (images.length > 0) return lookupOf(images)
+    const others = sidesOf(found).map(
+      ({ digest }) => `${this.#holdersOf(registry, digest)} ${describePlatforms(this.#known.get(digest))}`,
+    )
     const name = `${registry}/${repository}:${tag}`
     return {
       state: 'foreign',
@@ -210,7 +257,8 @@ function sidesOf(found: TagLookup): readonly { readonly digest: Digest; readonly
   return found.state === 'agreed' ? [found] : found.sides.slice(0, maxSides)
 }
 
-function lookupOf(sides: readonly { readonly digest: Digest; readonly holders: number }[]): TagLookup {
+function lookupOf(images: readonly Side[]): TagLookup {
+  const sides = images.map(({ digest, holders }) => ({ digest, holders }))
   const [only, ...more] = sides
   return only !== undefined && more.length === 0 ? { state: 'agreed', ...only } : { state: 'disputed', sides }
 }

@@ -144,6 +144,33 @@ describe('tag resolution by platform', () => {
     assert.equal((await tagsFor(arm64).find(name)).state, 'agreed')
   })
 
+  it('treats a pull and an archive with one image ID as agreeing, and prefers the pull while it is complete', async () => {
+    const build = (gzip: boolean) =>
+      buildImage({ seed: 'app', layers: [{ sizeBytes: 100, gzip }], platform: amd64 })
+    const [compressed, archive] = [await build(true), await build(false)]
+    const pulled = await buildIndex([{ image: compressed, platform: amd64 }])
+    for (const [lacks, { root }] of [
+      [[], pulled],
+      [compressed.layers.map(({ digest }) => digest), archive],
+    ] as const) {
+      const tags = setUp([
+        { image: archive, nodes: ['a', 'b'] },
+        { image: pulled, nodes: ['c'], lacks },
+      ]).tagsFor(amd64)
+      const agreed = { state: 'agreed', digest: root.digest, holders: 3 }
+      assert.deepEqual([await tags.find(name), tags.known(name)], [agreed, agreed])
+    }
+  })
+
+  it('reports a dispute between artifacts that share an empty config', async () => {
+    const holding = async (seed: string) => ({
+      image: await buildArtifact({ seed, sizes: [10] }),
+      nodes: [seed],
+    })
+    const { tagsFor } = setUp([await holding('a'), await holding('b')])
+    assert.equal((await tagsFor(amd64).find(name)).state, 'disputed')
+  })
+
   it('reports a dispute if nodes have different images for this platform', async () => {
     const images = [await imageFor(amd64, 'old'), await imageFor(amd64, 'new'), await imageFor(arm64)]
     const { tagsFor } = setUp(images.map((image, index) => ({ image, nodes: [`node-${index}`] })))

@@ -45,6 +45,7 @@ export interface NodeOptions {
   readonly queuedRepository?: string
   /** The holders have imported the image. */
   readonly isImported?: boolean
+  readonly hasEmbeddedMirror?: boolean
 }
 
 export type Status = Pick<
@@ -117,6 +118,7 @@ export function pullingNode(options: NodeOptions = {}) {
     membership,
     clock,
     rates,
+    isEmbeddedSource: () => options.hasEmbeddedMirror === true,
     checkAccess: async () => ({ access, durationMs: registryRoundTripMs }),
     downloads: () => ({
       list: async () =>

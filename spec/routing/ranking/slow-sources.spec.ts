@@ -84,6 +84,7 @@ describe('a holder is kept', () => {
       { access: 'denied', isImported: true },
       { rate: slow },
     ],
+    ['if the embedded mirror would use it too', { hasEmbeddedMirror: true }, { rate: slow }],
     ['in an air gap', { access: 'absent', isReachable: false }, { rate: 1000 }],
     ['on a metered link', { isMetered: true }, { rate: 1000 }],
     ['if the pull is almost finished', {}, { rate: slow, sizeBytes: 3 * slow }],
