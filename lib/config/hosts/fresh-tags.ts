@@ -1,3 +1,4 @@
+import { isEmbeddedMirror } from './embedded-mirror.ts'
 import { addressOf, type HostEntry, mergeEntries, type RegistryHosts } from './host-entry.ts'
 
 /** An alias of `/v2` for the mirror's second entry, which needs a distinct URL. */
@@ -10,7 +11,7 @@ const dialTimeout = '3s'
  * Reorders hosts so that the registry resolves tags while peers still serve content: first the mirror without
  * `resolve`, then the upstream hosts, then the mirror again to resolve tags during an outage. The last entry also needs
  * `pull`, or containerd skips it.
- * The order is unchanged if the mirror is the only host, or if the registry has no URL (`_default`). The mirror then
+ * The order is unchanged if there is no upstream host, or if the registry has no URL (`_default`). The mirror then
  * receives tag requests first, and responds 404 while the registry is reachable.
  */
 export function withFreshTags(
@@ -19,7 +20,7 @@ export function withFreshTags(
 ): RegistryHosts {
   const { hosts, server } = entry
   const own = hosts.find(({ url }) => url !== undefined && url === mirror?.url)
-  if (own === undefined || server?.url === undefined) return entry
+  if (own === undefined || server?.url === undefined || isEmbeddedMirror(server)) return entry
   const others = hosts.filter((host) => host !== own)
   // The registry may already be listed as a host, with its own certificates.
   const itself = others.findIndex((host) => addressOf(host) === addressOf(server))

@@ -39,7 +39,7 @@ export async function refusedPulls(
       ...effectiveHosts(state),
       secret: false,
     }))
-  const { bad } = await withoutBadFiles(hosts, certsDir, await visiblePaths(certsDir, registries))
+  const { bad } = await withoutBadFiles(hosts, certsDir, await visiblePaths(certsDir, registries, found))
   const [first] = bad
   if (first === undefined) return missingFallback(certsDir, found)
   const { registry, folder, problem } = first

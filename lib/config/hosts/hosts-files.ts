@@ -1,9 +1,11 @@
-import { readFile } from 'node:fs/promises'
-import { isAbsolute, join } from 'node:path'
+import { access, constants, lstat, readFile } from 'node:fs/promises'
+import { isAbsolute, join, resolve } from 'node:path'
+import { systemErrorCode } from '../../core/errors.ts'
 import { deploymentKind } from '../../system/deployment-kind.ts'
 import { caProblem, clientProblem } from '../pem-files.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
 import type { ClientFiles, HostEntry, RegistryHosts } from './host-entry.ts'
+import { type FoundFolder, originalHosts } from './hosts-lookup.ts'
 import { filesOf } from './registry-hosts.ts'
 
 /** An unusable TLS file. Containerd fails every pull from a registry whose hosts.toml references one. */
@@ -33,16 +35,20 @@ export async function withoutBadFiles(
   const bad: BadFile[] = []
   const hosts: RegistryHosts[] = []
   for (const entry of registries) {
-    const check = async <T>(what: T, path: string, problemOf: (full: T) => Promise<string | undefined>) => {
-      const problem = isVisible(path) ? await problemOf(what) : undefined
+    const check = async (
+      files: ClientFiles,
+      problemOf: (files: ClientFiles) => Promise<string | undefined>,
+    ) => {
+      const [path] = files
+      const problem = files.every(isVisible) ? await problemOf(files) : undefined
       if (problem !== undefined) bad.push({ registry: entry.registry, folder: entry.folder, path, problem })
       return problem === undefined
     }
     const full = (path: string) => (isAbsolute(path) ? path : join(certsDir, entry.folder, path))
     const checked = async (host: HostEntry): Promise<HostEntry> => {
-      const ca = await kept(host.ca, (path) => check(full(path), full(path), caProblem))
+      const ca = await kept(host.ca, (path) => check([full(path)], ([file]) => caProblem(file)))
       const client = await kept(host.client, (pair) =>
-        check(pair.map(full) as unknown as ClientFiles, full(pair[0]), clientProblem),
+        check(pair.map(full) as unknown as ClientFiles, clientProblem),
       )
       return ca === host.ca && client === host.client ? host : { ...host, ca, client }
     }
@@ -64,15 +70,34 @@ async function kept<T>(
 
 /**
  * Returns a predicate for paths that refer to the same file here and in containerd. On a host, all paths do. In a
- * container, only paths inside `certs.d` or listed in registries.yaml do.
+ * container, only paths inside `certs.d` or listed in registries.yaml do. A file that containerd used before Starling is never judged
+ * by what this process cannot see.
  */
 export async function visiblePaths(
   certsDir: string,
   plan: RegistriesPlan,
+  found: readonly FoundFolder[],
 ): Promise<(path: string) => boolean> {
-  if (deploymentKind() === 'machine' && !(await isMounted(certsDir))) return () => true
+  const isHost = deploymentKind() === 'machine' && !(await isMounted(certsDir))
+  const isInside = (path: string) => path.startsWith(`${certsDir}/`)
+  const hidden = new Set<string>()
+  for (const path of new Set(found.flatMap((state) => originalFiles(certsDir, state)))) {
+    const failure = await access(path, constants.R_OK).catch(systemErrorCode)
+    if (failure === undefined) continue
+    // A link that exists may lead out of the container's mounts.
+    const mayBeOutside = !isInside(path) || (await lstat(path).catch(() => undefined)) !== undefined
+    if (failure === 'EACCES' || (!isHost && mayBeOutside)) hidden.add(path)
+  }
   const named = new Set(Object.values(plan.hosts).flatMap(({ tls }) => Object.values(filesOf(plan, tls))))
-  return (path) => path.startsWith(`${certsDir}/`) || named.has(path)
+  return (path) => !hidden.has(resolve(path)) && (isHost || isInside(path) || named.has(path))
+}
+
+/** The absolute paths of the TLS files that a directory specifies without Starling. */
+function originalFiles(certsDir: string, state: FoundFolder): string[] {
+  const { hosts, server } = originalHosts(state)
+  return [...hosts, server]
+    .flatMap(({ ca = [], client = [] }) => [...ca, ...client.flat()])
+    .map((path) => resolve(certsDir, state.folder, path))
 }
 
 /** Whether the path is a mount point (proc_pid_mountinfo(5), fifth field). */

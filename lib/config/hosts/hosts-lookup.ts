@@ -9,6 +9,7 @@ import {
   registryOnly,
 } from './hosts-read.ts'
 import { beforeOf, ownerOf } from './hosts-toml.ts'
+import { k3sHeader } from './k3s-rules.ts'
 
 export interface HostsText {
   readonly text: string
@@ -39,6 +40,8 @@ export interface PreviousHosts extends ConfiguredHosts {
   readonly from: string | undefined
   /** The source file is not world-readable. */
   readonly secret: boolean
+  /** K3s or RKE2 generated the source file. */
+  readonly isFromK3s?: boolean
   /** Why containerd ignores the existing hosts.toml. */
   readonly unread?: InvalidHosts
 }
@@ -128,7 +131,8 @@ export function isCreatedByStarling({ hosts, files = [] }: FoundFolder): boolean
   )
 }
 
-function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from'> {
+/** The directory's configuration without Starling. */
+export function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from'> {
   const { hosts, kept, files = [] } = state
   const userFile = typeof hosts === 'object' && ownerOf(hosts.text) !== 'ours' ? hosts : kept
   if (userFile === undefined || userFile.text === '') return { ...readCertificates(files), secret: false }
@@ -137,6 +141,7 @@ function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from
   if ('problem' in read) return { ...certificates, secret: false, unread: read }
   return {
     ...read,
+    isFromK3s: k3sHeader(userFile.text) !== '',
     olderServer: read.olderServer === undefined ? undefined : certificates.server,
     secret: ((userFile.mode ?? 0o644) & 0o004) === 0,
   }

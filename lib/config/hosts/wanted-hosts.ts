@@ -20,7 +20,7 @@ import {
   type PreviousHosts,
   previousHosts,
 } from './hosts-lookup.ts'
-import { dockerNotes, type HostsNote, invalidFileNote } from './hosts-notes.ts'
+import { dockerNotes, type HostsNote, invalidFileNote, unblockedNotes } from './hosts-notes.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
 import { withRegistryLogin } from './nerdctl-rules.ts'
 import { desiredHosts, type HostsOptions, type MirrorAccess } from './registry-hosts.ts'
@@ -81,6 +81,7 @@ export async function wantedHosts(
       : files,
     notes: [
       ...hosts.flatMap((host) => invalidFileNote(host, previous(host), certsDir) ?? []),
+      ...unblockedNotes({ ...config, certsDir }, registries, previous),
       ...dockerNotes({ ...config, certsDir }, registries, dockerDir, docker),
     ],
     needsAliases: isForNerdctl && previousHosts('*', found).from === undefined,
@@ -138,7 +139,12 @@ function mergedHosts(
   // A registry that only the mirror may serve keeps its entry: its pulls have to fail while the mirror is down.
   const only = all.filter(({ hosts, server }) => hosts.length === 0 && server?.url === mirror.url)
   const kept = new Set(only.map(({ registry }) => registry))
-  return [...only, ...desiredHosts(registries, alone).filter(({ registry }) => !kept.has(registry))]
+  const files = [...only, ...desiredHosts(registries, alone).filter(({ registry }) => !kept.has(registry))]
+  if (!kept.has('*')) return files
+  // That `_default` would also block an exempt registry that lost its directory.
+  const losesDirectory = ({ folder }: RegistryHosts) =>
+    previous(hostOfFolder(folder)).from !== folder && !files.some((file) => file.folder === folder)
+  return [...files, ...all.filter(losesDirectory)]
 }
 
 /** Whether `private` lists the registry, and `public` makes no exception in it. */

@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { parse } from 'smol-toml'
 import { cleanupHosts, configureHosts, planHostsChange } from '../../../lib/config/hosts/configure.ts'
 import { refusedPulls } from '../../../lib/config/hosts/hosts-coverage.ts'
 import { parseRegistries } from '../../../lib/config/registries-file.ts'
 import { type CertsLab, mirror, startCertsLab, tree } from './certs-lab.ts'
-import { contactedHosts, headerOf, startK3s } from './k3s-model.ts'
+import { headerOf, route, startK3s } from './k3s-model.ts'
 
 let lab: CertsLab
 before(async () => {
@@ -26,15 +23,6 @@ const optionsOf = (certsDir: string, registries: string) => ({
   registries: parseRegistries(registries, 'r.yaml'),
   dockerDir: '/nowhere',
 })
-
-/** The hosts that containerd tries for r.test. */
-async function route(certsDir: string, rules: 'upstream' | 'fork' = 'fork'): Promise<string[]> {
-  const read = (name: string) => readFile(join(certsDir, name, 'hosts.toml'), 'utf8')
-  const text = await read('r.test').catch(() => read('_default').catch(() => ''))
-  return contactedHosts(parse(text), rules).map((url) =>
-    url.replace(/^https:\/\/r\.test(?:\/v2)?$/, 'registry'),
-  )
-}
 
 const generated: Readonly<Record<string, readonly [files: Record<string, string>, route: string[]]>> = {
   'no registries.yaml': [{}, ['registry']],
