@@ -6,7 +6,7 @@ import { isRegistryHost, isRepository, isTag } from '../core/reference.ts'
 import { dockerNamespace } from '../core/store-view.ts'
 import { StateFile } from '../system/state-file.ts'
 import type { LocalImage } from './imported-images.ts'
-import type { ImportProof } from './rules/image-access.ts'
+import { type ImportProof, importProofs } from './rules/image-access.ts'
 import {
   type AccessVerdict,
   byDigest,
@@ -64,7 +64,8 @@ export class Evidence {
       if (typeof key === 'string')
         this.#unnamedImports.set(key, confirmed.has(key) ? 'confirmed' : 'presumed')
     for (const [key, proof] of listOf(saved?.importedNames).map(listOf))
-      if (typeof key === 'string') this.#imports.set(key, proof === 'confirmed' ? proof : 'presumed')
+      if (typeof key === 'string')
+        this.#imports.set(key, importProofs.find((one) => one === proof) ?? 'presumed')
     readVerdicts(saved?.verdicts, this.#repositories)
     readVerdicts(saved?.manifests, this.#manifests)
     readVerdicts(saved?.tags, this.#tags)

@@ -8,7 +8,7 @@ import type { AccessSettings } from '../core/settings.ts'
 import { imageKey } from '../core/store-view.ts'
 import type { Evidence } from './evidence.ts'
 import { type LocalImage, localImages, withLabels } from './imported-images.ts'
-import { type ImageFacts, imageAccess, modeOf } from './rules/image-access.ts'
+import { type ImageFacts, type ImportProof, imageAccess, importProofs, modeOf } from './rules/image-access.ts'
 import {
   type AccessVerdict,
   byDigest,
@@ -42,6 +42,7 @@ export interface GrantsOptions {
 /**
  * A grant lets any pod pull one manifest under one repository, because it was imported or served anonymously. A node keeps grants only
  * for the images that it holds, and announces them in the catalog. So a decision needs no request, and a grant ends with the last copy.
+ * A build's grant stays on the node that built it, because only that node can see the push that ends it.
  */
 export class Grants {
   readonly #options: GrantsOptions
@@ -54,6 +55,8 @@ export class Grants {
   readonly #reported = createLru<string, Lease>(maxBorrowed)
   /** The grants through which pulls have begun, because the holder may leave before the image is unpacked. */
   readonly #used = createLru<string, Lease>(maxBorrowed)
+  /** The verdicts of public images that are still being pulled. */
+  readonly #arriving = createLru<string, AccessVerdict>(maxBorrowed)
   #isListed = false
 
   constructor(options: GrantsOptions) {
@@ -73,9 +76,9 @@ export class Grants {
     return this.#held.has(manifestKey(image))
   }
 
-  /** Whether only another name remains of the image, and waits for its verdict. */
+  /** Whether another name for the image waits for its verdict. */
   isOriginal(image: BlobName): boolean {
-    return this.#originals.has(manifestKey(image)) && !this.holds(image)
+    return this.#originals.has(manifestKey(image))
   }
 
   /** The images whose names the registry may learn, oldest first. */
@@ -103,9 +106,9 @@ export class Grants {
   }
 
   /** Notes a peer's report, which stands in for the catalog while the cluster has nodes of version 0.5.0 or earlier. */
-  reported(image: BlobName, { importProof, wasServed }: GrantFacts): void {
+  reported(image: BlobName, facts: GrantFacts): void {
     const { catalog } = this.#options
-    const kinds = [...(importProof ? [importProof] : []), ...(wasServed ? (['served'] as const) : [])]
+    const kinds = kindsOf(facts)
     if (kinds.length === 0 || catalog.carriesGrants()) return
     this.#reported.set(manifestKey(image), this.#lease([...kinds, ...this.#ofPeers(image)], reportMs))
   }
@@ -114,12 +117,19 @@ export class Grants {
   pullGranted(image: HeldImage): void {
     const key = manifestKey(image)
     this.#used.set(key, this.#lease([...this.#own(image), ...this.#ofPeers(image)], maxPullMs))
-    // The pull adds source labels, after which a build looks like any pulled image.
+    // The pull labels the manifest, after which only the top layer shows that a build has not been pushed.
     const builds = this.#held.get(key)?.filter(({ provenance }) => provenance === 'built')
-    for (const build of builds ?? []) this.#options.evidence.addImported(build)
+    for (const build of builds ?? []) this.#options.evidence.addImported(build, 'built')
   }
 
-  /** Call for any other pull. The registry may resolve it to any manifest of the repository. */
+  /** Call when the registry has served the manifest of a running pull anonymously. */
+  pullServed(image: HeldImage, source: string | undefined): void {
+    const verdict = { isPublic: true, isVerified: true, atMs: this.#options.clock.wallMs(), source }
+    if (this.holds(image)) this.record(image, verdict)
+    else this.#arriving.set(manifestKey(image), verdict)
+  }
+
+  /** Call for a pull without a grant. The registry may resolve it to any manifest of the repository. */
   pullDeclined(name: ManifestName): void {
     const prefix = keyOf({ ...name, reference: '' })
     for (const key of [...this.#used.keys()]) if (key.startsWith(prefix)) this.#used.delete(key)
@@ -145,7 +155,7 @@ export class Grants {
     if (change.type === 'snapshot') evidence.migrate(images)
     this.#isListed ||= change.type === 'snapshot'
     this.update()
-    for (const image of arrived) this.adoptServed(image, this.#borrowed(image))
+    for (const image of arrived) this.#grantArrived(image)
     return arrived
   }
 
@@ -154,7 +164,7 @@ export class Grants {
     const { catalog, evidence, settings } = this.#options
     if (!this.#isListed) return
     const names = [...this.#names.values()]
-    evidence.keepImports(names)
+    evidence.keepImports(names.filter((image) => this.#proofOf(image)))
     const before = this.#held
     // Without private images, nothing reads the index.
     this.#held = indexOf(settings().private?.length ? names : [])
@@ -162,16 +172,28 @@ export class Grants {
     const isAnnounced = modeOf(settings()) !== 'list'
     this.#grantRenamed(isAnnounced ? names : [])
     if (this.#isFinal) evidence.keepPublic((key) => this.#held.has(key) || this.#originals.has(key))
-    catalog.setGrants(isAnnounced ? names.flatMap((image) => this.#grantsOf(image)) : [])
+    // One digest may have many tags.
+    const distinct = new Map(isAnnounced ? names.map((image) => [manifestKey(image), image]) : [])
+    catalog.setGrants([...distinct.values()].flatMap((image) => this.#grantsOf(image)))
   }
 
   get #isFinal(): boolean {
     return modeOf(this.#options.settings()) === 'credentials'
   }
 
-  /** Returns whether any build has been pushed. */
+  #grantArrived(image: LocalImage): void {
+    const verdict = this.#arriving.peek(manifestKey(image))
+    this.#arriving.delete(manifestKey(image))
+    if (verdict !== undefined && this.#options.clock.wallMs() - verdict.atMs < maxPullMs)
+      this.record(byDigest(image, image.digest), verdict)
+    this.adoptServed(image, this.#borrowed(image))
+  }
+
+  /** Returns whether the labels of any build have changed. */
   #relabel(blobs: readonly StoreBlob[]): boolean {
-    const builds = [...this.#names.values().filter(({ provenance }) => provenance === 'built')]
+    const builds = [
+      ...this.#names.values().filter((one) => one.provenance === 'built' || one.hasUnsourcedTop),
+    ]
     for (const build of builds) this.#names.set(build.key, blobs.reduce(withLabels, build))
     return builds.some((build) => this.#names.get(build.key) !== build)
   }
@@ -188,7 +210,10 @@ export class Grants {
         ? [...this.#names.values()].filter(({ digest }) => digest === image.digest)
         : (this.#held.get(key) ?? [])
     const recorded = related.flatMap((other) => evidence.importProof(other) ?? [])
-    const { importProof } = factsOf([...recorded, ...this.#borrowed(image)])
+    const { importProof } = factsOf([
+      ...recorded,
+      ...this.#borrowed(image).filter((kind) => kind !== 'built'),
+    ])
     const facts = { importProof, hasNeverResponded: !evidence.wasReached(image.registry), isAbsent: true }
     // If the import opens nothing, the registry has authorized the pull.
     if (importProof && imageAccess(settings(), image, facts).isOpen) evidence.addImported(image, importProof)
@@ -220,18 +245,23 @@ export class Grants {
     }
   }
 
+  #proofOf(image: LocalImage): ImportProof | undefined {
+    const recorded = this.#options.evidence.importProof(image)
+    if (recorded !== 'confirmed' && image.provenance === 'built') return 'built'
+    return recorded === 'built' && !image.hasUnsourcedTop ? undefined : recorded
+  }
+
   #kindsOf(image: LocalImage): GrantKind[] {
-    const { evidence } = this.#options
-    const proof = image.provenance === 'built' ? 'confirmed' : evidence.importProof(image)
-    const kinds: GrantKind[] = proof === undefined ? [] : [proof]
-    return isServed(evidence.verdict(byDigest(image, image.digest))) ? [...kinds, 'served'] : kinds
+    const verdict = this.#options.evidence.verdict(byDigest(image, image.digest))
+    return kindsOf({ importProof: this.#proofOf(image), wasServed: isServed(verdict) })
   }
 
   #grantsOf(image: LocalImage): Grant[] {
     const { registry, repository, platforms } = image
-    return this.#kindsOf(image).flatMap((kind) =>
-      [image.digest, ...platforms].map((digest) => ({ registry, repository, digest, kind })),
-    )
+    return [image.digest, ...platforms].flatMap((digest) => {
+      const manifest = { registry, repository, digest }
+      return kindsOf(this.own(manifest)).map((kind) => ({ ...manifest, kind }))
+    })
   }
 
   #own(image: BlobName): GrantKind[] {
@@ -269,8 +299,12 @@ function indexOf(names: readonly LocalImage[]): Map<string, LocalImage[]> {
 }
 
 function factsOf(kinds: readonly GrantKind[]): GrantFacts {
-  const importProof = (['confirmed', 'presumed'] as const).find((proof) => kinds.includes(proof))
+  const importProof = importProofs.find((proof) => kinds.includes(proof))
   return { importProof, wasServed: kinds.includes('served') }
+}
+
+function kindsOf({ importProof, wasServed }: GrantFacts): GrantKind[] {
+  return [...(importProof ? [importProof] : []), ...(wasServed ? (['served'] as const) : [])]
 }
 
 const isServed = (verdict: AccessVerdict | undefined) => verdict?.isPublic === true && verdict.isVerified

@@ -8,7 +8,7 @@ import { isDecisive } from './access-probes.ts'
 import type { Evidence } from './evidence.ts'
 import type { Grants } from './grants.ts'
 import type { OpenImages } from './open-images.ts'
-import { modeOf } from './rules/image-access.ts'
+import { imageAccess, modeOf } from './rules/image-access.ts'
 import { byDigest, type HeldImage, manifestKey } from './verdict.ts'
 
 /** One image is classified per interval. */
@@ -17,7 +17,7 @@ export const stepIntervalMs = 1_000
 const retryMs = 15_000
 /** The maximum backoff for an unreachable registry. */
 const maxOutagePauseMs = 60_000
-/** The maximum backoff for a rate-limiting registry, and the pause for a refusing repository. It exceeds fail2ban's window of 10 minutes. */
+/** The maximum backoff for a rate-limiting registry, and the pause for a refusing repository. */
 const maxRateLimitPauseMs = 960_000
 /** A verdict is renewed at this age, because an image can become private or public without being pulled again. */
 const maxVerdictAgeMs = 86_400_000
@@ -29,8 +29,6 @@ export interface HeldImagesOptions {
   readonly grants: Grants
   readonly settings: () => AccessSettings
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'localRepositories'>
-  /** Whether the settings make an image's availability depend on a verdict. */
-  readonly needsVerdict: (image: HeldImage) => boolean
   readonly clock: Clock
 }
 
@@ -118,19 +116,19 @@ export class HeldImages {
   }
 
   #isDue(image: HeldImage): boolean {
-    const { catalog, grants, clock, needsVerdict } = this.#options
+    const { catalog, grants, clock, settings } = this.#options
     const { registry, repository, digest } = image
     const isPaused = (key: string) =>
       clock.monotonicMs() < (this.#paused.get(key)?.untilMs ?? Number.NEGATIVE_INFINITY)
     if (
-      !needsVerdict(image) ||
+      imageAccess(settings(), image).isOpen ||
       !this.#lacksVerdict(image) ||
       isPaused(registry) ||
       isPaused(manifestKey(image))
     )
       return false
     if (grants.isOriginal(image)) return true
-    // The registry must not learn the name of an excluded image, or a name that was only assigned locally.
+    // The registry must not learn the name of an excluded or unmirrored image, or a name that was only assigned locally.
     return (
       catalog.hasLocal(registry, digest) && catalog.localRepositories(registry, digest).includes(repository)
     )
@@ -140,7 +138,8 @@ export class HeldImages {
     const { evidence, grants, clock } = this.#options
     const verdict = evidence.verdict(byDigest(image, image.digest))
     // An import may be a local build, whose name the registry must not learn either.
-    if (grants.own(image).importProof && !verdict?.isPublic) return false
+    const isImport = grants.own(image).importProof || grants.of(image).importProof === 'built'
+    if (isImport && !verdict?.isPublic) return false
     if (this.#isFinal && ((verdict?.isPublic && verdict.isVerified) || this.#recentRefusal(image)))
       return false
     return verdict?.isVerified !== true || Math.abs(clock.wallMs() - verdict.atMs) >= maxVerdictAgeMs

@@ -2,13 +2,13 @@ import type { StoreBlob, StoreChange, StoreImage } from '../core/content-store.t
 import type { Digest } from '../core/digest.ts'
 import { withoutPort } from '../core/image-labels.ts'
 import { parseStoredName } from '../core/reference.ts'
-import { imageKey, pushMarkers } from '../core/store-view.ts'
+import { dockerNamespace, imageKey, isUnsourced, layoutNamespace, pushMarkers } from '../core/store-view.ts'
 import type { HeldImage } from './verdict.ts'
 
 /**
  * How a name came to be in the store:
  *
- * - `imported`: from an archive.
+ * - `imported`: from an archive or an OCI layout.
  * - `built`: its content has never been in a registry. A push ends that.
  * - `renamed`: root gave the name to an image from other repositories.
  * - `pulled`: from its own repository, or from a peer.
@@ -25,6 +25,8 @@ export interface LocalImage extends HeldImage {
   /** The stored platform manifests, if the image is an index. */
   readonly platforms: readonly Digest[]
   readonly pushMarkers: readonly Digest[]
+  /** The top layer is stored without a source label. A push adds one, whereas a pull of an unpacked image does not. */
+  readonly hasUnsourcedTop: boolean
   readonly stored: StoreImage
 }
 
@@ -45,25 +47,36 @@ export function* localImages(change: StoreChange): Iterable<LocalImage> {
     const children = root?.children?.flatMap((child) => blobs.get(child) ?? []) ?? []
     const isIndex = children.every((child) => child.children !== undefined)
     const isPulled = stored.pulled || root?.children === undefined
+    const isImported = stored.imported || namespace === layoutNamespace
     const image: LocalImage = {
       registry,
       repository,
       reference: digest === undefined ? tag : target,
       digest: target,
       key: imageKey(namespace, name),
-      provenance: isPulled ? 'pulled' : stored.imported ? 'imported' : 'built',
+      provenance: isPulled ? 'pulled' : isImported ? 'imported' : 'built',
       sources: [],
       pushMarkers: pushMarkers(target, blobs),
       platforms: isIndex ? children.map((child) => child.digest) : [],
+      hasUnsourcedTop: false,
       stored,
     }
     yield image.pushMarkers.flatMap((marker) => blobs.get(marker) ?? []).reduce(withLabels, image)
   }
 }
 
-/** Ends the provenance `built` if a blob's source labels contradict it. */
-export function withLabels(image: LocalImage, { digest, sources, repositories = [] }: StoreBlob): LocalImage {
-  if (image.provenance !== 'built' || !image.pushMarkers.includes(digest)) return image
+/** Applies a blob's source labels. Returns the same object if they change nothing. */
+export function withLabels(image: LocalImage, blob: StoreBlob): LocalImage {
+  if (!image.pushMarkers.includes(blob.digest)) return image
+  const hasUnsourcedTop = blob.digest === image.digest ? image.hasUnsourcedTop : isUnsourced(blob)
+  const next = hasUnsourcedTop === image.hasUnsourcedTop ? image : { ...image, hasUnsourcedTop }
+  // The kubelet's pull of a Docker build adds labels only in its own namespace.
+  const isUnpushed = image.stored.namespace === dockerNamespace && blob.isUnsourcedInDocker
+  return image.provenance !== 'built' || isUnpushed ? next : withSources(next, blob)
+}
+
+/** Ends the provenance `built` if a push marker's source labels contradict it. */
+function withSources(image: LocalImage, { digest, sources, repositories = [] }: StoreBlob): LocalImage {
   if (repositories.includes(`${withoutPort(image.registry)}/${image.repository}`))
     return { ...image, provenance: 'pulled' }
   if (digest !== image.digest || sources.length + repositories.length === 0) return image

@@ -47,6 +47,8 @@ const reportField = {
   partOf: 15,
   isRegistryUp: 16,
   isRegistryDown: 17,
+  /** Qualifies `isImportConfirmed`. */
+  isBuild: 18,
 } as const
 const manifestField = { isPresent: 3, isPublic: 4, age: 5, isVerified: 7, source: 8 }
 const tagField = { isPresent: 9, isPublic: 10, age: 11, isVerified: 12, source: 13 }
@@ -81,7 +83,8 @@ export function encodeReport(report: EvidenceReport): Uint8Array {
     .bool(reportField.wasReached, report.wasReached)
     .bool(reportField.isImported, report.importProof !== undefined)
     .bool(reportField.isRepositoryVerified, report.verdict?.isVerified)
-    .bool(reportField.isImportConfirmed, report.importProof === 'confirmed')
+    .bool(reportField.isImportConfirmed, report.importProof === 'confirmed' || report.importProof === 'built')
+    .bool(reportField.isBuild, report.importProof === 'built')
     .string(reportField.partOf, report.partOf)
     .bool(reportField.isRegistryUp, report.isRegistryUp)
     .bool(reportField.isRegistryDown, report.isRegistryDown)
@@ -103,7 +106,7 @@ export function decodeReport(frame: Uint8Array): EvidenceReport {
   const numbers = new Map<number, number>()
   readVersioned(frame, (field) => {
     if (textFields.includes(field.number)) texts.set(field.number, field.string(150))
-    else if (field.number <= reportField.isRegistryDown) numbers.set(field.number, field.uint())
+    else if (field.number <= reportField.isBuild) numbers.set(field.number, field.uint())
   })
   const isSet = (field: number) => (numbers.get(field) ?? 0) > 0
   const verdictOf = ({ isPresent, isPublic, isVerified, age, source }: typeof tagField) => {
@@ -111,7 +114,8 @@ export function decodeReport(frame: Uint8Array): EvidenceReport {
     const ageMs = numbers.get(age) ?? 0
     return { isPublic: isSet(isPublic), isVerified: isSet(isVerified), ageMs, source: texts.get(source) }
   }
-  const proof = isSet(reportField.isImportConfirmed) ? 'confirmed' : 'presumed'
+  const certain = isSet(reportField.isBuild) ? 'built' : 'confirmed'
+  const proof = isSet(reportField.isImportConfirmed) ? certain : 'presumed'
   const partOf = texts.get(reportField.partOf) ?? ''
   return {
     wasReached: isSet(reportField.wasReached),

@@ -109,6 +109,13 @@ export class OpenImages {
     })
   }
 
+  /** The registry's recorded response about an image that is not open. Only a 404 leaves a verified verdict without a source. */
+  responseAbout(image: HeldImage): 'refused' | 'missing' | 'unknown' {
+    const verdict = this.#options.evidence.verdictOfImage(image)
+    if (verdict === undefined || verdict.isPublic) return 'unknown'
+    return verdict.isVerified && verdict.source === undefined ? 'missing' : 'refused'
+  }
+
   /** Like `accessOf`, for the least accessible digest that the cluster holds for a name. */
   accessOfName(name: ManifestName, registryState?: RegistryState): ImageAccess {
     const all = this.#imagesOf(name).map((image) => this.accessOf(image, registryState))

@@ -1,6 +1,7 @@
 import type { Digest } from '../core/digest.ts'
 import type { BlobName } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
+import type { PullCheck } from './pull-checks.ts'
 import { isPlainIndex, listedBlobs } from './rules/ordinary-layers.ts'
 import { manifestKey } from './verdict.ts'
 
@@ -15,11 +16,14 @@ export interface ManifestStore {
   readonly readLocal: (digest: Digest) => Promise<Uint8Array | undefined>
   /** See `ContentStore.manifestParents`. */
   readonly parentsOf: (digest: Digest) => Promise<readonly Digest[]>
+  readonly checkPull: (manifest: BlobName) => PullCheck
 }
 
 interface Entry extends BlobName {
   /** Whether the store had only indexes above it at the time of its request. */
   readonly isValidated: Promise<boolean>
+  /** Set before `isValidated` resolves. The manifests of an index share its check. */
+  check?: PullCheck
   reading?: Promise<void> | undefined
   blobs: ReturnType<typeof listedBlobs> | undefined
 }
@@ -37,19 +41,42 @@ export class PulledManifests {
   }
 
   requested(manifest: BlobName): void {
-    const isValidated = this.#hasOnlyIndexesAbove(manifest).catch(() => false)
-    const blobs = this.#entries.get(manifestKey(manifest))?.blobs
-    this.#entries.set(manifestKey(manifest), { ...manifest, isValidated, blobs })
+    const entry: Entry = {
+      ...manifest,
+      blobs: this.#entries.get(manifestKey(manifest))?.blobs,
+      isValidated: this.#store
+        .parentsOf(manifest.digest)
+        .then((parents) => {
+          const [inherited] = parents.flatMap(
+            (digest) => this.#entries.peek(manifestKey({ ...manifest, digest }))?.check ?? [],
+          )
+          entry.check = inherited ?? this.#store.checkPull(manifest)
+          return this.#hasOnlyIndexesAbove(manifest, parents)
+        })
+        .catch(() => false),
+    }
+    this.#entries.set(manifestKey(manifest), entry)
   }
 
-  /** Whether a manifest of the blob's repository lists it as an ordinary layer. Never rejects. */
+  /** Whether the registry has served anonymously every manifest of the blob's repository that lists it. False if none does. */
+  isInPublicPull({ registry, repository, digest }: BlobName): boolean {
+    const listing = this.#of(registry).filter(
+      (one) => one.repository === repository && one.blobs?.has(digest),
+    )
+    return listing.length > 0 && listing.every(({ check }) => check?.isServed())
+  }
+
+  /** Whether a private manifest of the blob's repository lists it as an ordinary layer. Never rejects. */
   async listsLayer({ registry, repository, digest }: BlobName): Promise<boolean> {
     const own = this.#of(registry).filter((entry) => entry.repository === repository)
     await Promise.all(own.map((entry) => this.#read(entry)))
     // A registry does not validate a manifest that was pushed as a blob of another.
     const isNested = (entry: Entry) => own.some(({ blobs }) => blobs?.has(entry.digest))
     const listing = own.filter((entry) => entry.blobs?.get(digest) === 'layer' && !isNested(entry))
-    return (await Promise.all(listing.map(({ isValidated }) => isValidated))).includes(true)
+    const counts = async (entry: Entry) => (await entry.isValidated) && entry.check?.isPrivate()
+    const isListed = (await Promise.all(listing.map(counts))).includes(true)
+    // A request does not name its manifest, so it may belong to any of them.
+    return isListed && !listing.some(({ check }) => check?.isServed())
   }
 
   /** The role of a digest in each manifest of the registry that has been read. */
@@ -60,9 +87,9 @@ export class PulledManifests {
   }
 
   /** Containerd does not request a parent that it has stored, so only the store shows how a pull has reached a manifest. */
-  async #hasOnlyIndexesAbove(manifest: BlobName): Promise<boolean> {
+  async #hasOnlyIndexesAbove(manifest: BlobName, parents: readonly Digest[]): Promise<boolean> {
     const { parentsOf, readLocal } = this.#store
-    const ancestors = new Set(await parentsOf(manifest.digest))
+    const ancestors = new Set(parents)
     for (const digest of ancestors) {
       const bytes = ancestors.size > maxAncestors ? undefined : await readLocal(digest)
       if (bytes === undefined || !isPlainIndex(bytes)) return false

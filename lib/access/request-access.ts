@@ -65,8 +65,8 @@ export class RequestAccess {
   }
 
   /**
-   * Whether the manifest of the client's pull lists the requested blob as an ordinary layer. A peer has checked that itself. Call this
-   * for every request that is not declined, because it also notes the manifests.
+   * Whether the client is pulling a private image that has the requested blob as an ordinary layer. A peer has checked that itself.
+   * Call this for every request that is not declined, because it also notes the manifests.
    */
   async isListedLayer(registry: string, query: LookupQuery): Promise<boolean> {
     const { target, fromPeer, head, claim, anonymous = false } = query
@@ -107,28 +107,32 @@ export class RequestAccess {
   }
 
   #requestOf({ registry, repository }: BlobName, isAnonymous: boolean) {
-    const repositories = [repository, ...this.#options.originalsOf(registry, repository)]
-    return { registry, repositories, isAnonymous }
+    return { registry, repository, originals: this.#options.originalsOf(registry, repository), isAnonymous }
   }
 
   #factsOf({ registry, digest }: BlobName, spooledFrom: RepositoryName | undefined): BlobFacts {
-    const { catalog, images, isImport } = this.#options
+    const { catalog, images, isImport, originalsOf } = this.#options
     const manifests = this.#manifests
     const { labelled, heldIn, roles, requestedFrom } = catalog.localOrigin(registry, digest)
     // A name alone confers nothing: root may tag a private image, and an index may list another repository's manifest.
     const owned = heldIn.filter((image) => image.isSource || isImport(image))
-    const owners = [...new Set([...labelled, ...owned.map(({ repository }) => repository)])]
+    // A spool narrows the audience, but cannot vouch for a download of unknown source.
+    const sources =
+      spooledFrom && (requestedFrom.length > 0 || !this.guards(registry))
+        ? [...requestedFrom, spooledFrom]
+        : requestedFrom
     return {
       isStored: catalog.hasLocal(registry, digest),
-      owners,
-      // A spool narrows the audience, but cannot vouch for a download of unknown source.
-      requestedFrom:
-        spooledFrom && (requestedFrom.length > 0 || !this.guards(registry))
-          ? [...requestedFrom, spooledFrom]
-          : requestedFrom,
-      // Most requests name an owner, and never need these two facts.
+      heldUnder: [...new Set([...labelled, ...owned.map(({ repository }) => repository)])],
+      requestedFrom: sources.map((source) => ({
+        ...source,
+        originals: originalsOf(source.registry, source.repository),
+        isPublicPull: manifests.isInPublicPull({ ...source, digest }),
+      })),
+      // Most requests name one of those repositories, and never need these two facts.
       get isInOpenImage() {
         const itself = labelled.map((repository) => ({ registry, repository, digest }))
+        if (itself.some((blob) => manifests.isInPublicPull(blob))) return true
         return [...owned, ...itself].some((image) => images.accessOf(byDigest(image, image.digest)).isOpen)
       },
       get isLayer() {

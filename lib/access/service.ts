@@ -15,8 +15,9 @@ import { Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
+import { checkPull } from './pull-checks.ts'
 import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
-import { imageAccess, modeOf } from './rules/image-access.ts'
+import { modeOf } from './rules/image-access.ts'
 import type { Audience } from './shared-evidence.ts'
 import type { UnverifiedRegistry } from './unverified-registries.ts'
 import type { HeldImage } from './verdict.ts'
@@ -84,8 +85,6 @@ export function createImageAccess(options: ImageAccessOptions): ImageAccessServi
     evidence,
     images,
     grants,
-    needsVerdict: (image) =>
-      isMirrored(options.mirrors(), image.registry) && !imageAccess(settings(), image).isOpen,
   })
   async function classify(): Promise<void> {
     if (usesEvidence()) await Promise.all([held.step(), images.recheckUnverified()])
@@ -113,6 +112,11 @@ export function createImageAccess(options: ImageAccessOptions): ImageAccessServi
     requests: new RequestAccess({
       ...options,
       images,
+      checkPull(manifest) {
+        // Each host applies its own rewrites to the original name.
+        const [repository = manifest.repository] = options.originalsOf(manifest.registry, manifest.repository)
+        return checkPull({ ...manifest, repository }, { ...options, images, evidence, grants })
+      },
       isImport: (image) => grants.of(image).importProof !== undefined,
     }),
     classify,

@@ -10,6 +10,8 @@ export interface StoreBlob {
   readonly sources: readonly string[]
   /** The repositories in the source labels, as `registry/repository` without a port. Absent if there are none. */
   readonly repositories?: readonly string[]
+  /** Docker's namespace has the blob without a source label, whatever the labels in other namespaces are. */
+  readonly isUnsourcedInDocker?: true
   /** Set where the blob is a manifest or an index: the digests that it names, present or not. */
   readonly children: readonly Digest[] | undefined
 }

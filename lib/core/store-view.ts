@@ -8,6 +8,13 @@ export function imageKey(namespace: string, name: string): string {
 
 /** The containerd namespace of Docker's images. */
 export const dockerNamespace = 'moby'
+/** A placeholder namespace, because image layouts have none. */
+export const layoutNamespace = 'oci-layout'
+
+/** Whether the blob has no source label in any namespace. */
+export function isUnsourced({ sources, repositories = [] }: StoreBlob): boolean {
+  return sources.length + repositories.length === 0
+}
 
 /**
  * The blobs whose source labels reveal that an image was pushed: its target, and its top layer, because BuildKit labels only layers.
@@ -29,6 +36,7 @@ export function sameBlob(a: StoreBlob, b: StoreBlob): boolean {
   return (
     a.digest === b.digest &&
     a.sizeBytes === b.sizeBytes &&
+    a.isUnsourcedInDocker === b.isUnsourcedInDocker &&
     sameList(a.sources, b.sources) &&
     sameList(a.repositories, b.repositories) &&
     sameList(a.children, b.children)

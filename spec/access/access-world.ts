@@ -125,7 +125,6 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
       settings,
       catalog,
       clock,
-      needsVerdict: () => true,
     })
     held.storeChanged({
       type: 'snapshot',

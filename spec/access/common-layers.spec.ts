@@ -13,18 +13,33 @@ import { fc } from '../support/fast-check.ts'
 const registry = 'a.io'
 const digest = fakeDigest('layer')
 const layer = { mediaType: 'application/vnd.oci.image.layer.v1.tar+gzip', digest }
+const checkPull = () => ({ isServed: () => false, isPrivate: async () => true })
 const manifest = (fields: object) =>
   Buffer.from(JSON.stringify({ config: { digest: fakeDigest('config') }, layers: [layer], ...fields }))
 
 describe("another private repository's blob", () => {
   const settings = { private: 'auto', privateMode: 'credentials' } as const
-  const request = { registry, repositories: ['mail'], isListedLayer: true, isAnonymous: false }
-  const stored = { isStored: true, owners: ['cart'], isInOpenImage: false, isLayer: true, requestedFrom: [] }
-  const downloading = (from: string) => ({
+  const request = {
+    registry,
+    repository: 'mail',
+    originals: ['mail'],
+    isListedLayer: true,
+    isAnonymous: false,
+  }
+  const stored = {
+    isStored: true,
+    heldUnder: ['cart'],
+    isInOpenImage: false,
+    isLayer: true,
+    requestedFrom: [],
+  }
+  const downloading = (from: string, repository = 'cart') => ({
     isStored: false,
-    owners: [],
-    requestedFrom: [{ registry: from, repository: 'cart' }],
+    heldUnder: [],
+    requestedFrom: [{ registry: from, repository, originals: [repository], isPublicPull: false }],
   })
+  const named = (repository: string, originals = [repository]) => ({ repository, originals })
+  const ofTeam = { heldUnder: ['team/cart'] }
   const declared = {
     ...settings,
     public: { imports: true, duringOutage: false, repositories: ['a.io/mail'] },
@@ -33,6 +48,31 @@ describe("another private repository's blob", () => {
     ['a stored layer', settings, {}, {}, 'common-layer'],
     ['a layer in flight', settings, {}, downloading(registry), 'common-layer'],
     ['a layer in flight from another registry', settings, {}, downloading('b.io'), 'other-repository'],
+    ['a deeper repository of its owner', settings, named('team/a/b'), ofTeam, 'common-layer'],
+    ['another owner', settings, named('teams/mail'), ofTeam, 'other-repository'],
+    ['a repository with the name of its owner', settings, named('team'), ofTeam, 'other-repository'],
+    [
+      'a name that is rewritten into its owner',
+      settings,
+      named('team/dev/x', ['dev/x']),
+      ofTeam,
+      'other-repository',
+    ],
+    ['a rewritten name of unknown origin', settings, named('team/x', []), ofTeam, 'other-repository'],
+    [
+      'a layer in flight for another owner',
+      settings,
+      {},
+      downloading(registry, 'team/cart'),
+      'other-repository',
+    ],
+    [
+      'a layer in flight from an unknown source',
+      settings,
+      {},
+      { isStored: false, heldUnder: [] },
+      'unknown-source',
+    ],
     ['a layer that the pull does not list', settings, { isListedLayer: false }, {}, 'other-repository'],
     [
       'a manifest or configuration that the pull lists as a layer',
@@ -105,7 +145,11 @@ describe("a pull's manifest", () => {
   it('counts for its own repository once it is stored, unless it is a blob of another manifest', async () => {
     const [inner, outer] = [fakeDigest('inner'), fakeDigest('outer')]
     const store = new Map([[outer, manifest({ layers: [{ digest: inner }] })]])
-    const pulls = new PulledManifests({ readLocal: async (one) => store.get(one), parentsOf: async () => [] })
+    const pulls = new PulledManifests({
+      checkPull,
+      readLocal: async (one) => store.get(one),
+      parentsOf: async () => [],
+    })
     const lists = (repository = 'mail') => pulls.listsLayer({ registry, repository, digest })
     pulls.requested({ registry, repository: 'mail', digest: inner })
     assert.equal(await lists(), false)
@@ -127,6 +171,7 @@ describe("a pull's manifest", () => {
       const chain = [manifest({}), ...ancestors]
       const digests = chain.map((_, depth) => fakeDigest(`depth ${depth}`))
       const pulls = new PulledManifests({
+        checkPull,
         readLocal: async (one) => chain[digests.indexOf(one)],
         parentsOf: async (one) => digests.filter((_, depth) => digests[depth - 1] === one),
       })

@@ -14,7 +14,7 @@ const pin = { 'io.cattle.rke2.pinned': 'pinned' }
 function isImport(labels: Labels, blobLabels: Labels, annotations = {}, name = 'a.io/app:1'): boolean {
   const target = { mediaType: '', digest, size: 1, annotations }
   const image = toStoreImage('k8s.io', { name, labels, target }) ?? assert.fail()
-  const blob = { digest, sizeBytes: 1, children: [], ...originOf(blobLabels, undefined) }
+  const blob = { digest, sizeBytes: 1, children: [], ...originOf('k8s.io', blobLabels, undefined) }
   return [...importedImages({ type: 'image-put', image, blobs: [blob] })].length > 0
 }
 

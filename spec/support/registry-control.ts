@@ -51,6 +51,7 @@ export function testControl(options: TestControlOptions): RegistryControl {
         isOpenRepository: () => false,
         accessOf: () => ({ isOpen: false, reason: 'private' }),
       },
+      checkPull: () => ({ isServed: () => false, isPrivate: async () => true }),
       isImport: () => false,
       parentsOf: async () => [],
       readLocal: async () => undefined,

@@ -6,25 +6,32 @@ import { imageAccess, isGuarded, modeOf, type RepositoryName } from './image-acc
 
 export interface BlobAccessRequest {
   readonly registry: string
-  /** The requested repository, and the originals that it may stand for after rewrites. */
-  readonly repositories: readonly string[]
-  /** The manifest of the client's own pull lists the blob as an ordinary layer. */
+  readonly repository: string
+  /** The repositories that the requested name may stand for after rewrites. */
+  readonly originals: readonly string[]
+  /** The client is pulling a private image, whose manifest lists the blob as an ordinary layer. */
   readonly isListedLayer: boolean
   /** The client presented no certificate. */
   readonly isAnonymous: boolean
+}
+
+/** A repository from which containerd has requested a blob. */
+export interface BlobSource extends Pick<BlobAccessRequest, 'registry' | 'repository' | 'originals'> {
+  /** The registry has served the manifest of that pull anonymously. */
+  readonly isPublicPull: boolean
 }
 
 /** This node's knowledge of a blob in the requested registry. */
 export interface BlobFacts {
   readonly isStored: boolean
   /** The repositories from which this node has pulled the stored blob, or under which it holds an image with it. */
-  readonly owners: readonly string[]
+  readonly heldUnder: readonly string[]
   /** Any pod may pull one of those images. */
   readonly isInOpenImage: boolean
   /** This node's own manifests list the blob as a layer, and never as anything else. */
   readonly isLayer: boolean
   /** The repositories of any guarded registry from which containerd may be downloading the blob. */
-  readonly requestedFrom: readonly RepositoryName[]
+  readonly requestedFrom: readonly BlobSource[]
 }
 
 export type BlobDecision =
@@ -40,22 +47,29 @@ export function blobAccess(
   request: BlobAccessRequest,
   facts: BlobFacts,
 ): BlobDecision {
-  const { registry, repositories } = request
+  const { registry } = request
+  const repositories = [request.repository, ...request.originals]
   const isPublic = (name: RepositoryName) => imageAccess(settings, name).isOpen
   const isRequested = (name: RepositoryName) =>
     name.registry === registry && repositories.includes(name.repository)
-  const owners = facts.owners.map((repository) => ({ registry, repository }))
+  const heldUnder = facts.heldUnder.map((repository) => ({ registry, repository }))
   // The data may come from any of the requests, so a further request can only narrow the audience.
-  const privateSources = facts.requestedFrom.filter((name) => !isPublic(name))
+  const privateSources = facts.requestedFrom.filter((source) => !source.isPublicPull && !isPublic(source))
 
   if (!isGuarded(settings, registry) && (facts.isStored || privateSources.length === 0))
     return { isAllowed: true, reason: 'unrestricted' }
-  if (owners.some(isRequested)) return { isAllowed: true, reason: 'own-repository' }
-  if (facts.isInOpenImage || owners.some(isPublic)) return { isAllowed: true, reason: 'public-content' }
-  const isOfRegistry = owners.length > 0 || privateSources.every((name) => name.registry === registry)
-  if (facts.isLayer && isOfRegistry && request.isListedLayer && mayShareLayers(settings, request))
+  if (heldUnder.some(isRequested)) return { isAllowed: true, reason: 'own-repository' }
+  if (facts.isInOpenImage || heldUnder.some(isPublic)) return { isAllowed: true, reason: 'public-content' }
+  const isOfOwner =
+    heldUnder.length > 0
+      ? facts.heldUnder.some((repository) => haveOneOwner(request.originals, [repository]))
+      : privateSources.length > 0 &&
+        privateSources.every(
+          (one) => one.registry === registry && haveOneOwner(request.originals, one.originals),
+        )
+  if (isOfOwner && request.isListedLayer && facts.isLayer && mayShareLayers(settings, request))
     return { isAllowed: true, reason: 'common-layer' }
-  if (owners.length > 0 || !privateSources.every(isRequested))
+  if (heldUnder.length > 0 || !privateSources.every(isRequested))
     return { isAllowed: false, reason: 'other-repository' }
   return facts.requestedFrom.length > 0
     ? { isAllowed: true, reason: 'own-download' }
@@ -63,13 +77,21 @@ export function blobAccess(
 }
 
 /**
- * Whether a pull may get its layers from other repositories. This relies on the registry having validated the pull's manifest, and
- * the registry never sees a pull from a repository in `public.repositories`.
+ * Registries do not validate every manifest that they serve, so a user who can push can list any digest as a layer. Sharing therefore
+ * stays within one owner: the first component of the path. All repositories with a single component have the same owner.
  */
+function haveOneOwner(some: readonly string[], others: readonly string[]): boolean {
+  const owners = [...some, ...others].map((repository) => repository.slice(0, repository.indexOf('/') + 1))
+  return some.length > 0 && others.length > 0 && new Set(owners).size === 1
+}
+
+/** Whether the settings let a pull get layers from other private repositories. */
 export function mayShareLayers(
   settings: AccessSettings,
-  { registry, repositories, isAnonymous }: Omit<BlobAccessRequest, 'isListedLayer'>,
+  { registry, repository, originals, isAnonymous }: Omit<BlobAccessRequest, 'isListedLayer'>,
 ): boolean {
   if (modeOf(settings) !== 'credentials' || isAnonymous) return false
-  return !repositories.some((repository) => imageAccess(settings, { registry, repository }).isOpen)
+  return ![repository, ...originals].some(
+    (name) => imageAccess(settings, { registry, repository: name }).isOpen,
+  )
 }

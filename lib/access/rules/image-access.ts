@@ -8,8 +8,12 @@ export interface RepositoryName {
   readonly repository: string
 }
 
-/** `presumed`: an earlier release recorded the import, and may have mistaken a pulled or pushed image for one. */
-export type ImportProof = 'confirmed' | 'presumed'
+/**
+ * From the strongest to the weakest. `built`: a node holds a build that it has not pushed. `presumed`: an earlier release recorded the
+ * import, and may have mistaken a pulled or pushed image for one.
+ */
+export const importProofs = ['confirmed', 'built', 'presumed'] as const
+export type ImportProof = (typeof importProofs)[number]
 
 /**
  * The registry's present response about an image. `withholds` is any response that does not serve it. `down` is an outage for every
@@ -84,7 +88,8 @@ export function imageAccess(
   if (!isGuarded(settings, registry)) return open('unrestricted')
   if (isDeclared) return open('public-repository')
   const sharesImports = exceptions?.imports === true
-  if (facts.importProof === 'confirmed' && sharesImports) return open('public-import')
+  const isImport = facts.importProof === 'confirmed' || facts.importProof === 'built'
+  if (isImport && sharesImports) return open('public-import')
   const proven = modeOf(settings) === 'auto' ? byLatestResponse(facts) : byGrant(facts, sharesImports)
   if (proven !== undefined) return proven
   if (facts.verdict !== undefined && exceptions?.duringOutage) return duringOutage(facts)

@@ -7,10 +7,15 @@ import type { Reference } from '../../core/reference.ts'
 export const reservedTags = { digest: '_starling.digest', latest: '_starling.latest' } as const
 
 /** Grants travel in the same way. */
-export const grantTags: Readonly<Record<GrantKind, string>> = {
+export const grantTags: Readonly<Record<Exclude<GrantKind, 'built'>, string>> = {
   served: '_starling.served',
   confirmed: '_starling.import',
   presumed: '_starling.presumed-import',
+}
+
+/** A build has both import tags. Version 0.6.0 takes that for a confirmed import, whereas it would list a new tag as an image. */
+export function tagsOfGrant(kind: GrantKind): string[] {
+  return kind === 'built' ? [grantTags.confirmed, grantTags.presumed] : [grantTags[kind]]
 }
 
 export function isGrantTag(tag: string): boolean {

@@ -50,11 +50,23 @@ export function findLatest(state: ReplicaState, repository: string): TagLookup {
 
 /** The kinds of grant that live peers announce for a manifest. */
 export function findGrants({ tags, origins }: ReplicaState, repository: string, digest: Digest): GrantKind[] {
-  const isAnnounced = (id: number) =>
-    tags.pair(id).digest === digest && tags.postings.countIn(id, origins.othersMask) > 0
-  return (Object.keys(grantTags) as GrantKind[]).filter((kind) =>
-    [...tags.named(repository, grantTags[kind])].some(isAnnounced),
+  const [served, confirmed, presumed] = [grantTags.served, grantTags.confirmed, grantTags.presumed].map(
+    (tag) =>
+      [...tags.named(repository, tag)].find(
+        (id) => tags.pair(id).digest === digest && tags.postings.countIn(id, origins.othersMask) > 0,
+      ),
   )
+  const kinds: GrantKind[] = served === undefined ? [] : ['served']
+  if (confirmed === undefined) return presumed === undefined ? kinds : [...kinds, 'presumed']
+  if (presumed === undefined) return [...kinds, 'confirmed']
+  // See `tagsOfGrant`.
+  const importers = new Set(tags.postings.holders(confirmed)).difference(
+    new Set(tags.postings.holders(presumed)),
+  )
+  const isImported = importers
+    .values()
+    .some((index) => origins.at(index).live && index !== origins.self.index)
+  return [...kinds, isImported ? 'confirmed' : 'built']
 }
 
 /** Implements `CatalogService.tagHolders`. */

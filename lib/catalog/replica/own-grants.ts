@@ -1,6 +1,6 @@
 import type { Grant } from '../../core/cluster.ts'
 import { pairText, type TagPair } from './elements.ts'
-import { grantTags } from './listed-names.ts'
+import { tagsOfGrant } from './listed-names.ts'
 
 /** This node's grants, as pairs with a reserved tag. Each change returns the pairs whose offer may have changed. */
 export class OwnGrants {
@@ -19,10 +19,11 @@ export class OwnGrants {
   replace(grants: readonly Grant[]): TagPair[] {
     const before = this.#pairs
     this.#pairs = new Map()
-    for (const { registry, repository, digest, kind } of grants) {
-      const pair = { repository, tag: grantTags[kind], digest }
-      this.#pairs.set(`${registry}/${pairText(pair)}`, pair)
-    }
+    for (const { registry, repository, digest, kind } of grants)
+      for (const tag of tagsOfGrant(kind)) {
+        const pair = { repository, tag, digest }
+        this.#pairs.set(`${registry}/${pairText(pair)}`, pair)
+      }
     return [...before, ...this.#pairs].flatMap(([key, pair]) =>
       before.has(key) && this.#pairs.has(key) ? [] : [pair],
     )

@@ -88,6 +88,10 @@ export const image = object(
         ),
         /** The reason, and any setting that changes it, in one line. */
         detail: text,
+        /** The registry's response to an anonymous request, if the image counts as private for lack of evidence. Absent up to 0.6.0. */
+        upstream: optional(choice('refused', 'missing', 'unknown')),
+        /** Set with `upstream`: how to share the image if its registry does not have it. */
+        fix: optional(text),
       }),
     ),
   },

@@ -6,6 +6,15 @@ import { someOf } from '../../core/some-of.ts'
 
 type Step = ExplainView['steps'][number]
 
+/** The facts about a pull that the mirror leaves to the registry, because the image counts as private. */
+export interface Authorization {
+  /** The registry's response to an anonymous request. */
+  readonly response: 'served' | 'refused' | 'missing' | 'down' | 'unknown'
+  /** How to share the image if the registry does not have it. Undefined if no node has it either. */
+  readonly fix?: string | undefined
+  readonly hasEmbeddedMirror?: boolean | undefined
+}
+
 export interface PullFacts {
   /** Undefined if the query is a bare digest. */
   readonly reference: Reference | undefined
@@ -13,8 +22,7 @@ export interface PullFacts {
   readonly steps: readonly Step[]
   readonly content: ExplainView['content']
   readonly asksMirror: boolean
-  /** The image counts as private only because Starling has no response about it. */
-  readonly isUnverified?: boolean
+  readonly authorization?: Authorization | undefined
 }
 
 export interface Conclusion {
@@ -31,6 +39,19 @@ const resolvedByPeers: readonly (StepCode | undefined)[] = ['agreed', 'majority'
 
 /** Combines the steps in the order in which a pull meets them: containerd's hosts, authorization, the tag and the content. */
 export function conclude(facts: PullFacts): Conclusion {
+  const conclusion = withFallback(facts)
+  const { fix, response, hasEmbeddedMirror } = facts.authorization ?? {}
+  if (fix === undefined || response === 'served' || !facts.asksMirror) return conclusion
+  const verdict = `${conclusion.verdict}. Starling cannot tell a private image from one that was imported before its installation, renamed locally or deleted upstream; ${fix}`
+  return hasEmbeddedMirror
+    ? {
+        outcome: 'bypassed',
+        verdict: `the embedded mirror serves it to any pod. Without that mirror, ${verdict}`,
+      }
+    : { ...conclusion, verdict }
+}
+
+function withFallback(facts: PullFacts): Conclusion {
   const { needs, ...conclusion } = planOf(facts)
   const fallback = stepOf(facts, 'fallback')
   if (needs === undefined || fallback === undefined || fallback.code === 'available') return conclusion
@@ -39,32 +60,12 @@ export function conclude(facts: PullFacts): Conclusion {
 
 function planOf(facts: PullFacts): Plan {
   const [hosts, rule, tag] = (['hosts', 'rule', 'tag'] as const).map((name) => stepOf(facts, name))
-  const registry = facts.reference?.registry
   if (!facts.asksMirror) {
     const needs = 'containerd does not use this mirror'
     return { outcome: 'bypassed', verdict: `${needs}: ${hosts?.text}`, needs }
   }
   const plan = contentPlan(facts)
-  if (rule?.code === 'private') {
-    const refusal =
-      'it refuses a pod without valid imagePullSecrets, which containerd may report as "not found"'
-    // A warning marks an import, for which a pull secret may not help.
-    if (rule.state === 'warning')
-      return { outcome: 'credentials-required', verdict: rule.text, needs: rule.text }
-    if (facts.isUnverified) {
-      const outcome = plan.outcome === 'cluster' ? 'tag-from-registry' : plan.outcome
-      return {
-        outcome,
-        verdict: `${rule.text}; then ${plan.verdict}`,
-        needs: `${registry} must authorize it`,
-      }
-    }
-    return {
-      outcome: 'credentials-required',
-      verdict: `${registry} requires credentials: ${refusal}; with them, ${plan.verdict}`,
-      needs: `${registry} must authorize it`,
-    }
-  }
+  if (rule?.code === 'private') return authorizedPlan(facts, rule, plan)
   if (tag === undefined || resolvedByPeers.includes(tag.code)) return plan
   if (plan.outcome === 'registry')
     return facts.found.code === 'nobody' ? { ...plan, verdict: tag.text } : plan
@@ -74,6 +75,34 @@ function planOf(facts: PullFacts): Plan {
     : `the registry resolves the tag; unless it has moved: ${plan.verdict}`
   if (plan.outcome !== 'cluster') return { ...plan, verdict }
   return { outcome: 'tag-from-registry', verdict, needs: 'peers do not resolve the tag' }
+}
+
+/** @param plan the outcome after the registry has authorized the pull */
+function authorizedPlan({ reference, authorization }: PullFacts, rule: Step, plan: Plan): Plan {
+  // A warning marks an import, for which a pull secret may not help.
+  if (rule.state === 'warning')
+    return { outcome: 'credentials-required', verdict: rule.text, needs: rule.text }
+  const needs = `${reference?.registry} must authorize it`
+  switch (authorization?.response ?? 'refused') {
+    case 'missing': {
+      const verdict = `a pull here fails: ${needs}, but does not have it (404), unless it hides private images from anonymous clients`
+      return { outcome: 'fails', verdict, needs }
+    }
+    case 'down': {
+      const verdict = `a pull here fails: ${needs}, but is unreachable, unless containerd has a route that Starling lacks`
+      return { outcome: 'fails', verdict, needs }
+    }
+    case 'refused': {
+      const refusal =
+        'it refuses a pod without valid imagePullSecrets, which containerd may report as "not found"'
+      const verdict = `${reference?.registry} requires credentials: ${refusal}; with them, and if the registry has the image, ${plan.verdict}`
+      return { outcome: 'credentials-required', verdict, needs }
+    }
+    default: {
+      const outcome = plan.outcome === 'cluster' ? 'tag-from-registry' : plan.outcome
+      return { outcome, verdict: `${rule.text}; then ${plan.verdict}`, needs }
+    }
+  }
 }
 
 function contentPlan(facts: PullFacts): Plan {

@@ -1,9 +1,13 @@
 import { modeOf } from '../../access/rules/image-access.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
+import { isDigest } from '../../core/digest.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { type Reference, tryParseReference } from '../../core/reference.ts'
-
-import { outlookDetails } from './outage-outlook.ts'
+import { within } from '../../system/within.ts'
+import type { ImageProbe } from '../../upstream/registry-client.ts'
+import { probeWaitMs } from '../../upstream/upstream-reach.ts'
+import type { Authorization } from './explain-outcome.ts'
+import { outlookDetails, sharingFix } from './outage-outlook.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]
@@ -20,6 +24,11 @@ export function withAuthorization(
   const name = { registry, repository, reference: digest ?? tag }
   if (imageAccess.images.accessOfName(name, 'obstructed').isOpen) return found
   const condition = modeOf(settings.current().config) === 'list' ? '' : ' unless the image is public'
+  const held = found.digest !== null && isDigest(found.digest) ? { ...name, digest: found.digest } : undefined
+  if (held !== undefined && imageAccess.images.responseAbout(held) === 'missing') {
+    const verdict = `${registry} must authorize the pull, but responds 404 to anonymous requests; see starling explain`
+    return { ...found, verdict }
+  }
   return {
     ...found,
     verdict: `${registry} requires credentials${condition}; once authorized, ${found.verdict}`,
@@ -29,12 +38,18 @@ export function withAuthorization(
 /**
  * Explains how a pull of a private image is authorized. Returns undefined for a public image.
  * @param isAlone containerd has no host other than this node
+ * @param isHeld a live node has the image
  */
 export async function explainPrivate(
   { registry, repository, tag = 'latest', digest }: Reference,
-  isAlone: boolean,
-  { settings, mirror, upstream }: Pick<StatusSources, 'settings' | 'mirror' | 'upstream'>,
-): Promise<(Step & { readonly isUnverified?: true }) | undefined> {
+  { isAlone, isHeld }: Readonly<Record<'isAlone' | 'isHeld', boolean>>,
+  {
+    settings,
+    mirror,
+    upstream,
+    registryClient,
+  }: Pick<StatusSources, 'settings' | 'mirror' | 'upstream' | 'registryClient'>,
+): Promise<(Step & { readonly authorization?: Authorization }) | undefined> {
   const imageAccess = mirror.network()?.imageAccess
   if (imageAccess === undefined) return undefined
   const stepOf = (state: Step['state'], text: string): Step => ({
@@ -67,8 +82,30 @@ export async function explainPrivate(
   const who = `${registry} authorizes each pull using the pod's credentials: ${why}`
   if (reason === 'import-not-shared') return stepOf('warning', who)
   if (isAlone) return stepOf('bad', `${who}; but containerd has no upstream endpoint for it`)
+  const { config, access } = settings.current()
+  const fix = isHeld && mode !== 'list' ? sharingFix(name, config) : undefined
+  const recorded = {
+    response: isUnknown ? 'unknown' : 'refused',
+    fix,
+    hasEmbeddedMirror: access?.hasEmbeddedMirror?.(registry),
+  } as const
   const down = upstream.unreachable().find((known) => known.registry === registry)
-  if (down !== undefined) return stepOf('bad', `${who}; but it cannot be reached now: ${down.problem}`)
-  // The registry may need no credentials at all.
-  return isUnknown ? { ...stepOf('good', who), isUnverified: true } : stepOf('good', who)
+  if (down !== undefined)
+    return {
+      ...stepOf('bad', `${who}; but it cannot be reached now: ${down.problem}`),
+      authorization: recorded,
+    }
+  // The recorded response may be a day old, and a name that was assigned locally has none.
+  const probe =
+    fix === undefined
+      ? undefined
+      : await within(probeWaitMs, registryClient.probeImage(name, { held: [] })).catch(() => undefined)
+  const response = responseOf(probe) ?? recorded.response
+  return { ...stepOf(response === 'missing' ? 'bad' : 'good', who), authorization: { ...recorded, response } }
+}
+
+function responseOf(probe: ImageProbe | undefined): Authorization['response'] | undefined {
+  if (probe?.result === 'given') return 'served'
+  if (probe?.result === 'refused' || probe?.result === 'missing') return probe.result
+  return probe?.cause === 'down' ? 'down' : undefined
 }

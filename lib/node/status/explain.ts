@@ -16,7 +16,7 @@ import type { PeerNetwork } from '../peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
 import { leaderStep } from './explain-flights.ts'
 import { type ExplainedHosts, explainHosts } from './explain-hosts.ts'
-import { conclude } from './explain-outcome.ts'
+import { type Authorization, conclude } from './explain-outcome.ts'
 import { explainPrivate } from './explain-private.ts'
 import { explainRule, explainTag, majorityOf } from './explain-tag.ts'
 import { explainUpstream } from './explain-upstream.ts'
@@ -51,7 +51,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
       : await adjustForConfigPath(await explainHosts(settings.config, registry), sources.containerd, registry)
   const fallback = hosts && registry !== undefined ? fallbackStep(hosts, registry, sources) : undefined
   const hasFallback = fallback?.code === 'available'
-  const { rule, isUnverified = false } = reference ? await ruleStep(reference, hosts, sources) : {}
+  const { rule, authorization } = reference ? await ruleStep(reference, found, hosts, sources) : {}
   const isLocated = network !== undefined && registry !== undefined && digest !== null
   const content = isLocated
     ? await contentOf({ registry, repository: reference?.repository ?? 'unknown', digest }, network, sources)
@@ -71,18 +71,19 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     fallback,
   ].filter((step) => step !== undefined)
   const asksMirror = hosts?.asksMirror !== false
-  const { outcome, verdict } = conclude({ reference, found, steps, content, asksMirror, isUnverified })
+  const { outcome, verdict } = conclude({ reference, found, steps, content, asksMirror, authorization })
   const last = lastOf(reference, digest, content, sources)
   const view = { query, digest, code: found.code, outcome, verdict, steps, content, last }
   if (reference === undefined || outcome === 'cluster' || !hasFallback || !asksMirror) return view
+  // The verdict already contains the registry's response.
+  if (authorization?.fix !== undefined && (outcome === 'fails' || outcome === 'bypassed')) return view
   const refusal = await explainUpstream(reference, sources, sources.transfers.recent())
   if (refusal === undefined) return view
   const needsCredentials = refusal.code === 'credentials-required'
   return {
     ...view,
     outcome: needsCredentials ? 'credentials-required' : outcome,
-    verdict:
-      needsCredentials && rule?.code === 'private' && !isUnverified ? verdict : `${verdict}; ${refusal.text}`,
+    verdict: needsCredentials && outcome === 'credentials-required' ? verdict : `${verdict}; ${refusal.text}`,
     steps: [...steps, refusal],
   }
 }
@@ -102,18 +103,23 @@ async function locate(query: string, reference: Reference | undefined, sources: 
 /** Authorization comes first, because the mirror declines a private image whatever the other rules specify. */
 async function ruleStep(
   reference: Reference,
+  found: WhereView,
   hosts: ExplainedHosts | undefined,
   sources: ExplainSources,
-): Promise<{ rule?: ExplainView['steps'][number]; isUnverified?: boolean }> {
+): Promise<{ rule?: ExplainView['steps'][number]; authorization?: Authorization | undefined }> {
   const rule = explainRule(reference, sources.settings.current())
   if (rule.code === 'not-mirrored') return { rule }
-  const explained = await explainPrivate(reference, hosts?.next.length === 0, sources)
+  const explained = await explainPrivate(
+    reference,
+    { isAlone: hosts?.next.length === 0, isHeld: found.holders.length > 0 },
+    sources,
+  )
   if (explained === undefined) return { rule }
-  const { isUnverified = false, ...access } = explained
-  if (rule.code !== 'excluded') return { rule: access, isUnverified }
+  const { authorization, ...access } = explained
+  if (rule.code !== 'excluded') return { rule: access, authorization }
   return {
     rule: access.code === 'private' ? { ...access, text: `${access.text}; ${rule.text}` } : rule,
-    isUnverified,
+    authorization,
   }
 }
 

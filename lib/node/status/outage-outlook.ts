@@ -1,10 +1,11 @@
 import { imageAccess, modeOf } from '../../access/rules/image-access.ts'
-import { type HeldImage, keyOf } from '../../access/verdict.ts'
+import { type HeldImage, keyOf, type ManifestName } from '../../access/verdict.ts'
 import { resolveTagsOf } from '../../config/tag-policy.ts'
 import { forEachBounded } from '../../core/bounded.ts'
-import type { Digest } from '../../core/digest.ts'
+import { type Digest, isDigest } from '../../core/digest.ts'
 import { createLru } from '../../core/lru.ts'
 import type { ImageView, NodeView } from '../../core/ops-view.ts'
+import type { AccessSettings } from '../../core/settings.ts'
 import { majorityDigest } from '../../routing/majority.ts'
 import { within } from '../../system/within.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
@@ -37,6 +38,19 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   'tag-not-shared': 'only the registry resolves this tag; pull by digest, or see shareLatest and resolveTags',
   'tag-disputed': 'nodes hold different images under this tag; pull by digest, or see disputedTags',
   incomplete: "no node serves all of its layers for this node's platform",
+}
+
+/**
+ * The fix for an image that nodes hold, but its registry does not. In containerd's store, an old import or a deleted public image looks
+ * the same as a private one, so only the operator can open it.
+ */
+export function sharingFix(
+  { registry, repository, reference }: ManifestName,
+  settings: AccessSettings,
+): string {
+  const name = `${registry}/${repository}${isDigest(reference) ? '@' : ':'}${reference}`
+  const imports = settings.public?.imports ? '' : 'set public.imports and '
+  return `to let any pod pull it, add ${registry}/${repository} to public.repositories, or ${imports}import it again on a node that has it: ctr -n k8s.io images export image.tar ${name} && ctr -n k8s.io images import image.tar`
 }
 
 /**
@@ -85,10 +99,18 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
       if (isComplete === undefined) return item
       if (!isComplete) obstacle ??= 'incomplete'
       const reason = obstacle ?? access.reason
-      return {
-        ...item,
-        withoutRegistry: { pullable: obstacle === undefined, reason, detail: outlookDetails[reason] },
+      const { access: rules = {} } = settings.current()
+      const lacksEvidence = modeOf(rules) !== 'list' && (reason === 'private' || reason === 'unverified')
+      const withoutRegistry = {
+        pullable: obstacle === undefined,
+        reason,
+        detail: outlookDetails[reason],
+        ...(lacksEvidence && {
+          upstream: network.imageAccess.images.responseAbout(image),
+          fix: sharingFix(image, rules),
+        }),
       }
+      return { ...item, withoutRegistry }
     })
   }
 

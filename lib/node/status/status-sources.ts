@@ -36,6 +36,9 @@ export interface StatusSources extends ContainerdSources {
   readonly disks: Pick<DiskWatch, 'diskSpaces'>
   readonly cpu: Pick<CpuWatch, 'problem'>
   readonly upstream: Pick<UpstreamReach, 'unreachable'>
-  readonly registryClient: Pick<RegistryClient, 'requestManifest' | 'registriesWithUnknownHosts'>
+  readonly registryClient: Pick<
+    RegistryClient,
+    'requestManifest' | 'probeImage' | 'registriesWithUnknownHosts'
+  >
   readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem'>
 }

@@ -5,7 +5,7 @@ import { type FindNode, treeBounds } from '../../core/image-tree.ts'
 import type { ContentInfo } from './client.ts'
 import { fileSize } from './content-folder.ts'
 import type { SessionContext } from './context.ts'
-import { originOf } from './labels.ts'
+import { type BlobOrigin, originOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
 
 /**
@@ -13,6 +13,8 @@ import { manifestNode } from './manifests.ts'
  * configured namespace: it belongs to another namespace or is being committed.
  */
 export type Inspected = StoreBlob | 'unknown' | undefined
+
+type BlobRecord = ContentInfo & { readonly namespace: string }
 
 /** A filtered listing makes containerd scan the namespace. Scanning this many blobs costs about as much as one call. */
 const scannedPerCall = 200
@@ -37,12 +39,13 @@ export async function inspectBlobs(
 async function readRecords(
   { client, namespaces, view }: SessionContext,
   digests: readonly Digest[],
-): Promise<Map<Digest, ContentInfo[]>> {
-  const records = new Map<Digest, ContentInfo[]>(digests.map((digest) => [digest, []]))
-  const add = (info: ContentInfo | undefined): void => void (info && records.get(info.digest)?.push(info))
+): Promise<Map<Digest, BlobRecord[]>> {
+  const records = new Map<Digest, BlobRecord[]>(digests.map((digest) => [digest, []]))
   const isListingCheaper = digests.length > callsPerListing + view.blobs.size / scannedPerCall
   const filters = digests.map((digest) => `digest=="${digest}"`)
   for (const namespace of namespaces) {
+    const add = (info: ContentInfo | undefined): void =>
+      void (info && records.get(info.digest)?.push({ ...info, namespace }))
     if (isListingCheaper) for await (const info of client.contents(namespace, filters)) add(info)
     else await forEachBounded(digests, concurrency, (one) => client.contentInfo(namespace, one).then(add))
   }
@@ -52,11 +55,11 @@ async function readRecords(
 async function compareWithFile(
   context: SessionContext,
   digest: Digest,
-  records: readonly ContentInfo[],
+  records: readonly BlobRecord[],
 ): Promise<Inspected> {
-  let found: Pick<StoreBlob, 'sizeBytes' | 'sources' | 'repositories'> | undefined
-  for (const { sizeBytes, labels } of records)
-    found = { sizeBytes, ...originOf(labels, found, context.filter) }
+  let found: (BlobOrigin & Pick<StoreBlob, 'sizeBytes'>) | undefined
+  for (const { namespace, sizeBytes, labels } of records)
+    found = { sizeBytes, ...originOf(namespace, labels, found, context.filter) }
   if (context.contentPath !== undefined) {
     const size = await fileSize(context.contentPath, digest)
     if (size === undefined) return undefined

@@ -47,16 +47,22 @@ function repositoriesOf(labels: Readonly<Record<string, string>>): readonly stri
   return list
 }
 
+export type BlobOrigin = Pick<StoreBlob, 'sources' | 'repositories' | 'isUnsourcedInDocker'>
+
 /** Merges the sources in one namespace's labels with those already found in other namespaces. */
 export function originOf(
+  namespace: string,
   labels: Readonly<Record<string, string>>,
-  others: Pick<StoreBlob, 'sources' | 'repositories'> | undefined,
+  others: BlobOrigin | undefined,
   filter?: OfferFilter,
-): Pick<StoreBlob, 'sources' | 'repositories'> {
-  const repositories = mergeSources(repositoriesOf(labels), others?.repositories ?? [])
+): BlobOrigin {
+  const own = repositoriesOf(labels)
+  const repositories = mergeSources(own, others?.repositories ?? [])
+  const isUnsourcedInDocker = namespace === dockerNamespace ? own.length === 0 : others?.isUnsourcedInDocker
   return {
     sources: mergeSources(sourcesOf(labels, filter), others?.sources ?? []),
     ...(repositories.length === 0 ? {} : { repositories }),
+    ...(isUnsourcedInDocker && { isUnsourcedInDocker }),
   }
 }
 

@@ -69,7 +69,12 @@ async function listContents(
   for await (const { digest, sizeBytes, labels } of context.client.contents(namespace)) {
     const known = blobs.get(digest)
     if (known === undefined && blobs.size >= listingBounds.maxBlobs) return false
-    blobs.set(digest, { digest, sizeBytes, ...originOf(labels, known, context.filter), children: undefined })
+    blobs.set(digest, {
+      digest,
+      sizeBytes,
+      ...originOf(namespace, labels, known, context.filter),
+      children: undefined,
+    })
   }
   return true
 }

@@ -34,8 +34,12 @@ export class PushPoller {
 
   #builds() {
     const { images, blobs } = this.#context.view
+    const awaitsLabel = (digest: Digest) => {
+      const blob = blobs.get(digest)
+      return blob !== undefined && (blob.sources.length === 0 || blob.isUnsourcedInDocker)
+    }
     return images
       .values()
-      .filter(({ imported, target }) => !imported && blobs.get(target)?.sources.length === 0)
+      .filter(({ imported, target }) => !imported && pushMarkers(target, blobs).some(awaitsLabel))
   }
 }

@@ -13,8 +13,9 @@ import type {
 } from '../../core/image-writer.ts'
 import { parseManifest } from '../../core/manifest.ts'
 import { maxManifestSizeBytes } from '../../core/media-types.ts'
+import { layoutNamespace } from '../../core/store-view.ts'
 import { syncFolder } from '../../system/replace-file.ts'
-import { blobPath, blobsFolder, layoutNamespace, nameOf } from './layout.ts'
+import { blobPath, blobsFolder, nameOf } from './layout.ts'
 import { asStoreError, LayoutWriter, writeAll } from './writer.ts'
 
 const stagePrefix = 'import-'

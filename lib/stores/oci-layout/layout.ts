@@ -7,9 +7,7 @@ import { StarlingError, systemErrorCode } from '../../core/errors.ts'
 import { imageLabels, isFromArchive } from '../../core/image-labels.ts'
 import type { Labels } from '../../core/image-writer.ts'
 import { tryParseReference } from '../../core/reference.ts'
-
-/** A placeholder namespace, because image layouts have none. */
-export const layoutNamespace = 'oci-layout'
+import { layoutNamespace } from '../../core/store-view.ts'
 
 /** Annotations that hold an image's name. The OCI annotation is used only if it includes a registry host. */
 export const nameAnnotations = {

@@ -4,7 +4,7 @@ import { OfferFilter } from '../../../lib/core/reference.ts'
 import { originOf } from '../../../lib/stores/containerd/labels.ts'
 
 const sourcesOf = (...[labels, filter]: readonly [Record<string, string>, OfferFilter?]) =>
-  originOf(labels, undefined, filter).sources
+  originOf('k8s.io', labels, undefined, filter).sources
 const prefix = 'containerd.io/distribution.source.'
 
 describe('sources of a blob', () => {
@@ -38,8 +38,8 @@ describe('sources of a blob', () => {
   it('are merged across namespaces', () => {
     const [a, b] = [{ [`${prefix}a.test`]: 'x' }, { [`${prefix}a.test`]: 'x', [`${prefix}b.test`]: 'y,z' }]
     const joined = { sources: ['a.test', 'b.test'], repositories: ['a.test/x', 'b.test/y', 'b.test/z'] }
-    assert.deepEqual(originOf(a, originOf(b, undefined)), joined)
-    assert.deepEqual(originOf({}, originOf(b, undefined)), joined)
-    assert.deepEqual(originOf({}, undefined), { sources: [] })
+    assert.deepEqual(originOf('k8s.io', a, originOf('k8s.io', b, undefined)), joined)
+    assert.deepEqual(originOf('k8s.io', {}, originOf('k8s.io', b, undefined)), joined)
+    assert.deepEqual(originOf('k8s.io', {}, undefined), { sources: [] })
   })
 })

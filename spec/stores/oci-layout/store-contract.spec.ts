@@ -1,7 +1,7 @@
 import { mkdtemp, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { layoutNamespace } from '../../../lib/stores/oci-layout/layout.ts'
+import { layoutNamespace } from '../../../lib/core/store-view.ts'
 import { createOciLayoutStore } from '../../../lib/stores/oci-layout/store.ts'
 import { LayoutWriter } from '../../../lib/stores/oci-layout/writer.ts'
 import { contentStoreContract } from '../../support/content-store-contract.ts'
