@@ -78,7 +78,13 @@ export class AccessProbes {
     const cached = [key, registry]
       .map((each) => this.#results.get(each))
       .find((entry) => entry !== undefined && clock.monotonicMs() < entry.untilMs)?.probe
-    if (cached !== undefined && (cached.result === 'given' || !request.needsCurrent)) return cached
+    // A peer has reported a newer response.
+    const isOutdated =
+      cached?.withheld !== undefined &&
+      request.held.length > 0 &&
+      request.held.every((digest) => evidence.verdictOfImage({ ...name, digest })?.isPublic)
+    if (cached !== undefined && !isOutdated && (cached.result === 'given' || !request.needsCurrent))
+      return cached
     const running = this.#running.get(key)
     if (running !== undefined) return running
     const progress = { responses: [] }

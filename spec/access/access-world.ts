@@ -3,18 +3,18 @@ import { writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { setImmediate } from 'node:timers/promises'
 import { Evidence } from '../../lib/access/evidence.ts'
 import { Grants } from '../../lib/access/grants.ts'
 import { HeldImages, stepIntervalMs } from '../../lib/access/held-images.ts'
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../lib/access/messages.ts'
 import { OpenImages } from '../../lib/access/open-images.ts'
+import { checkPull } from '../../lib/access/pull-checks.ts'
 import type { NodeConfig, PublicConfig } from '../../lib/core/config.ts'
 import { type Digest, isDigest } from '../../lib/core/digest.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
-import { RegistryClient } from '../../lib/upstream/registry-client.ts'
 import { fakeCatalog, fakeDigest, recordingLog } from '../support/fake-cluster.ts'
 import { tempFolder } from '../support/temp-folder.ts'
+import { ObservedClient, settled } from './observed-client.ts'
 
 /** `reset` closes the connection. `ingress` is a 404 for every path. */
 export type Reply = number | 'reset' | 'ingress' | 'hang'
@@ -75,13 +75,6 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 
   const probes: Promise<unknown>[] = []
-  class ObservedClient extends RegistryClient {
-    override probeImage(...request: Parameters<RegistryClient['probeImage']>) {
-      const probe = super.probeImage(...request)
-      probes.push(probe)
-      return probe
-    }
-  }
 
   async function start({ holds = [], files = {}, skewMs = 0, isCutOff, ...options }: NodeOptions = {}) {
     const dir = options.dir ?? cleanup.use(await tempFolder('access')).path
@@ -103,12 +96,13 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
       public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
     })
     const grants = new Grants({ catalog, evidence, settings, clock })
+    const client = cleanup.use(Object.assign(new ObservedClient(hosts), { probes }))
     const images: OpenImages = new OpenImages({
       catalog,
       evidence,
       log,
       clock,
-      client: cleanup.use(new ObservedClient(hosts)),
+      client,
       settings,
       grants,
       askPeers: (query, audience) =>
@@ -141,6 +135,8 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
       evidence,
       dir,
       log,
+      checkPull: (tag = '1') =>
+        checkPull({ ...nameOf(tag), digest: digestOf(tag) }, { client, images, evidence, grants }),
       isOpen: (reference = '1') => images.isOpen(nameOf(reference)),
       /** Adds an image to the store, as a pull or an import does. */
       add(image: string, marks: { imported?: true } = {}) {
@@ -171,9 +167,7 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
       return start({ dir, holds })
     },
     /** Waits for the probes that run in the background. */
-    async settled() {
-      for (await setImmediate(); probes.length > 0; await setImmediate()) await Promise.all(probes.splice(0))
-    },
+    settled: () => settled(probes),
     async run(forMs: number) {
       for (const endMs = state.ms + forMs; state.ms < endMs; state.ms += stepIntervalMs)
         for (const { held } of state.nodes.toReversed()) await held.step()

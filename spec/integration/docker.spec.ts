@@ -135,7 +135,9 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     await docker(0, 'build', '--tag', name, pathOf('build'))
     await becomesPullable(true)
     await docker(1, 'pull', name)
-    await docker(1, 'rmi', name)
+    // Neither a peer's copy nor the builder's own pull keeps it public.
+    await docker(0, 'pull', name)
+    await docker(1, 'pull', name)
     await docker(0, 'push', name)
     await becomesPullable(false)
     await assert.rejects(docker(1, 'pull', name))

@@ -82,7 +82,7 @@ interface TokenRegistryOptions {
   readonly intercept?: (path: string) => Promise<number | undefined>
 }
 
-/** A registry with bearer tokens, like Docker Hub, GHCR and Harbor. Anonymous tokens are valid only for `open/…`, unless it is locked. */
+/** A registry with bearer tokens, like Docker Hub, GHCR and Harbor. Anonymous tokens are valid only for `open/…` outside `open/staff/`, unless it is locked. */
 export async function startTokenRegistry(
   lab: Lab,
   { isLocked, intercept }: TokenRegistryOptions = {},
@@ -118,7 +118,7 @@ export async function startTokenRegistry(
     const given = tokens.get((incoming.headers.authorization ?? '').replace(/^Bearer /, ''))
     const isLet =
       given?.scope.includes(`repository:${name}:`) === true &&
-      (given.isNamed || (!isLocked && name?.startsWith('open/')))
+      (given.isNamed || (!isLocked && /^open\/(?!staff\/)/.test(name ?? '')))
     response.once('finish', () =>
       seen.push(inShort({ method: incoming.method ?? '', path: url.pathname, status: response.statusCode })),
     )

@@ -1,19 +1,21 @@
-import { readFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { get } from 'node:https'
 import { join } from 'node:path'
 import { trustFileNames } from '../../../lib/config/trust-files.ts'
+import { withoutPort } from '../../../lib/core/image-labels.ts'
 import type { StatusView } from '../../../lib/core/ops-view.ts'
-import { holdersOf, registry, startLab } from '../../integration/containerd-lab.ts'
+import { ContainerdClient } from '../../../lib/stores/containerd/client.ts'
+import { digestOnDisk, holdersOf, madeUp, registry, startLab } from '../../integration/containerd-lab.ts'
 import { pull, setPrivate, startFailingRegistry, startTokenRegistry } from '../../integration/private-lab.ts'
 import { containerdReleases } from '../../support/containerd-release.ts'
 import { eventually } from '../../support/eventually.ts'
 import { pullSecret } from '../../support/upstream-registry.ts'
-import type { Mode } from './model.ts'
-import { settingsOf, type Target, type World } from './run.ts'
+import type { Mode, Variant } from './model.ts'
+import { byDigest, byTag, rke2Hosts, settingsOf, type World } from './run.ts'
 
 const secrets = { right: pullSecret, wrong: { ...pullSecret, password: 'wrong' }, none: undefined }
-const byTag = ({ repository, tag }: Target) => `${registry}/${repository}:${tag}`
-const byDigest = ({ repository, content }: Target) => `${registry}/${repository}@${content.root.digest}`
+/** The lab's registry is also the endpoint of the second. */
+const registries = [registry, 'second.test'] as const
 
 /** Three containerd versions with CRI, and a TLS registry with tokens. */
 export async function startRealWorld(mode: Mode, bin?: string) {
@@ -23,10 +25,16 @@ export async function startRealWorld(mode: Mode, bin?: string) {
     await startLab({
       cri: true,
       releaseOf: (index) => releases.at(index - 1),
-      configure: (config) => ({ ...config, ...settingsOf(mode, registry) }),
+      configure: (config) => ({ ...config, ...settingsOf(mode, registries) }),
+      mirrors: [...registries, madeUp],
       ...(bin !== undefined && { bin }),
     }),
   )
+  for (const { starling } of lab.nodes) {
+    const file = join(starling.dir, 'certs.d', registries[1], 'hosts.toml')
+    const text = await readFile(file, 'utf8')
+    await writeFile(file, rke2Hosts(`https://${registry}/v2`, text.slice(text.indexOf('[host.'))))
+  }
   const hosts = {
     up: undo.use(await startTokenRegistry(lab)),
     locked: undo.use(await startTokenRegistry(lab, { isLocked: true })),
@@ -39,8 +47,60 @@ export async function startRealWorld(mode: Mode, bin?: string) {
     await ctr(node, 'leases', 'create', '--id', 'collect')
     await ctr(node, 'leases', 'rm', '--sync', 'collect')
   }
+  async function configure(next: Mode, variant?: Variant): Promise<void> {
+    const { private: setting, ...others } = settingsOf(next, registries, variant)
+    await Promise.all(
+      lab.nodes.map(async ({ starling }) => {
+        // Only a change of `private` reveals the reload.
+        if (variant !== undefined) await setPrivate(starling, [...registries], { public: undefined })
+        await setPrivate(starling, setting, others)
+      }),
+    )
+    world.mode = next
+  }
   const world = {
     mode,
+    registries,
+    configure: (variant): Promise<void> => configure(world.mode, variant),
+    async setInstalled(isInstalled) {
+      await Promise.all(lab.nodes.map(({ starling }) => (isInstalled ? starling.start() : starling.stop())))
+      if (isInstalled) await lab.cluster.waitWhole()
+    },
+    /** A build's name lacks the annotations of an archive. */
+    async build(node, target) {
+      const scratch = 'build.invalid/scratch:1'
+      await lab.import(node, scratch, target.content)
+      const client = new ContainerdClient(lab.node(node).containerd.socket)
+      const { mediaType, digest, size } = target.content.root
+      const image = { name: byTag(target), labels: {}, target: { mediaType, digest, size } }
+      await client.change('imageCreate', { image }, 'k8s.io').finally(() => client.close())
+      await ctr(node, 'images', 'rm', scratch)
+    },
+    async markPushed(node, { registry, repository, content }) {
+      for (const digest of content.blobs.keys())
+        await ctr(
+          node,
+          'content',
+          'label',
+          digest,
+          `containerd.io/distribution.source.${withoutPort(registry)}=${repository}`,
+        )
+    },
+    async forge(node, target) {
+      const { starling, containerd } = lab.node(node)
+      await lab.upstream.store(target.repository, target.tag, target.content)
+      const options = [
+        '--hosts-dir',
+        join(starling.dir, 'certs.d'),
+        '--user',
+        `${pullSecret.username}:${pullSecret.password}`,
+      ]
+      await ctr(node, 'content', 'fetch', ...options, byDigest(target)).catch(() => {})
+      const isStored = (await digestOnDisk(containerd, target.content.wanted)) !== undefined
+      await ctr(node, 'images', 'rm', byDigest(target))
+      await collectGarbage(node)
+      return isStored
+    },
     publish: ({ repository, tag, content }) => lab.upstream.store(repository, tag, content),
     setRegistry(state) {
       for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, hosts[state].host)
@@ -55,7 +115,9 @@ export async function startRealWorld(mode: Mode, bin?: string) {
     downloads: () =>
       lab.upstream
         .requests()
-        .flatMap(({ method, path }) => (method === 'GET' ? path.split('/').slice(-1) : [])),
+        .flatMap(({ method, path }) =>
+          method === 'GET' ? path.replace(/\?.*/, '').split('/').slice(-1) : [],
+        ),
     import: (node, target) => lab.import(node, byTag(target), target.content),
     tag: async (node, source, target) =>
       void (await ctr(node, 'images', 'tag', byTag(source), byTag(target))),
@@ -84,7 +146,7 @@ export async function startRealWorld(mode: Mode, bin?: string) {
       await lab.node(node).starling.start()
       await lab.cluster.waitWhole()
     },
-    async read(node, repository, digest) {
+    async read(node, { registry, repository }, digest) {
       const { trustDir, registryUrl } = lab.node(node).starling
       const file = (name: keyof typeof trustFileNames) => readFile(join(trustDir, trustFileNames[name]))
       const tls = { cert: await file('clientCert'), key: await file('clientKey'), ca: await file('serverCa') }
@@ -97,10 +159,7 @@ export async function startRealWorld(mode: Mode, bin?: string) {
       })
     },
     images: (node) => lab.node(node).starling.ops('images'),
-    summary: async (node) =>
-      (await lab.node(node).starling.ops<StatusView>('status')).registries.find(
-        (one) => one.registry === registry,
-      ),
+    summaries: async (node) => (await lab.node(node).starling.ops<StatusView>('status')).registries,
     until: (condition, timeoutMs) =>
       eventually(condition, { timeoutMs, intervalMs: 150 }).then(
         () => true,
@@ -111,12 +170,7 @@ export async function startRealWorld(mode: Mode, bin?: string) {
   return Object.assign(world, {
     lab,
     /** Reloads every node with another mode. */
-    async setMode(next: Mode) {
-      const { private: setting, ...others } = settingsOf(next, registry)
-      for (const { starling } of lab.nodes)
-        await setPrivate(starling, setting, { public: undefined, ...others })
-      world.mode = next
-    },
+    setMode: (next: Mode) => configure(next),
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
   })
 }

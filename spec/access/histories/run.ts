@@ -1,23 +1,31 @@
 import type { RegistrySummary } from '../../../lib/core/cluster.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import type { ImageView } from '../../../lib/core/ops-view.ts'
+import { headerOf } from '../../config/hosts/k3s-model.ts'
 import { seededRng } from '../../sim/random.ts'
 import {
   buildImage,
   buildIndex,
   hostPlatform,
+  manifestBlob,
   type PlatformImage,
+  type TestBlob,
   type TestImage,
 } from '../../support/oci-image.ts'
 import {
   type Copy,
   type Credentials,
+  defaultVariant,
+  type Forgery,
   images,
   type Mode,
   Model,
   type Name,
   type Part,
+  privatePrefixes,
   type RegistryState,
+  registryOf,
+  type Variant,
 } from './model.ts'
 import { nodeCount, randomSteps, type Step } from './steps.ts'
 
@@ -27,15 +35,35 @@ export interface Content extends TestImage {
 }
 
 /** A name of the model, as the registry and the nodes see it. */
-export interface Target {
+export interface Target<T = Content> {
+  readonly registry: string
   readonly repository: string
   readonly tag: string
-  readonly content: Content
+  readonly content: T
 }
 
-/** Three nodes and a registry, simulated or real. */
+/** An image whose registry lacks `wanted`. */
+export interface ForgedImage extends TestImage {
+  readonly wanted: Digest
+}
+
+export const byTag = ({ registry, repository, tag }: Target) => `${registry}/${repository}:${tag}`
+export const byDigest = ({ registry, repository, content }: Target<TestImage>) =>
+  `${registry}/${repository}@${content.root.digest}`
+
+/** Three nodes and two registries, simulated or real. */
 export interface World {
   readonly mode: Mode
+  readonly registries: readonly [string, string]
+  configure(variant: Variant): Promise<void>
+  setInstalled(isInstalled: boolean): Promise<void>
+  /** Only a virtual clock can do this. */
+  passDay?(): Promise<void>
+  build(node: number, target: Target): Promise<void>
+  /** Labels a build's blobs, as Docker does after a push. */
+  markPushed(node: number, target: Target): Promise<void>
+  /** Uploads the manifest as a blob, pulls it by digest with credentials, and removes it. Resolves to whether the node got the part. */
+  forge(node: number, target: Target<ForgedImage>): Promise<boolean>
   publish(target: Target): Promise<void>
   setRegistry(state: RegistryState): void
   /** Resolves to whether the pull has succeeded. */
@@ -49,9 +77,9 @@ export interface World {
   deleteBlob(node: number, digest: Digest): Promise<void>
   restart(node: number): Promise<void>
   /** Whether the mirror serves a blob to its containerd. */
-  read(node: number, repository: string, digest: Digest): Promise<boolean>
+  read(node: number, target: Target, digest: Digest): Promise<boolean>
   images(node: number): Promise<readonly ImageView[]>
-  summary(node: number): Promise<RegistrySummary | undefined>
+  summaries(node: number): Promise<readonly RegistrySummary[]>
   /** Lets time pass until the condition holds. Resolves to false after the timeout. */
   until(condition: () => Promise<boolean>, timeoutMs: number): Promise<boolean>
 }
@@ -62,9 +90,18 @@ export interface Finding {
   readonly steps: readonly Step[]
 }
 
-export function settingsOf(mode: Mode, registry: string) {
-  if (mode === 'list') return { private: [`${registry}/team`] }
-  return mode === 'auto' ? { private: mode, public: { imports: true } } : { private: mode }
+export function settingsOf(mode: Mode, registries: readonly string[], variant = defaultVariant) {
+  const listed = registries.flatMap((registry) => privatePrefixes.map((prefix) => `${registry}/${prefix}`))
+  return {
+    private: mode === 'list' ? listed : mode,
+    public: mode === 'auto' || !variant.sharesImports ? { imports: variant.sharesImports } : undefined,
+    'disable-default-registry-endpoint': variant.disablesDefaultEndpoint,
+  }
+}
+
+/** RKE2's file for a registry with one endpoint, and the default endpoint disabled. It has no `server`. */
+export function rke2Hosts(endpoint: string, mirrorTable = ''): string {
+  return `${headerOf('rke2')}\n${mirrorTable}\n[host."${endpoint}"]\n  capabilities = ["pull", "resolve"]\n`
 }
 
 const nodes = [...Array(nodeCount).keys()]
@@ -92,12 +129,33 @@ async function buildContents(seed: string): Promise<Content[]> {
   )
 }
 
+export async function forgedImage(
+  { platform }: Pick<Content, 'platform'>,
+  part: Forgery['part'],
+  seed: string,
+): Promise<ForgedImage> {
+  const { config, blobs } = await buildImage({ seed, layers: [], env: [`SEED=${seed}`] })
+  const { digest, size } = (part === 'config' ? undefined : platform.layers.at(-1)) ?? platform.config
+  const mediaType = `application/vnd.oci.image.layer.${part === 'foreign' ? 'nondistributable.' : ''}v1.tar+gzip`
+  const { descriptor: root, bytes } = await manifestBlob({ config, layers: [{ mediaType, digest, size }] })
+  const asBlob = { descriptor: { ...root, mediaType: 'application/octet-stream' }, bytes }
+  return {
+    root,
+    wanted: digest,
+    blobs: new Map([
+      [root.digest, asBlob],
+      [config.digest, blobs.get(config.digest) as TestBlob],
+    ]),
+  }
+}
+
 /** Applies steps to a world and to the model, and compares the outcomes. */
 class History {
   readonly model: Model
   readonly #world: World
   readonly #seed: string
   readonly #contents: readonly Content[]
+  #forgeries = 0
 
   constructor(world: World, seed: string, contents: readonly Content[]) {
     this.model = new Model(world.mode)
@@ -106,8 +164,9 @@ class History {
     this.#contents = contents
   }
 
-  targetOf({ repository, image }: Name): Target {
+  targetOf({ repository, image }: Name, registry = registryOf(image)): Target {
     return {
+      registry: this.#world.registries[registry] as string,
       repository: `${repository}-${this.#seed}`,
       tag: `v${image}`,
       content: this.#contents[image] as Content,
@@ -120,10 +179,44 @@ class History {
       case 'pull':
         return this.#pull(step)
       case 'read': {
-        const { repository, content } = this.targetOf(step)
-        const isServed = await world.read(step.node, repository, content.parts[step.part])
+        const target = this.targetOf(step)
+        const isServed = await world.read(step.node, target, target.content.parts[step.part])
         return isServed && !model.mayRead(step, step.part) ? 'leak' : undefined
       }
+      case 'forge': {
+        const target = this.targetOf(step, step.registry)
+        const content = await forgedImage(
+          target.content,
+          step.part,
+          `${this.#seed} forgery ${this.#forgeries++}`,
+        )
+        if ((await world.forge(step.node, { ...target, content })) && !model.mayBorrow(step)) return 'leak'
+        break
+      }
+      case 'configure':
+        await world.configure(step)
+        model.variant = step
+        break
+      case 'uninstall':
+      case 'install':
+        model.isInstalled = step.type === 'install'
+        await world.setInstalled(model.isInstalled)
+        model.requestedAll()
+        break
+      case 'day':
+        if (world.passDay === undefined) return undefined
+        await world.passDay()
+        model.requestedAll()
+        break
+      case 'build':
+        await world.build(step.node, this.targetOf(step))
+        model.built(step)
+        break
+      case 'push':
+        await world.publish(this.targetOf(step))
+        await world.markPushed(step.node, this.targetOf(step))
+        model.pushed(step)
+        break
       case 'registry':
         world.setRegistry(step.state)
         return void model.setState(step.state)
@@ -155,7 +248,7 @@ class History {
 
   async #pull(step: Extract<Step, { type: 'pull' }>): Promise<Finding['kind'] | undefined> {
     const [world, model, target] = [this.#world, this.model, this.targetOf(step)]
-    const listed = this.#rowOf(await world.images(step.node), step)
+    const listed = model.isInstalled ? this.#rowOf(await world.images(step.node), step) : undefined
     const isDown = model.state === 'failing' || model.state === 'unreachable'
     const isPromised = isDown && listed?.withoutRegistry?.pullable && (step.isByDigest || listed.tag !== '')
     const isAuthorized = model.isAuthorized(step, step.credentials)
@@ -176,12 +269,15 @@ class History {
   /** Waits until every node lists the model's names, and offers those that it must serve. */
   async settle(): Promise<'unsettled' | undefined> {
     const [world, model] = [this.#world, this.model]
+    if (!model.isInstalled) return undefined
     let listings: (readonly ImageView[])[] = []
     const isOffered = (rows: readonly ImageView[], name: Name) =>
       this.#rowOf(rows, name)?.withoutRegistry?.pullable
     const isCurrent = async (node: number) => {
       const own = model.held.filter((one) => one.node === node)
-      const summary = await world.summary(node)
+      const summaries = await world.summaries(node)
+      const total = (key: 'localTags' | 'localImages') =>
+        summaries.reduce((sum, one) => sum + (one[key] ?? 0), 0)
       const rows = listings[node] ?? []
       const isListed = (name: Name) => {
         const row = this.#rowOf(rows, name)
@@ -192,8 +288,8 @@ class History {
         return isOffered(rows, name) || !model.mustServe(name, !hasTag)
       }
       return (
-        summary?.localTags === own.filter(({ hasTag }) => hasTag).length &&
-        summary.localImages === new Set(own.map(({ image }) => image)).size &&
+        total('localTags') === own.filter(({ hasTag }) => hasTag).length &&
+        total('localImages') === new Set(own.map(({ image }) => image)).size &&
         rows.length === new Set(model.held.map((name) => this.#rowOf(rows, name))).size &&
         model.held.every(isListed)
       )
@@ -242,9 +338,9 @@ export async function runHistory(
   const history = new History(world, label, await buildContents(label))
   const { model } = history
   world.setRegistry('up')
-  for (const [image, { home }] of images.entries())
-    await world.publish(history.targetOf({ repository: home, image }))
-  const planned = typeof plan === 'number' ? randomSteps(model, seededRng(seed)).take(plan) : plan
+  for (const [image, { home, isBuild }] of images.entries())
+    if (!isBuild) await world.publish(history.targetOf({ repository: home, image }))
+  const planned = typeof plan === 'number' ? randomSteps(model, seededRng(seed), plan) : plan
   const steps: Step[] = []
   try {
     for (const step of withOutage(planned, model)) {
@@ -254,6 +350,7 @@ export async function runHistory(
     }
     return undefined
   } finally {
+    if (!model.isInstalled) await history.apply({ type: 'install' })
     for (const copy of model.held) await history.remove(copy)
     await history.settle()
   }

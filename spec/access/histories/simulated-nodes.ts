@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { createImageAccess } from '../../../lib/access/service.ts'
 import { createCatalogService } from '../../../lib/catalog/service.ts'
+import { listedLayerParameter, pathAt } from '../../../lib/core/candidate.ts'
 import type { NodeConfig } from '../../../lib/core/config.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import { type BlobName, hasCandidates, type LookupQuery } from '../../../lib/core/lookup.ts'
@@ -10,9 +11,11 @@ import type { BroadcastBus, PeerRpc } from '../../../lib/core/messaging.ts'
 import { memberFeatures } from '../../../lib/core/peer.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import { OfferFilter } from '../../../lib/core/reference.ts'
+import type { AccessSettings } from '../../../lib/core/settings.ts'
 import { hostPlatform } from '../../../lib/import/platform.ts'
 import { listViews } from '../../../lib/node/status/list-views.ts'
 import { withOutageOutlook } from '../../../lib/node/status/outage-outlook.ts'
+import { peerPath } from '../../../lib/registry/handlers/sources.ts'
 import { MachineTags } from '../../../lib/routing/machine-tags.ts'
 import type { RegistryClient } from '../../../lib/upstream/registry-client.ts'
 import { quiet } from '../../catalog/replica/catalog-node.ts'
@@ -23,12 +26,16 @@ import { testControl } from '../../support/registry-control.ts'
 import { SimulatedStore } from './simulated-store.ts'
 import { nodeCount } from './steps.ts'
 
-export const registry = 'registry.test'
-const mirrors = { names: [registry], wildcard: false }
+export const registries = ['registry.test', 'second.test'] as const
+const mirrors = { names: registries, wildcard: false }
 const features = Object.values<number>(memberFeatures).reduce((all, one) => all | one)
 
 /** The real catalog, access service, lookups and image list of each node, connected in memory and on a virtual clock. */
-export async function startNodes(config: NodeConfig, dir: string, client: RegistryClient) {
+export async function startNodes(
+  config: () => NodeConfig & AccessSettings,
+  dir: string,
+  client: RegistryClient,
+) {
   let nowMs = 0
   let timers: { atMs: number; action: () => void }[] = []
   const clock = { monotonicMs: () => nowMs, wallMs: () => 1e12 + nowMs }
@@ -43,7 +50,7 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
   /** Sends a peer's request to each holder. */
   async function readFrom(
     peers: readonly PeerId[],
-    { repository, digest }: BlobName,
+    { registry, repository, digest }: BlobName,
     isListedLayer = false,
   ): Promise<Uint8Array | undefined> {
     const target = { kind: 'digest', repository, digest } as const
@@ -105,11 +112,11 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
       client,
       log: quiet,
       config: { dataDir },
-      settings: () => config,
+      settings: config,
       mirrors: () => mirrors,
       upstream: { responds: async () => true },
       originalsOf: (_, asked) => [asked],
-      parentsOf: async () => [],
+      parentsOf: async (digest) => store.parentsOf(digest),
       readLocal: async (digest) => store.data.get(digest),
     })
     const read = async (blob: BlobName & { readonly isRemote?: boolean }) =>
@@ -123,7 +130,7 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
       access: imageAccess.requests,
     })
     const network = { catalog, membership, imageAccess, machineTags, manifests: { read } }
-    const settings = { current: () => ({ config, access: config }) }
+    const settings = { current: () => ({ config: config(), access: config() }) }
     const lists = { ...listViews(() => network as never, clock), images: () => [] }
     const views = withOutageOutlook(lists, { clock, settings, mirror: { network: () => network } } as never)
     for (const service of [catalog, imageAccess]) await service.start()
@@ -141,21 +148,27 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
       control,
       views,
       /** Containerd's request. Resolves to the digest if the mirror serves it. */
-      async request(query: Omit<LookupQuery, 'registry' | 'fromPeer'>): Promise<Digest | undefined> {
+      async request(
+        registry: string,
+        query: Omit<LookupQuery, 'registry' | 'fromPeer'>,
+      ): Promise<Digest | undefined> {
         const answer = await control.lookup({ ...query, registry, fromPeer: false })
         if (!hasCandidates(answer)) return undefined
-        const { digest, source, candidates, isListedLayer } = answer
-        const blob = { registry, repository: query.target.repository, digest }
-        return source === 'store' ||
-          (await readFrom(
-            candidates.map(({ peer }) => peer.peerId),
-            blob,
-            isListedLayer,
-          ))
-          ? digest
-          : undefined
+        if (answer.source === 'store') return answer.digest
+        for (const { peer } of answer.candidates) {
+          const path = pathAt(peer, peerPath('blobs', query.target.repository, answer))
+          const { pathname, searchParams } = new URL(path, 'https://peer')
+          const repository = pathname.slice('/v2/'.length, pathname.lastIndexOf('/blobs/'))
+          const blob = { registry: searchParams.get('ns') ?? '', repository, digest: answer.digest }
+          if (await readFrom([peer.peerId], blob, searchParams.has(listedLayerParameter)))
+            return answer.digest
+        }
+        return undefined
       },
-      stop: () => Promise.all([imageAccess.stop(), catalog.stop()]),
+      stop() {
+        store.listener = () => {}
+        return Promise.all([imageAccess.stop(), catalog.stop()])
+      },
     }
   }
 
@@ -163,12 +176,13 @@ export async function startNodes(config: NodeConfig, dir: string, client: Regist
   const node = (index: number) => running[index] as (typeof running)[number]
   return {
     node,
+    running,
     async restart(index: number) {
       await node(index).stop()
       running[index] = await start(machines[index] as (typeof machines)[number])
     },
-    async passSecond() {
-      nowMs += 1000
+    async pass(durationMs: number) {
+      nowMs += durationMs
       for (const { imageAccess } of running) await imageAccess.classify()
       const due = timers.filter(({ atMs }) => atMs <= nowMs)
       timers = timers.filter(({ atMs }) => atMs > nowMs)

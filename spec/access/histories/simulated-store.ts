@@ -24,7 +24,7 @@ export class SimulatedStore {
     const known = this.blobs.get(digest)
     this.data.set(digest, await buffer(bytes()))
     const repositories = [...new Set([...(known?.repositories ?? []), ...(source ? [source] : [])])].sort()
-    const sources = repositories.slice(0, 1).map((name) => name.replace(/\/.*/, ''))
+    const sources = [...new Set(repositories.map((name) => name.replace(/\/.*/, '')))]
     const blob = {
       digest,
       sizeBytes: size,
@@ -46,6 +46,16 @@ export class SimulatedStore {
     })
     for (const blob of blobs) this.blobs.set(blob.digest, blob)
     this.listener({ type: 'image-put', image, blobs })
+  }
+
+  /** Reports a blob's labels, as the poll for pushes does. */
+  report(digest: Digest): void {
+    const blob = this.blobs.get(digest)
+    if (blob !== undefined) this.listener({ type: 'blob-put', blob })
+  }
+
+  parentsOf(digest: Digest): Digest[] {
+    return [...this.data.keys().filter((parent) => this.#childrenOf(parent)?.includes(digest))]
   }
 
   remove(name: string): void {

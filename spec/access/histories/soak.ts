@@ -12,7 +12,7 @@ export interface HistorySoak {
   /** Zero runs one history. */
   readonly durationMs: number
   readonly isSimulated: boolean
-  /** A released commit to test in place of this build. It runs with `private: auto`. */
+  /** A released commit to test in place of this build. It must have `private: credentials`. */
   readonly release?: string | undefined
 }
 
@@ -31,7 +31,7 @@ export async function soakHistories(
   let [seed, failed] = [first, 0]
   print(`The first seed is ${seed}.`)
   do {
-    const mode = release ? 'auto' : modeOf(seed)
+    const mode = modeOf(seed)
     await using cleanup = new AsyncDisposableStack()
     await real?.setMode(mode)
     const finding = await runHistory(
