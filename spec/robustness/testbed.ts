@@ -50,6 +50,8 @@ export interface TestbedOptions {
   readonly settings?: Readonly<Record<string, NodeConfigFile>>
   /** The program of each node. Default: the build of this repository. With this option, `private` and `public` are unset, as releases require. */
   readonly binOf?: (index: number) => string | undefined
+  /** Keeps those keys despite `binOf`. Versions from 0.6.0 accept them. */
+  readonly hasReadmeSettings?: boolean
   /** Every hosts.toml lists an endpoint with this rate and only the `pull` capability before the registry. */
   readonly endpointMbit?: number
   /** The round trip between the first node and the others. Needs ethtool. */
@@ -125,7 +127,7 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
         ...Object.fromEntries(
           Object.entries(settings).map(([key, value]) => [key, { ...(config[key] as object), ...value }]),
         ),
-        ...(options.binOf && { private: undefined, public: undefined }),
+        ...(options.binOf && !options.hasReadmeSettings && { private: undefined, public: undefined }),
       }),
       async store(place) {
         await mountDisk(join(place.dir, 'data'), undo)

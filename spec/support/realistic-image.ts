@@ -21,8 +21,8 @@ export interface RealisticImageSpec {
   readonly layerCount?: number
   /** Approximate download size of the layers that are not in `base`. Default 8 MiB. */
   readonly sizeBytes?: number
-  /** With `uneven` (the default), the largest layer holds at least 40% of the bytes and many layers are tiny. */
-  readonly sizes?: 'uneven' | 'even'
+  /** With `uneven` (the default), the largest layer holds at least 40% of the bytes and many layers are tiny. A list has each layer's weight. */
+  readonly sizes?: 'uneven' | 'even' | readonly number[]
   /**
    * With `random` (the default), each layer is one incompressible file, which is cheap to generate and to unpack.
    * With `files`, each layer holds many text files that compress to about half, so unpacking has a realistic cost.
@@ -66,7 +66,7 @@ export async function realisticImage(spec: RealisticImageSpec): Promise<Realisti
     throw new RangeError(`layerCount is ${layerCount}; use ${baseCount + 1} to ${maxLayerCount}`)
 
   const weights = Array.from({ length: layerCount - baseCount }, (_, rank) =>
-    sizes === 'even' ? 1 : sizeRatio ** rank,
+    sizes === 'even' ? 1 : sizes === 'uneven' ? sizeRatio ** rank : (sizes[rank] ?? 0),
   )
   const totalWeight = weights.reduce((sum, weight) => sum + weight)
   const layers = shuffled(weights, rng).map((weight, index): LayerSpec => {

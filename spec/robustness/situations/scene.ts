@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { Direction } from '../../support/cluster/namespaces.ts'
 import type { LogLine } from '../../support/cluster/node-process.ts'
 import { eventually } from '../../support/eventually.ts'
 import {
@@ -125,10 +126,10 @@ export class Scene {
   }
 
   /** Limits a machine's link until the repair. */
-  async limitLink({ index }: Machine, rateMbit: number): Promise<void> {
+  async limitLink({ index }: Machine, rateMbit: number, only?: Direction): Promise<void> {
     const { network, linkRate } = this.testbed
     this.repair.defer(() => network.setRate(index, linkRate))
-    await network.setRate(index, `${rateMbit}mbit`)
+    await network.setRate(index, `${rateMbit}mbit`, only)
   }
 
   /** Plays one round. The testbed is healthy and empty again afterwards. */

@@ -14,7 +14,7 @@ const pair = { nodes: 2, settings: {} }
 const rollout = { nodes: 4, linkRate: '100mbit', settings: {} }
 
 /** All nodes share this rate to the registry. The control has it to itself. */
-async function limitUplink(scene: Scene, rateMbit: number): Promise<void> {
+export async function limitUplink(scene: Scene, rateMbit: number): Promise<void> {
   const { network, control } = scene.testbed
   scene.repair.defer(() => network.setSiteRate(healthyUplinkRate))
   await network.setSiteRate(`${rateMbit}mbit`)

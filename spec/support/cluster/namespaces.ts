@@ -46,6 +46,8 @@ function tableWith(rule: string): string {
   return `table inet ${table} {\nchain arriving {\ntype filter hook input priority 0;\n${rule}\n}\n}\n`
 }
 
+export type Direction = 'inbound' | 'outbound'
+
 export interface NamespaceOptions {
   /** The rate of each link in each direction, in the syntax of tc: `200mbit`. */
   readonly rate?: string
@@ -56,6 +58,8 @@ export interface NamespaceOptions {
 }
 
 export interface NamespaceNetwork extends CuttableNetwork {
+  /** Limits a node's link, by default in both directions. */
+  setRate(index: number, rate: string, only?: Direction): Promise<void>
   /** The bytes that have entered the remote site, including packet headers. 0 if there is no such site. */
   siteBytes(): number
   /** Changes the rate of the remote site's WAN link in both directions. */
@@ -115,9 +119,9 @@ async function addLink(link: Link, bridge: string, { rate, mtu }: NamespaceOptio
   if (rate !== undefined) await limitRate(link, rate)
 }
 
-async function limitRate({ namespace, device }: Link, rate: string): Promise<void> {
-  await runOrFail('tc', tbf(device, rate))
-  await runOrFail('tc', ['-n', namespace, ...tbf('eth0', rate)])
+async function limitRate({ namespace, device }: Link, rate: string, only?: Direction): Promise<void> {
+  if (only !== 'outbound') await runOrFail('tc', tbf(device, rate))
+  if (only !== 'inbound') await runOrFail('tc', ['-n', namespace, ...tbf('eth0', rate)])
 }
 
 /** The bridge of a remote site, and the two ends of its WAN link. */
@@ -241,7 +245,7 @@ export async function namespaceNetwork(
         }),
       )
     },
-    setRate: (index, rate) => limitRate(linkOf(index), rate),
+    setRate: (index, rate, only) => limitRate(linkOf(index), rate, only),
     siteBytes: () =>
       site === undefined
         ? 0
