@@ -134,6 +134,11 @@ export interface ContentStore {
    */
   pollStalled?(): boolean
   /**
+   * Writes this much data the way a download does, and discards it. It tests the speed of the store.
+   * @throws StarlingError STORE_UNAVAILABLE, also after the timeout, or DISK_FULL
+   */
+  testWrite?(sizeBytes: number, timeoutMs: number): Promise<void>
+  /**
    * The stored blobs through which a pull has reached this digest as a manifest or index. The result includes running pulls.
    * @throws StarlingError STORE_UNAVAILABLE
    */

@@ -48,6 +48,7 @@ export const rpcProtocols = {
   reached: '/starling/reached/1',
   spread: '/starling/spread/1',
   rates: '/starling/rates/1',
+  capacity: '/starling/capacity/1',
 } as const
 
 export type RpcProtocol = (typeof rpcProtocols)[keyof typeof rpcProtocols]

@@ -5,6 +5,7 @@ import { parseManifest } from '../core/manifest.ts'
 import type { PeerRpc } from '../core/messaging.ts'
 import type { Service } from '../core/ports.ts'
 import type { FlightsService } from '../flights/service.ts'
+import { CapacityTests } from '../routing/capacity/service.ts'
 import { ratesFile } from '../routing/rates/file.ts'
 import { ImportedBlobs } from '../routing/rates/imported-blobs.ts'
 import { RateService } from '../routing/rates/service.ts'
@@ -48,9 +49,12 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
         ? { isImported: imported.has(digest), downloadRate: await writeRate(store, digest) }
         : {},
   })
+  const sourcesLog = log.child({ part: 'sources' })
+  const isDownloading = () => parts.downloads().hasRoles()
   const selector = new SourceSelector({
     ...parts,
     rates,
+    capacity: new CapacityTests({ ...parts, isDownloading, clock, log: sourcesLog }),
     clock,
     rng,
     metrics,
@@ -64,7 +68,7 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
       const bytes = await manifests.readLocal(digest).catch(() => undefined)
       return bytes && parseManifest(bytes)
     },
-    log: log.child({ part: 'sources' }),
+    log: sourcesLog,
   })
   const manifests: ManifestReader = createManifestReader({
     ...parts,

@@ -3,6 +3,7 @@ import type { Digest } from '../core/digest.ts'
 import { type BlobName, downloadSlots, progressIntervalMs, type TransferProgress } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
+import type { CapacityTests } from './capacity/service.ts'
 import type { Fallback } from './fallback.ts'
 import type { OwnSample } from './ranking/own-downloads.ts'
 import { isSevere } from './ranking/penalty.ts'
@@ -33,6 +34,7 @@ export interface RegistryTrialsOptions {
   readonly sources: Sources
   readonly fallback: Fallback
   readonly rates: Pick<RateService, 'samples' | 'measured' | 'exchange' | 'beginTrial' | 'endTrial'>
+  readonly capacity: Pick<CapacityTests, 'test' | 'hasPassed'>
   readonly downloads: () => LocalDownloads
   /** Downloads the start of a blob without credentials. Never rejects. */
   readonly sampleBlob?: (
@@ -44,6 +46,9 @@ export interface RegistryTrialsOptions {
   readonly log: Logger
   readonly metrics: Metrics
 }
+
+/** The registry's rate compared with the required one. Undefined if that is unknown. */
+type Preview = 'faster' | 'slower' | undefined
 
 type Request = { readonly offset?: number | undefined; readonly canRequeue?: boolean }
 
@@ -166,7 +171,7 @@ export class RegistryTrials {
   }
 
   async #prepare(blob: BlobName, initial: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
-    const { rates, fallback, sources, log } = this.#options
+    const { rates, fallback, sources, capacity, log } = this.#options
     const { registry } = blob
     const pull = sources.pulls.of(blob)
     const { peerId: suspect, bytesPerSecond, uploadRate, averageRate, isFar } = initial.suspect
@@ -191,10 +196,15 @@ export class RegistryTrials {
     if (!(await rates.beginTrial(registry, suspect, first.isCheap))) return
     // The coordinator's rates may have changed the plan.
     let chosen = await plan()
-    if (chosen !== undefined && (!chosen.isCheap || chosen.isSpeculative))
-      chosen = (await this.#isRefuted({ ...blob, digest: chosen.digest }, initial, chosen.overheadMs))
-        ? undefined
-        : await plan()
+    let preview: Preview
+    if (chosen !== undefined && (!chosen.isCheap || chosen.isSpeculative)) {
+      preview = await this.#preview({ ...blob, digest: chosen.digest }, initial, chosen.overheadMs)
+      chosen = preview === 'slower' ? undefined : await plan()
+    }
+    if (chosen?.needsEvidence && preview !== 'faster' && initial.steadyRate !== undefined) {
+      await capacity.test(suspect, initial.steadyRate)
+      chosen = await plan()
+    }
     if (chosen === undefined) return rates.endTrial(registry, suspect)
     const { digest, remainingBytes, overheadMs, isCheap } = chosen
     const { requiredRate } = initial
@@ -210,24 +220,25 @@ export class RegistryTrials {
 
   /**
    * A trial cannot be stopped, so a large one begins with a part of its blob, if the registry serves that without credentials.
-   * @returns whether that part has shown the registry to be too slow
    */
-  async #isRefuted(
+  async #preview(
     blob: BlobName,
     { suspect, requiredRate, remainingBytes }: Comparison,
     overheadMs: number,
-  ): Promise<boolean> {
+  ): Promise<Preview> {
     const { sources, sampleBlob, rates, log, metrics } = this.#options
     const { burstBytes, trialShare, measuredMs } = sourcePolicy
     const { registry, repository, digest } = blob
-    if (sources.registries.repository(blob).access(this.#nowMs) !== 'serves') return false
+    if (sources.registries.repository(blob).access(this.#nowMs) !== 'serves') return undefined
     const maxBytes = Math.round(Math.max(burstBytes, remainingBytes * trialShare))
     const part = await sampleBlob?.(
       { registry, repository, digest },
       { maxBytes, maxMs: measuredMs + 2 * overheadMs },
     )
-    if (part === undefined || part.bytes * 1000 >= requiredRate * (part.durationMs - overheadMs)) return false
+    if (part === undefined) return undefined
     const { durationMs } = part
+    const allowedMs = (part.bytes * 1000) / requiredRate
+    if (durationMs - overheadMs <= allowedMs) return durationMs <= allowedMs ? 'faster' : undefined
     const bytesPerSecond = Math.round((part.bytes * 1000) / durationMs)
     const sample = { registry, bytesPerSecond, durationMs, isMeasured: true }
     rates.measured({
@@ -238,15 +249,16 @@ export class RegistryTrials {
     })
     log.info({ ...sample, requiredRate: Math.round(requiredRate) }, 'a registry was measured')
     metrics.count('starling_registry_trials_total', { result: 'slower' })
-    return true
+    return 'slower'
   }
 
   /** The blob for a trial, if one is needed. */
   #plan(pull: Pull, initial: Comparison, pending: readonly PendingBlob[]) {
-    const { rates, sources, self } = this.#options
+    const { rates, sources, capacity, self } = this.#options
+    const { suspect, steadyRate } = initial
     const { registries } = sources
     const samples = rates.samples(pull.name.registry)
-    if (this.#isLeft(initial.suspect.peerId) || provingTrial(initial, samples, this.#nowMs)) return undefined
+    if (this.#isLeft(suspect.peerId) || provingTrial(initial, samples, this.#nowMs)) return undefined
     // A trial must be clearly faster than all that arrives now, which includes this download from the same registry.
     if (sources.isDownloading(pull, this.#nowMs)) return undefined
     const listedBytes = pending.reduce((sum, one) => sum + one.remainingBytes, 0)
@@ -267,6 +279,7 @@ export class RegistryTrials {
         self: self(),
         overheadMs,
         unclear: pull.unclearTrial,
+        hasCapacity: steadyRate !== undefined && capacity.hasPassed(suspect.peerId, steadyRate) === true,
       },
     )
     return chosen && { ...chosen, overheadMs }

@@ -34,7 +34,7 @@ import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from 
 
 export interface SourceSelectorOptions
   extends PeerRankingOptions,
-    Pick<RegistryTrialsOptions, 'sampleBlob'>,
+    Pick<RegistryTrialsOptions, 'sampleBlob' | 'capacity'>,
     Pick<FallbackOptions, 'isReachable' | 'checkAccess' | 'isEmbeddedSource'> {
   readonly rates: RegistryTrialsOptions['rates'] & Pick<RateService, 'askHolder'>
   readonly downloads: () => LocalDownloads

@@ -25,6 +25,7 @@ export function testSelector(options: Partial<SourceSelectorOptions> = {}): Sour
     membership,
     clock,
     rates: loneRates(membership, clock),
+    capacity: { test: async () => {}, hasPassed: () => false },
     downloads: () => ({
       list: async () => [],
       lead: async () => {},

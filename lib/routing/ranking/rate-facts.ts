@@ -36,7 +36,9 @@ export function rateFacts(situation: Situation, known: Knowledge, nowMs: number)
     faster: fasterHolder(situation, near, far, known),
     isSlowRelay: isSlowRelay(situation, near, known),
     comparison:
-      far < infinite && progress.canFallBack ? compare(situation, known, patient, far, totalRate) : undefined,
+      far < infinite && progress.canFallBack
+        ? compare(situation, known, patient, far, totalRate, nowMs)
+        : undefined,
   }
 }
 
@@ -77,13 +79,14 @@ function usefulRate(leaderRate: number, pull: Pull, remainingBytes: number, nowM
 }
 
 function compare(
-  { progress: { peerId }, pull, parent, isOverloaded }: Situation,
-  { zoneOf }: Knowledge,
+  { progress: { peerId }, pull, parent, isOverloaded, distanceMs }: Situation,
+  { zoneOf, peers }: Knowledge,
   evidence: Evidence,
   breakEven: number,
   totalRate: number,
+  nowMs: number,
 ): Comparison {
-  const { margin, trialMargin } = sourcePolicy
+  const { margin, trialMargin, lateMs, slowStartRoundTrips, measuredMs } = sourcePolicy
   const isNear = zoneOf(peerId) === undefined
   // A longer path has links that other nodes share without the peer knowing, and that a trial does not cross.
   const isDirect = isNear && parent?.bottleneck !== 'source' && !isOverloaded
@@ -91,6 +94,12 @@ function compare(
   const isRelay = parent?.root !== undefined && zoneOf(parent.root) === undefined
   const pullRate = Math.max(bytesPerSecond, totalRate)
   const slowForMs = pull.total.sinceFasterMs(margin * pullRate, downloadSlots * ingestStepBytes)
+  // A hung download looks like a slow one between two steps. The other half of the time is needed to replace it.
+  const isStalled = Math.min(pull.total.waitedMs, nowMs - peers.of(peerId).receivedAtMs) >= lateMs / 2
+  const isSteady =
+    evidence.kind === 'waiting' && parent?.bottleneck === 'registry' && !isStalled && slowForMs === undefined
+  // Over a longer round trip, a test would end during TCP's slow start.
+  const isTestable = slowStartRoundTrips * distanceMs < measuredMs
   return {
     suspect: {
       peerId,
@@ -111,5 +120,6 @@ function compare(
     pullBeganMs: pull.beganMs,
     slowedMs: slowForMs === undefined ? undefined : pull.total.updatedMs - slowForMs,
     pullRate,
+    steadyRate: isSteady && isTestable ? bytesPerSecond : undefined,
   }
 }

@@ -16,6 +16,11 @@ export interface Comparison {
   readonly slowedMs?: number | undefined
   /** Another peer may do better, or nodes are overloaded, so the source's rate says little about the registry. */
   readonly isInconclusive: boolean
+  /**
+   * Present if the suspect is a leader that a slow uplink would explain, because it has neither stalled nor slowed down:
+   * the download rate for its capacity test.
+   */
+  readonly steadyRate?: number | undefined
 }
 
 /** Whether a trial of this pull has found a peer too slow. That holds for all nodes, because each would otherwise pay for its own. */

@@ -26,6 +26,15 @@ export interface TrialFacts {
   /** The part of a download's time in which no data may flow. */
   readonly overheadMs: number
   readonly unclear: UnclearTrial | undefined
+  /** The suspect is a steady leader, and has passed its capacity test. */
+  readonly hasCapacity: boolean
+}
+
+export interface TrialBlob extends PendingBlob {
+  readonly isCheap: boolean
+  readonly isSpeculative: boolean
+  /** It is too large to spend on a leader that passes a capacity test. */
+  readonly needsEvidence: boolean
 }
 
 /**
@@ -33,10 +42,7 @@ export interface TrialFacts {
  * than the source and shares a link with it. The registry may be far slower, so an unknown one gets a small blob first.
  * @returns undefined if no trial is needed, or if none is worth its blob
  */
-export function chooseTrialBlob(
-  choices: readonly PendingBlob[],
-  facts: TrialFacts,
-): (PendingBlob & { readonly isCheap: boolean; readonly isSpeculative: boolean }) | undefined {
+export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFacts): TrialBlob | undefined {
   const { comparison, samples, self, overheadMs, unclear } = facts
   const { burstBytes, trialShare, farCostMs, margin, trialMargin } = sourcePolicy
   const { suspect, remainingBytes, pullRate } = comparison
@@ -57,7 +63,11 @@ export function chooseTrialBlob(
   const minBytes = 1.25 * (unclear?.sizeBytes ?? 0)
   // A measured rate may be outdated, but the pull must not take much longer if it still holds.
   const isBounded = reason !== 'expected' && samples.some(({ isMeasured }) => isMeasured)
+  // A faster rate in the zone's past is evidence. A small blob needs none, and also finds a route that only the leader has.
+  const freeBytes =
+    reason === 'expected' ? Number.POSITIVE_INFINITY : trialMargin * trialShare * remainingBytes
   const maxBytes = Math.min(
+    facts.hasCapacity ? freeBytes : Number.POSITIVE_INFINITY,
     isBounded
       ? Math.max(burstBytes, (trialMargin * seenRate * remainingBytes) / pullRate)
       : Number.POSITIVE_INFINITY,
@@ -77,6 +87,7 @@ export function chooseTrialBlob(
   return (
     best && {
       ...best,
+      needsEvidence: best.remainingBytes > freeBytes,
       isCheap: best.remainingBytes <= cheapBytes,
       isSpeculative: reason !== 'expected' && best.remainingBytes > margin * wanted,
     }

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
 import type { ClientDuplexStream } from '@grpc/grpc-js'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
@@ -61,6 +61,32 @@ export async function writeBlob(
   } finally {
     stream.end()
     stream.cancel()
+  }
+}
+
+/**
+ * See `ContentStore.testWrite`. All tests use one ref, so a crash leaves at most one file. The next test replaces it, or
+ * containerd expires it after a day.
+ */
+export async function testWrite(
+  client: ContainerdClient,
+  namespace: string,
+  sizeBytes: number,
+  timeoutMs: number,
+): Promise<void> {
+  const ref = 'starling-capacity-test'
+  // A file system could compress zeros.
+  const data = randomBytes(stepBytes)
+  const stream = client.write(namespace)
+  const answers = stream[Symbol.asyncIterator]()
+  const timer = setTimeout(() => stream.cancel(), timeoutMs)
+  try {
+    for (let offset = 0; offset < sizeBytes; offset += stepBytes)
+      await step(stream, answers, { action: 1, ref, offset, data: data.subarray(0, sizeBytes - offset) })
+  } finally {
+    clearTimeout(timer)
+    stream.cancel()
+    client.change('contentAbort', { ref }, namespace).catch(() => {})
   }
 }
 

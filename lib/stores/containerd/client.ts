@@ -42,6 +42,7 @@ export type ChangeName =
   | 'imageUpdate'
   | 'imageDelete'
   | 'contentUpdate'
+  | 'contentAbort'
   | 'leaseCreate'
   | 'leaseDelete'
   | 'leaseAdd'
@@ -138,10 +139,10 @@ export class ContainerdClient {
     return this.#stream(this.#protocol.contentRead, { digest, offset, size: 0 }, namespace)
   }
 
-  /** Opens a write stream under a lease. Containerd acknowledges each message. The stream emits raw gRPC errors. */
+  /** Opens a write stream. Containerd acknowledges each message. The stream emits raw gRPC errors. */
   write(
     namespace: string,
-    lease: string,
+    lease?: string,
   ): ClientDuplexStream<WriteMessage, { offset: number; digest: string }> {
     const { path, requestSerialize, responseDeserialize } = this.#protocol.contentWrite
     const stream = this.#client.makeBidiStreamRequest(

@@ -65,6 +65,7 @@ export interface Protocol {
     object
   >
   readonly contentWrite: Method<WriteMessage, { offset: number; digest: string }>
+  readonly contentAbort: Method<{ ref: string }, object>
   readonly leaseCreate: Method<{ id: string; labels: Readonly<Record<string, string>> }, object>
   readonly leaseDelete: Method<{ id: string; sync: boolean }, object>
   readonly leaseAdd: Method<{ id: string; resource: { id: string; type: 'content' } }, object>
@@ -112,6 +113,7 @@ function createProtocol(): Protocol {
     imageDelete: methodOf('containerd.services.images.v1.Images', 'Delete'),
     contentUpdate: methodOf('containerd.services.content.v1.Content', 'Update'),
     contentWrite: methodOf('containerd.services.content.v1.Content', 'Write'),
+    contentAbort: methodOf('containerd.services.content.v1.Content', 'Abort'),
     leaseCreate: methodOf('containerd.services.leases.v1.Leases', 'Create'),
     leaseDelete: methodOf('containerd.services.leases.v1.Leases', 'Delete'),
     leaseAdd: methodOf('containerd.services.leases.v1.Leases', 'AddResource'),

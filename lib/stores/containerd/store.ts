@@ -8,6 +8,7 @@ import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import type { OfferFilter } from '../../core/reference.ts'
 import { FollowedStore } from '../followed-store.ts'
 import { createContainerdReader } from './blob-reader.ts'
+import { testWrite } from './blob-write.ts'
 import { ContainerdClient } from './client.ts'
 import { reportNamespaces, resolveContentPath } from './content-path.ts'
 import { defaultTiming, type SessionContext, type StoreTiming } from './context.ts'
@@ -90,6 +91,13 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     if (this.#client === undefined)
       throw new StarlingError('STORE_UNAVAILABLE', 'containerd is not connected')
     return manifestParents(this.#client, this.#options.namespaces, digest)
+  }
+
+  async testWrite(sizeBytes: number, timeoutMs: number): Promise<void> {
+    const [namespace] = this.#options.namespaces
+    if (this.#client === undefined || namespace === undefined)
+      throw new StarlingError('STORE_UNAVAILABLE', 'containerd is not connected')
+    await testWrite(this.#client, namespace, sizeBytes, timeoutMs)
   }
 
   async audit(): Promise<void> {

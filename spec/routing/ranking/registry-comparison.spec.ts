@@ -77,6 +77,7 @@ test("a leader's replacement is compared with the registry once, and only with a
       samples: [earlier],
       self,
       overheadMs: 200,
+      hasCapacity: false,
       unclear: isRepeated ? { sizeBytes: 1000, isClose: true } : undefined,
     })?.remainingBytes
   assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])

@@ -2,13 +2,14 @@ import type { CatalogService, MembershipService } from '../../../lib/core/cluste
 import type { BlobReader, BlobSource, StoreBlob } from '../../../lib/core/content-store.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import type { RegistryControl, UploadLoad } from '../../../lib/core/lookup.ts'
-import type { DatagramTransport, PeerRpc } from '../../../lib/core/messaging.ts'
+import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../../../lib/core/messaging.ts'
 import type { Member, MemberRecord } from '../../../lib/core/peer.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import type { Logger, Metrics } from '../../../lib/core/ports.ts'
 import type { OfferFilter } from '../../../lib/core/reference.ts'
 import { createFlightsService, type FlightsService } from '../../../lib/flights/service.ts'
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
+import { CapacityTests } from '../../../lib/routing/capacity/service.ts'
 import { RateService } from '../../../lib/routing/rates/service.ts'
 import { ReadAhead } from '../../../lib/routing/read-ahead.ts'
 import { SourceSelector } from '../../../lib/routing/source-selector.ts'
@@ -103,13 +104,22 @@ export class SimNode implements Machine {
     this.selector = new SourceSelector({
       ...common,
       rates: this.rates,
+      capacity: new CapacityTests({
+        ...common,
+        rpc: transports.rpc,
+        isDownloading: () => this.flights.hasRoles(),
+        // A slow disk is modelled as a slow inbound link.
+        store: {
+          testWrite: (_, timeoutMs) => time.sleep(this.isContainerdRunning ? 0 : timeoutMs + 1, this),
+        },
+      }),
       downloads: () => this.flights,
       settings: () => ({
         stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs,
         isMetered: network.isMetered,
       }),
       isReachable: async () => network.registry !== 'unreachable',
-      sampleBlob: (_, limits) => this.#sampleBlob(limits),
+      sampleBlob: (_, limits) => this.#receive(undefined, limits),
       readManifest: async () => ({
         mediaType: '',
         children: this.#layers.map(({ digest }) => digest),
@@ -315,6 +325,10 @@ export class SimNode implements Machine {
         if (this.fault === 'isolated' || to.fault === 'isolated') return
         const respond = async () => {
           const frames = await Array.fromAsync(to.handlers.get(protocol)?.(this.peerId, body) ?? [])
+          if (protocol === rpcProtocols.capacity && frames.length > 1) {
+            const maxBytes = frames.reduce((sum, { length }) => sum + length, 0)
+            if ((await this.#receive(to, { maxBytes, maxMs: timeoutMs })).bytes < maxBytes) return
+          }
           time.after(delayMs(to), () => resolve(frames), this)
         }
         time.after(delayMs(to), respond, to)
@@ -323,12 +337,10 @@ export class SimNode implements Machine {
     return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
   }
 
-  async #sampleBlob({ maxBytes, maxMs }: { maxBytes: number; maxMs: number }) {
+  /** Downloads data that is not for containerd, from a peer or the registry. */
+  async #receive(from: Machine | undefined, { maxBytes, maxMs }: { maxBytes: number; maxMs: number }) {
     const { time, flows } = this.cluster
-    const connection = new Connection(
-      this.cluster.path(undefined, this),
-      this.cluster.roundTripMs(this, undefined),
-    )
+    const connection = new Connection(this.cluster.path(from, this), this.cluster.roundTripMs(this, from))
     await time.sleep(connection.roundTripMs, this)
     const startedMs = time.nowMs
     let bytes = 0
@@ -342,7 +354,7 @@ export class SimNode implements Machine {
     flows.add(flow)
     while (bytes < maxBytes && time.nowMs - startedMs < maxMs) await time.sleep(20, this)
     flows.delete(flow)
-    this.received.registry += bytes
+    this.received[from === undefined ? 'registry' : from.zone === this.zone ? 'near' : 'far'] += bytes
     return { bytes, durationMs: time.nowMs - startedMs }
   }
 
