@@ -28,6 +28,7 @@ import { isJoinedConfig, readSharedRegistries } from '../supervisor/shared-regis
 import { loadCredentials } from '../trust/files.ts'
 import { readKubeletFiles } from '../trust/kubelet-files.ts'
 import { contentFacts } from './content-facts.ts'
+import { embeddedMirrorLines } from './embedded-check.ts'
 import { exclusionLines } from './exclusion-check.ts'
 import { nerdctlLines } from './nerdctl-check.ts'
 import {
@@ -133,6 +134,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
     await look('private', () => privateLines(config, registries, options.ops, node?.status))
     lines.push(...exclusionLines(config, registries.mirrors))
     await look('K3s or RKE2', () => rancherCheck(config, registries))
+    await look('embedded mirror', () => embeddedMirrorLines(config, registries, options.ops))
     await look('passwords', () => passwordLines(config, registries))
   }
   const { store } = config

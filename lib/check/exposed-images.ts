@@ -6,11 +6,10 @@ import type { NodeConfig } from '../core/config.ts'
 import { isDigest } from '../core/digest.ts'
 import type { ImageView } from '../core/ops-view.ts'
 import { someOf } from '../core/some-of.ts'
+import { listClusterImages } from './cluster-images.ts'
 import type { NodeQuestions } from './node-facts.ts'
 import { openRegistryClient } from './registry-client.ts'
 
-const pageSize = 500
-const maxImages = 10_000
 /** No probe starts after this time. */
 const timeoutMs = 5_000
 const concurrentRegistries = 16
@@ -61,11 +60,6 @@ export async function exposedImagesVerdict(
 
 /** Returns an empty list if the node is not running. */
 async function oneImagePerRepository(ops: Pick<NodeQuestions, 'listImages'>): Promise<ImageView[]> {
-  const images = new Map<string, ImageView>()
-  for (let offset = 0; offset < maxImages; offset += pageSize) {
-    const page = await ops.listImages({ offset, limit: pageSize }).catch(() => undefined)
-    for (const image of page?.items ?? []) images.set(`${image.registry}/${image.repository}`, image)
-    if (page === undefined || offset + pageSize >= page.total) break
-  }
-  return [...images.values()]
+  const { images } = await listClusterImages(ops)
+  return [...new Map(images.map((image) => [`${image.registry}/${image.repository}`, image])).values()]
 }
