@@ -21,6 +21,13 @@ export function parseDigest(text: string): Digest {
   })
 }
 
+const emptyDigest = 'sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855'
+
+/** Whether a blob can have this size. Only one digest names empty content. */
+export function isPossibleSize(digest: Digest, sizeBytes: number): boolean {
+  return (sizeBytes === 0) === (digest === emptyDigest)
+}
+
 /** The 64 hexadecimal digits, safe to use as a file name. */
 export function digestHex(digest: Digest): string {
   return digest.slice(7)

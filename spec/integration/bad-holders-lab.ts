@@ -43,8 +43,8 @@ export async function startBadHoldersLab() {
       const [file, ...args] = network.commandFor(index, 'tc', rule.split(' '))
       await runOrFail(file, args)
     },
-    fileOf: (digest: Digest) =>
-      join(lab.node(0).containerd.contentPath, 'blobs', 'sha256', digestHex(digest)),
+    fileOf: (digest: Digest, index = 0) =>
+      join(lab.node(index).containerd.contentPath, 'blobs', 'sha256', digestHex(digest)),
     upstreamBytes: () => lab.upstream.requests().reduce((sum, { bytes }) => sum + bytes, 0),
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
   }

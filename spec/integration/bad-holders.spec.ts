@@ -7,7 +7,7 @@ import { createContainerdReader } from '../../lib/stores/containerd/blob-reader.
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { eventually } from '../support/eventually.ts'
 import { type BadHoldersLab, startBadHoldersLab } from './bad-holders-lab.ts'
-import { ingestedBytes, skipLab } from './containerd-lab.ts'
+import { holdersOf, ingestedBytes, registry, skipLab } from './containerd-lab.ts'
 import { flipBit, makeLiar } from './lying/tamper.ts'
 
 const mib = 2 ** 20
@@ -43,6 +43,25 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
       (await lab.node(1).starling.metric('starling_transfers_total', 'outcome="wrong-bytes"')) ?? 0,
       0,
     )
+  })
+
+  it('reads from the other holder if layer files are empty, and their holder withdraws them', async () => {
+    const { name, layers } = await lab.provide({ seed: 'emptied', layerCount: 8, sizeBytes: mib }, [0, 1])
+    for (const [index, { digest }] of layers.entries()) await truncate(lab.fileOf(digest, index % 2), 0)
+    await lab.pull(2, name)
+    assert.deepEqual(
+      lab.upstream.requests().filter(({ path, bytes }) => path.includes('/blobs/') && bytes > 1),
+      [],
+    )
+    // The pull has met only some of the empty files. A range request meets the others.
+    for (const [index, { digest }] of layers.entries()) {
+      const { starling } = lab.node(index % 2)
+      await starling.fetch(`/v2/team/emptied/blobs/${digest}?ns=${registry}`, {
+        headers: { range: 'bytes=0-' },
+      })
+      const isWithdrawn = async () => !(await holdersOf(lab.node(2).starling, digest)).includes(starling.name)
+      await eventually(isWithdrawn, { what: `${starling.name} withdraws ${digest}` })
+    }
   })
 
   it('can tell a file that containerd committed from one that was written to later', async () => {

@@ -18,17 +18,21 @@ export async function sendOpenBlob(
   integrity: RegistryServices['integrity'],
 ): Promise<(LocalSent & { readonly range: ByteRange }) | undefined> {
   const asked = parseRangeHeader(rangeHeader, blob.sizeBytes)
-  if (asked === 'unsatisfiable') {
-    unsatisfiable(exchange, blob.sizeBytes)
-    return undefined
-  }
-  const range: ByteRange = asked === 'whole' ? { start: 0, end: blob.sizeBytes - 1 } : asked
-  const { hot, slabs } = services
-  const begin = () => beginBody(exchange, digest, blob.sizeBytes, range, asked !== 'whole')
+  const range: ByteRange = typeof asked === 'string' ? { start: 0, end: blob.sizeBytes - 1 } : asked
   const canRetry = exchange.headers[hopHeader] === '1'
   const checks = { integrity, canRetry, expectedSizeBytes: services.cache.likelySize(digest) }
-  const sent = await sendLocalBlob({ digest, blob, range, out: exchange.out, slabs, hot, begin, ...checks })
-  if (sent.verifying !== true) return { range, ...sent }
+  if (asked === 'unsatisfiable') {
+    // The range may lie in the missing part of a truncated file.
+    const guard =
+      blob.sizeBytes > 0 ? await integrity?.guard(digest, blob, { ...checks, isWhole: false }) : undefined
+    if (guard?.kind === 'damaged') return { range, reached: 0, damaged: true }
+    if (guard?.kind !== 'verifying') return void unsatisfiable(exchange, blob.sizeBytes)
+  } else {
+    const { hot, slabs } = services
+    const begin = () => beginBody(exchange, digest, blob.sizeBytes, range, asked !== 'whole')
+    const sent = await sendLocalBlob({ digest, blob, range, out: exchange.out, slabs, hot, begin, ...checks })
+    if (sent.verifying !== true) return { range, ...sent }
+  }
   const failure = unavailable({
     code: 'verifying',
     text: `this node is still verifying its copy of ${digest}`,

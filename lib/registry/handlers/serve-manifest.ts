@@ -106,6 +106,7 @@ async function readLocal(
       exchange.reason = fromLocalStore
       return bytes
     }
+    services.control.damaged(found.digest)
   } catch {
     // An unreadable manifest is treated as missing.
   } finally {

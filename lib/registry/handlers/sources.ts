@@ -1,5 +1,6 @@
 import type { ByteRange } from '../../core/byte-range.ts'
 import { listedLayerParameter } from '../../core/candidate.ts'
+import { isPossibleSize } from '../../core/digest.ts'
 import type { Found, LookupAnswer } from '../../core/lookup.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import type { Exchange } from './exchange.ts'
@@ -42,7 +43,13 @@ export async function openLocal(
   if (found.source !== 'store') return undefined
   try {
     const blob = await services.store.open(found.digest)
-    if (blob !== undefined) return blob
+    if (blob !== undefined) {
+      if (isPossibleSize(found.digest, blob.sizeBytes)) return blob
+      blob.close()
+      exchange.reason = { code: 'store-failed', text: `the local copy of ${blob.sizeBytes} bytes is damaged` }
+      services.control.damaged(found.digest)
+      return undefined
+    }
     exchange.reason = { code: 'store-failed', text: 'the blob is missing from the local store' }
   } catch (error) {
     exchange.reason = storeFailed(error)

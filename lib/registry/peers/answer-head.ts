@@ -1,5 +1,5 @@
 import { type RequestedRange, wholeBody } from '../../core/byte-range.ts'
-import type { Digest } from '../../core/digest.ts'
+import { type Digest, isPossibleSize } from '../../core/digest.ts'
 import type { HttpHead } from './http-head.ts'
 
 /** The validated headers of a peer's response. */
@@ -25,11 +25,15 @@ export function readAnswerHead(
   asked: { readonly ranged: boolean; readonly digest: Digest },
 ): AnswerHead {
   const refused = (reason: string): AnswerHead => ({ type: 'refused', reason })
+  const sized = (head: AnswerHead & { readonly sizeBytes: number }): AnswerHead =>
+    isPossibleSize(asked.digest, head.sizeBytes)
+      ? head
+      : refused(`reported a size of ${head.sizeBytes} bytes, which contradicts the digest`)
   if (status === 416 && asked.ranged) {
     const size = /^bytes \*\/(\d{1,15})$/.exec(headers['content-range'] ?? '')?.[1]
     return size === undefined
       ? refused('returned 416 without a size')
-      : { type: 'unsatisfiable', sizeBytes: Number(size) }
+      : sized({ type: 'unsatisfiable', sizeBytes: Number(size) })
   }
   if (status !== 200 && status !== 206) return refused(`returned ${status}`)
   if (status !== (asked.ranged ? 206 : 200))
@@ -40,12 +44,12 @@ export function readAnswerHead(
   const lengthText = headers['content-length'] ?? ''
   if (!/^\d{1,15}$/.test(lengthText)) return refused('responded without a length')
   const length = Number(lengthText)
-  if (status === 200) return { type: 'body', sizeBytes: length, start: 0, end: length - 1 }
+  if (status === 200) return sized({ type: 'body', sizeBytes: length, start: 0, end: length - 1 })
   const range = /^bytes (\d{1,15})-(\d{1,15})\/(\d{1,15})$/.exec(headers['content-range'] ?? '')
   if (range === null) return refused('returned 206 without a range')
   const [start, end, sizeBytes] = [Number(range[1]), Number(range[2]), Number(range[3])]
   if (end < start || end >= sizeBytes || length !== end - start + 1) {
     return refused('returned a range and a length that do not agree')
   }
-  return { type: 'body', sizeBytes, start, end }
+  return sized({ type: 'body', sizeBytes, start, end })
 }

@@ -4,7 +4,7 @@ import { wholeBody } from '../../../lib/core/byte-range.ts'
 import { rangeHeader, readAnswerHead } from '../../../lib/registry/peers/answer-head.ts'
 import { digestOf } from '../harness.ts'
 
-const digest = digestOf(new Uint8Array())
+const digest = digestOf(new Uint8Array(10))
 const right = { 'docker-content-digest': digest }
 
 const rows: readonly (readonly [
@@ -22,11 +22,11 @@ const rows: readonly (readonly [
     { type: 'body', sizeBytes: 10, start: 0, end: 9 },
   ],
   [
-    'an empty body',
+    'an empty body under the digest of other content',
     200,
     { ...right, 'content-length': '0' },
     false,
-    { type: 'body', sizeBytes: 0, start: 0, end: -1 },
+    /0 bytes/,
   ],
   [
     'a range',
