@@ -143,7 +143,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       const repository = isDownload && access.guards(registry) ? blob.repository : undefined
       catalog.expect(registry, digest, { isExcluded: isExcluded(registry, blob.repository), repository })
     }
-    const { candidates, holders } = selector.candidatesFor(registry, digest)
+    const { candidates, holders } = selector.candidatesFor(registry, digest, blob.repository)
     if (isLocal && access.canServe(blob, query)) return foundIn('store', blob, candidates, holders)
     if (candidates.length > 0) return foundIn('holders', blob, candidates, holders)
     if (holders > 0) {

@@ -59,16 +59,27 @@ export class PeerRanking {
     return orderCandidates(ranks, this.#options.rng).map(({ member }) => member)
   }
 
-  /** The usable holders of a blob, best first. Only the first one, or the healthy ones of this zone, are not reserves. */
-  candidatesFor(registry: string, digest: Digest): { candidates: Candidate[]; holders: number } {
+  /**
+   * The usable holders of a blob, best first. Only the first one, or the healthy ones of this zone, are not reserves.
+   * @param repository holders that have refused the blob under this name come last
+   */
+  candidatesFor(
+    registry: string,
+    digest: Digest,
+    repository = '',
+  ): { candidates: Candidate[]; holders: number } {
+    const refuses = ({ record }: Member) => this.refuses(record.peerId, { registry, repository, digest })
+    const isPreferred = (member: Member) => this.isHealthyAndNear(member.record.peerId) && !refuses(member)
     for (let limit = maxCandidates; ; limit *= sampleGrowth) {
       const { peers, holders } = this.#options.catalog.findHolders(registry, digest, limit)
       const members = peers.flatMap((peerId) => this.usable(peerId) ?? [])
-      if (limit < holders && !members.some(({ record }) => this.isHealthyAndNear(record.peerId))) continue
-      const ordered = this.order(members).slice(0, maxCandidates)
+      if (limit < holders && !members.some(isPreferred)) continue
+      const ordered = this.order(members)
+        .toSorted((a, b) => Number(refuses(a)) - Number(refuses(b)))
+        .slice(0, maxCandidates)
       const candidates = ordered.map((member, index): Candidate => {
         const { peerId, zone } = member.record
-        if (index === 0 || this.isHealthyAndNear(peerId)) return this.candidate(member)
+        if (index === 0 || isPreferred(member)) return this.candidate(member)
         const canConfirmMap = zone === ordered[0]?.record.zone && !this.isSkipped(peerId)
         return { ...this.candidate(member), isReserve: true, ...(canConfirmMap && { canConfirmMap }) }
       })
@@ -142,8 +153,26 @@ export class PeerRanking {
     return Math.max(overloadMs, this.#zoneRoundTripsMs.get(record.zone) ?? 0)
   }
 
-  protected healthyHolders({ registry, digest }: BlobName): Candidate[] {
-    return this.candidatesFor(registry, digest).candidates.filter(({ peer }) => !this.isAvoided(peer.peerId))
+  protected healthyHolders(blob: BlobName): Candidate[] {
+    const { candidates } = this.candidatesFor(blob.registry, blob.digest, blob.repository)
+    return candidates.filter(({ peer }) => this.isHealthyFor(peer.peerId, blob))
+  }
+
+  protected isHealthyFor(peerId: PeerId, blob: BlobName): boolean {
+    return !this.isAvoided(peerId) && this.isExpectedToServe(peerId, blob)
+  }
+
+  /** Whether a request would get data now, however slowly. A running transfer moves only to such a peer. */
+  protected isExpectedToServe(peerId: PeerId, blob: BlobName): boolean {
+    return (
+      this.penaltyOf(peerId)?.cause !== 'failed' && !this.sources.peers.refusals.of(peerId, blob, this.nowMs)
+    )
+  }
+
+  /** Whether waiting for the peer would not get this node the blob. */
+  protected refuses(peerId: PeerId, blob: BlobName): boolean {
+    const refusal = this.sources.peers.refusals.of(peerId, blob, this.nowMs)
+    return refusal !== undefined && refusal !== 'declined'
   }
 
   /** Runs `change`, and logs the penalty that it imposes. @param rule the rule that has decided on it */

@@ -126,7 +126,10 @@ export class SourceSelector extends PeerRanking implements SourceModel {
         decision.action === 'detach' ? 'a transfer frees its download slot' : 'a transfer leaves its peer'
       log.info({ ...fields, reason: decision.reason }, message)
     } else if (rule !== undefined) log.debug(fields, 'a transfer stays with its peer')
-    return decision
+    const recovered = progress.retryable?.filter(
+      (one) => this.usable(one) && this.isHealthyFor(one, progress),
+    )
+    return decision.action === 'stay' && recovered?.length ? { ...decision, recovered } : decision
   }
 
   /** Records a transfer's progress, and returns the facts for the rules. */
@@ -165,7 +168,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
       isDead: this.member(peerId)?.state === 'dead',
       isSilent: silentMs >= this.patienceMs(defaultFlightSettings.patienceMs),
       isFlowing: silentMs <= 1.2 * progressIntervalMs,
-      candidateOf: (other) => this.parentOf(other),
+      candidateOf: (other) => (this.isExpectedToServe(other, progress) ? this.parentOf(other) : undefined),
       isMetadataLate: () => this.#isLateMetadata(progress),
       canRegistryReplace: () => this.#fallback.replaces(progress, [peerId]),
       trialStep: () => this.#trials.progressed(progress),
@@ -263,7 +266,9 @@ export class SourceSelector extends PeerRanking implements SourceModel {
 
   /** Turns an answer into a miss if the registry is preferred to all of its holders. A slow holder still serves a HEAD request. */
   async withoutAvoided(blob: BlobName, answer: Found | Miss, method?: 'head'): Promise<Found | Miss> {
-    const peers = answer.found && answer.source !== 'store' ? answer.candidates.map(({ peer }) => peer) : []
+    const offered = answer.found && answer.source !== 'store' ? answer.candidates.map(({ peer }) => peer) : []
+    // A holder that refuses is no alternative to an avoided one. If all refuse, they are requested again.
+    const peers = offered.filter(({ peerId }) => this.isSkipped(peerId) || !this.refuses(peerId, blob))
     const ids = peers.map(({ peerId }) => peerId)
     const isSkipped = (peerId: PeerId) =>
       this.penaltyOf(peerId)?.cause === 'unresponsive'

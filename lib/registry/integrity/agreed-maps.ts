@@ -53,7 +53,7 @@ export class AgreedMaps {
     this.#deps = deps
   }
 
-  /** Never rejects; takes a bounded time. */
+  /** The agreed map may have another size than the body. Never rejects, and takes a limited time. */
   async find(job: MapQuestion): Promise<MapAgreement> {
     const { digest, body } = job
     const kept = this.#kept.get(digest)
@@ -65,11 +65,7 @@ export class AgreedMaps {
       asking = this.#vote(job, needsPieces).finally(() => this.#asking.delete(key))
       this.#asking.set(key, asking)
     }
-    const agreement = await asking
-    // The request that started the vote may have seen a different size.
-    return agreement.type === 'agreed' && agreement.map.sizeBytes !== body.sizeBytes
-      ? { type: 'tied' }
-      : agreement
+    return asking
   }
 
   /** Discards a cached map after data failed to match it. */
@@ -91,7 +87,7 @@ export class AgreedMaps {
   }
 
   /** Collects maps within the timeouts. A holder may have to hash the blob, so a third is queried only if two do not agree in time. */
-  async #collect({ digest, path, body, candidates }: MapQuestion, needsPieces: boolean): Promise<Supplied[]> {
+  async #collect({ digest, path, candidates }: MapQuestion, needsPieces: boolean): Promise<Supplied[]> {
     const waiting = [...candidates]
     const supplied: Supplied[] = []
     const { promise: agreed, resolve: agree } = Promise.withResolvers<void>()
@@ -100,12 +96,7 @@ export class AgreedMaps {
     const ask = async (): Promise<void> => {
       for (let next = waiting.shift(); next !== undefined && !signal.aborted; next = waiting.shift()) {
         const { peer } = next
-        const map = await askForMap(
-          { peers: this.#deps.peers, peer, path, signal },
-          digest,
-          body.sizeBytes,
-          needsPieces,
-        )
+        const map = await askForMap({ peers: this.#deps.peers, peer, path, signal }, digest, needsPieces)
         if (map === undefined || signal.aborted) continue
         supplied.push({ peer, map })
         if (voteOnMaps(toClaims(supplied)).type !== 'agreed') return

@@ -68,6 +68,7 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
       count('tied')
       return undefined
     }
+    if (agreement.map.sizeBytes !== job.body.sizeBytes) return wrongSize(agreement.map.sizeBytes)
     const edges = await findEdges(job, agreement.voters)
     if (edges === undefined) return withoutMap(job)
     count('pieces')
@@ -81,4 +82,11 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
     const small = !isMappable(body.sizeBytes) || (whole && body.sizeBytes <= maxBufferedSizeBytes)
     return small || candidates.length < 2 ? withoutMap(job) : withMap({ ...job, candidates })
   }
+}
+
+/** Rejects a body before any of it is sent, so that the transfer can start over at another holder. */
+function wrongSize(agreedBytes: number): TransferCheck {
+  const reason = `other holders agree on a size of ${agreedBytes} bytes`
+  const reject = () => ({ free: [], wrong: { from: undefined, reason, proven: false } })
+  return { checks: true, pass: reject, finish: reject }
 }

@@ -18,6 +18,8 @@ export interface PeerQuestion {
 
 /** A question on a new connection takes this many round trips, including slow start. */
 const roundTrips = 4
+/** The blob's size is only one holder's claim, so it cannot limit the map. */
+const maxMapSizeBytes = maxChunkMapSizeBytes(Number.MAX_SAFE_INTEGER)
 
 /** The time that the distance to the farthest candidate adds to a question. */
 export function questionDelayMs(candidates: readonly Candidate[]): number {
@@ -28,15 +30,13 @@ export function questionDelayMs(candidates: readonly Candidate[]): number {
 export async function askForMap(
   question: PeerQuestion,
   digest: Digest,
-  sizeBytes: number,
   needsPieces: boolean,
 ): Promise<ChunkMap | undefined> {
   const path = `${question.path}&${chunkMapQuery}${needsPieces ? '' : '&pieces=0'}`
-  const bytes = await askForBytes({ ...question, path }, undefined, maxChunkMapSizeBytes(sizeBytes))
+  const bytes = await askForBytes({ ...question, path }, undefined, maxMapSizeBytes)
   if (bytes === undefined) return undefined
   try {
-    const map = decodeChunkMap(bytes, digest, needsPieces)
-    return map.sizeBytes === sizeBytes ? map : undefined
+    return decodeChunkMap(bytes, digest, needsPieces)
   } catch {
     return undefined
   }

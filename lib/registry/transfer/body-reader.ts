@@ -72,15 +72,16 @@ export class BodyReader {
   }
 
   /**
-   * Resolves the requested range at the first holder that responds. Returns only the size if the range is
-   * unsatisfiable.
+   * Resolves the requested range at the first holder that has it. Returns only the size if the range is
+   * unsatisfiable. One holder's 416 does not prove that, because its copy may be truncated.
    * @throws NoPeersLeftError
    */
   async open(): Promise<BodySpan | number> {
     const { wanted, begunSizeBytes, maxSizeBytes = Number.MAX_SAFE_INTEGER } = this.#job
     if (begunSizeBytes !== undefined) return resolveWanted(wanted, begunSizeBytes) ?? begunSizeBytes
     const asked = firstPart(this.#sizing)
-    for (;;) {
+    for (let largestBytes = 0; ; ) {
+      if (largestBytes > 0 && !this.#holders.hasUntried) return largestBytes
       const answer = await this.#ask(0, this.#job)
       try {
         const head = await answer.open(asked)
@@ -89,7 +90,10 @@ export class BodyReader {
         if (typeof head === 'number') {
           if (body !== undefined && sizeBytes > 0) throw unexpectedRange()
           answer.end('complete', '', 416)
-          return body ?? sizeBytes
+          // The digest has confirmed a size of 0.
+          if (sizeBytes === 0) return body ?? sizeBytes
+          largestBytes = Math.max(largestBytes, sizeBytes)
+          throw new HolderFailure('disagrees', 'refused', 'returned 416')
         }
         if (sizeBytes > maxSizeBytes) {
           throw new HolderFailure(
@@ -142,10 +146,15 @@ export class BodyReader {
     return this.#holders.keepLast()
   }
 
-  /** Prepares another `open` with the holders that reported a different size. False if there are none. */
+  /** See `Holders.sentCorrupt`. */
+  sentCorrupt(senders: readonly Holder[]): void {
+    this.#holders.sentCorrupt(senders)
+  }
+
+  /** Prepares another `open`: see `Holders.startOver`. */
   startOver(): boolean {
     this.close()
-    return this.#holders.forgetSize()
+    return this.#holders.startOver()
   }
 
   close(): void {
@@ -193,7 +202,7 @@ export class BodyReader {
   }
 
   async #ask(start: number, job: RunningJob): Promise<HolderAnswer> {
-    const holder = await this.#holders.next(start, this.#begun(), job.signal)
+    const holder = await this.#holders.next(this.#begun(), job.signal)
     const answer = new HolderAnswer(holder, this.#holders, job, this.#deps, start)
     this.attempts.push(answer.attempt)
     return answer
@@ -223,7 +232,7 @@ export class BodyReader {
       this.#watchedMs = now()
     }
     const start = (ahead.at(-1)?.end ?? end) + 1
-    if (ahead.length >= this.#width || start > body.end || !this.#holders.hasFree(start)) return
+    if (ahead.length >= this.#width || start > body.end || !this.#holders.hasFree()) return
     const last = stripeEnd(start, body)
     const reservedBytes = last - start + 1
     if (budget?.reserve(reservedBytes) === false) return

@@ -1,6 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { BodySpan, RequestedRange } from '../../core/byte-range.ts'
-import { leaveReasons } from '../../core/leave-reason.ts'
 import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../core/lookup.ts'
 import { every } from '../../system/ticker.ts'
 import { TimeoutError, within } from '../../system/within.ts'
@@ -56,7 +55,7 @@ export class HolderAnswer {
 
   /** @param start the offset of the first byte to request */
   constructor(holder: Holder, holders: Holders, job: RunningJob, deps: TransferDeps, start: number) {
-    this.attempt = new TransferAttempt(holder.peer, deps)
+    this.attempt = new TransferAttempt(holder.peer, deps, job.name && { ...job.name, digest: job.digest })
     this.holder = holder
     this.#holders = holders
     this.#start = start
@@ -173,7 +172,7 @@ export class HolderAnswer {
     this.#cancel()
   }
 
-  /** Reports the progress, and follows the control plane's decision. */
+  /** Reports the progress, and carries out the control plane's decision. */
   async #tick(): Promise<void> {
     const { control, metrics } = this.#deps
     const { name, digest, wanted, isSpooled, canFallBack = false } = this.#job
@@ -189,23 +188,20 @@ export class HolderAnswer {
       sizeBytes: this.#sizeBytes,
       startOffset: wanted.kind === 'span' ? wanted.start : 0,
       isStripe: this.#holders.isStripe(this.holder),
+      retryable: this.#holders.retryable(this.#next),
       ...(isSpooled && { isSpooled }),
     })
     if ('readsAhead' in decision) this.#deps.fillSpools?.({ ...name, digest })
-    // The control plane has counted on a release, even if this request has ended meanwhile.
+    // The control plane counts on its decision, even if this request has ended meanwhile.
     if (decision.action === 'release' || decision.action === 'requeue')
       this.#job.release(decision.action, decision.reason)
-    if (this.#isEnded) return
-    if ('isFlowing' in decision) {
-      this.#isFlowing = decision.isFlowing
-      this.attempt.sawPeerData ||= decision.isFlowing
-      if (decision.action === 'ask-load') await this.#askLoad()
-    } else if (decision.action !== 'switch') {
-      this.#abandon(new HolderFailure('failed', 'slow', leaveReasons[decision.reason]))
-    } else if (this.#holders.prefer(decision.to, this.holder)) {
-      metrics?.count('starling_hedges_total', { outcome: 'sent' })
-      this.#abandon(new HolderFailure('slow', 'slow', leaveReasons[decision.reason]))
-    }
+    if (decision.action === 'switch') metrics?.count('starling_hedges_total', { outcome: 'sent' })
+    const failure = this.#holders.carryOut(decision, this.holder)
+    if (failure !== undefined) this.#abandon(failure)
+    if (this.#isEnded || !('isFlowing' in decision)) return
+    this.#isFlowing = decision.isFlowing
+    this.attempt.sawPeerData ||= decision.isFlowing
+    if (decision.action === 'ask-load') await this.#askLoad()
   }
 
   #takeMeasurements(): NonNullable<TransferReport['rest']> {
@@ -264,7 +260,7 @@ export class HolderAnswer {
           if (!(error instanceof TimeoutError))
             throw new HolderFailure('broke-off', 'broken', 'the connection closed during the response')
           const isLast = waitedMs >= timeoutMs
-          if (!isLast && (this.#isFlowing || !this.#holders.hasFree(this.#next))) continue
+          if (!isLast && (this.#isFlowing || !this.#holders.hasFree())) continue
           work.catch(() => {})
           const reason = `no data for ${waitedMs} ms`
           if (isLast) throw this.#timedOut('broke-off', 'stalled', reason)

@@ -1,12 +1,19 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Candidate, CandidatePeer, HolderUnavailability, UploadLoad } from '../../core/lookup.ts'
+import { leaveReasons } from '../../core/leave-reason.ts'
+import type {
+  Candidate,
+  CandidatePeer,
+  HolderUnavailability,
+  TransferDecision,
+  UploadLoad,
+} from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import type { HolderFailure } from './holder-failure.ts'
+import { HolderFailure } from './holder-failure.ts'
 
-/** The state of one holder within one transfer. */
+/** One transfer's use of one holder. */
 export interface Holder {
   readonly peer: CandidatePeer
-  /** `disagrees`: reported a different size than the first holder, which may itself be wrong. `lied`: sent corrupt data. */
+  /** `disagrees`: its size or data conflicts with another holder's, which may itself be wrong. `lied`: sent corrupt data. */
   state: 'ready' | 'busy' | 'failed' | 'disagrees' | 'lied'
   /** The number of requests in progress. */
   running: number
@@ -20,12 +27,9 @@ export interface Holder {
   failingSinceMs: number
   /** The body offset at the last failure. */
   failedAt: number
-  failedAtMs: number
   /** A valid response was interrupted, so one retry is worthwhile. */
   wasInterrupted: boolean
   wasRetried: boolean
-  /** Its last request was ended by a decision, not by a failure. */
-  wasSlow: boolean
 }
 
 /** No remaining holder can supply the rest of the body. */
@@ -55,21 +59,23 @@ export interface HoldersOptions {
   readonly now: () => number
 }
 
-/**
- * A failed holder may have recovered, so it is retried after both this much progress and `returnMs`. Each retry of a
- * stalled holder costs a second.
- */
+/** This much progress earns a failed holder another attempt. Each retry of a stalled holder costs a second. */
 const returnBytes = 8 * 2 ** 20
-const returnMs = 10_000
 const recheckMs = 250
 const retryMs = 20
 
 const realSleep = (delayMs: number, signal: AbortSignal) => delay(delayMs, undefined, { signal })
 
-/** The holders of a blob, in the order in which they should be asked. */
+/**
+ * The sources that one transfer has left to try, in the control plane's order. Each retry uses up a source or a budget, so
+ * the transfer ends. The standing of a peer belongs to `PeerRecords`, so a decision overrides anything that is noted here.
+ */
 export class Holders {
   readonly #options: HoldersOptions
   readonly #all: Holder[]
+  /** The holders to which decisions have assigned the next requests. */
+  readonly #assigned = new Set<Holder>()
+  #restarts = 0
 
   constructor(options: HoldersOptions) {
     this.#options = options
@@ -81,9 +87,14 @@ export class Holders {
     return this.#all.filter(({ slow }) => slow === undefined).length > 1
   }
 
-  /** Whether an idle holder that is not slow is available at `offset`. */
-  hasFree(offset: number): boolean {
-    this.#wake(offset)
+  /** Whether a holder is left that has neither failed nor delayed this transfer. */
+  get hasUntried(): boolean {
+    return this.#all.some(({ state, unavailability }) => state === 'ready' && unavailability === undefined)
+  }
+
+  /** Whether an idle holder that is not slow is available. */
+  hasFree(): boolean {
+    this.#wake()
     return this.#all.some((holder) => holder.running === 0 && isPreferred(holder))
   }
 
@@ -104,33 +115,58 @@ export class Holders {
     for (const holder of others) holder.slow = 'reserve'
   }
 
-  /** Replaces a holder with a faster one. False if that one has already failed in this transfer. */
-  prefer(candidate: Candidate, over: Holder): boolean {
-    this.#add([candidate])
-    const holder = this.#all.find(({ peer }) => peer.peerId === candidate.peer.peerId)
-    // A parent that was left for its slow source may have become a holder since.
-    if (holder?.state === 'failed' && holder.wasSlow) holder.state = 'ready'
-    if (holder?.state !== 'ready') return false
-    holder.slow = undefined
-    over.slow = 'reserve'
-    return true
+  /** See `TransferProgress.retryable`. Only a steward returns a follower to a parent that has failed. */
+  retryable(offset: number): PeerId[] {
+    const canReturn = ({ state, slow }: Holder) =>
+      state === 'failed' ? this.#options.replace === undefined : state === 'ready' && slow === 'stalled'
+    return this.#all
+      .filter((one) => canReturn(one) && offset - one.failedAt >= returnBytes)
+      .map(({ peer }) => peer.peerId)
+  }
+
+  /** Applies a decision about a request to `current`. Returns the failure that ends this request, unless it continues. */
+  carryOut(decision: TransferDecision, current: Holder): HolderFailure | undefined {
+    if ('isFlowing' in decision) {
+      for (const holder of this.#all) {
+        if (!('recovered' in decision && decision.recovered.includes(holder.peer.peerId))) continue
+        if (holder.state === 'failed') holder.state = 'ready'
+        if (holder.slow === 'stalled') holder.slow = undefined
+      }
+      return undefined
+    }
+    const reason = leaveReasons[decision.reason]
+    if (decision.action !== 'switch') {
+      if (current.state === 'ready') current.state = 'failed'
+      return new HolderFailure('failed', 'slow', reason)
+    }
+    this.#add([decision.to])
+    const to = this.#all.find(({ peer }) => peer.peerId === decision.to.peer.peerId) as Holder
+    current.slow = 'reserve'
+    to.state = 'ready'
+    to.slow = undefined
+    this.#assigned.add(to)
+    return new HolderFailure('slow', 'slow', reason)
   }
 
   /**
-   * Selects the holder for the bytes from `offset`, waiting while all are busy.
+   * Selects the holder for the next request, waiting while all are busy.
    * @param begun the client has a part of the body, so interrupted holders are retried once
    * @throws NoPeersLeftError, or the signal's reason
    */
-  async next(offset: number, begun: boolean, signal: AbortSignal): Promise<Holder> {
+  async next(begun: boolean, signal: AbortSignal): Promise<Holder> {
     const { now, refreshHolders, sleep = realSleep } = this.#options
     let lookedMs = Number.NEGATIVE_INFINITY
     for (;;) {
       // A transfer that this node has ended must not report its parent as lost.
       signal.throwIfAborted()
-      this.#wake(offset)
+      this.#wake()
       const ready = this.#all.filter(({ state }) => state === 'ready')
       const preferred = ready.filter(isPreferred)
-      const holder = preferred.find(({ running }) => running === 0) ?? preferred[0] ?? ready[0]
+      const assigned = preferred.find((one) => this.#assigned.delete(one))
+      const holder = assigned ?? preferred.find(({ running }) => running === 0) ?? preferred[0] ?? ready[0]
+      // Nothing has been sent, so starting over at a holder that disagrees is better than waiting for one that has failed.
+      if (!begun && !assigned && !this.hasUntried && this.#all.some(({ state }) => state === 'disagrees'))
+        throw new NoPeersLeftError()
       if (holder !== undefined) return holder
       if (!this.#all.some(({ state }) => state === 'busy')) {
         if ((await this.keepLast()) || (begun && this.#retryInterrupted()) || (await this.#replace()))
@@ -160,19 +196,13 @@ export class Holders {
   }
 
   /** @param offset the body offset at which the failure occurred */
-  failed(
-    holder: Holder,
-    { kind, outcome, retryAfterMs, unavailability }: HolderFailure,
-    offset: number,
-  ): void {
-    if (kind === 'unread') return
+  failed(holder: Holder, { kind, retryAfterMs, unavailability }: HolderFailure, offset: number): void {
+    if (kind === 'unread' || holder.state === 'lied') return
     const nowMs = this.#options.now()
     if (holder.unavailability === undefined || offset !== holder.failedAt) holder.failingSinceMs = nowMs
     holder.unavailability = unavailability
-    holder.wasSlow = outcome === 'slow'
     holder.retryAtMs = nowMs + (unavailability === 'failed' ? recheckMs : retryAfterMs)
     holder.failedAt = offset
-    holder.failedAtMs = nowMs
     if (kind === 'busy') {
       holder.state = nowMs - holder.failingSinceMs < this.#options.patienceMs ? 'busy' : 'failed'
       return
@@ -184,22 +214,31 @@ export class Holders {
     }
   }
 
-  /** Reinstates the holders that reported a different size. False if there are none. */
-  forgetSize(): boolean {
-    const others = this.#all.filter(({ state }) => state === 'disagrees')
-    for (const holder of others) holder.state = 'ready'
-    return others.length > 0
+  /**
+   * Excludes the senders of corrupt data. The last of several stays, because the data that it then sends alone shows
+   * whether it is at fault. If it is, the others return with `startOver`.
+   */
+  sentCorrupt(senders: readonly Holder[]): void {
+    const isAlone = senders.length === 1
+    for (const holder of isAlone ? senders : senders.slice(0, -1))
+      holder.state = isAlone ? 'lied' : 'disagrees'
   }
 
-  /** Reinstates busy, failed and slow holders whose waiting time has passed. */
-  #wake(offset: number): void {
+  /** Reinstates the holders that disagree, at most once for each holder of the blob. False if none is left to try. */
+  startOver(): boolean {
+    const others = this.#all.filter(({ state }) => state === 'disagrees')
+    for (const holder of others) holder.state = 'ready'
+    const hasMore =
+      this.#options.replace === undefined &&
+      this.#all.some(({ state }) => state === 'ready' || state === 'busy')
+    return (others.length > 0 || hasMore) && this.#restarts++ < this.#all.length
+  }
+
+  /** Reinstates the busy holders whose waiting time has passed. */
+  #wake(): void {
     const nowMs = this.#options.now()
-    for (const holder of this.#all) {
+    for (const holder of this.#all)
       if (holder.state === 'busy' && nowMs >= holder.retryAtMs) holder.state = 'ready'
-      if (offset - holder.failedAt < returnBytes || nowMs - holder.failedAtMs < returnMs) continue
-      if (holder.slow === 'stalled') holder.slow = undefined
-      if (holder.state === 'failed' && this.#options.replace === undefined) holder.state = 'ready'
-    }
   }
 
   /** Reinstates an interrupted holder for its single retry. False if there is none. */
@@ -248,9 +287,7 @@ function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: numbe
     unavailability: undefined,
     failingSinceMs: nowMs,
     failedAt: 0,
-    failedAtMs: nowMs,
     wasInterrupted: false,
     wasRetried: false,
-    wasSlow: false,
   }
 }

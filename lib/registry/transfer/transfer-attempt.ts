@@ -1,4 +1,10 @@
-import type { CandidatePeer, CorruptionEvidence, TransferControl, TransferReport } from '../../core/lookup.ts'
+import type {
+  BlobName,
+  CandidatePeer,
+  CorruptionEvidence,
+  TransferControl,
+  TransferReport,
+} from '../../core/lookup.ts'
 
 /** One attempt to fetch data from a peer. Reports its start and, exactly once, its end to the control plane. */
 export class TransferAttempt {
@@ -8,6 +14,7 @@ export class TransferAttempt {
   /** The peer has sent data to some request of this node during the attempt. */
   sawPeerData = false
   readonly #control: TransferControl
+  readonly #blob: BlobName | undefined
   readonly #now: () => number
   readonly #startedMs: number
   #firstByteMs: number | undefined
@@ -15,7 +22,8 @@ export class TransferAttempt {
   #outcome: TransferReport['outcome'] | undefined
   #reason = ''
 
-  constructor(peer: CandidatePeer, deps: { control: TransferControl; now: () => number }) {
+  constructor(peer: CandidatePeer, deps: { control: TransferControl; now: () => number }, blob?: BlobName) {
+    this.#blob = blob
     this.peer = peer
     this.#control = deps.control
     this.#now = deps.now
@@ -41,6 +49,7 @@ export class TransferAttempt {
     this.#reason = reason
     this.#control.transferred({
       peerId: this.peer.peerId,
+      ...(this.#blob && { blob: this.#blob }),
       outcome,
       bytes: this.#bytes,
       firstByteMs: this.#firstByteMs,

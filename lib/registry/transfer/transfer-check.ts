@@ -21,7 +21,7 @@ export interface ReceivedPiece {
 }
 
 export interface FailedCheck {
-  /** The offset from which the data must be fetched again. Undefined if corrupt data may already have reached the client. */
+  /** The offset from which the data must be fetched again. Undefined if the body cannot be repaired. */
   readonly from: number | undefined
   readonly reason: string
   /** True for a digest mismatch. False if the data only contradicts other holders' chunk maps. */

@@ -94,7 +94,7 @@ class Transfer {
     return { outcome, ...released, sizeBytes: this.#sizeBytes, verified: this.#isVerified, attempts }
   }
 
-  /** Returns `again` if nothing was sent and other holders report a different size. */
+  /** Returns `again` if nothing was sent and other holders may have another size or other data. */
   async #try(): Promise<Outcome | 'again'> {
     const { digest, path, candidates, signal } = this.#job
     const over = new AbortController()
@@ -174,21 +174,23 @@ class Transfer {
 
   /** Reports and excludes the holders that sent corrupt data. @returns the offset at which to continue @throws NoPeersLeftError */
   #blame({ from, reason, proven, piece }: FailedCheck, next: number): number {
-    const { digest, path, parents } = this.#job
+    const { digest, path, parents, name } = this.#job
     const last = this.#senders.at(-1)
-    if (parents !== undefined && last !== undefined) {
+    // Without a sender to exclude, another pass would have the same result.
+    if (last === undefined) throw new NoPeersLeftError()
+    if (parents !== undefined) {
       parents.wrong(last.holder.peer.peerId)
       throw new NoPeersLeftError()
     }
     const { attempts } = this.#reader
     const since = from ?? 0
     const suspects = this.#senders.filter((_, index) => (this.#senders[index + 1]?.from ?? next) > since)
-    const holders = new Set(suspects.map(({ holder }) => holder))
+    const holders = new Set([...suspects, last].map(({ holder }) => holder))
     const isAlone = holders.size === 1
+    this.#reader.sentCorrupt([...holders])
     for (const holder of holders) {
-      holder.state = 'lied'
       const open = attempts.findLast(({ peer, outcome }) => peer === holder.peer && outcome === undefined)
-      const attempt = open ?? new TransferAttempt(holder.peer, this.#deps)
+      const attempt = open ?? new TransferAttempt(holder.peer, this.#deps, name && { ...name, digest })
       if (open === undefined) attempts.push(attempt)
       if (proven && isAlone) attempt.markCorrupt({ digest, evidence: 'digest' }, reason)
       else attempt.end('disputed', reason)

@@ -4,6 +4,7 @@ import type { PeerId } from '../../core/peer-id.ts'
 import { Meter } from './meter.ts'
 import { Penalty } from './penalty.ts'
 import { sourcePolicy } from './policy.ts'
+import { Refusals } from './refusals.ts'
 
 const never = Number.NEGATIVE_INFINITY
 const maxRecords = 1024
@@ -70,6 +71,7 @@ export class PeerRecord {
 
 /** The records of the peers that this node has used. Corrupt data is a fact, not an estimate: see `quarantine/`. */
 export class PeerRecords {
+  readonly refusals = new Refusals()
   readonly #records = new LRUCache<PeerId, PeerRecord>({ max: maxRecords })
   /** The peers whose connections have timed out since any peer last responded. */
   readonly #unreachable = new Set<PeerId>()
@@ -109,6 +111,7 @@ export class PeerRecords {
     const { peerId, outcome, reason = '', status, bytes, durationMs } = report
     const record = this.of(peerId)
     record.running = Math.max(0, record.running - 1)
+    this.refusals.finished(report, nowMs)
     if (outcome === 'complete' || status !== undefined || bytes > 0) this.responded(record)
     else if (outcome === 'unreachable' || outcome === 'refused') {
       const firstMs = record.silence?.firstMs ?? nowMs

@@ -1,32 +1,52 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import type { Candidate } from '../../../lib/core/lookup.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import { HolderFailure } from '../../../lib/registry/transfer/holder-failure.ts'
 import { Holders } from '../../../lib/registry/transfer/holders.ts'
 
 const mib = 2 ** 20
 
-test('retries a stalled holder only after enough time and progress', async () => {
-  let nowMs = 0
-  const candidates = ['still', 'quick'].map((name) => ({
-    peer: { name, peerId: name as PeerId, endpoints: [], addresses: ['127.0.0.1'], registryPort: 6443 },
-  }))
-  const holders = new Holders({
-    candidates: candidates as never,
-    patienceMs: 1000,
-    ceilingMs: 1000,
-    now: () => nowMs,
+const { signal } = new AbortController()
+const candidate = (name: string) => ({ peer: { name, peerId: name } }) as Candidate
+const holdersOf = (...names: string[]) =>
+  new Holders({ candidates: names.map(candidate), patienceMs: 1000, ceilingMs: 1000, now: () => 0 })
+
+test('retries a stalled holder only after enough progress, and when the control plane allows it', async () => {
+  const holders = holdersOf('stalled', 'quick')
+  const stalled = await holders.next(true, signal)
+  holders.failed(stalled, new HolderFailure('slow', 'stalled', 'no byte for 1000 ms'), mib)
+  assert.deepEqual(holders.retryable(2 * mib), [])
+  const recovered = holders.retryable(500 * mib)
+  const quick = await holders.next(true, signal)
+  assert.equal(quick.peer.name, 'quick')
+  holders.carryOut({ action: 'stay', isFlowing: true, recovered }, quick)
+  assert.equal(await holders.next(true, signal), stalled)
+})
+
+for (const kind of ['failed', 'broke-off', 'busy', 'slow', 'disagrees'] as const)
+  test(`carries out a switch to a holder whose last request ended as ${kind}`, async () => {
+    const holders = holdersOf('first', 'second', 'third', 'fourth')
+    const first = await holders.next(true, signal)
+    holders.failed(first, new HolderFailure(kind, 'refused', '', { retryAfterMs: 1000 }), 0)
+    let current = await holders.next(true, signal)
+    for (const name of ['first', 'fourth', 'new']) {
+      assert.ok(
+        holders.carryOut({ action: 'switch', reason: 'slower-than-peer', to: candidate(name) }, current),
+      )
+      current = await holders.next(true, signal)
+      assert.equal(current.peer.name, name)
+    }
   })
-  const nameAt = async (offset: number) =>
-    (await holders.next(offset, true, AbortSignal.timeout(1000))).peer.name
-  const still = await holders.next(0, true, AbortSignal.timeout(1000))
-  assert.equal(still.peer.name, 'still')
-  holders.failed(still, new HolderFailure('slow', 'stalled', 'no byte for 1000 ms'), mib)
-  nowMs = 2000
-  assert.equal(await nameAt(500 * mib), 'quick')
-  nowMs = 11_000
-  assert.equal(await nameAt(2 * mib), 'quick', 'the body has hardly gone on')
-  assert.equal(await nameAt(500 * mib), 'still')
+
+test('starts over a limited number of times for a holder that keeps changing its size', async () => {
+  const holders = holdersOf('changing')
+  const holder = await holders.next(false, signal)
+  const startsOver = () => {
+    holders.failed(holder, new HolderFailure('disagrees', 'refused', ''), 0)
+    return holders.startOver()
+  }
+  assert.deepEqual([startsOver(), startsOver()], [true, false])
 })
 
 test('a transfer that this node has ended does not ask for a replacement of its parent', async () => {
@@ -42,9 +62,9 @@ test('a transfer that this node has ended does not ask for a replacement of its 
     },
   })
   const stop = new AbortController()
-  const parent = await holders.next(0, true, stop.signal)
+  const parent = await holders.next(true, stop.signal)
   stop.abort()
   holders.failed(parent, new HolderFailure('failed', 'slow', 'released'), mib)
-  await assert.rejects(holders.next(mib, true, stop.signal), { name: 'AbortError' })
+  await assert.rejects(holders.next(true, stop.signal), { name: 'AbortError' })
   assert.deepEqual(lost, [])
 })

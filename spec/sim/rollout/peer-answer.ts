@@ -59,7 +59,11 @@ export class PeerAnswer implements Flow {
     this.#timeoutMs = isParent ? limits.flightCeilingMs : limits.stallTimeoutMs + 4 * holder.roundTripMs
     this.#heardMs = time.nowMs
     this.#reported = { bytes: 0, atMs: time.nowMs }
-    this.#attempt = new TransferAttempt(holder.peer, { control: node.control, now: () => time.nowMs })
+    this.#attempt = new TransferAttempt(
+      holder.peer,
+      { control: node.control, now: () => time.nowMs },
+      { ...imageName, digest: request.download.digest },
+    )
     this.#attempt.rest = () => ({
       ...this.#takeMeasurements(),
       isPartial: request.offset < request.download.sizeBytes,
@@ -182,17 +186,16 @@ export class PeerAnswer implements Flow {
       startOffset: this.#request.start,
       hasResponded: this.#request.hasHeaders,
       isStripe: this.#holders.isStripe(this.#holder),
+      retryable: this.#holders.retryable(offset),
       isSpooled: this.#request.filled !== undefined,
     })
     if ('readsAhead' in decision) void this.#request.readAhead()
     if (decision.action === 'release' || decision.action === 'requeue')
       this.#request.released = decision.action
+    const failure = this.#holders.carryOut(decision, this.#holder)
+    if (failure !== undefined) this.end(failure.outcome, failure)
     if (this.#attempt.outcome !== undefined) return
     if ('isFlowing' in decision) this.#isFlowing = decision.isFlowing
-    else if (decision.action !== 'switch') this.#fail('failed', 'slow', decision.reason)
-    else if (this.#holders.prefer(decision.to, this.#holder)) {
-      this.#fail('slow', 'slow', `switch to ${decision.to.peer.name}`)
-    }
     if (decision.action !== 'ask-load' || this.#isCut) return
     const askLoad = () => {
       this.#load = this.peer.loadFor(this.#node)
@@ -208,11 +211,7 @@ export class PeerAnswer implements Flow {
       const outcome = this.source === undefined ? 'unreachable' : 'stalled'
       const more = { isTimeout: true, retryAfterMs: 50 }
       this.end(outcome, new HolderFailure(this.#hasHeaders ? 'broke-off' : 'failed', outcome, '', more))
-    } else if (
-      quietMs >= this.#timeoutMs / 2 &&
-      !this.#isFlowing &&
-      this.#holders.hasFree(this.#request.offset)
-    )
+    } else if (quietMs >= this.#timeoutMs / 2 && !this.#isFlowing && this.#holders.hasFree())
       this.#fail('slow', 'stalled')
   }
 }

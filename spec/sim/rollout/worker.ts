@@ -221,7 +221,7 @@ export class MirrorRequest {
         !this.#isClosed && this.released === undefined && (await this.mayContinue(holders));
       ) {
         if (busy !== undefined) busy.running++
-        const holder = await holders.next(this.offset, this.hasSentData, signal)
+        const holder = await holders.next(this.hasSentData, signal)
         if (busy !== undefined) busy.running--
         if (this.#isClosed) return
         tried.add(holder.peer.peerId)
