@@ -5,6 +5,11 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      release:
+        description: Run the release checks instead of the gate
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -32,7 +37,15 @@ jobs:
       # Git refuses to clone a repository that another user owns unless it is marked as safe.
       # Skipped tests appear as warnings. The Kubernetes suite is among them, because the runner has only cgroup v2.
       - name: Run all checks
+        env:
+          RELEASE: ${{ inputs.release }}
         run: |
           git config --system --add safe.directory "$PWD"
           git config --system --add safe.directory "$PWD/.git"
-          PATH=$PATH:/usr/share/miniconda/condabin .ci/run
+          PATH=$PATH:/usr/share/miniconda/condabin
+          if [ "$RELEASE" = true ]; then
+            npm ci
+            npm test -- --release
+          else
+            .ci/run
+          fi

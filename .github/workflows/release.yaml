@@ -18,8 +18,13 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yaml
 
+  release-checks:
+    uses: ./.github/workflows/ci.yaml
+    with:
+      release: true
+
   publish:
-    needs: test
+    needs: [test, release-checks]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     permissions:
