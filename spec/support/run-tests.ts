@@ -42,6 +42,7 @@ async function runCheck(name: string, program: string, args: readonly string[]):
   const problem = outcome.code === 0 ? undefined : `${outcome.stdout}${outcome.stderr}`.trim()
   print(`${problem === undefined ? '✓' : '✗'} ${name} (${seconds(durationMs)})`)
   if (problem !== undefined) print(problem)
+  else if (outcome.stdout.startsWith('Skipped')) print(outcome.stdout.trim())
   return { name, durationMs, files: [], problem }
 }
 
@@ -123,7 +124,8 @@ async function main(): Promise<void> {
   const options = readOptions()
   const { selected, deferred } = select(options)
   const specs = [...selected.keys()]
-  const packages = packagesOf(specs)
+  const hasChecks = options.words.length === 0 && !options.rest && !options.release && options.checks
+  const packages = [...packagesOf(specs), ...(hasChecks ? ['shellcheck'] : [])]
   if (options.list) {
     print([...specs, `Debian packages: ${packages.join(' ') || 'none'}`].join('\n'))
     return printDeferred(deferred)
@@ -131,11 +133,10 @@ async function main(): Promise<void> {
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
   if (!options.install) forbidFetching()
   const [parts] = await Promise.all([
-    options.words.length === 0 && !options.rest && !options.release && options.checks
-      ? runChecks()
-      : ([] as Part[]),
+    hasChecks ? runChecks() : ([] as Part[]),
     options.install ? installMissingPackages(packages, print) : undefined,
   ])
+  if (hasChecks) parts.push(await runCheck('shell scripts', 'node', ['spec/support/test-run/shell-lint.ts']))
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
   const running: Promise<Part[]>[] = []
   for (const group of groupsOf(specs)) {

@@ -81,7 +81,8 @@ const aloneSpecs: ReadonlySet<string> = new Set([
 
 /** Simulations use virtual time, so they can wait for the CPU. The exception starts processes with a timeout. */
 function isLongSimulation(file: string): boolean {
-  return folderOf(file) === 'sim' && longSpecs.has(file) && file !== 'spec/sim/scenarios.spec.ts'
+  const isVirtual = folderOf(file) === 'sim' || file.startsWith('spec/registry/transfer/generated/')
+  return isVirtual && longSpecs.has(file) && file !== 'spec/sim/scenarios.spec.ts'
 }
 
 /** These specs are too slow for the gate, and run only with `--release`. */

@@ -26,6 +26,7 @@ export const longSpecs: ReadonlySet<string> = new Set([
   'spec/registry/integrity/first-read.spec.ts',
   'spec/registry/parked-slots.spec.ts',
   'spec/registry/http/retire.spec.ts',
+  'spec/registry/transfer/generated/mixes.spec.ts',
   'spec/sim/catalog-gossip.spec.ts',
   'spec/sim/catalog.spec.ts',
   'spec/sim/detection.spec.ts',

@@ -9,6 +9,8 @@ import { tempFolder } from '../temp-folder.ts'
 import { findSpecs } from './groups.ts'
 import { packages, packagesOf } from './packages.ts'
 import { withoutServices } from './services.ts'
+import { findShellScripts } from './shell-lint.ts'
+import { printSummary } from './summary.ts'
 
 const runner = fileURLToPath(new URL('../run-tests.ts', import.meta.url))
 
@@ -26,6 +28,26 @@ it('selects only the packages that the specs need', () => {
   assert.deepEqual(packagesOf(['spec/core/byte-range.spec.ts', 'spec/config/config-file.spec.ts']), [])
   assert.deepEqual(packagesOf(['spec/kubernetes/pause-program.spec.ts']), ['qemu-user'])
   assert.deepEqual(packagesOf(findSpecs('all')), Object.keys(packages))
+})
+
+it('finds shell scripts without an extension, and no other programs', () => {
+  const scripts = findShellScripts()
+  for (const file of ['.ci/run', 'bin/kubectl-starling', 'bin/starling'])
+    assert.ok(scripts.includes(file), file)
+  assert.ok(!scripts.includes('bin/starling.ts'))
+})
+
+it('lists the slowest files first', () => {
+  const files = [2, 30, 4].map((durationMs) => ({
+    file: `${durationMs}.spec`,
+    durationMs,
+    results: [],
+    problem: undefined,
+    output: '',
+  }))
+  const lines: string[] = []
+  printSummary([{ name: 'core', durationMs: 36, files, problem: undefined }], (text) => lines.push(text))
+  assert.deepEqual(lines.join('\n').match(/\d+\.spec/g), ['30.spec', '4.spec', '2.spec'])
 })
 
 it('disables only the services that an installation enabled, even if it fails', async () => {

@@ -60,8 +60,19 @@ export function skipAnnotations(parts: readonly Part[]): string[] {
   return [...new Set(lines)]
 }
 
-/** Prints the time of each part, the skipped tests by name, and at the very end, alone on its line, the totals. */
+/** A table of the files that took longest. A background file's time includes its waits for the CPU. */
+function slowestFiles(parts: readonly Part[], count = 15): string {
+  const rows = parts
+    .flatMap(({ files }) => files)
+    .sort((a, b) => b.durationMs - a.durationMs)
+    .slice(0, count)
+    .map(({ file, results, durationMs }) => [file, results.length, `${(durationMs / 1000).toFixed(1)} s`])
+  return formatTable(['slowest files', 'tests', 'time'], rows)
+}
+
+/** Prints the slowest files, the time of each part, the skipped tests by name, and at the very end, alone on its line, the totals. */
 export function printSummary(parts: readonly Part[], print: (text: string) => void): Totals {
+  if (parts.some(({ files }) => files.length > 0)) print(`\n${slowestFiles(parts)}`)
   const rows = parts.map((part) => {
     const { passed, failed, skipped } = totalsOf(part)
     return [part.name, part.files.length, passed, failed, skipped, `${(part.durationMs / 1000).toFixed(1)} s`]
