@@ -78,6 +78,13 @@ async function buildArtifacts(
   image: string | undefined,
 ): Promise<readonly string[]> {
   await mkdir(out)
+  // The chart is quick, so a problem with it shows before the build.
+  const helm = findProgram('helm')
+  if (helm !== undefined) {
+    const chart = await packageChart(helm, stage, image)
+    // Helm's default file name collides with the npm package.
+    await rename(join(chart, `starling-${version}.tgz`), join(out, `starling-chart-${version}.tgz`))
+  }
   const dist = join(stage, 'dist')
   await runOrFail(process.execPath, [join('scripts', 'build.ts'), dist], { cwd: stage })
   await runOrFail('npm', ['pack', '--silent', '--pack-destination', out], { cwd: dist })
@@ -85,12 +92,6 @@ async function buildArtifacts(
   await copyFile(join(dist, 'bin', 'kubectl-starling'), join(out, 'kubectl-starling'))
   const bundled = packagesIn(await readFile(join(out, 'THIRD-PARTY.txt'), 'utf8'))
   await writeFile(join(out, `starling-${version}.cdx.json`), await makeSbom(stage, bundled))
-  const helm = findProgram('helm')
-  if (helm !== undefined) {
-    const chart = await packageChart(helm, stage, image)
-    // Helm's default file name collides with the npm package.
-    await rename(join(chart, `starling-${version}.tgz`), join(out, `starling-chart-${version}.tgz`))
-  }
   const sums = (await readdir(out)).sort().map(async (name) => {
     const hash = createHash('sha256').update(await readFile(join(out, name)))
     return `${hash.digest('hex')}  ${name}\n`
