@@ -9,8 +9,11 @@ for (const stream of [process.stdout, process.stderr]) {
   stream.on('error', (error: NodeJS.ErrnoException) => process.exit(error.code === 'EPIPE' ? 0 : 1))
 }
 const argv = process.argv.slice(2)
-const isNode = argv[0] === 'agent' || argv[0] === 'server'
-const { main } = await (isNode ? import('../lib/cli/node-main.ts') : import('../lib/cli/main.ts'))
+function loadMain() {
+  if (argv[0] === 'agent' || argv[0] === 'server') return import('../lib/cli/node-main.ts')
+  return argv[0] === 'installer' ? import('../lib/cli/installer/main.ts') : import('../lib/cli/main.ts')
+}
+const { main } = await loadMain()
 await main(argv, {
   write: (text) => process.stdout.write(text),
   note: (line) => process.stderr.write(`${line}\n`),

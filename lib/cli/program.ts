@@ -13,8 +13,8 @@ function oneLine(text: string): string {
 }
 
 /** Creates the root of the command tree, without commands. */
-export function emptyProgram(context: CliContext): Command {
-  return new Command('starling')
+export function emptyProgram(context: CliContext, name = 'starling'): Command {
+  return new Command(name)
     .description('A peer-to-peer registry mirror for containerd clusters.')
     .version(version, '--version', 'print the version')
     .helpCommand(false)
@@ -24,7 +24,7 @@ export function emptyProgram(context: CliContext): Command {
     .configureOutput({
       writeOut: (text) => context.write(text),
       writeErr: (text) => context.note(text.trimEnd()),
-      outputError: (text) => context.note(`starling: ${oneLine(text)}; see starling --help`),
+      outputError: (text) => context.note(`starling: ${oneLine(text)}; see ${name} --help`),
     })
     .addHelpText(
       'after',

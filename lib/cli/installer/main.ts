@@ -1,0 +1,124 @@
+/** `starling installer`: the plugin's `install` and `uninstall`, and the steps that they run in pods. */
+import { text } from 'node:stream/consumers'
+import { type Command, Option } from 'commander'
+import { parseReference } from '../../core/reference.ts'
+import { type ChartValues, mergeValues } from '../../installer/plan/values.ts'
+import { type CliContext, examples } from '../context.ts'
+import { emptyProgram, runProgram } from '../program.ts'
+import { addPodSteps } from './pod-steps.ts'
+import type { InstallerOptions } from './run.ts'
+
+interface Options extends InstallerOptions {
+  readonly image?: string
+  readonly nodeImage?: string
+  readonly dryRun?: 'server' | 'client'
+}
+
+/** Runs a command line that starts with `installer`. See `runProgram`. */
+export function main(argv: readonly string[], context: CliContext): Promise<void> {
+  const program = emptyProgram(context, 'kubectl starling')
+  addInstall(program, context)
+  addUninstall(program, context)
+  addPodSteps(program, context)
+  return runProgram(program, argv.slice(1), context)
+}
+
+/** The plugin passes kubectl's options as arguments, after `--`. */
+function addCommand(program: Command, name: string, description: string): Command {
+  return program
+    .command(name)
+    .description(description)
+    .usage('[options]')
+    .argument('[kubectl-option...]')
+    .option('-n, --namespace <name>', "Starling's namespace", 'starling')
+    .option('-y, --yes', 'do not prompt on a terminal')
+    .option('--timeout <duration>', 'longest wait for the next node', '10m')
+}
+
+function addInstall(program: Command, context: CliContext): void {
+  const helmArgs: string[] = []
+  const forHelm = (flag: string) => (value: string) => helmArgs.push(`${flag}=${value}`)
+  addCommand(
+    program,
+    'install',
+    "Inspect the nodes, show a plan, and install or upgrade Starling's Helm release. An upgrade keeps the release's values. Needs kubectl, and Helm 3.14 or later.",
+  )
+    .addOption(
+      new Option(
+        '--dry-run [mode]',
+        'stop after the plan, and print its values; client also skips the temporary pods',
+      )
+        .choices(['server', 'client'])
+        .preset('server'),
+    )
+    .option('--node-image <reference>', 'mirror of the Node.js image (default tag: the tested version)')
+    .addOption(
+      new Option('--image <reference>', 'run an image from the Dockerfile instead').conflicts('nodeImage'),
+    )
+    .option('-f, --values <file>', 'chart values, which override detected ones', forHelm('--values'))
+    .option('--set <key=value>', 'a chart value, as in Helm', forHelm('--set'))
+    .option('--set-string <key=value>', 'a chart value as a string', forHelm('--set-string'))
+    .option('--set-json <key=json>', 'a chart value as JSON', forHelm('--set-json'))
+    .option('--set-file <key=file>', 'a chart value from a file', forHelm('--set-file'))
+    .addHelpText(
+      'after',
+      examples(
+        ['kubectl starling install --context staging --dry-run', 'Check a cluster'],
+        ['kubectl starling install --node-image registry.example.com/node', 'Install without Docker Hub'],
+      ),
+    )
+    .action(async (kubectlOptions: readonly string[], options: Options) => {
+      const { runInstaller } = await import('./run.ts')
+      const { planText, valuesText } = await import('./text.ts')
+      const { installOnCluster } = await import('../../installer/install.ts')
+      const { parseValues } = await import('../../installer/release.ts')
+      const image = imageValues(options)
+      const input = helmArgs.includes('--values=-') ? await text(process.stdin) : undefined
+      await runInstaller(context, kubectlOptions, options, async (session) =>
+        installOnCluster(session, {
+          given: mergeValues(await parseValues(session.tools, helmArgs, input), image),
+          dryRun: options.dryRun,
+          showPlan(plan, facts, image) {
+            session.report(`\n${planText(plan, facts, image, options.namespace)}`)
+            if (options.dryRun !== undefined) session.report(valuesText(plan.values))
+          },
+        }),
+      )
+    })
+}
+
+/** @throws StarlingError REFERENCE_INVALID */
+function imageValues({ image, nodeImage }: Options): ChartValues {
+  if (nodeImage !== undefined) {
+    parseReference(nodeImage)
+    return { image: { repository: '' }, program: { nodeImage } }
+  }
+  if (image === undefined) return {}
+  const { registry, repository, tag = '', digest = '' } = parseReference(image)
+  // Without a tag, the chart selects its own version instead of `latest`.
+  return {
+    image: { repository: `${registry}/${repository}`, tag: image.endsWith(`:${tag}`) ? tag : '', digest },
+  }
+}
+
+function addUninstall(program: Command, context: CliContext): void {
+  addCommand(
+    program,
+    'uninstall',
+    "Remove Starling's Helm release, and restore hosts.toml on every node. The cluster's keys and pinned imports stay.",
+  )
+    .option('--dry-run', 'stop after the plan')
+    .action(
+      async (kubectlOptions: readonly string[], options: InstallerOptions & { readonly dryRun?: true }) => {
+        const { runInstaller } = await import('./run.ts')
+        const { removalText } = await import('./text.ts')
+        const { uninstallFromCluster } = await import('../../installer/uninstall.ts')
+        await runInstaller(context, kubectlOptions, options, (session) =>
+          uninstallFromCluster(session, {
+            dryRun: options.dryRun === true,
+            showPlan: (removal) => session.report(`\n${removalText(removal, options.namespace)}`),
+          }),
+        )
+      },
+    )
+}

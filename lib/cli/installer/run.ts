@@ -1,0 +1,74 @@
+import { StarlingError } from '../../core/errors.ts'
+import { parseDurationMs } from '../../core/units.ts'
+import { findingLines, type InstallerSession } from '../../installer/session.ts'
+import { ClusterTools } from '../../installer/tools.ts'
+import { confirm } from '../confirm.ts'
+import type { CliContext } from '../context.ts'
+import { printable } from '../output.ts'
+import { canRewrite } from '../terminal.ts'
+
+export interface InstallerOptions {
+  readonly namespace: string
+  readonly yes?: true
+  readonly timeout: string
+}
+
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+const interruptedExitCode = 130
+
+/** Connects `work` to the cluster and the terminal. The first Ctrl-C lets it remove its temporary objects, and the second ends the process. */
+export async function runInstaller(
+  context: CliContext,
+  kubectlOptions: readonly string[],
+  options: InstallerOptions,
+  work: (session: InstallerSession) => Promise<void>,
+): Promise<void> {
+  const timeoutMs = parseDurationMs(options.timeout)
+  if (timeoutMs === undefined)
+    throw new StarlingError('USAGE', `invalid --timeout ${options.timeout}`, {
+      hint: 'use a duration such as 10m',
+    })
+  const controller = new AbortController()
+  const interrupt = () => controller.abort()
+  for (const signal of signals) process.once(signal, interrupt)
+  const progress = progressLine(context)
+  try {
+    const cluster = await new ClusterTools(options.namespace, kubectlOptions, controller.signal).connect()
+    context.write(`Context: ${printable(cluster.context)}\n`)
+    await work({
+      tools: cluster.tools,
+      timeoutMs,
+      progress,
+      report(line) {
+        progress('')
+        context.write(`${line}\n`)
+      },
+      warn(findings) {
+        progress('')
+        for (const line of findingLines(findings)) context.note(`warning: ${printable(line)}`)
+      },
+      async confirm(question) {
+        if (options.yes || !process.stdin.isTTY || (await confirm(question).catch(() => false))) return
+        throw new StarlingError('INSTALL_FAILED', 'cancelled; nothing was changed')
+      },
+    })
+  } catch (error) {
+    progress('')
+    if (!controller.signal.aborted) throw error
+    context.note('starling: interrupted; run the same command to continue')
+    context.setExitCode(interruptedExitCode)
+  } finally {
+    for (const signal of signals) process.off(signal, interrupt)
+  }
+}
+
+/** On a terminal, each line replaces the previous one, and an empty line erases it. */
+function progressLine(context: CliContext): (line: string) => void {
+  let shown = ''
+  return (line) => {
+    if (line === shown) return
+    shown = line
+    if (canRewrite(process.stderr)) process.stderr.write(`\r\u001b[K${line}`)
+    else if (line !== '') context.note(line)
+  }
+}

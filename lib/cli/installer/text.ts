@@ -1,0 +1,81 @@
+import { stringify } from 'yaml'
+import { withoutPassword } from '../../core/secret-text.ts'
+import { someOf } from '../../core/some-of.ts'
+import { rancherDataDir } from '../../installer/plan/distribution.ts'
+import type { InstallFacts, InstallPlan } from '../../installer/plan/facts.ts'
+import { sharedRegistries } from '../../installer/plan/registry-policy.ts'
+import { blockSettingOf, type ChartValues, peerPortsText } from '../../installer/plan/values.ts'
+import type { ClusterRemoval } from '../../installer/uninstall.ts'
+import { formatFacts } from '../output.ts'
+
+const registriesText = (names: readonly string[]) =>
+  names.map((name) => (name === '*' ? '* (all)' : name)).join(', ')
+const when = (condition: unknown, line: string) => (condition ? [line] : [])
+
+export function planText(plan: InstallPlan, facts: InstallFacts, image: string, namespace: string): string {
+  const { effective, blockedRegistries: blocked } = plan
+  const { release, inspections, program } = facts
+  const action = release === undefined ? 'install Starling' : `upgrade Starling ${release.version} to`
+  const dataDir = rancherDataDir(effective.containerd?.contentPath)
+  return formatFacts([
+    ['plan', `${action} ${program.version} in the namespace ${namespace}`],
+    ['nodes', someOf([...inspections.keys()]) || 'not inspected, so this plan is incomplete'],
+    ['distribution', `${plan.distribution} (${dataDir ?? effective.containerd?.socket})`],
+    ['image', image],
+    ['registries', registriesText(sharedRegistries(effective)) || 'none'],
+    ['no default endpoint', when(blocked.length, registriesText(blocked))],
+    [
+      'private',
+      String(effective.config?.private ?? effective.private ?? '') ||
+        'not set, so any pod can pull any image',
+    ],
+    ['CAs', when(effective.hostCAs, someOf(["each node's operating system", ...plan.caFiles]))],
+    ['embedded mirror', when(plan.embeddedRegistries.length, 'stays on, after Starling')],
+    ['ports', `${peerPortsText(effective)} must be open between the nodes`],
+  ])
+}
+
+/** Hides the values that can hold credentials: those of registries, of environment variables and in URLs. */
+export function valuesText(values: ChartValues): string {
+  const hide = (key: unknown, value: unknown) => {
+    if (/^(?:auth|value|token)$/i.test(String(key))) return '[hidden]'
+    return typeof value === 'string' && /@(?!sha256:)/.test(value) ? withoutPassword(value) : value
+  }
+  return `# Helm values\n${stringify(values, hide, { lineWidth: 0, aliasDuplicateObjects: false })}`
+}
+
+export function removalText(
+  { release, keysSecret, dataDir, imports }: ClusterRemoval,
+  namespace: string,
+): string {
+  const { values } = release
+  const pins = imports === undefined ? 'any pinned imports' : `the pinned imports ${someOf(imports, 20)}`
+  return formatFacts([
+    ['plan', `remove Starling ${release.version} from the namespace ${namespace}, and restore hosts.toml`],
+    [
+      'keeps',
+      [
+        `the namespace, with the cluster's keys${keysSecret ? ` (Secret ${keysSecret})` : ''} and the list of imports`,
+        ...when(dataDir, `${dataDir} on each node`),
+        ...when(imports?.length !== 0, `${pins}; to delete them, first run kubectl starling remove`),
+      ],
+    ],
+    [
+      'warning',
+      [
+        ...when(
+          blockSettingOf(values),
+          "a default endpoint stays disabled only where the node's own hosts.toml disables it",
+        ),
+        ...when(
+          values.startupTaint,
+          'remove the startup taint from your node pools, or new nodes stay tainted',
+        ),
+        ...when(
+          values.containerd?.manageHosts === false,
+          "remove the mirror from your platform's registry settings",
+        ),
+      ],
+    ],
+  ])
+}

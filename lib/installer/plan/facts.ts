@@ -1,0 +1,119 @@
+// The input and output of `planInstall`.
+
+import type { CheckLine } from '../../core/check-line.ts'
+import type { ProblemCode } from '../../core/problems.ts'
+import type { ChartValues } from './values.ts'
+
+/** Each name except `containerd` is also that of a preset of the chart. */
+export type Distribution = 'k3s' | 'rke2' | 'k0s' | 'talos' | 'bottlerocket' | 'eks' | 'gke' | 'containerd'
+
+/** A Node, as the API server describes it. */
+export interface KubeNode {
+  readonly name: string
+  readonly isReady: boolean
+  /** Such as `containerd://2.1.4`. */
+  readonly runtime: string
+  readonly distribution: Distribution
+}
+
+export interface ContainerdPaths {
+  readonly socket: string
+  readonly contentPath: string
+  readonly certsDir: string
+}
+
+export interface InspectionRequest {
+  /** The paths that the values specify. The node detects the others. */
+  readonly paths: Partial<ContainerdPaths>
+  /** False if the platform configures the mirror instead of Starling. */
+  readonly managesHosts: boolean
+  readonly ports: readonly number[]
+}
+
+/** The hosts.toml of one registry, without Starling's own changes. */
+export interface InspectedRegistry {
+  /** A host, or `*`. */
+  readonly name: string
+  readonly hasEmbeddedMirror: boolean
+  /** Its default endpoint is disabled. */
+  readonly isBlocked: boolean
+}
+
+/** All that leaves a node during the inspection. It has no field for an endpoint, a header or a file's content. */
+export interface NodeInspection {
+  /** The version of Starling that ran. */
+  readonly version: string
+  readonly paths: ContainerdPaths
+  readonly isSocketMountShared: boolean
+  /** Such as `TCP 5002`. */
+  readonly takenPorts: readonly string[]
+  readonly registries: readonly InspectedRegistry[]
+  readonly caFiles: readonly string[]
+  readonly containerd: readonly CheckLine[]
+}
+
+export interface HelmRelease {
+  readonly name: string
+  readonly version: string
+  /** Only the values that were passed to Helm. */
+  readonly values: ChartValues
+}
+
+/** The chart's `program` value. */
+export interface ProgramReference {
+  readonly digest: string
+  readonly parts: number
+  readonly version: string
+}
+
+export interface InstallFacts {
+  readonly program: ProgramReference
+  /** The chart's values.yaml. */
+  readonly defaults: ChartValues
+  readonly presets: Readonly<Record<string, ChartValues>>
+  /** The values from the command line. */
+  readonly given: ChartValues
+  readonly release: HelmRelease | undefined
+  readonly nodes: readonly KubeNode[]
+  /** The ports of the running Starling pod, by node. */
+  readonly ownPorts: ReadonlyMap<string, readonly number[]>
+  /** By node. Empty before the inspection. */
+  readonly inspections: ReadonlyMap<string, NodeInspection>
+}
+
+export type InstallFindingCode =
+  | ProblemCode
+  | 'PERMISSION_MISSING'
+  | 'ALREADY_INSTALLED'
+  | 'IMAGE_UNAVAILABLE'
+  | 'IMAGE_VERSION'
+  | 'IMAGE_REPLACED'
+  | 'POD_FAILED'
+  | 'POD_REJECTED'
+  | 'NODE_SKIPPED'
+  | 'RUNTIME_UNSUPPORTED'
+  | 'PATHS_DIFFER'
+  | 'POLICY_DIFFERS'
+  | 'TRANSFER_FAILED'
+
+export interface InstallFinding {
+  readonly code: InstallFindingCode
+  readonly node?: string
+  /** The problem and its fix. */
+  readonly detail: string
+}
+
+export interface InstallPlan {
+  readonly distribution: Distribution
+  /** The values to pass to Helm. */
+  readonly values: ChartValues
+  /** `values` over the chart's defaults. */
+  readonly effective: ChartValues
+  readonly embeddedRegistries: readonly string[]
+  /** The registries whose default endpoint every node disables. */
+  readonly blockedRegistries: readonly string[]
+  readonly caFiles: readonly string[]
+  /** Any of these prevents the installation. */
+  readonly problems: readonly InstallFinding[]
+  readonly warnings: readonly InstallFinding[]
+}

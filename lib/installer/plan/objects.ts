@@ -1,0 +1,87 @@
+// The fields of Kubernetes objects that the installer reads.
+
+export interface KubeObject {
+  readonly apiVersion: string
+  readonly kind: string
+  readonly metadata: {
+    readonly name: string
+    readonly namespace?: string
+    readonly uid?: string
+    readonly generation?: number
+    readonly deletionTimestamp?: string
+    readonly labels?: Readonly<Record<string, string>>
+    readonly annotations?: Readonly<Record<string, string>>
+    readonly ownerReferences?: readonly { readonly uid: string }[]
+  }
+}
+
+interface Named {
+  readonly name: string
+  readonly [field: string]: unknown
+}
+
+interface Container extends Named {
+  readonly image: string
+  readonly ports?: readonly { readonly containerPort: number }[]
+  readonly volumeMounts?: readonly Named[]
+}
+
+export interface KubePodSpec {
+  readonly nodeName?: string
+  readonly nodeSelector?: Readonly<Record<string, string>>
+  readonly affinity?: {
+    readonly nodeAffinity?: {
+      readonly requiredDuringSchedulingIgnoredDuringExecution?: {
+        readonly nodeSelectorTerms: readonly {
+          readonly matchFields?: readonly { readonly values: readonly string[] }[]
+        }[]
+      }
+    }
+  }
+  readonly initContainers?: readonly Container[]
+  readonly containers: readonly [Container, ...Container[]]
+  readonly volumes: readonly (Named & {
+    readonly hostPath?: { readonly path: string }
+    readonly secret?: { readonly secretName: string }
+  })[]
+  readonly [field: string]: unknown
+}
+
+export interface DaemonSetObject extends KubeObject {
+  readonly spec: {
+    readonly updateStrategy?: { readonly type?: string }
+    readonly template: {
+      readonly metadata: Pick<KubeObject['metadata'], 'labels' | 'annotations'>
+      readonly spec: KubePodSpec
+    }
+  }
+  readonly status?: { readonly observedGeneration?: number; readonly desiredNumberScheduled: number }
+}
+
+interface ContainerState {
+  readonly waiting?: { readonly reason?: string; readonly message?: string }
+  readonly terminated?: { readonly exitCode: number; readonly reason?: string; readonly message?: string }
+}
+
+export interface KubeContainerStatus {
+  readonly image: string
+  readonly ready: boolean
+  readonly state?: ContainerState
+  readonly lastState?: ContainerState
+}
+
+export interface PodObject extends KubeObject {
+  readonly spec: KubePodSpec
+  readonly status: {
+    readonly conditions?: readonly {
+      readonly type: string
+      readonly status: string
+      readonly reason?: string
+      readonly message?: string
+    }[]
+    readonly initContainerStatuses?: readonly KubeContainerStatus[]
+    readonly containerStatuses?: readonly KubeContainerStatus[]
+  }
+}
+
+export const nameLabel = 'app.kubernetes.io/name'

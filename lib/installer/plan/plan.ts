@@ -1,0 +1,76 @@
+import { distributionOf, mostCommon, presetOf } from './distribution.ts'
+import type { InspectionRequest, InstallFacts, InstallFinding, InstallPlan } from './facts.ts'
+import { nodeProblems, nodeWarnings } from './node-findings.ts'
+import { blockedRegistries, embeddedRegistries, policyValues, policyWarnings } from './registry-policy.ts'
+import { type ChartValues, hostPortsOf, mergeValues } from './values.ts'
+
+/**
+ * Decides the release's values, and finds the problems that they would cause. The operator's values override the release's, which
+ * override the detected ones. An upgrade gets no preset and no policy, because either could change the cluster's behaviour.
+ */
+export function planInstall(facts: InstallFacts): InstallPlan {
+  const { release, inspections } = facts
+  const inspected = [...inspections.values()]
+  const paths = mostCommon(inspected.map((node) => node.paths))
+  const distribution = distributionOf(facts.nodes, paths)
+  const chosen = chosenValues(facts)
+  const isRancher = distribution === 'k3s' || distribution === 'rke2'
+  const initial = [
+    presetOf(facts, distribution, paths),
+    { private: 'credentials' },
+    isRancher ? policyValues(inspections, chosen) : {},
+  ]
+  const propagation = inspected.every((node) => node.isSocketMountShared) ? {} : { mountPropagation: 'None' }
+  const values = mergeValues(
+    ...(release === undefined ? initial : []),
+    { hostCAs: true, containerd: { ...paths, ...propagation } },
+    chosen,
+    chosen.image?.repository ? {} : { program: facts.program },
+  )
+  const effective = mergeValues(facts.defaults, values)
+  return {
+    distribution,
+    values,
+    effective,
+    embeddedRegistries: embeddedRegistries(inspections),
+    blockedRegistries: blockedRegistries(inspections),
+    caFiles: [...new Set(inspected.flatMap(({ caFiles }) => caFiles))].sort(),
+    problems: [...inspections].flatMap((node) => nodeProblems(facts, effective, ...node)),
+    warnings: [
+      ...imageWarnings(facts, values),
+      ...policyWarnings(inspections, values),
+      ...[...inspections].flatMap((node) => nodeWarnings(...node)),
+    ],
+  }
+}
+
+/** The inspection may reveal another distribution, so it tests the ports of every preset. */
+export function inspectionRequest(facts: InstallFacts): InspectionRequest {
+  const { effective } = planInstall(facts)
+  const ports = [effective, ...Object.values(facts.presets)].flatMap(hostPortsOf).map(({ port }) => port)
+  return {
+    paths: chosenValues(facts).containerd ?? {},
+    managesHosts: effective.containerd?.manageHosts !== false,
+    ports: [...new Set(ports)],
+  }
+}
+
+function chosenValues({ release, given }: InstallFacts): ChartValues {
+  // Before 0.7.0, an image was required rather than chosen, and it contains the old version.
+  const dropsImage = /^0\.[0-6]\./.test(release?.version ?? '') && !given.image?.tag && !given.image?.digest
+  // As in registries.yaml, "*" needs no value. An old values file that the release already has keeps its old meaning.
+  const hasBareWildcard = given.mirrors?.['*'] === null && release?.values.mirrors?.['*'] !== null
+  return mergeValues(
+    release?.values ?? {},
+    dropsImage ? { image: { repository: '', tag: '', digest: '' } } : {},
+    given,
+    hasBareWildcard ? { mirrors: { '*': {} } } : {},
+  )
+}
+
+function imageWarnings({ release }: InstallFacts, values: ChartValues): InstallFinding[] {
+  const previous = release?.values.image?.repository
+  if (!previous || values.image?.repository) return []
+  const detail = `the Node.js image replaces ${previous}; to keep an image of your own, pass --image`
+  return [{ code: 'IMAGE_REPLACED', detail }]
+}

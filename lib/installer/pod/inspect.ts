@@ -1,0 +1,130 @@
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { dirname, join, relative, resolve } from 'node:path'
+import { bindError } from '../../check/probes.ts'
+import { isEmbeddedMirror } from '../../config/hosts/embedded-mirror.ts'
+import { withRestart } from '../../containerd-config/containerd-check.ts'
+import { readContainerdFiles } from '../../containerd-config/containerd-config.ts'
+import {
+  changedSince,
+  containerdConfigFiles,
+  isK0s,
+  k0sDropInDir,
+  talosFile,
+} from '../../containerd-config/containerd-files.ts'
+import { containerdLines } from '../../containerd-config/containerd-verdicts.ts'
+import { criSettings } from '../../containerd-config/cri-settings.ts'
+import { askContainerd } from '../../containerd-config/running-containerd.ts'
+import { isShareable } from '../../core/cluster.ts'
+import { StarlingError } from '../../core/errors.ts'
+import { isRegistryHost } from '../../core/reference.ts'
+import { ContainerdClient } from '../../stores/containerd/client.ts'
+import { version } from '../../system/version.ts'
+import { rancherDataDir } from '../plan/distribution.ts'
+import type { InspectionRequest, NodeInspection } from '../plan/facts.ts'
+import { excludeNodeHint } from '../plan/node-findings.ts'
+import { caFilesOf } from './host-cas.ts'
+import { onHost, readHostRegistries } from './host-files.ts'
+
+/** The standard socket is last, because Docker's containerd may run beside that of a distribution. */
+const knownSockets = [
+  '/run/k3s/containerd/containerd.sock',
+  '/run/k0s/containerd.sock',
+  '/var/snap/microk8s/common/run/containerd.sock',
+  '/run/containerd/containerd.sock',
+]
+
+/**
+ * Inspects the host that is mounted at `root`, from a pod in its network. Changes nothing.
+ * @throws StarlingError STORE_UNAVAILABLE, CONFIG_INVALID; Error if containerd's configuration is unreadable
+ */
+export async function inspectNode(root: string, request: InspectionRequest): Promise<NodeInspection> {
+  const { paths, containerd } = await inspectContainerd(root, request)
+  const registries = await readHostRegistries(root, paths.certsDir)
+  const mounts = await readFile(join(root, 'proc/1/mountinfo'), 'utf8').catch(() => '')
+  return {
+    version,
+    paths,
+    containerd,
+    isSocketMountShared: isSharedMount(mounts, `/${relative(root, onHost(root, dirname(paths.socket)))}`),
+    takenPorts: await takenPorts(request.ports),
+    registries: [...registries]
+      .filter(([name]) => name === '*' || (isRegistryHost(name) && isShareable(name)))
+      .map(([name, { hosts, server, isFallbackDisabled = false }]) => ({
+        name,
+        hasEmbeddedMirror: [...hosts, server].some(isEmbeddedMirror),
+        isBlocked: isFallbackDisabled,
+      })),
+    caFiles: caFilesOf(registries, paths.certsDir),
+  }
+}
+
+async function inspectContainerd(
+  root: string,
+  { paths: given, managesHosts }: InspectionRequest,
+): Promise<Pick<NodeInspection, 'paths' | 'containerd'>> {
+  const locate = (path: string) => onHost(root, path)
+  const { socket, running, contentRoot } = await findContainerd(root, given.socket)
+  const dataDir = rancherDataDir(contentRoot)
+  const candidates =
+    dataDir === undefined
+      ? [talosFile, ...containerdConfigFiles(socket).slice(0, 1)]
+      : [`${dataDir}/agent/etc/containerd/config.toml`]
+  const file = candidates.find((path) => existsSync(locate(path)))
+  const files = file === undefined ? [] : await readContainerdFiles(file, locate)
+  const [configPath] = criSettings(files, running.version).configPath?.split(':') ?? []
+  const usualDir = join(isK0s(socket) ? k0sDropInDir : dirname(candidates.at(-1) ?? ''), 'certs.d')
+  const certsDir = given.certsDir ?? resolve(configPath || usualDir)
+  const changed = await changedSince(
+    files.map(({ path }) => ({ path: locate(path) })),
+    locate(socket),
+  )
+  const lines = containerdLines({
+    ...running,
+    files,
+    templates: [],
+    certsDir: managesHosts ? certsDir : undefined,
+    place: 'pod',
+    isLoaded: changed === undefined,
+  })
+  const hasGivenContent = given.contentPath !== undefined && existsSync(locate(given.contentPath))
+  return {
+    paths: { socket, contentPath: hasGivenContent ? given.contentPath : contentRoot, certsDir },
+    containerd: lines
+      .map((line) => (changed === undefined ? line : withRestart(line, `/${relative(root, changed)}`)))
+      .filter(({ verdict }) => verdict !== 'ok'),
+  }
+}
+
+async function findContainerd(root: string, given: string | undefined) {
+  const sockets = given === undefined ? knownSockets : [given]
+  for (const socket of sockets) {
+    const running = await askContainerd(onHost(root, socket)).catch(() => undefined)
+    if (running === undefined) continue
+    const client = new ContainerdClient(onHost(root, socket))
+    const contentRoot = await client.contentRoot().finally(() => client.close())
+    if (contentRoot !== undefined) return { socket, running, contentRoot }
+  }
+  throw new StarlingError('STORE_UNAVAILABLE', `containerd does not respond at ${sockets.join(', ')}`, {
+    hint: `pass --set containerd.socket=PATH, or ${excludeNodeHint}`,
+  })
+}
+
+/** Whether containerd allows mount propagation for a directory, according to proc_pid_mountinfo(5). True if it is not listed. */
+export function isSharedMount(mountInfo: string, dir: string): boolean {
+  const covering = mountInfo
+    .split('\n')
+    .map((line) => ({ line, point: line.split(' ')[4] ?? '' }))
+    .filter(({ point }) => point === '/' || (point !== '' && `${dir}/`.startsWith(`${point}/`)))
+  const mount = covering.sort((a, b) => a.point.length - b.point.length).at(-1)
+  return mount === undefined || / (?:shared|master):\d+ /.test(mount.line)
+}
+
+async function takenPorts(ports: readonly number[]): Promise<string[]> {
+  const taken = new Set<string>()
+  for (const port of ports)
+    for (const protocol of ['TCP', 'UDP'] as const)
+      for (const host of ['0.0.0.0', '::'])
+        if ((await bindError({ host, port }, protocol)) === 'EADDRINUSE') taken.add(`${protocol} ${port}`)
+  return [...taken]
+}

@@ -1,0 +1,82 @@
+// The program travels in ConfigMaps, which stay outside the Helm release because its record is limited to 1 MiB. The chart's
+// load-program.cjs reads this format: Brotli-compressed JSON with a path, a mode and Latin-1 content for each file.
+
+import { hash } from 'node:crypto'
+import { globSync, statSync } from 'node:fs'
+import { mkdtempDisposable, readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { isDeepStrictEqual } from 'node:util'
+import { brotliCompressSync, constants } from 'node:zlib'
+import { isSource, packageFileUrl } from '../system/program-files.ts'
+import { nameLabel } from './plan/objects.ts'
+import type { ClusterTools } from './tools.ts'
+
+const programName = 'starling-program'
+/** A part stays below the limit of 1 MiB even in Base64. */
+const partSizeBytes = 700_000
+const runtimeFiles = ['package.json', 'LICENSE', 'THIRD-PARTY.txt', 'bin/starling*', 'lib/**']
+
+export interface PackedProgram {
+  /** The SHA-256 of the joined parts, in hexadecimal. */
+  readonly digest: string
+  readonly parts: readonly Buffer[]
+}
+
+const prefixOf = (digest: string) => `${programName}-${digest.slice(0, 16)}-`
+
+/** Packs the running program. A clone is built first. */
+export async function packOwnProgram(tools: ClusterTools): Promise<PackedProgram> {
+  const root = fileURLToPath(new URL('.', packageFileUrl))
+  if (!isSource) return packProgram(root)
+  await using dir = await mkdtempDisposable(join(tmpdir(), 'starling-build-'))
+  const built = join(dir.path, 'dist')
+  await tools.run(process.execPath, [join(root, 'scripts', 'build.ts'), built, '--no-declarations'])
+  return await packProgram(built)
+}
+
+/** Packs a build. The digest depends only on its content, so that repeating an installation restarts no pod. */
+export async function packProgram(dir: string): Promise<PackedProgram> {
+  const files: [path: string, mode: number, content: string][] = []
+  for (const path of globSync(runtimeFiles, { cwd: dir }).sort()) {
+    if (/\.(?:map|ts)$/.test(path) || !statSync(join(dir, path)).isFile()) continue
+    files.push([path, path.startsWith('bin/') ? 0o755 : 0o644, await readFile(join(dir, path), 'latin1')])
+  }
+  const packed = brotliCompressSync(JSON.stringify(files), {
+    params: { [constants.BROTLI_PARAM_QUALITY]: 6 },
+  })
+  const parts = Array.from({ length: Math.ceil(packed.length / partSizeBytes) }, (_, index) =>
+    packed.subarray(index * partSizeBytes, (index + 1) * partSizeBytes),
+  )
+  return { digest: hash('sha256', packed), parts }
+}
+
+/** Creates the missing ConfigMaps, and replaces any whose content differs. */
+export async function storeProgram(tools: ClusterTools, { digest, parts }: PackedProgram): Promise<void> {
+  for (const [index, part] of parts.entries()) {
+    const name = prefixOf(digest) + index
+    const binaryData = { [index]: part.toString('base64') }
+    const stored = await tools.find<{ readonly binaryData?: unknown }>('configmap', name)
+    if (isDeepStrictEqual(stored?.binaryData, binaryData)) continue
+    if (stored !== undefined) await tools.delete('configmap', [name])
+    const metadata = { name, labels: { [nameLabel]: programName } }
+    await tools.create([{ apiVersion: 'v1', kind: 'ConfigMap', metadata, immutable: true, binaryData }])
+  }
+}
+
+/** Deletes every stored program whose digest is not in `kept`. */
+export async function prunePrograms(tools: ClusterTools, kept: readonly string[]): Promise<void> {
+  // The table does not include the ConfigMaps' content.
+  const table = await tools.kubectl([
+    'get',
+    'configmaps',
+    `--selector=${nameLabel}=${programName}`,
+    '--no-headers',
+  ])
+  const names: readonly string[] = table.match(/^\S+/gm) ?? []
+  await tools.delete(
+    'configmap',
+    names.filter((name) => !kept.some((digest) => name.startsWith(prefixOf(digest)))),
+  )
+}

@@ -1,0 +1,97 @@
+import type { HelmRelease } from './plan/facts.ts'
+import type { DaemonSetObject, PodObject } from './plan/objects.ts'
+import { neededPermissions } from './plan/permissions.ts'
+import { isPodReady, nodeOf } from './plan/rollout.ts'
+import { cleanupDaemonSet, cleanupName, hostPathOf, inspectionName, pausedLabel } from './plan/task-pods.ts'
+import { refuseSecondInstallation, requirePermissions } from './preflight.ts'
+import { prunePrograms } from './program.ts'
+import { findRelease } from './release.ts'
+import { type InstallerSession, InstallProblems } from './session.ts'
+import type { ClusterTools } from './tools.ts'
+import { listNodes, waitForPods } from './wait-for-pods.ts'
+
+export interface ClusterRemoval {
+  readonly release: HelmRelease
+  readonly keysSecret: string | undefined
+  readonly dataDir: string | undefined
+  /** The names of the pinned imports. Undefined if no pod can list them. */
+  readonly imports: readonly string[] | undefined
+}
+
+/**
+ * Removes the release, and then restores hosts.toml on every ready node. A stopping agent does that too, but it keeps disabled default
+ * endpoints, and one that has crashed restores nothing.
+ * @throws StarlingError INSTALL_FAILED
+ */
+export async function uninstallFromCluster(
+  session: InstallerSession,
+  options: { readonly dryRun: boolean; showPlan(removal: ClusterRemoval): void },
+): Promise<void> {
+  const { tools } = session
+  await requirePermissions(tools, neededPermissions([], tools.namespace, false))
+  const release = await findRelease(tools)
+  await refuseSecondInstallation(tools, release)
+  const [agent] = await tools.listNamed<DaemonSetObject>('daemonsets', 'starling')
+  if (release === undefined) session.report(`The namespace ${tools.namespace} has no release of Starling.`)
+  else options.showPlan(await describeRemoval(tools, release, agent))
+  if (options.dryRun) return
+  if (release !== undefined) {
+    await session.confirm('Uninstall Starling?')
+    // The cleanup is stored before the release disappears, so that an interrupted run can continue.
+    const cleanup = agent && cleanupDaemonSet(agent)
+    if (cleanup !== undefined) {
+      await tools.delete('daemonset', [cleanupName])
+      await tools.create([cleanup])
+    }
+    await tools.uninterruptible().helm(['uninstall', release.name])
+    session.report('Removed the Helm release.')
+  }
+  if ((await tools.find('daemonset', cleanupName)) !== undefined) await restoreHosts(session)
+  await tools.delete('daemonset', [cleanupName, inspectionName])
+  await prunePrograms(tools, [])
+}
+
+async function describeRemoval(
+  tools: ClusterTools,
+  release: HelmRelease,
+  agent: DaemonSetObject | undefined,
+): Promise<ClusterRemoval> {
+  const pod = (await tools.listNamed<PodObject>('pods', 'starling')).find(isPodReady)?.metadata.name
+  const listImports = async (from: string) => {
+    const text = await tools.starling(from, ['imports', '--output=json'], { ignoresExitCode: true })
+    return (JSON.parse(text) as { imports: { name: string }[] }).imports.map(({ name }) => name)
+  }
+  return {
+    release,
+    keysSecret: agent?.spec.template.spec.volumes.find(({ name }) => name === 'authority')?.secret
+      ?.secretName,
+    dataDir: agent && hostPathOf(agent, 'data'),
+    imports: pod === undefined ? undefined : await listImports(pod).catch(() => undefined),
+  }
+}
+
+async function restoreHosts(session: InstallerSession): Promise<void> {
+  await waitForAgentsToStop(session)
+  const patch = { spec: { template: { spec: { nodeSelector: { [pausedLabel]: null } } } } }
+  await session.tools.kubectl(['patch', 'daemonset', cleanupName, `--patch=${JSON.stringify(patch)}`])
+  const { ready, skipped } = await waitForPods(session, cleanupName, 'Nodes restored')
+  session.report(`Restored hosts.toml on ${ready.length} of ${ready.length + skipped.length} nodes.`)
+  const hint = 'to remove its mirror entries and keys, see docs/kubernetes.md#uninstall'
+  session.warn(skipped.map((finding) => ({ ...finding, detail: `${finding.detail}; ${hint}` })))
+}
+
+async function waitForAgentsToStop({ tools, timeoutMs, progress }: InstallerSession): Promise<void> {
+  for (const deadline = AbortSignal.timeout(timeoutMs); ; await tools.pause()) {
+    const [nodes, pods] = await Promise.all([
+      listNodes(tools),
+      tools.listNamed<PodObject>('pods', 'starling'),
+    ])
+    const withPod = new Set(pods.map(nodeOf))
+    const running = nodes.filter(({ name, isReady }) => isReady && withPod.has(name))
+    if (running.length === 0) return
+    progress(`Pods still running: ${running.length}`)
+    const detail = "the pod does not stop; check the node's kubelet"
+    if (deadline.aborted)
+      throw new InstallProblems(running.map(({ name }) => ({ code: 'POD_FAILED', node: name, detail })))
+  }
+}
