@@ -4,7 +4,6 @@ import { parseReference } from '../core/reference.ts'
 import { planPrePull } from '../kubernetes/pre-pull/plan.ts'
 import { type Fields, findWorkloads, type Workload } from '../kubernetes/pre-pull/workloads.ts'
 import type { ManifestDocument } from '../spread/manifest-files.ts'
-import { version } from '../system/version.ts'
 import type { CliContext } from './context.ts'
 import { type OutputFormat, printable } from './output.ts'
 import { selectImages, warnOfSkipped } from './spread-images.ts'
@@ -30,7 +29,7 @@ export function printPrePullPods(
 ): void {
   if (asPods !== true || helperImage === undefined) {
     throw new StarlingError('USAGE', '--as-pods and --helper-image must be used together', {
-      hint: `specify Starling's image, as in --as-pods --helper-image registry.example.com/starling:${version}`,
+      hint: 'specify an image with Node.js, as in --as-pods --helper-image docker.io/library/node:slim',
     })
   }
   parseReference(helperImage)

@@ -2,11 +2,16 @@ import type { ClusterHealthView } from '../core/activity-view.ts'
 import { describeError } from '../core/errors.ts'
 import type { ProblemCode } from '../core/problems.ts'
 import type { InstallFinding } from './plan/facts.ts'
+import { nameLabel } from './plan/objects.ts'
 import type { NodePod } from './plan/rollout.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
+import type { ClusterTools } from './tools.ts'
 
 /** New members need a few seconds to find each other. */
 const settleMs = 30_000
+/** The kubelet updates a mounted Secret within two minutes. */
+const reloadMs = 150_000
+const revisionKey = 'starling/config-revision'
 
 /**
  * Transfers a layer between the first and the last node.
@@ -42,8 +47,10 @@ export async function verifyHealth(
 ): Promise<InstallFinding[]> {
   const [first] = pods
   if (first === undefined) return []
-  for (const deadline = AbortSignal.timeout(settleMs); ; await tools.pause()) {
-    const text = await tools.starling(first.pod, ['status', '--cluster', '--output=json'], {
+  const revision = await deliverSettings(tools)
+  const command = ['status', '--cluster', `--revision=${revision}`, '--output=json']
+  for (const startedMs = performance.now(); ; await tools.pause()) {
+    const text = await tools.starling(first.pod, command, {
       ignoresExitCode: true,
     })
     const { nodes }: ClusterHealthView = JSON.parse(text)
@@ -66,6 +73,23 @@ export async function verifyHealth(
     })
     const errors = findings.filter(({ severity }) => severity === 'error')
     if (errors.length === 0) return findings
-    if (deadline.aborted) throw new InstallProblems(errors)
+    const isReloading = errors.every(({ code }) => code === 'CONFIG_OUTDATED')
+    if (performance.now() - startedMs > (isReloading ? reloadMs : settleMs)) throw new InstallProblems(errors)
   }
+}
+
+/** Returns the revision of the release's settings. Changing the pods makes their kubelets deliver it without the usual delay. */
+async function deliverSettings(tools: ClusterTools): Promise<string> {
+  const [agent] = await tools.listNamed('daemonsets', 'starling')
+  const revision = agent?.metadata.annotations?.[revisionKey] ?? ''
+  await tools
+    .kubectl([
+      'annotate',
+      'pods',
+      `--selector=${nameLabel}=starling`,
+      '--overwrite',
+      `${revisionKey}=${revision}`,
+    ])
+    .catch(() => {})
+  return revision
 }

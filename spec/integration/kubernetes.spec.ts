@@ -28,6 +28,7 @@ import { projectDir } from '../support/project.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { htpasswd, pullSecret as secret } from '../support/upstream-registry.ts'
 import { helmKeysTests } from './kubernetes/helm-keys.ts'
+import { installerUpgradeTests } from './kubernetes/installer-upgrade.ts'
 import { kubeletModeTests } from './kubernetes/kubelet-mode.ts'
 import { newNodeTests } from './kubernetes/new-node.ts'
 import { prePullTests } from './kubernetes/pre-pull.ts'
@@ -319,4 +320,6 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.equal(await keysOn(second), '')
     await second.pull(registryImage)
   })
+
+  if (!('missing' in programs)) installerUpgradeTests(() => cluster, programs, registryImage)
 })

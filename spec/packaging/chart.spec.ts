@@ -242,6 +242,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.deepEqual(await mirrorsWith(), ['*'])
     assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": {}}'), ['*'])
     assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"docker.io": {}}'), ['docker.io'])
+    assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": null}'), ['*'])
     // Users had to remove "*" this way while it was a default value.
     assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": null, "docker.io": null}'), ['docker.io'])
     assert.deepEqual(await mirrorsWith('--set', 'mirrors=null'), [])

@@ -58,8 +58,11 @@ export function policyWarnings(inspections: Inspections, values: ChartValues): I
   const isShared = (name: string) => shared.includes(name) || shared.includes('*')
   const staysBlocked = (name: string) =>
     blockSettingOf(values) === true && isShared(name) && !Object.hasOwn(values.registryConfigs ?? {}, name)
-  return [...inspections].flatMap(([node, { registries }]) => {
-    const embedded = registries.filter(({ hasEmbeddedMirror }) => hasEmbeddedMirror)
+  const names = [...new Set([...shared, ...embeddedRegistries(inspections)])]
+  return [...inspections].flatMap(([node, inspection]) => {
+    const embedded = names
+      .map((name) => ({ ...fileOf(inspection, name), name }))
+      .filter((file) => file.hasEmbeddedMirror)
     const warn = (files: typeof embedded, describe: (names: string) => string): InstallFinding[] =>
       files.length === 0
         ? []

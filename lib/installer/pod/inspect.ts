@@ -102,7 +102,7 @@ async function findContainerd(root: string, given: string | undefined) {
     const running = await askContainerd(onHost(root, socket)).catch(() => undefined)
     if (running === undefined) continue
     const client = new ContainerdClient(onHost(root, socket))
-    const contentRoot = await client.contentRoot().finally(() => client.close())
+    const contentRoot = await client.contentPath().finally(() => client.close())
     if (contentRoot !== undefined) return { socket, running, contentRoot }
   }
   throw new StarlingError('STORE_UNAVAILABLE', `containerd does not respond at ${sockets.join(', ')}`, {

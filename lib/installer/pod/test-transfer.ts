@@ -9,7 +9,7 @@ import { mirrorAccess } from '../../config/hosts/configure.ts'
 import { readAtMost } from '../../core/bounded.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { describeError, StarlingError } from '../../core/errors.ts'
-import type { ImportTransaction } from '../../core/image-writer.ts'
+import type { ImportTransaction, Labels } from '../../core/image-writer.ts'
 import { mediaTypes } from '../../core/media-types.ts'
 import { withImportLock } from '../../import/lock.ts'
 import { hostPlatform } from '../../import/platform.ts'
@@ -50,7 +50,7 @@ async function publishImage(transaction: ImportTransaction, name: string): Promi
   const config = await add('application/vnd.oci.image.config.v1+json', { ...hostPlatform(), rootfs })
   const mediaType = mediaTypes.ociManifest
   const { digest, size } = await add(mediaType, { schemaVersion: 2, mediaType, config, layers: [layer] })
-  const children = {
+  const children: Labels = {
     'containerd.io/gc.ref.content.config': config.digest,
     'containerd.io/gc.ref.content.l.0': layer.digest,
   }

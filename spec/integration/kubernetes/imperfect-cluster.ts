@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { parseAllDocuments } from 'yaml'
 import { eventually } from '../../support/eventually.ts'
-import { apiServerValues, chart, inStarling } from '../../support/kube/chart.ts'
+import { chart, clusterValues, inStarling, provideStarling } from '../../support/kube/chart.ts'
 import type { KubeCluster } from '../../support/kube/cluster.ts'
 
 /** With a third one, the test would wait 40 s for the Job's backoff. */
@@ -26,19 +26,15 @@ export function imperfectClusterTests(getCluster: () => KubeCluster): void {
     const cluster = getCluster()
     await cluster.control.helm('uninstall', 'starling', ...inStarling)
     await kubectl('delete', 'secret', 'starling-authority')
-    const values = [
-      '--values',
-      join(chart, 'presets', 'k3s.yaml'),
-      '--set',
-      'image.repository=localhost/starling',
-    ]
-    const words = ['install', 'starling', chart, ...inStarling, ...values, ...apiServerValues(cluster)]
+    const values = ['--values', join(chart, 'presets', 'k3s.yaml')]
+    const words = ['install', 'starling', chart, ...inStarling, ...values, ...clusterValues(cluster)]
     const { code, stderr } = await cluster.control.run(program, [...words, '--timeout=110s', ...args])
     assert.equal(code, 0, `${stderr}\n${await kubectl('get', 'pods', '-o=wide')}`)
   }
 
   describe('whose nodes are all tainted and cordoned', () => {
     before(async () => {
+      await provideStarling({ ...getCluster(), machines: getCluster().machines.slice(0, 2) })
       await kubectl('taint', 'nodes', '--all', 'example.com/setup:NoExecute', 'example.com/setup:NoSchedule')
       await kubectl('cordon', '--selector=kubernetes.io/os')
     })

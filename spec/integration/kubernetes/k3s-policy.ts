@@ -1,50 +1,43 @@
 import assert from 'node:assert/strict'
-import { readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
-import { allShare, pullOnceAnnounced } from '../../support/kube/chart.ts'
+import { pullOnceAnnounced, whilePulling } from '../../support/kube/chart.ts'
 import { type KubeCluster, registryName } from '../../support/kube/cluster.ts'
 import { importImage, pushImage, sleepingImage } from '../../support/kube/images.ts'
 import { k3sLayout } from '../../support/kube/layouts.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
 import type { Shell } from '../../support/kube/workstation.ts'
 import { codeBlocks } from '../../support/manual.ts'
-import { projectDir } from '../../support/project.ts'
+import { registryPorts as ports, writeK3sHosts } from './k3s-files.ts'
 
-const ports = { configured: 5443, unlisted: 5444 }
-const blockSetting = /`(config: .*?)`/.exec(await readFile(join(projectDir, 'docs/k3s.md'), 'utf8'))?.[1]
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
+const hostsFiles = (node: KubeMachine) =>
+  node.type('sh', '-c', `grep -r '' ${k3sLayout.configDir}/certs.d | sort`)
 
 /**
- * Tests of the README's installation with the policy of the K3s page, which they leave in effect. As under K3s, the blocked
- * registry `registry.test` has no hosts.toml of its own.
+ * Tests of the detected policy after the embedded mirror is off. As under K3s, the blocked registry `registry.test` then has no
+ * hosts.toml of its own. They leave a new release with the same values.
  */
 export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): void {
-  const [install = ''] = /helm install .*\S/s.exec(codeBlocks('README.md', 'sh', 'Install').join()) ?? []
-  const tryInstall = () => shell(`${install.replace('-n starling', '-n default')} --dry-run=server`)
+  const tryInstall = (options = '') =>
+    shell(`helm install starling deploy/helm/starling -n default --values deploy/helm/starling/presets/k3s.yaml \\
+      --set image.repository=starling --dry-run=server ${options}`)
   const annotate = (change: string) =>
     getCluster().control.kubectl('annotate', '--overwrite', 'node/node-2', `k3s.io/node-args${change}`)
   const nodes = () => getCluster().machines as [KubeMachine, KubeMachine]
 
-  it('refuses an installation that ignores a disabled default endpoint', async (test) => {
+  it('refuses an installation by Helm alone that ignores a disabled default endpoint', async (test) => {
     test.after(() => annotate('-'))
     await annotate('=["agent","--disable-default-registry-endpoint","false"]')
     await tryInstall()
     await annotate('=["agent","--disable-default-registry-endpoint","true"]')
     await assert.rejects(tryInstall(), /node-2/)
-    await shell(`echo '${blockSetting}' >>policy.yaml`)
-    await tryInstall()
+    await tryInstall('--set config.disable-default-registry-endpoint=true')
   })
 
-  describe("with the embedded mirror's policy", () => {
+  describe('without the embedded mirror', () => {
     before(async () => {
-      const policy = codeBlocks('docs/k3s.md', 'yaml')
-        .join()
-        .replace('registry.k8s.io', registryName)
-        .replaceAll('registry.example.com', `${registryName}:${ports.configured}`)
-      await writeFile(join(getCluster().dir, 'clone', 'policy.yaml'), `${policy}${blockSetting}\n`)
-      await shell(install.replace('install', 'upgrade'))
+      for (const node of nodes()) await writeK3sHosts(node, { hasEmbeddedMirror: false })
       for (const node of nodes())
         await eventually(
           () =>
@@ -88,16 +81,22 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
       await assert.rejects(second.pull(name))
     })
 
-    it('leaves no block and no generated file after the way back', async () => {
-      await shell(codeBlocks('docs/k3s.md', 'sh', 'Return to the embedded mirror').join(''))
+    it('uninstalls without a failed pull, and leaves no block, generated file or program', async (test) => {
+      await shell('helm get values starling -n starling -o yaml >values.yaml')
+      await whilePulling(nodes()[1], 'docker.io/team/steady:1', async () => {
+        const output = await shell(codeBlocks('docs/k3s.md', 'sh', 'Uninstall').join(''))
+        test.diagnostic(output)
+        assert.match(output, /starling-authority/)
+      })
       for (const node of nodes()) {
-        const isClean = async () =>
-          (await node.run('grep', ['-r', 'starling', `${k3sLayout.configDir}/certs.d`])).code === 1
-        await eventually(isClean, waiting)
+        const restored = await hostsFiles(node)
+        await node.type('sh', '-c', `find ${k3sLayout.configDir}/certs.d -mindepth 1 -delete`)
+        await writeK3sHosts(node, { hasEmbeddedMirror: false })
+        assert.equal(restored, await hostsFiles(node))
       }
+      assert.doesNotMatch(await shell('kubectl get daemonsets,configmaps -n starling -o name'), /starling/)
       await nodes()[1].pull(`${registryName}/blocked/remote:1`)
-      await shell(install)
-      await allShare(getCluster())
+      await shell('kubectl starling install --values values.yaml')
     })
   })
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
 import type { KubeCluster } from '../../support/kube/cluster.ts'
-import { pushImage, sleepingImage } from '../../support/kube/images.ts'
+import { nodeReference, pushImage, sleepingImage } from '../../support/kube/images.ts'
 import type { Shell } from '../../support/kube/workstation.ts'
 import { codeBlocks } from '../../support/manual.ts'
 import { endBy } from '../../support/processes.ts'
@@ -34,7 +34,8 @@ export function pluginTests(getCluster: () => KubeCluster, shell: Shell): void {
       assert.equal(JSON.parse(stdout).name, 'node-2')
       const mistakes = [
         [2, 'where', 'not a "$(reference)"'],
-        [2, 'uninstall'],
+        [2, 'cleanup'],
+        [2, 'install', '--user', 'other'],
         [2, 'peers', '--node'],
         [3, 'peers', '--node', 'node-9'],
         [3, 'status', '-n', 'default'],
@@ -55,7 +56,14 @@ export function pluginTests(getCluster: () => KubeCluster, shell: Shell): void {
           ['b-images', undefined],
         ],
       )
-      assert.match(output, /"localhost\/starling:/)
+      assert.ok(output.includes(`"${nodeReference}"`))
+    })
+
+    it('runs pre-pull pods on the Node.js image', async () => {
+      await shell(`kubectl starling spread docker.io/team/spread:2 --as-pods >pods.yaml
+        kubectl create -f pods.yaml
+        kubectl rollout status -f pods.yaml --timeout=2m
+        kubectl delete -f pods.yaml`)
     })
 
     it("saves a private support bundle with the pod's log", async () => {

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
 import { allShare, inStarling, pullOnceAnnounced, starlingPodOn } from '../../support/kube/chart.ts'
 import { type KubeCluster, registryName, runPod } from '../../support/kube/cluster.ts'
-import { importImage, sleepingImage } from '../../support/kube/images.ts'
+import { importImage, nodeImage, nodeReference, sleepingImage } from '../../support/kube/images.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
 import type { Shell } from '../../support/kube/workstation.ts'
 import { codeBlocks } from '../../support/manual.ts'
@@ -48,7 +47,7 @@ export function restrictedNetworkTests(getCluster: () => KubeCluster, shell: She
       await importImage([nodes()[0]], image, await sleepingImage('cni', 1_000_000))
       const added = await cluster.addMachine({ zone: 'a' })
       await added.type('rm', '/etc/cni/net.d/00-pods.conflist')
-      await added.importImages(join(cluster.dir, 'clone', (await shell('echo $archive')).trim()))
+      await importImage([added], nodeReference, await nodeImage())
       for (const node of nodes()) await dropIncoming(node, 'th sport 53')
       const startedMs = performance.now()
       await added.enableKubelet()
@@ -68,9 +67,12 @@ export function restrictedNetworkTests(getCluster: () => KubeCluster, shell: She
       await setStatus(await starlingPodOn(cluster, dead), {
         conditions: [{ type: 'Ready', status: 'False' }],
       })
+      await setStatus(`node/${dead.name}`, { conditions: [{ type: 'Ready', status: 'Unknown' }] })
       await Promise.all([separate(first, second), separate(second, first)])
       const [upgrade] = codeBlocks('docs/upgrading.md', 'sh').join().split('\n')
-      assert.match(await shell(`${upgrade} --set externalIP=true`), /kubectl starling status/)
+      const output = await shell(`${upgrade} --set externalIP=true 2>&1`)
+      assert.match(output, /node-3: .*NODE_SKIPPED/)
+      assert.match(output, /kubectl starling status/)
       const field =
         '-o=jsonpath={.status.updatedNumberScheduled} {.status.numberReady} {.status.observedGeneration}'
       await eventually(async () => (await kubectl('get', 'daemonset/starling', field)) === '2 2 2', waiting)

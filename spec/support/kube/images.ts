@@ -1,6 +1,7 @@
 import { globSync, readFileSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { parse } from 'yaml'
 import { builtBin } from '../built.ts'
 import { writeOciArchive, writeOciLayout } from '../oci-files.ts'
 import { buildImage, type PlatformImage, type TestImage } from '../oci-image.ts'
@@ -36,20 +37,31 @@ function filesBelow(folder: string, place: string): TarFile[] {
   })
 }
 
+const { program } = parse(readFileSync(join(projectDir, 'deploy/helm/starling/values.yaml'), 'utf8'))
+/** The name of the image on which the installer runs Starling. */
+export const nodeReference = `${program.nodeImage}:${program.nodeTag}`
+let builtNodeImage: Promise<PlatformImage> | undefined
+
+/** A substitute for the official Node.js image. */
+export function nodeImage(): Promise<PlatformImage> {
+  builtNodeImage ??= baseFiles().then((files) =>
+    buildImage({ seed: 'node', layers: [{ sizeBytes: 0, files }], env: ['PATH=/usr/bin:/bin'] }),
+  )
+  return builtNodeImage
+}
+
 /**
  * Starling's image, built from host files with the Dockerfile's entrypoint and environment. `spec/packaging` builds the
  * Dockerfile itself, which takes longer.
  */
-export async function starlingImage(): Promise<PlatformImage> {
-  const folder = dirname(dirname(await builtBin()))
+export async function starlingImage(bin?: string): Promise<PlatformImage> {
+  const folder = dirname(dirname(bin ?? (await builtBin())))
   const dockerfile = await readFile(join(projectDir, 'Dockerfile'), 'utf8')
   const lineOf = (word: string) => new RegExp(`^${word} (.*)$`, 'm').exec(dockerfile)?.[1] ?? ''
   return buildImage({
     seed: 'starling',
-    layers: [
-      { sizeBytes: 0, files: await baseFiles() },
-      { sizeBytes: 0, files: filesBelow(folder, 'opt/starling') },
-    ],
+    base: await nodeImage(),
+    layers: [{ sizeBytes: 0, files: filesBelow(folder, 'opt/starling') }],
     entrypoint: JSON.parse(lineOf('ENTRYPOINT')),
     env: lineOf('ENV').replace('$PATH', '/usr/bin:/bin').split(' '),
   })

@@ -17,22 +17,17 @@ export const standardLayout: Layout = {
   start: 'keep containerd containerd &',
 }
 
-const agentDir = '/var/lib/rancher/k3s/agent'
-
-/** As K3s does, this imports and pins each archive in the images directory, and retries one that is incomplete. */
-const importImages = `while sleep 1; do for archive in ${agentDir}/images/*.tar; do
-  mark=/run/imported-\${archive##*/}
-  [ -f "$archive" ] && [ ! -f "$mark" ] && ctr -n k8s.io images import --all-platforms "$archive" || continue
-  touch "$mark"
-  name=$(tar -xOf "$archive" manifest.json | sed 's/.*"RepoTags":\\["\\([^"]*\\).*/\\1/')
-  ctr -n k8s.io images label "$name" io.cattle.k3s.pinned=pinned io.cri-containerd.pinned=pinned
-done; done >>/var/log/images.log 2>&1 &`
-
-/** The paths and the images directory of K3s, with upstream containerd. */
-export const k3sLayout: Layout = {
-  root: `${agentDir}/containerd`,
-  socket: '/run/k3s/containerd/containerd.sock',
-  configDir: `${agentDir}/etc/containerd`,
-  start: `keep containerd containerd --config ${agentDir}/etc/containerd/config.toml &\n${importImages}`,
-  cloudProvider: 'external',
+/** The paths of K3s or RKE2, with upstream containerd. */
+function rancherLayout(dataDir: string): Layout {
+  return {
+    root: `${dataDir}/agent/containerd`,
+    socket: '/run/k3s/containerd/containerd.sock',
+    configDir: `${dataDir}/agent/etc/containerd`,
+    start: `keep containerd containerd --config ${dataDir}/agent/etc/containerd/config.toml &`,
+    cloudProvider: 'external',
+  }
 }
+
+export const k3sLayout = rancherLayout('/var/lib/rancher/k3s')
+/** With a data directory other than the default. */
+export const rke2Layout = rancherLayout('/var/lib/data/rke2')

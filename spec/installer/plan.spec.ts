@@ -1,0 +1,220 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { valuesText } from '../../lib/cli/installer/text.ts'
+import { previousHosts } from '../../lib/config/hosts/hosts-lookup.ts'
+import { desiredHosts } from '../../lib/config/hosts/registry-hosts.ts'
+import { parseRegistries } from '../../lib/config/registries-file.ts'
+import { mirrorBypassed, warning } from '../../lib/core/check-line.ts'
+import { readNode } from '../../lib/installer/plan/distribution.ts'
+import type {
+  InspectedRegistry,
+  InstallFacts,
+  InstallFinding,
+  NodeInspection,
+} from '../../lib/installer/plan/facts.ts'
+import { inspectionRequest, planInstall } from '../../lib/installer/plan/plan.ts'
+import { blockSettingOf, type ChartValues } from '../../lib/installer/plan/values.ts'
+import { readChart } from '../../lib/installer/release.ts'
+import { fc } from '../support/fast-check.ts'
+
+const chart = await readChart()
+const program = { digest: 'a'.repeat(64), parts: 2, version: '1.2.3' }
+const pathsIn = (dataDir: string) => ({
+  socket: '/run/k3s/containerd/containerd.sock',
+  contentPath: `${dataDir}/agent/containerd/io.containerd.content.v1.content`,
+  certsDir: `${dataDir}/agent/etc/containerd/certs.d`,
+})
+const healthy: NodeInspection = {
+  version: program.version,
+  paths: pathsIn('/var/lib/rancher/k3s'),
+  isSocketMountShared: true,
+  takenPorts: ['TCP 5001'],
+  registries: [],
+  caFiles: [],
+  containerd: [],
+}
+
+/** The nodes are named n0, n1 and so on. */
+function factsOf(nodes: readonly Partial<NodeInspection>[], facts: Partial<InstallFacts> = {}): InstallFacts {
+  const inspections = new Map(nodes.map((node, index) => [`n${index}`, { ...healthy, ...node }]))
+  return {
+    ...chart,
+    program,
+    given: {},
+    release: undefined,
+    nodes: [],
+    ownPorts: new Map(),
+    inspections,
+    ...facts,
+  }
+}
+const plan = (...args: Parameters<typeof factsOf>) => planInstall(factsOf(...args))
+const codes = (findings: readonly InstallFinding[]) =>
+  findings.map(({ node = '', code }) => `${node} ${code}`.trim())
+const embedded = (name: string, isBlocked = false): InspectedRegistry => ({
+  name,
+  hasEmbeddedMirror: true,
+  isBlocked,
+})
+const release = (version: string, values: ChartValues) => ({ name: 'starling', version, values })
+const nodeWith = (nodeInfo: Record<string, string>) =>
+  readNode({ metadata: { name: 'n0' }, status: { nodeInfo } })
+
+describe('the plan of a new installation', () => {
+  it("protects private images, trusts the nodes' CAs and avoids the embedded mirror's port", () => {
+    const { values, problems, warnings } = plan([{}, {}])
+    assert.partialDeepStrictEqual(values, {
+      private: 'credentials',
+      hostCAs: true,
+      program,
+      ports: { p2p: 5011 },
+    })
+    assert.deepEqual([problems, warnings, values.mirrors], [[], [], undefined])
+  })
+
+  it('recognizes each distribution by its Nodes', () => {
+    const samples = {
+      k3s: { kubeletVersion: 'v1.34.1+k3s1' },
+      rke2: { kubeletVersion: 'v1.34.1+rke2r1' },
+      k0s: { kubeletVersion: 'v1.34.1+k0s' },
+      talos: { osImage: 'Talos (v1.11.0)' },
+      bottlerocket: { kubeletVersion: 'v1.33.5-eks-3025e55', osImage: 'Bottlerocket OS 1.49.0' },
+      eks: { kubeletVersion: 'v1.33.5-eks-3025e55' },
+      gke: { kubeletVersion: 'v1.34.1-gke.1829001' },
+    }
+    assert.deepEqual(Object.keys(samples).sort(), Object.keys(chart.presets).sort())
+    for (const [name, info] of Object.entries(samples))
+      assert.partialDeepStrictEqual(plan([], { nodes: [nodeWith(info)] }), {
+        distribution: name,
+        values: chart.presets[name],
+      })
+  })
+
+  it('moves every path of the preset to the actual data directory', () => {
+    const { values, problems } = plan([{ paths: pathsIn('/mnt/$& "a"') }])
+    assert.doesNotMatch(JSON.stringify(values), /rancher/)
+    assert.partialDeepStrictEqual(values.trust, { kubelet: { serverCa: '/mnt/$& "a"/agent/server-ca.crt' } })
+    assert.deepEqual(problems, [])
+  })
+
+  it('disables mount propagation if any node cannot provide it', () => {
+    assert.equal(plan([{}, { isSocketMountShared: false }]).effective.containerd?.mountPropagation, 'None')
+  })
+
+  it('names each node that would not work', () => {
+    const restart = { what: 'config_path', ...warning('CONTAINERD_RESTART_REQUIRED', '', mirrorBypassed) }
+    const nodes = [
+      {},
+      { takenPorts: ['UDP 5011', 'UDP 5002'] },
+      { containerd: [restart] },
+      { version: '1.2.2' },
+      { paths: pathsIn('/srv') },
+    ]
+    const { problems } = plan(nodes, { nodes: [nodeWith({ containerRuntimeVersion: 'docker://28' })] })
+    assert.deepEqual(codes(problems), [
+      'n0 RUNTIME_UNSUPPORTED',
+      'n1 PORT_UNAVAILABLE',
+      'n2 CONTAINERD_RESTART_REQUIRED',
+      'n3 IMAGE_VERSION',
+      'n4 PATHS_DIFFER',
+      'n4 PATHS_DIFFER',
+    ])
+  })
+
+  it("prefers the operator's values, and inspects their ports", () => {
+    const given = {
+      private: 'auto',
+      hostCAs: false,
+      ports: { p2p: 7000 },
+      mirrors: { 'a.test': {} },
+      config: { 'disable-default-endpoint': false },
+    }
+    const facts = factsOf([{ registries: [embedded('docker.io', true)] }], { given })
+    const { values, warnings } = planInstall(facts)
+    for (const [key, value] of Object.entries(given)) assert.deepEqual(values[key], value)
+    assert.deepEqual(codes(warnings), ['n0 POLICY_DIFFERS', 'n0 POLICY_DIFFERS'])
+    assert.ok(inspectionRequest(facts).ports.includes(7000))
+  })
+
+  it('takes "*" without a value as the wildcard, unless the release uses it to remove the wildcard', () => {
+    const given = { mirrors: { '*': null, 'a.test': null } }
+    assert.deepEqual(plan([{}], { given }).values.mirrors?.['*'], {})
+    assert.equal(plan([{}], { given, release: release('0.6.0', given) }).values.mirrors?.['*'], null)
+  })
+
+  it('blocks no registry that a node can reach, and keeps or reports every block', () => {
+    const names = ['*', 'a.test', 'b.test:5000']
+    const file = fc.tuple(fc.constantFrom(...names), fc.boolean()).map((args) => embedded(...args))
+    const node = fc.uniqueArray(file, { selector: ({ name }) => name })
+    const mirror = { url: 'https://127.0.0.1:5002', ca: '', clientCert: '', clientKey: '' }
+    const property = fc.property(fc.array(node, { minLength: 1, maxLength: 3 }), (nodes) => {
+      const { values, warnings } = plan(nodes.map((registries) => ({ registries })))
+      const registries = parseRegistries(
+        JSON.stringify({ mirrors: values.mirrors, configs: values.registryConfigs }),
+        'values',
+      )
+      // Without the embedded mirror, K3s writes no file for these registries.
+      const previous = (host: string) => previousHosts(host, new Map())
+      const written = desiredHosts(registries, {
+        mirror,
+        previous,
+        disableDefaultEndpoint: blockSettingOf(values) === true,
+      })
+      for (const name of names) {
+        const after =
+          written.find(({ registry }) => registry === name) ??
+          written.find(({ registry }) => registry === '*')
+        for (const [index, files] of nodes.entries()) {
+          const before = files.find((own) => own.name === name) ?? files.find((own) => own.name === '*')
+          if (after?.server?.url === mirror.url) assert.ok(before?.isBlocked, name)
+          else if (before?.isBlocked) assert.ok(codes(warnings).includes(`n${index} POLICY_DIFFERS`), name)
+        }
+      }
+    })
+    fc.assert(property, { numRuns: 500 })
+  })
+})
+
+describe('the plan of an upgrade', () => {
+  const own = { image: { repository: 'localhost/starling', tag: 'old' }, resolveTags: 'fresh' }
+
+  it('keeps the detected policy after the embedded mirror is off', () => {
+    const { values } = plan([{ registries: [embedded('docker.io', true), embedded('a.test')] }])
+    assert.deepEqual([blockSettingOf(values), values.registryConfigs], [true, { 'a.test': {} }])
+    assert.deepEqual(plan([{}], { release: release('1.2.3', values) }).values, values)
+  })
+
+  it('moves 0.6.0 to the Node.js image, and changes neither its ports nor its access rules', () => {
+    const { effective, warnings, problems } = plan([{ registries: [embedded('docker.io')] }], {
+      release: release('0.6.0', own),
+      ownPorts: new Map([['n0', [5001]]]),
+    })
+    assert.partialDeepStrictEqual(effective, {
+      program,
+      image: { repository: '' },
+      resolveTags: 'fresh',
+      ports: { p2p: 5001 },
+    })
+    assert.deepEqual(
+      [effective.private, effective.mirrors, problems, codes(warnings)],
+      [[], {}, [], ['IMAGE_REPLACED']],
+    )
+  })
+
+  it('keeps an image that the operator has chosen', () => {
+    const { values } = plan([{}], { release: release('0.7.0', own) })
+    assert.deepEqual([values.image, values.program], [own.image, undefined])
+    const retagged = plan([{}], { release: release('0.6.0', own), given: { image: { tag: 'new' } } })
+    assert.deepEqual(retagged.values.image, { ...own.image, tag: 'new' })
+  })
+})
+
+it('the values of a dry run hide credentials', () => {
+  const text = valuesText({
+    registryConfigs: { 'a.test': { auth: { username: 'me', password: 'hunter2' } } },
+    mirrors: { 'b.test': { endpoint: ['https://me:hunter2@cache.test'] } },
+    extraEnv: [{ name: 'HTTPS_PROXY', value: 'hunter2' }],
+  })
+  assert.doesNotMatch(text, /hunter2/)
+  assert.match(text, /a\.test.*cache\.test.*HTTPS_PROXY/s)
+})
