@@ -27,8 +27,14 @@ export class Traffic {
   readonly #onBytes: (kind: TrafficKind, bytes: number) => void
   /** Bytes of running requests that were counted, by thread and request. */
   readonly #counted = new Map<string, Map<string, number>>()
+  readonly #isExcluded: (report: RequestReport) => boolean
 
-  constructor(onBytes: (kind: TrafficKind, bytes: number) => void) {
+  /** @param isExcluded sees every report, and selects those whose bytes do not count */
+  constructor(
+    onBytes: (kind: TrafficKind, bytes: number) => void,
+    isExcluded: (report: RequestReport) => boolean = () => false,
+  ) {
+    this.#isExcluded = isExcluded
     this.#onBytes = onBytes
   }
 
@@ -55,7 +61,9 @@ export class Traffic {
     this.#count(report, counted)
   }
 
-  #count({ bytes, status, source, fromPeer }: RequestReport, counted: number): void {
+  #count(report: RequestReport, counted: number): void {
+    if (this.#isExcluded(report)) return
+    const { bytes, status, source, fromPeer } = report
     // The bodies of error responses do not count as traffic.
     if (status >= 400 || bytes <= counted) return
     const kind = fromPeer ? 'uploaded' : source === 'peer' ? 'peers' : 'local'

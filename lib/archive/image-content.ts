@@ -43,7 +43,7 @@ export class UnusableImage extends Error {
 class MissingBlob extends UnusableImage {}
 
 /** Non-distributable layers, as in Windows base images. Containerd downloads them from the URLs in the manifest. */
-const foreignLayer = /\.(?:foreign|nondistributable)\./
+export const foreignLayer = /\.(?:foreign|nondistributable)\./
 
 /**
  * Collects the blobs to keep for an image. Index entries are skipped if they do not match `platform`, are absent, or

@@ -19,7 +19,7 @@ import {
   parseDockerImages,
   parseJson,
 } from './documents.ts'
-import { type NamedDigest, type PlanOptions, planImages } from './plan-images.ts'
+import { joinNamesakes, type NamedDigest, type PlanOptions, planImages } from './plan-images.ts'
 import { type ArchiveEntries, findBlob, readEntries } from './read-entries.ts'
 
 export interface ImportProgress {
@@ -76,7 +76,7 @@ export async function importArchive(options: ImportOptions): Promise<ImportedArc
     const entries = await readEntries(file, transaction, count, signal)
     const sha256 = await file.finish()
     const roots = await findRoots(entries, file, transaction)
-    const named = withNames(roots, options)
+    const named = await joinNamesakes(withNames(roots, options), transaction, options)
     const plan = await (options.plan ?? planImages)(named, transaction, options)
     signal?.throwIfAborted()
     await transaction.publish(plan.blobs, plan.images)
@@ -94,7 +94,7 @@ export async function importArchive(options: ImportOptions): Promise<ImportedArc
   }
 }
 
-/** Returns the named images. If a name occurs twice, the last one wins, as in containerd. */
+/** Returns the named images. A name can occur more than once. */
 function withNames(
   roots: readonly Root[],
   { path, name: given, stream }: ImportOptions,
@@ -102,7 +102,8 @@ function withNames(
   const [only, ...more] = roots
   if (given !== undefined) {
     if (only !== undefined && only.name === undefined && more.length === 0) {
-      return [{ name: given, target: only.target }]
+      checkDigest(given, only.target, path)
+      return [{ name: withoutDigest(given), target: only.target }]
     }
     const what = roots.some(({ name }) => name !== undefined)
       ? 'its images already have names'
@@ -114,15 +115,21 @@ function withNames(
       'omit --name',
     )
   }
-  const named = new Map(
-    roots.flatMap(({ name, target }) => (name === undefined ? [] : [[withoutDigest(name), target] as const])),
+  const named = roots.flatMap(({ name, target }) =>
+    name === undefined ? [] : { name: withoutDigest(name), target },
   )
-  if (named.size > 0) return [...named].map(([name, target]) => ({ name, target }))
+  if (named.length > 0) return named
   const hint =
     more.length === 0
       ? `specify a name: starling import --name registry.example.com/app:1 ${stream === undefined ? path : '-'}`
       : 'save the images by name instead of by ID'
   throw invalidArchive(path, 'unnamed', 'no image in the archive has a full name', hint)
+}
+
+function checkDigest(name: string, target: ImageTarget, path: string): void {
+  if ((parseReference(name).digest ?? target.digest) === target.digest) return
+  const message = `--name specifies ${name}, but the image has the digest ${target.digest}`
+  throw invalidArchive(path, 'digest-mismatch', message, 'omit the digest')
 }
 
 /** Drops the digest from `name:tag@digest`. Every image gets a separate name by digest anyway. */

@@ -12,7 +12,7 @@ import type {
 } from '../core/image-writer.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { mediaTypes } from '../core/media-types.ts'
-import { bestFor, type Platform } from '../core/platform.ts'
+import { bestFor, matches, type Platform } from '../core/platform.ts'
 import { parseReference } from '../core/reference.ts'
 import { invalidArchive } from './archive-error.ts'
 import { type ImageContent, imageContent, UnusableImage } from './image-content.ts'
@@ -87,6 +87,48 @@ export async function planImages(
   return { blobs, images: [...images.values()] }
 }
 
+/**
+ * Merges the images that one archive lists under the same name, as Hauler does for each platform. Within a platform the last one wins,
+ * as in containerd.
+ * @throws StarlingError ARCHIVE_INVALID if a name has no usable image
+ */
+export async function joinNamesakes(
+  roots: readonly Pick<NewImage, 'name' | 'target'>[],
+  transaction: ImportTransaction,
+  options: PlanOptions,
+): Promise<Pick<NewImage, 'name' | 'target'>[]> {
+  const joined = []
+  for (const [name, namesakes] of Map.groupBy(roots, (root) => root.name)) {
+    if (namesakes.length === 1) {
+      joined.push(...namesakes)
+      continue
+    }
+    const contents: NamedContent[] = []
+    for (const root of namesakes) {
+      const content = await usableContent(root, transaction, { ...options, platform: 'all' })
+      const images = content.images.filter(({ platform }) => matches(platform, options.platform))
+      if (images.length > 0) contents.push({ target: root.target, images })
+    }
+    if (contents.length === 0)
+      throw invalidArchive(
+        options.path,
+        'other-platform',
+        `the image ${name} has none of the requested platforms`,
+      )
+    // Signatures and attestations can have the name of their image.
+    const runnable = contents.filter(({ images }) =>
+      images.some(({ platform }) => platform && platform.os !== 'unknown'),
+    )
+    const target = await storeJoined(
+      runnable.length > 0 ? runnable : contents,
+      transaction,
+      options.hostPlatform,
+    )
+    joined.push({ name, target })
+  }
+  return joined
+}
+
 /** @throws StarlingError ARCHIVE_INVALID if the image is incomplete */
 export async function usableContent(
   { name, target }: Pick<NewImage, 'name' | 'target'>,
@@ -137,6 +179,14 @@ async function joinWithOthers(
       if (image !== undefined) contents.unshift({ target, images: [image] })
     }
   }
+  return storeJoined(contents, transaction, hostPlatform)
+}
+
+async function storeJoined(
+  contents: readonly NamedContent[],
+  transaction: ImportTransaction,
+  hostPlatform: Platform,
+): Promise<ImageTarget> {
   const joined = joinPlatforms(contents, hostPlatform)
   if (!(joined instanceof Uint8Array)) return joined
   return { mediaType: mediaTypes.ociIndex, ...(await transaction.addBlob(Readable.from([joined]))) }

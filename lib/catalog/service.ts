@@ -19,6 +19,7 @@ import { CatalogPublisher } from './publisher.ts'
 import { CatalogReceiver } from './receiver.ts'
 import { pairText, type TagPair } from './replica/elements.ts'
 import type { ElementsByText } from './replica/local-inventory.ts'
+import { markGrant } from './replica/marks.ts'
 import { forgetOrigin } from './replica/replace.ts'
 import { maxRegistries } from './replica/sync-request.ts'
 import { SavedReplica } from './saved-replica.ts'
@@ -133,6 +134,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     if (touched.size > 0) announce(touched)
     if (state === 'live' && !(features & memberFeatures.grants)) withoutGrants.add(origin)
     else withoutGrants.delete(origin)
+    announcePairs(context.local.marks.offer(withoutGrants.size === 0))
     announcePairs(context.local.grants.offer(withoutGrants.size === 0))
   }
 
@@ -213,6 +215,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     },
     reconsider: (digest) => announce(context.local.reconsider(digest)),
     setGrants: (grants) => announcePairs(context.local.grants.replace(grants)),
+    setMarks: (marks) => announcePairs(context.local.marks.replace(marks.map(markGrant))),
     carriesGrants: () => withoutGrants.size === 0,
     leftOut: () => [...leftOut],
     setMirrors,

@@ -15,6 +15,7 @@ import { addEventsCommand } from './commands/events.ts'
 import { addExplainCommand } from './commands/explain.ts'
 import { addImagesCommand } from './commands/images.ts'
 import { addImportCommand } from './commands/import.ts'
+import { addImportsCommand } from './commands/imports.ts'
 import { addInstallCommand } from './commands/install.ts'
 import { addKubeconfigCommand } from './commands/kubeconfig.ts'
 import { addNodeCommands } from './commands/node.ts'
@@ -62,6 +63,7 @@ const commandGroups: Readonly<Record<string, readonly CommandEntry[]>> = {
     [addWhereCommand, 'Find the nodes that hold an image'],
     [addSpreadCommand, 'Pre-pull images onto nodes'],
     [addImportCommand, 'Import image archives into the local store'],
+    [addImportsCommand, 'List imported images and their copies'],
     [addRemoveCommand, 'Remove images from the local store'],
     [addDrainCheckCommand, 'Check whether removing a node would lose images'],
   ],

@@ -2,32 +2,24 @@
  * The pin of a copy that `kubectl starling import` created. It is an image of its own, named `repository:tag@digest`, because
  * a CRI pull erases the labels of the tag and of the name by digest. CRI reports an image as pinned if any of its names is.
  */
-import { hash } from 'node:crypto'
-import { list, number, object, type TypeOf, text } from './api/shape.ts'
-
-export const importRecordSchema = object({
+export interface ImportRecord {
   /** The full name in the archive. */
-  name: text,
+  readonly name: string
   /** The requested number of copies, or `all`. */
-  copies: text,
-  /** Orders the imports of one name, even if clocks differ. A repair keeps it. */
-  importedMs: number,
+  readonly copies: string
+  /** The revision of the entry. */
+  readonly importedMs: number
   /** Empty if the image runs anywhere. */
-  platforms: list(text),
-  /** The `nodeKey` of each node that pinned a copy. */
-  holders: list(text),
-  /** The `nodeKey` of each node that the import did not reach. */
-  missed: list(text),
-})
-
-export interface ImportRecord extends TypeOf<typeof importRecordSchema> {}
-
-/** Keeps a record within containerd's limit of 4,096 bytes for a label. */
-export const maxRecordedNodes = 100
-
-export function nodeKey(name: string): string {
-  return hash('sha256', name, 'base64url').slice(0, 8)
+  readonly platforms: readonly string[]
+  /** Absent in version 0.6.0, like the entry's other fields. */
+  readonly sizeBytes?: number
+  /** Version 0.6.0 ignores a record without these two lists, which are now empty. */
+  readonly holders: readonly string[]
+  readonly missed: readonly string[]
 }
+
+/** The origin that `starling images --pinned` shows. */
+export const pluginSource = 'kubectl starling import'
 
 /** Returns undefined if the label is absent or malformed. */
 export function parseImportRecord(label: string | undefined): ImportRecord | undefined {

@@ -46,6 +46,7 @@ export const rpcProtocols = {
   flights: '/starling/flights/1',
   activity: '/starling/activity/1',
   reached: '/starling/reached/1',
+  imports: '/starling/imports/1',
   spread: '/starling/spread/1',
   rates: '/starling/rates/1',
   capacity: '/starling/capacity/1',

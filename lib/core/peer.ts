@@ -76,6 +76,8 @@ export const memberFeatures = {
   pairedDatagrams: 2,
   /** The node understands the catalog's grants. */
   grants: 4,
+  /** The node announces the pins of its imports, and responds to surveys. */
+  imports: 64,
 } as const
 
 /**

@@ -93,8 +93,10 @@ export const problemCatalog = {
   IMPORT_FAILED: warning('Correct or remove the file in the images directory'),
   IMPORT_WAITING: warning('Pull the image on any node, or import an archive of it'),
   IMPORT_LOST: warning('Touch the file to import it again'),
-  IMPORT_LAST_COPY: warning('Run kubectl starling import --repair'),
-  IMPORT_OUTDATED: warning('Run kubectl starling import --repair'),
+  IMPORT_UNAVAILABLE: error('Start a node that had the image, import it again, or remove it'),
+  IMPORT_COPIES_MISSING: error('Add nodes or disk space, or import it with fewer copies'),
+  IMPORT_LAST_COPY: warning('Wait for the cluster to restore the copies'),
+  IMPORT_OUTDATED: warning('Free disk space on that node, or run kubectl starling import --repair'),
   COPIES_MISSING: warning('Add nodes or disk space, or lower the copies in keep'),
 } as const
 

@@ -80,7 +80,8 @@ export function planRemoval(
   stored: readonly StoredName[],
   elsewhere: readonly string[] = [],
 ): NameChanges {
-  const selected = selectedBy(name, stored)
+  const pins = stored.filter((image) => recordOf(image)?.name === name)
+  const selected = [...new Set([...selectedBy(name, stored), ...pins])]
   const former = stored.filter(({ labels }) => labels[imageLabels.formerName] === name)
   const digests = new Set([
     ...selected.flatMap(digestsOf),

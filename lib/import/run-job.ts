@@ -2,12 +2,15 @@ import { Worker } from 'node:worker_threads'
 import type { ImportProgress } from '../archive/import-archive.ts'
 import { type ErrorCode, StarlingError } from '../core/errors.ts'
 import { workerEntry } from '../system/program-files.ts'
+import type { FetchJob } from './cluster/fetch.ts'
 import type { FileOutcome, ImportJob } from './import-known.ts'
 
 export type FromImportWorker =
   | { readonly type: 'progress'; readonly progress: ImportProgress }
-  | { readonly type: 'done'; readonly outcome: FileOutcome }
+  | { readonly type: 'done'; readonly outcome: FileOutcome | undefined }
   | { readonly type: 'failed'; readonly code: ErrorCode; readonly message: string }
+
+type OnProgress = (progress: ImportProgress) => void
 
 const entry = workerEntry('lib/import/worker')
 
@@ -18,11 +21,13 @@ const maxHeapMb = 128
  * partial data.
  * @throws StarlingError if the import fails or is interrupted
  */
+export function runJob(job: ImportJob, onProgress: OnProgress, signal: AbortSignal): Promise<FileOutcome>
+export function runJob(job: FetchJob, onProgress: OnProgress, signal: AbortSignal): Promise<undefined>
 export async function runJob(
-  job: ImportJob,
-  onProgress: (progress: ImportProgress) => void,
+  job: ImportJob | FetchJob,
+  onProgress: OnProgress,
   signal: AbortSignal,
-): Promise<FileOutcome> {
+): Promise<FileOutcome | undefined> {
   signal.throwIfAborted()
   const worker = new Worker(entry, {
     workerData: job,
@@ -32,7 +37,7 @@ export async function runJob(
   const stop = (): void => void worker.terminate()
   signal.addEventListener('abort', stop, { once: true })
   try {
-    return await new Promise<FileOutcome>((resolve, reject) => {
+    return await new Promise<FileOutcome | undefined>((resolve, reject) => {
       worker.on('message', (message: FromImportWorker) => {
         if (message.type === 'progress') onProgress(message.progress)
         else if (message.type === 'done') resolve(message.outcome)

@@ -4,6 +4,7 @@ import type { NodeConfig } from '../core/config.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import { imageLabels, sourceLabel } from '../core/image-labels.ts'
 import type { ImageWriter, LabelledImage } from '../core/image-writer.ts'
+import { pluginSource } from '../core/import-record.ts'
 import { mediaTypes } from '../core/media-types.ts'
 import type { Platform } from '../core/platform.ts'
 import { parseStoredName } from '../core/reference.ts'
@@ -47,7 +48,8 @@ export async function storeImages(store: NodeConfig['store']): Promise<readonly 
         pinned:
           labels[imageLabels.pinned] === 'pinned' || separatePins.some(({ target }) => target === digest),
         importedFrom,
-        orphaned: importedFrom !== null && labels[imageLabels.ownPin] === undefined,
+        orphaned:
+          importedFrom !== null && importedFrom !== pluginSource && labels[imageLabels.ownPin] === undefined,
         missing: typeof content === 'string' ? content : null,
       })
     }

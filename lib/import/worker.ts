@@ -1,6 +1,8 @@
 import { parentPort, workerData } from 'node:worker_threads'
+import type { ImportProgress } from '../archive/import-archive.ts'
 import { StarlingError } from '../core/errors.ts'
-import { type ImportJob, importUnlessKnown } from './import-known.ts'
+import type { FetchJob } from './cluster/fetch.ts'
+import type { ImportJob } from './import-known.ts'
 import type { FromImportWorker } from './run-job.ts'
 
 /** Entry point of the import worker. Hashing and decompression run here so that they cannot delay heartbeats. */
@@ -10,9 +12,12 @@ function send(message: FromImportWorker): void {
 }
 
 try {
-  const outcome = await importUnlessKnown(workerData as ImportJob, (progress) =>
-    send({ type: 'progress', progress }),
-  )
+  const job = workerData as ImportJob | FetchJob
+  const onProgress = (progress: ImportProgress) => send({ type: 'progress', progress })
+  const outcome =
+    'change' in job
+      ? await (await import('./cluster/fetch.ts')).fetchBuild(job, onProgress)
+      : await (await import('./import-known.ts')).importUnlessKnown(job, onProgress)
   send({ type: 'done', outcome })
 } catch (error) {
   if (!(error instanceof StarlingError)) throw error

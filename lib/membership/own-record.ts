@@ -57,7 +57,10 @@ export class OwnRecord {
       sequence: this.#sequence,
       // Paired datagrams need X25519, which FIPS mode lacks. Peers then sign their datagrams.
       features:
-        memberFeatures.listedNames | memberFeatures.grants | (getFips() ? 0 : memberFeatures.pairedDatagrams),
+        memberFeatures.listedNames |
+        memberFeatures.grants |
+        memberFeatures.imports |
+        (getFips() ? 0 : memberFeatures.pairedDatagrams),
       registriesCount: this.#registries.length,
       registriesHash: hashRegistries(this.#registries),
     }

@@ -15,6 +15,7 @@ import { Transfers } from '../activity/transfers.ts'
 import { UploadRate } from '../activity/upload-rate.ts'
 import { WarningEvents } from '../activity/warning-events.ts'
 import type { NodeView } from '../core/ops-view.ts'
+import type { ImportRequests } from '../import/cluster/import-requests.ts'
 import { every } from '../system/ticker.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import { type ClusterWatch, type ClusterWatchOptions, createClusterWatch } from './cluster-watch.ts'
@@ -31,6 +32,7 @@ const healthCacheMs = 500
 
 export interface ActivityOptions extends ClusterWatchOptions {
   readonly dataDir: string
+  readonly importRequests?: Pick<ImportRequests, 'has'>
   readonly view: () => Pick<NodeView, 'status' | 'ready'>
   readonly upstream: Pick<UpstreamReach, 'unreachable'>
   /** Called with the bytes of every download and upload. */
@@ -56,10 +58,13 @@ export function createActivity(options: ActivityOptions): Activity {
     history.add(kind, bytes)
     moved?.(kind, bytes)
   }
-  const traffic = new Traffic((kind, bytes) => {
-    count(kind, bytes)
-    if (kind === 'uploaded') rate.add(bytes)
-  })
+  const traffic = new Traffic(
+    (kind, bytes) => {
+      count(kind, bytes)
+      if (kind === 'uploaded') rate.add(bytes)
+    },
+    (report) => options.importRequests?.has(report) === true,
+  )
   const persistence = persistTraffic(history, dataDir, log)
   const ownLoad = (withHealth: boolean) => ({
     lastHour: history.sum(lastHourSlots),

@@ -9,17 +9,16 @@ import { createContainerdWatch } from '../containerd-config/containerd-watch.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { NodeView } from '../core/ops-view.ts'
-import { isReachable } from '../core/peer.ts'
 import type { Logger } from '../core/ports.ts'
 import { problemsOf } from '../core/problems.ts'
 import { createValue } from '../core/value.ts'
+import { ImportRequests } from '../import/cluster/import-requests.ts'
 import { createImagesFolder } from '../import/images-folder.ts'
 import { createMetrics } from '../ops/metrics.ts'
 import { createProbeServer } from '../ops/probe-server.ts'
 import { createOpsServer } from '../ops/server.ts'
 import { peerActions } from '../routing/quarantine/release.ts'
 import { RecentRequests } from '../routing/recent-requests.ts'
-import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
 import { createSystemRng, systemClock } from '../system/clock.ts'
 import { lockDataDir } from '../system/data-dir.ts'
 import { ServiceStack } from '../system/service-stack.ts'
@@ -30,10 +29,12 @@ import { createActivity } from './activity.ts'
 import { createCopyGuard } from './copy-guard.ts'
 import { createCpuWatch } from './cpu-watch.ts'
 import { createDiskWatch, watchedDisks } from './disk-watch.ts'
+import { createClusterImports } from './imports.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createCopyReconciler } from './keep.ts'
 import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
+import { keepIssuedFiles, presenceIn } from './node-trust.ts'
 import type { RunningNode, StartOptions } from './node-types.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 import { createNodeSpread } from './spread.ts'
@@ -144,7 +145,14 @@ export async function startNode(
       client: registryClient,
       isReachableByDefault: config.store.type === 'containerd',
     })
+    const clusterImports = createClusterImports({
+      ...common,
+      config: () => settings.current().config,
+      dir: process.env.STARLING_IMPORTS_DIR || undefined,
+      network: () => network(),
+    })
     const activity = createActivity({
+      importRequests: new ImportRequests(clusterImports.reconciler),
       clock,
       log,
       dataDir: config.dataDir,
@@ -197,18 +205,21 @@ export async function startNode(
         registryClient,
         isSelfRevoked,
         copies,
+        importedBuild: (name) => clusterImports.reconciler.buildOf(name),
         trustChanged: () => settings.reload(),
         observer: {
           ...activity.observer,
           stored(change) {
             activity.observer.stored(change)
             pulls.stored(change)
+            clusterImports.stored(change)
             // Containerd may have restarted with a different configuration.
             if (change.type === 'snapshot') void containerd.look()
           },
           connected(loadNetwork) {
             activity.observer.connected(loadNetwork)
             spread.use(loadNetwork)
+            clusterImports.connected(loadNetwork.rpc)
           },
           requested: (report) => {
             activity.observer.requested(report)
@@ -257,7 +268,9 @@ export async function startNode(
       reconciler,
       isSelfRevoked,
       isStarting: () => isStarting,
+      importStates: () => clusterImports.reconciler.progress(),
       clusterProblems: () => [
+        ...clusterImports.problems(),
         ...problemsOf('SERVERS_UNREACHABLE', ...(agent?.problems() ?? [])),
         ...problemsOf('SERVERS_DIVERGED', ...(server?.problems() ?? [])),
         ...problemsOf('CERTIFICATE_RENEWAL_FAILED', ...(issued?.problems() ?? [])),
@@ -273,10 +286,15 @@ export async function startNode(
       socket: config.ops.socket,
       listen: config.ops.listen,
       credentials,
-      admin: { ...server?.admin, ...peerActions(() => network()?.quarantine), ...spread.admin },
+      admin: {
+        ...server?.admin,
+        ...peerActions(() => network()?.quarantine),
+        ...spread.admin,
+        ...clusterImports.admin,
+      },
       log,
     })
-    await running.start(activity, ops)
+    await running.start(clusterImports, activity, ops)
     if (config.health !== undefined) {
       await running.start(createProbeServer({ view, ...config.health, log }))
     }
@@ -333,24 +351,4 @@ export async function startNode(
     if (!isDuplicate) await withdrawAfterFailedStart(config, log)
     throw error
   }
-}
-
-/** Maintains the trust files of a node with `trust.authority` or `trust.kubelet`. */
-async function keepIssuedFiles(options: OwnCertificatesOptions & { readonly signal: AbortSignal }) {
-  const { trustAuthority, trustKubelet } = options.config
-  if (trustAuthority !== undefined)
-    return (await import('../supervisor/own-certificates.ts')).keepOwnCertificates(trustAuthority, options)
-  if (trustKubelet === undefined) return undefined
-  return (await import('../supervisor/kubelet-certificates.ts')).keepKubeletCertificates(
-    trustKubelet,
-    options,
-  )
-}
-
-/** Lists the members and their presence, for key rotation. */
-function presenceIn(network: PeerNetwork | undefined) {
-  const members = network?.membership.members() ?? []
-  return members.map(({ record: { name, peerId }, state }) => {
-    return { name, peerId, isPresent: isReachable(state) || state === 'stalled' }
-  })
 }

@@ -12,6 +12,7 @@ import type { Reference } from '../core/reference.ts'
 import type { Settings } from '../core/settings.ts'
 import type { FlightMemory } from '../flights/options.ts'
 import type { FlightsService } from '../flights/service.ts'
+import type { Build } from '../import/desired/entries.ts'
 import type { RunningMembership } from '../membership/options.ts'
 import type { ClusterHost } from '../network/host.ts'
 import type { UdpTransport } from '../network/udp-transport.ts'
@@ -26,7 +27,6 @@ import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import type { CopyGuard } from './copy-guard.ts'
 import type { ManifestReader } from './manifest-reader.ts'
 import type { AvoidedOf } from './status/avoided-peers.ts'
-import type { PinnedImports } from './status/pinned-imports.ts'
 
 export interface PeerNetworkOptions {
   readonly config: NodeConfig
@@ -47,6 +47,8 @@ export interface PeerNetworkOptions {
   /** Reports whether upstream registries are reachable. */
   readonly upstream: UpstreamReach
   readonly registryClient: RegistryClient
+  /** The operator's definition of a name for this node's platform. */
+  readonly importedBuild: (name: string) => Build | undefined
   readonly observer: NetworkObserver
   readonly flightMemory: FlightMemory
   /** The registry API, which receives the content's location and requests to verify blobs. */
@@ -87,7 +89,6 @@ export interface PeerNetwork extends Service {
   readonly manifests: Pick<ManifestReader, 'read'>
   /** Resolves tags for this machine's platform. */
   readonly machineTags: MachineTags
-  readonly pinnedImports: Pick<PinnedImports, 'problems'>
   /** Ranks members as a blob request would. */
   order(members: readonly Member[]): readonly Member[]
   /** Why and until when a peer is avoided as a source. */

@@ -36,12 +36,12 @@ import { createExpulsion } from '../trust/expulsion.ts'
 import { createRevocationGossip } from '../trust/revocation-gossip.ts'
 import { GoneMembers } from './gone-members.ts'
 import { createImageNames } from './image-names.ts'
+import { withImportedTags } from './import-facts.ts'
 import { createNodeMembership, refreshAddresses } from './node-membership.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createPortRecheck } from './port-recheck.ts'
 import { createSources, type NodeSources } from './sources.ts'
 import { avoidedView } from './status/avoided-peers.ts'
-import { PinnedImports } from './status/pinned-imports.ts'
 import { throttledAudit } from './store-audit.ts'
 
 const datagramVersions = { flights: flightsVersion, activity: loadVersion }
@@ -92,7 +92,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   options.observer.connected({ membership, datagrams: datagrams.activity, rpc })
   const store = await createStore({ ...options, filter })
   const audit = throttledAudit(store, clock, log)
-  const catalog = createCatalogService({
+  const announced = createCatalogService({
     bus: host,
     rpc,
     clock,
@@ -124,6 +124,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     memoryPath: join(config.dataDir, 'catalog'),
     mirrors: settings.current().mirrors,
   })
+  const catalog = withImportedTags(announced, options.importedBuild)
   const integrity = createIntegrityService({
     dataDir: config.dataDir,
     inspect: (digest) => registry.inspect(digest),
@@ -251,7 +252,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   })
   catalog.onRegistriesChanged((registries) => membership.setRegistries(registries))
 
-  const pinnedImports = new PinnedImports()
   async function onStoreChange(change: StoreChange): Promise<void> {
     imageAccess.storeChanged(change)
     await catalog.applyStoreChange(change)
@@ -259,7 +259,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     sources.storeChanged(change)
     flights.storeChanged(change)
     tagSource.storeChanged(change)
-    pinnedImports.storeChanged(change)
     options.observer.stored(change)
     if (change.type !== 'snapshot') return
     hasInventory = true
@@ -299,7 +298,6 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     heard,
     manifests,
     machineTags,
-    pinnedImports,
     applySettings(next) {
       transfer = next.config.transfer ?? normaliseTransfer()
       stallTimeoutMs = next.config.registry.stallTimeoutMs

@@ -7,7 +7,7 @@ import type { OfferFilter, Reference } from '../core/reference.ts'
 import type { TagRules } from '../core/settings.ts'
 import type { UpstreamReach } from '../upstream/upstream-reach.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
-import type { MachineTags } from './machine-tags.ts'
+import type { MachineTags, TagName } from './machine-tags.ts'
 import { majorityDigest } from './majority.ts'
 import { originalNamesIn } from './original-names.ts'
 import type { TagSource } from './tag-source.ts'
@@ -26,6 +26,18 @@ export interface ReferencesOptions {
   readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
+}
+
+/** Whether peers may resolve a tag. An imported `latest` needs no `shareLatest`, because the operator has defined it. */
+export function isSharedTag(
+  filter: OfferFilter,
+  catalog: Pick<CatalogService, 'findTag'>,
+  { registry, repository, tag }: TagName,
+): boolean {
+  if (filter.offers(registry, repository, tag)) return true
+  return (
+    !filter.excludes(registry, repository, tag) && 'isImport' in catalog.findTag(registry, repository, tag)
+  )
 }
 
 /** Resolves references by the rules for tags, exclusions and private images. Resolving a tag may first read its manifest. */
@@ -83,7 +95,7 @@ export function createReferences(options: ReferencesOptions) {
     }
     const name = `${registry}/${repository}:${tag}`
     pulls.asked(registry, repository, tag)
-    if (!filter.offers(registry, repository, tag)) {
+    if (!isSharedTag(filter, catalog, { registry, repository, tag })) {
       const why = filter.excludes(registry, repository, tag)
         ? 'it matches excludeReferences'
         : 'shareLatest is off'

@@ -31,6 +31,7 @@ const pureFolders = [
   'lib/registry/transfer/plan/',
   'lib/routing/ranking/',
   'lib/spread/plan/',
+  'lib/import/desired/',
   'lib/kubernetes/pre-pull/',
   'lib/installer/plan/',
 ]

@@ -21,6 +21,35 @@ async function annotated(annotations: object): Promise<Entry[]> {
 const refName = (name: string) => ({ 'org.opencontainers.image.ref.name': name })
 
 describe('archives written by other tools', () => {
+  it("accepts a digest in --name only if it is the image's", () =>
+    withPlace(async ({ file, writer, state }) => {
+      await writeFile(file, await tarBytes(await annotated({})))
+      const run = (name: string) =>
+        importArchive({ path: file, writer, platform: 'all', hostPlatform: platform, name })
+      for (const name of ['r.test/app:1', 'r.test/app'])
+        await assert.rejects(run(`${name}@sha256:${'0'.repeat(64)}`), { reason: 'digest-mismatch' })
+      assert.deepEqual(await state(), nothing)
+      assert.equal((await run(`r.test/app:1@${image.root.digest}`)).images[0]?.name, 'r.test/app:1')
+    }))
+
+  it('joins the platforms of a name that is listed once for each, or selects one', () =>
+    withPlace(async ({ file, writer }) => {
+      const other = await buildImage({
+        seed: 'other',
+        layers: [{ sizeBytes: 10 }],
+        platform: { os: 'linux', architecture: 's390x' },
+      })
+      await writeOciArchive(
+        file,
+        [image, other].map((one) => ({ name: 'r.test/app:1', image: one })),
+      )
+      const options = { path: file, writer, hostPlatform: platform }
+      assert.equal((await importArchive({ ...options, platform })).images[0]?.digest, image.root.digest)
+      const [joined] = (await importArchive({ ...options, platform: 'all' })).images
+      const index = String(joined && (await writer.readSmall(joined.digest)))
+      for (const { root } of [image, other]) assert.ok(index.includes(root.digest))
+    }))
+
   for (const [what, annotations, names] of [
     ['a short reference, as skopeo and buildah write it', refName('app:v1'), ['docker.io/library/app:v1']],
     ['a short reference with a path', refName('team/app:v1'), ['docker.io/team/app:v1']],

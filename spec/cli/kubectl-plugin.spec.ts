@@ -81,12 +81,23 @@ describe('the kubectl plugin', () => {
       test,
       `case $pod:$* in
         *--help) echo starling plugin ;;
-        b:*=survey*) printf '%s\\n' 'survey {}' 'build {}' 'placement {}' 'a survey {}' ;;
+        b:*=survey*) printf '%s\\n' 'holding {}' 'selected {}' 'patch {}' 'a holding {}' ;;
         *=report*) cat ;;
       esac; echo exit 0`,
     )
     await setPods(['a', 'b'])
-    const { stdout } = await plugin('import', '-', '--node=a')
-    assert.deepEqual(stdout.match(/.*\{\}/g), ['b survey {}'])
+    const { stdout } = await plugin('remove', 'app', '--node=a')
+    assert.deepEqual(stdout.match(/.*\{\}/g), ['b holding {}'])
+  })
+
+  it('does not record a removal that another node has rejected', async (test) => {
+    const { plugin, setPods, received } = await withPod(
+      test,
+      `case $pod:$* in *=plan*) echo 'patch {"key":null}' ;; b:*=commit*) echo rejected ;; esac; echo exit 0`,
+    )
+    await setPods(['a', 'b'])
+    assert.deepEqual([(await plugin('remove', 'app')).code, (await received()).includes('patch')], [1, false])
+    await setPods(['a'])
+    assert.deepEqual([(await plugin('remove', 'app')).code, (await received()).includes('patch')], [0, true])
   })
 })

@@ -1,33 +1,25 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdir, readdir, readFile, truncate } from 'node:fs/promises'
+import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
+import type { DrainView, StatusView } from '../../lib/core/ops-view.ts'
 import type { ProblemCode } from '../../lib/core/problems.ts'
 import { openTerminal } from '../cli/on-terminal.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { fakeKubectl, pluginFile } from '../support/fake-kubectl.ts'
+import { pluginFile } from '../support/fake-kubectl.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
-import { buildImage, type ImageSpec, type PlatformImage } from '../support/oci-image.ts'
+import type { PlatformImage } from '../support/oci-image.ts'
 import { problemText } from '../support/problems.ts'
-import { runOrFail, startOwned } from '../support/processes.ts'
+import { startOwned } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
-import { tempFolder } from '../support/temp-folder.ts'
 import { drop } from './airgap-lab.ts'
-import {
-  type Lab,
-  type LabNode,
-  registry,
-  skipLab,
-  startLab,
-  waitHolders,
-  wrongBlobs,
-} from './containerd-lab.ts'
+import { type Lab, type LabNode, registry, skipLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
+import { type ImportLab, listImports, localId, name, nameOf, pull, startImportLab } from './import-lab.ts'
 
-const name = `${registry}/team/app:dev`
-const waiting = { timeoutMs: 40_000 }
+const waiting = { timeoutMs: 60_000, intervalMs: 250 }
 
 describe('kubectl starling import and remove, with a registry that requires credentials', {
   skip: skipLab,
@@ -35,67 +27,22 @@ describe('kubectl starling import and remove, with a registry that requires cred
   const undo = new AsyncDisposableStack()
   let dir: string
   let lab: Lab
-  let kubectl: Awaited<ReturnType<typeof fakeKubectl>>
-  let base: PlatformImage
+  let kubectl: ImportLab['kubectl']
+  let archive: ImportLab['archive']
+  let succeed: ImportLab['succeed']
+  let pinnedOn: ImportLab['pinnedOn']
+  let setRunning: ImportLab['setRunning']
+  let wipe: ImportLab['wipe']
   let current: PlatformImage
 
-  const nameOf = ({ starling }: LabNode) => starling.name
   const problem = async ({ starling }: LabNode, code: ProblemCode) =>
     problemText(await starling.ops<StatusView>('status'), code)
   const listings = (kind: 'images' | 'content') =>
     Promise.all(lab.nodes.map(({ containerd }) => containerd.ctr(kind, 'ls', '-q')))
   const stores = async () => [await listings('images'), await listings('content')]
 
-  async function archive(seed: string, as = name, more: Partial<ImageSpec> = {}) {
-    const image = await buildImage({ seed, base, layers: [{ sizeBytes: 2_000_000 }], ...more })
-    const file = join(dir, `${seed}'s archive.tar`)
-    await writeOciArchive(file, [{ name: as, image }])
-    return { file, image }
-  }
-
-  async function succeed(...args: string[]) {
-    const { code, stdout, stderr } = await kubectl.plugin(...args, '-o', 'json')
-    assert.equal(code, 0, stderr)
-    return { ...JSON.parse(stdout), stderr }
-  }
-
-  async function pull({ containerd }: LabNode, reference = name): Promise<string> {
-    using cri = openCri(containerd.socket)
-    return await cri.pull(reference)
-  }
-
-  /** The nodes on which the kubelet would see the image as pinned. */
-  async function pinnedOn({ config }: PlatformImage): Promise<string[]> {
-    const nodes = []
-    for (const node of lab.nodes) {
-      using cri = openCri(node.containerd.socket)
-      if ((await cri.images()).some(({ id, pinned }) => pinned && id === config.digest))
-        nodes.push(nameOf(node))
-    }
-    return nodes
-  }
-
   before(async () => {
-    dir = undo.use(await tempFolder('import')).path
-    const smallDisk = join(dir, 'disk')
-    await mkdir(smallDisk)
-    await runOrFail('mount', ['-t', 'tmpfs', '-o', 'size=40m', 'none', smallDisk])
-    undo.defer(async () => void (await runOrFail('umount', ['--lazy', smallDisk])))
-    lab = undo.use(
-      await startLab({
-        cri: true,
-        registryKind: 'token',
-        diskOf: (index) => (index === 2 ? smallDisk : undefined),
-        configure: (config) => ({ ...config, private: 'credentials' }),
-      }),
-    )
-    const configs = lab.nodes.map(({ starling }) => `${starling.name}) config=${starling.configFile} ;;`)
-    // As in a pod, the command outlives kubectl.
-    const starling = `case $pod in ${configs.join(' ')} esac; command=$2; shift 2
-      ${process.execPath} ${starlingBin} plugin $command --config $config "$@"`
-    kubectl = await fakeKubectl(join(dir, 'bin'), starling)
-    await kubectl.setPods(lab.nodes.map(nameOf))
-    base = await buildImage({ seed: 'base', layers: [{ sizeBytes: 100_000 }] })
+    ;({ dir, lab, kubectl, archive, succeed, pinnedOn, setRunning, wipe } = await startImportLab(undo))
   })
   after(() => undo.disposeAsync())
 
@@ -108,44 +55,49 @@ describe('kubectl starling import and remove, with a registry that requires cred
     for (const node of new Set([...holders, ...lab.nodes]))
       assert.equal(await pull(node), image.config.digest)
     assert.deepEqual(await pinnedOn(image), holders.map(nameOf))
+    assert.partialDeepStrictEqual(await listImports(lab.node(2)), [
+      { ...images[0], copies: 2, wantedCopies: 2 },
+    ])
+    assert.equal((await lab.node(0).starling.ops<ClusterHealthView>('cluster')).traffic.savedBytes, 0)
     current = image
   })
 
-  it('names a node that returns with the old build, and repairs it only from the new one', async () => {
+  it('updates a node that returns with the old build, without a command', async () => {
     const [away, ...others] = lab.nodes as [LabNode, LabNode, LabNode]
-    await away.starling.stop()
-    await kubectl.setPods(others.map(nameOf), [nameOf(away)])
+    await setRunning(away, false)
     const { file, image } = await archive('second')
     assert.deepEqual((await succeed('import', file)).missed, [nameOf(away)])
-    await away.starling.start()
-    await kubectl.setPods(lab.nodes.map(nameOf))
-    const message = await eventually(
-      async () => (await problem(others[0], 'IMPORT_OUTDATED')) || undefined,
-      waiting,
-    )
-    assert.ok(message.startsWith(nameOf(away)), message)
-    const dispute = await eventually(
-      async () => (await problem(others[0], 'TAG_DISPUTED')) || undefined,
-      waiting,
-    )
-    for (const node of lab.nodes) assert.equal(dispute.split(nameOf(node)).length, 2, dispute)
-    assert.equal((await kubectl.plugin('import', '--repair', name, '--node', nameOf(away))).code, 2)
-    await succeed(...message.replace(/.*kubectl starling /, '').split(' '))
-    assert.equal(await pull(away), image.config.digest)
-    assert.deepEqual([await pinnedOn(current), await pinnedOn(image)], [[], others.map(nameOf)])
+    await setRunning(away, true)
+    for (const node of others) assert.equal(await pull(node), image.config.digest)
+    await eventually(async () => (await pinnedOn(current)).length === 0, waiting)
+    assert.deepEqual([await localId(away), await pinnedOn(image)], [image.config.digest, others.map(nameOf)])
     for (const node of lab.nodes) assert.equal(await problem(node, 'IMPORT_OUTDATED'), '')
     current = image
   })
 
-  it('changes nothing after a truncated archive, a registry that is not mirrored or a full disk', async () => {
+  it('restores the copy of a wiped node, and fails drain-check for the other holder until then', async () => {
+    const last = lab.node(1)
+    const verdict = async () =>
+      (await lab.node(0).starling.ops<DrainView>(`drain-check/${nameOf(last)}`)).code
+    await wipe(lab.node(2))
+    await eventually(() => problem(last, 'IMPORT_LAST_COPY').then(Boolean), waiting)
+    assert.equal(await verdict(), 'something-lost')
+    await setRunning(lab.node(2), true)
+    await eventually(async () => (await pinnedOn(current)).length === 2, waiting)
+  })
+
+  it('changes nothing after a truncated archive, a registry that is not mirrored, a foreign platform or a full disk', async () => {
     const before = await stores()
     const { file: cut } = await archive('cut')
     await truncate(cut, 1_000_000)
-    const { file: large } = await archive('large', name, { layers: [{ sizeBytes: 42_000_000 }] })
+    const { file: large } = await archive('large', name, { layers: [{ sizeBytes: 34_000_000 }] })
+    const foreign = await archive('foreign', name, { platform: { os: 'linux', architecture: 's390x' } })
     for (const [code, cause, ...args] of [
       [1, /truncated/, (await archive('good')).file, cut],
       [2, /other\.test/, (await archive('other', 'other.test/app:1')).file],
       [1, /disk/, large, '--copies=all'],
+      [1, /disk/, large, '--node', nameOf(lab.node(2))],
+      [2, /linux\/s390x/, foreign.file],
     ] as const) {
       const outcome = await kubectl.plugin('import', ...args)
       assert.equal(outcome.code, code, outcome.stderr)
@@ -175,13 +127,26 @@ describe('kubectl starling import and remove, with a registry that requires cred
     }
   })
 
-  it('warns about latest and about a platform that no node has, which leaves the current build in place', async () => {
-    const foreign = await archive('foreign', name, { platform: { os: 'linux', architecture: 's390x' } })
-    const latest = await archive('latest', `${registry}/team/other:latest`)
-    const { stderr } = await succeed('import', foreign.file, latest.file)
-    for (const cause of [/linux\/s390x/, /shareLatest/]) assert.match(stderr, cause)
-    for (const node of lab.nodes) assert.equal(await pull(node), current.config.digest)
-    assert.equal((await pinnedOn(current)).length, 2)
+  it('serves latest without access to the ConfigMap, and removes all tags of a repository from a returning node', async () => {
+    const repository = `${registry}/team/other`
+    const [latest, tagged] = [
+      await archive('latest', `${repository}:latest`),
+      await archive('tag', `${repository}:1`),
+    ]
+    await writeFile(join(dir, 'bin', 'forbidden'), '')
+    assert.match((await succeed('import', latest.file, tagged.file)).stderr, /starling-imports/)
+    await rm(join(dir, 'bin', 'forbidden'))
+    for (const node of lab.nodes) {
+      assert.equal(await pull(node, `${repository}:latest`), latest.image.config.digest)
+      assert.equal(await pull(node), current.config.digest)
+    }
+    await succeed('import', '--repair', repository, '--copies=all')
+    assert.deepEqual(await pinnedOn(latest.image), lab.nodes.map(nameOf))
+    await setRunning(lab.node(1), false)
+    const { stdout } = await kubectl.plugin('remove', repository, '--all-tags', '--yes', '-o', 'json')
+    assert.equal(JSON.parse(stdout).images.length, 2)
+    await setRunning(lab.node(1), true)
+    await eventually(async () => !String(await listings('images')).includes(repository), waiting)
   })
 
   it('removes nothing with --dry-run, or without a confirmation', async () => {
@@ -193,6 +158,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
 
   it('removes every build and its grant, keeps the layers of other images, and names an archive', async () => {
     const { starling, containerd, pullSecret } = lab.node(0)
+    await lab.import(0, `${registry}/team/kept:1`, (await archive('kept')).image)
     await drop(starling, 'app.tar', (path) => writeOciArchive(path, [{ name, image: current }]))
     await eventually(
       async () => (await starling.ops<StatusView>('status')).imports?.files.length === 1,

@@ -2,11 +2,24 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { ListedImport } from '../../lib/import/cluster/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { allShare, inStarling, starlingOn, starlingPodOn } from '../support/kube/chart.ts'
-import { type KubeCluster, refusePod, runPod, startKubernetes } from '../support/kube/cluster.ts'
-import { sleepingImage } from '../support/kube/images.ts'
+import {
+  allShare,
+  chart,
+  inStarling,
+  installChart,
+  provideStarling,
+  starlingPodOn,
+} from '../support/kube/chart.ts'
+import {
+  type KubeCluster,
+  refusePod,
+  registryName,
+  runPod,
+  startKubernetes,
+} from '../support/kube/cluster.ts'
+import { importImage, pushImage, sleepingImage } from '../support/kube/images.ts'
 import { k3sLayout } from '../support/kube/layouts.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
@@ -14,15 +27,14 @@ import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { writeDockerArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
-import { problemText } from '../support/problems.ts'
 import { programFiles } from '../support/program-files.ts'
-import { readPackageFile } from '../support/project.ts'
 
 const programs = await findKubernetes()
 const image = 'app:dev'
-const waiting = { timeoutMs: 60_000, intervalMs: 1000 }
+const fixed = `${registryName}/team/fixed:1`
+const waiting = { timeoutMs: 120_000, intervalMs: 1000 }
 
-describe("a cluster with the README's settings and no registry", {
+describe('imports on a cluster with real kubelets', {
   skip: 'missing' in programs && programs.missing,
 }, () => {
   let cluster: KubeCluster
@@ -33,13 +45,30 @@ describe("a cluster with the README's settings and no registry", {
   const plugin = (...args: string[]) => cluster.control.run('kubectl', ['starling', ...args])
   const namesOn = (node: KubeMachine) => node.type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q')
   const buildOf = (pod: string) => cluster.control.kubectl('exec', pod, '--', '/printenv', 'BUILD')
-  const run = async (pod: string, on: KubeMachine, imagePullPolicy = 'IfNotPresent') => {
-    await runPod(cluster, pod, { image, on, spec: { containers: [{ name: 'app', image, imagePullPolicy }] } })
+  const run = async (pod: string, on: KubeMachine, imagePullPolicy = 'IfNotPresent', name = image) => {
+    await runPod(cluster, pod, {
+      image: name,
+      on,
+      spec: { containers: [{ name: 'app', image: name, imagePullPolicy }] },
+    })
     return Number(await buildOf(pod))
   }
 
-  /** Runs the README's command, and returns the nodes that it names. */
-  async function importBuild(build: number): Promise<KubeMachine[]> {
+  async function halt(node: KubeMachine): Promise<void> {
+    await node.halt()
+    // The node controller would do this after 50 seconds.
+    const patch = JSON.stringify({ status: { conditions: [{ type: 'Ready', status: 'False' }] } })
+    await cluster.control.kubectl(
+      'patch',
+      ...inStarling,
+      await starlingPodOn(cluster, node),
+      '--subresource=status',
+      '-p',
+      patch,
+    )
+  }
+
+  async function numbered(build: number) {
     const layers = [{ sizeBytes: 0, files: await programFiles('printenv') }, { sizeBytes: 3_000_000 }]
     const base = await sleepingImage('base')
     const spec = {
@@ -49,7 +78,12 @@ describe("a cluster with the README's settings and no registry", {
       env: [`BUILD=${build}`],
       entrypoint: ['/sleep', 'infinity'],
     }
-    await writeDockerArchive(join(cluster.dir, 'app.tar'), image, await buildImage(spec))
+    return buildImage(spec)
+  }
+
+  /** Runs the README's command, and returns the nodes that it names. */
+  async function importBuild(build: number): Promise<KubeMachine[]> {
+    await writeDockerArchive(join(cluster.dir, 'app.tar'), image, await numbered(build))
     const [command = ''] = /^docker save app:dev .*/m.exec(codeBlocks('README.md', 'sh').join('\n')) ?? []
     const output = await shell(`docker() { cat ../app.tar; }\n${command}`)
     assert.match(output, /docker\.io\/library\/app:dev +sha256:[0-9a-f]{64}/)
@@ -65,11 +99,15 @@ describe("a cluster with the README's settings and no registry", {
       '--all',
       'node.cloudprovider.kubernetes.io/uninitialized-',
     )
-    shell = await openWorkstation(cluster, programs, `localhost/starling:${readPackageFile().version}`)
-    await Promise.all(
-      cluster.machines.map((node) => node.importImages(join(cluster.dir, 'bin', 'image.tar'))),
+    shell = await openWorkstation(cluster, programs)
+    await provideStarling(cluster)
+    await installChart(
+      cluster,
+      '--values',
+      join(chart, 'presets', 'k3s.yaml'),
+      '--set',
+      'private=credentials',
     )
-    await shell(codeBlocks('README.md', 'sh', 'Install')[0] ?? '')
     await shell('PATH=$PWD/bin:$PATH')
     await allShare(cluster)
   })
@@ -122,31 +160,64 @@ describe("a cluster with the README's settings and no registry", {
     assert.equal(JSON.parse(output).length, 3)
   })
 
-  it('runs the new build on a third node after the first is lost, and repairs the copies', async () => {
-    await first.halt()
-    // The node controller would do this after 50 seconds.
-    const patch = JSON.stringify({ status: { conditions: [{ type: 'Ready', status: 'False' }] } })
-    await cluster.control.kubectl(
-      'patch',
-      ...inStarling,
-      await starlingPodOn(cluster, first),
-      '--subresource=status',
-      '-p',
-      patch,
+  it("serves latest and a fix of the registry's tag, and leaves every node its sandbox image", async () => {
+    const sandbox = 'images.test/sandbox:1'
+    const latest = 'docker.io/library/web:latest'
+    await pushImage(cluster.registry, 'team/fixed:1', await numbered(10))
+    await importImage([third], latest, await numbered(20))
+    assert.equal(await run('rebooted', first, 'Always', fixed), 10)
+    await writeDockerArchive(join(cluster.dir, 'fix.tar'), fixed, await numbered(11))
+    await writeDockerArchive(join(cluster.dir, 'web.tar'), latest, await numbered(21))
+    await writeDockerArchive(join(cluster.dir, 'pause.tar'), sandbox, await sleepingImage('sandbox'))
+    await shell('kubectl starling import ../fix.tar ../web.tar ../pause.tar')
+    for (const node of cluster.machines) assert.ok((await namesOn(node)).split('\n').includes(sandbox))
+    assert.equal(await run('web', third, 'Never', latest), 21)
+    assert.deepEqual(
+      await Promise.all(cluster.machines.map((on) => run(`web-${on.name}`, on, 'Always', latest))),
+      [21, 21, 21],
     )
-    assert.equal(await run('survivor', third), 2)
-    const problem = async () =>
-      problemText(await starlingOn<StatusView>(cluster, second, 'status'), 'IMPORT_LAST_COPY')
-    await shell(await eventually(async () => /kubectl starling .*/.exec(await problem())?.[0], waiting))
-    assert.equal(await problem(), '')
   })
 
-  it('removes the image, and names the node that it could not reach', async () => {
+  it('keeps every import when a node reboots, and applies the one that it missed', async () => {
+    await halt(first)
+    assert.equal(await run('survivor', third), 2)
+    await importBuild(3)
+    await first.boot()
+    // Before Starling runs, the registry serves its own build.
+    await eventually(() => first.pull(fixed), waiting)
+    await allShare(cluster)
+    const { imports } = JSON.parse(await shell('kubectl starling imports --output json'))
+    const hasAll = async () => {
+      const lines = (await first.type('ctr', '-n', 'k8s.io', 'images', 'ls'))
+        .split('\n')
+        .map((line) => line.split(/ +/))
+      return lines.every(([tag, , target]) =>
+        imports.every(({ name, digest }: ListedImport) => name !== tag || digest === target),
+      )
+    }
+    await eventually(hasAll, waiting)
+    const builds = cluster.machines.flatMap((on) => [
+      run(`app-${on.name}`, on, 'Always'),
+      run(`fix-${on.name}`, on, 'Always', fixed),
+    ])
+    assert.deepEqual(await Promise.all(builds), [3, 11, 3, 11, 3, 11])
+  })
+
+  it('reports an import whose holder is deleted, and removes images without that node', async () => {
+    await writeDockerArchive(join(cluster.dir, 'lost.tar'), 'lost:1', await numbered(30))
+    await shell(`kubectl starling import ../lost.tar --copies 1 --node ${first.name}`)
+    await halt(first)
     const { code, stdout } = await plugin('remove', image, '--yes', '--output=json')
     const { images, missed } = JSON.parse(stdout)
     assert.deepEqual([code, images[0].nodes, missed], [1, [second.name, third.name].sort(), [first.name]])
     for (const node of [second, third]) assert.doesNotMatch(await namesOn(node), /library\/app/)
     await refusePod(cluster, 'removed', { image, on: third })
     assert.equal(Number(await buildOf('survivor')), 2)
+
+    await cluster.control.kubectl('delete', 'node', first.name)
+    await eventually(async () => {
+      const status = await plugin('status', '--output=json')
+      return status.code === 1 && status.stdout.includes('IMPORT_UNAVAILABLE')
+    }, waiting)
   })
 })

@@ -6,7 +6,8 @@ import { projectDir } from './project.ts'
 export const pluginFile = join(projectDir, 'bin', 'kubectl-starling')
 
 /**
- * Runs the real plugin without Kubernetes. Each pod is named after its node.
+ * Runs the real plugin without Kubernetes. Each pod is named after its node. The ConfigMap of imports is the directory `config-map`,
+ * and a file `forbidden` denies access to it.
  * @param starling shell code that takes the place of `starling` in the pod `$pod`
  */
 export async function fakeKubectl(dir: string, starling: string) {
@@ -19,6 +20,9 @@ export async function fakeKubectl(dir: string, starling: string) {
       get*config-revision*) echo 0123abcd ;;
       get*' daemonsets '*) grep -c . ${dir}/pods ;;
       get*' controllerrevisions '*) echo current ;;
+      *' configmap '*)
+        [ ! -e ${dir}/forbidden ] || { echo Forbidden >&2; exit 1; }
+        ${process.execPath} ${join(import.meta.dirname, 'fake-config-map.ts')} ${join(dir, 'config-map')} "$@" ;;
       exec*)
         while [ "$1" != --container=starling ]; do pod=$1; shift; done
         shift 3

@@ -1,4 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { isCopies } from '../../import/desired/entries.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
 import { outputOption } from '../output.ts'
 import type { PluginStep, StepOptions } from '../plugin/step.ts'
@@ -30,9 +31,10 @@ export function addPluginCommands(program: Command, context: CliContext): void {
         'Send Docker or OCI archives to one node, pin copies on others, and replace the tags on every node.',
       )
       .argument('[file...]', 'archive on this machine, or - for standard input')
-      .option('--copies <count>', 'number of pinned copies, or all (default: 2)', parseCopies)
+      .option('--copies <count>', 'number of pinned copies, or all (default: as before, or 2)', parseCopies)
+      .option('--max-disk <percent>', 'maximum disk usage after a copy (default: 80)', parsePercent)
       .option('--node <name>', 'node that receives the archives')
-      .option('--repair <image>', "use that node's pinned copy instead of an archive")
+      .option('--repair <image>', 'declare an existing import again, without an archive')
       .option('--platform <os/arch>', 'import only this platform')
       .option('--name <reference>', "name for an archive's single unnamed image")
       .addOption(new Option('--progress', 'show progress').hideHelp())
@@ -53,14 +55,26 @@ export function addPluginCommands(program: Command, context: CliContext): void {
       .description("Delete an image's names, pins and unused layers on every node. Running pods continue.")
       .argument('<image...>', 'reference with a tag or digest')
       .option('--node <name>', 'remove only the copy on this node')
+      .option('--all-tags', 'remove all imported tags of the specified repositories')
       .option('--dry-run', 'only list the holders')
       .option('-y, --yes', 'delete the last copy of an import without confirmation')
-      .addHelpText('after', examples(['starling plugin remove app:dev', 'Remove an import'])),
+      .addHelpText(
+        'after',
+        examples(
+          ['starling plugin remove app:dev', 'Remove an import'],
+          ['starling plugin remove app --all-tags', 'Remove every imported tag'],
+        ),
+      ),
     async () => (await import('../plugin/remove-steps.ts')).removeSteps,
   )
 }
 
+function parsePercent(text: string): number {
+  if (/^(?:[1-9]\d?|100)$/.test(text)) return Number(text)
+  throw new InvalidArgumentError('Expected a number from 1 to 100.')
+}
+
 function parseCopies(text: string): string {
-  if (/^(?:all|[1-9]\d{0,4})$/.test(text)) return text
+  if (isCopies(text)) return text
   throw new InvalidArgumentError('Expected a positive number, or all.')
 }

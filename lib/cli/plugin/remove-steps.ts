@@ -1,51 +1,126 @@
 // The steps of `kubectl starling remove`, in the order in which the plugin runs them.
 
 import { isDigest } from '../../core/digest.ts'
+import { StarlingError } from '../../core/errors.ts'
+import { parseReference } from '../../core/reference.ts'
+import { importsClient } from '../../import/cluster/client.ts'
 import { formatMessage, StepInput } from '../../import/cluster/messages.ts'
+import { type Entry, isBuild, mergeEntries } from '../../import/desired/entries.ts'
+import { nextRevision } from '../../import/desired/placement.ts'
 import { withImportLock } from '../../import/lock.ts'
-import { digestsOf, planRemoval, selectedBy } from '../../import/name-plan.ts'
+import { digestsOf, isInRepository, planRemoval, selectedBy } from '../../import/name-plan.ts'
 import { findHoldings, removeImage } from '../../import/remove.ts'
 import { exitCodes } from '../context.ts'
 import { readImageName } from '../image-arguments.ts'
 import { formatTable, listSome, print, printable } from '../output.ts'
+import { entriesIn, patchMessages } from './config-map.ts'
 import type { StepCall } from './step.ts'
 
-export const removeSteps = { check, survey, plan, commit, report }
+export const removeSteps = { prepare, survey, plan, commit, report }
 
-const imagesOf = ({ args }: StepCall) => [...new Set(args.map(readImageName))]
+/** Whether the operator's arguments select a name. A digest selects the tags that only the entries reveal. */
+function isSelected(
+  { args, options }: StepCall,
+  { name, digest }: { name: string; digest?: string },
+): boolean {
+  return args.map(readImageName).some((image) => {
+    const reference = parseReference(image)
+    const hasDigest = reference.digest !== undefined && (digest ?? reference.digest) === reference.digest
+    return image === name || (isInRepository(name, reference) && (options.allTags || hasDigest))
+  })
+}
 
-/** On one node: rejects invalid arguments, so that the error appears only once. */
-async function check(call: StepCall): Promise<void> {
-  imagesOf(call)
+const importsOf = (call: StepCall, input: StepInput) =>
+  input.all('selected').filter((name) => isSelected(call, { name }))
+
+function imagesOf(call: StepCall, input: StepInput): string[] {
+  return [
+    ...new Set([...(call.options.allTags ? [] : call.args.map(readImageName)), ...importsOf(call, input)]),
+  ]
+}
+
+/** The result is not merged, so that a repeated removal reaches a node or a ConfigMap that missed the first one. */
+async function knownEntries({ config }: StepCall, input: StepInput): Promise<Entry[]> {
+  const nodes = await importsClient(config.ops.socket).survey([])
+  return [...entriesIn(input, 'recorded').values(), ...nodes.flatMap(({ entries }) => entries)]
+}
+
+/** On one node: rejects invalid arguments, so that the error appears only once, and names the imports that they select. */
+async function prepare(call: StepCall): Promise<void> {
+  const { args, options, context } = call
+  const images = args.map(readImageName)
+  const tagged = args.find((text) => /[:@][^/]*$/.test(text))
+  if (options.allTags && tagged !== undefined)
+    throw new StarlingError('USAGE', `--all-tags requires a repository, but got ${tagged}`, {
+      hint: 'omit the tag or digest',
+    })
+  const known = await knownEntries(call, await StepInput.read(call.stdin))
+  // The digest of a replaced build must not select the name of its successor.
+  const current = mergeEntries(known.filter(isBuild))
+  const names = [
+    ...new Set(current.filter((build) => isSelected(call, build)).map(({ name }) => name)),
+  ].sort()
+  const empty = images.findIndex(
+    (image) => !names.some((name) => isInRepository(name, parseReference(image))),
+  )
+  if (options.allTags && empty >= 0)
+    throw new StarlingError('NOT_FOUND', `${args[empty]} has no imported tags`, {
+      hint: 'kubectl starling imports lists them',
+    })
+  for (const name of names) context.write(formatMessage('selected', name))
 }
 
 /** On every node: reports its names of the images. */
 async function survey(call: StepCall): Promise<void> {
-  for (const image of imagesOf(call))
+  for (const image of imagesOf(call, await StepInput.read(call.stdin)))
     for (const holding of await findHoldings(call.config, image))
       call.context.write(formatMessage('holding', holding))
 }
 
-/** On one node: names the holders, and requests a confirmation if an import would be lost. */
+/** On one node: creates the removal entries, and requests a confirmation if an import would be lost. */
 async function plan(call: StepCall): Promise<void> {
   const { options, context } = call
-  for (const { image, digests, nodes, isLastCopy } of removals(call, await StepInput.read(call.stdin))) {
+  const input = await StepInput.read(call.stdin)
+  const ended = options.node === undefined ? importsOf(call, input) : []
+  for (const { image, digests, nodes, isLastCopy } of removals(call, input)) {
     context.write(formatMessage('removal', { image, digests }))
-    for (const node of nodes) context.write(`release ${node}\n`)
-    if (!isLastCopy || options.yes) continue
-    context.note(`${image} was imported, and its last copies are on ${listSome(nodes)}`)
+    if (!(isLastCopy || ended.includes(image)) || options.yes) continue
+    context.note(
+      `${image} was imported, and its last copies are on ${listSome(nodes) || 'unreachable nodes'}`,
+    )
     context.write('confirm\n')
   }
+  const known = await knownEntries(call, input)
+  context.write(
+    patchMessages(
+      input,
+      ended.map((name) => ({ name, revision: nextRevision(name, known, Date.now()) })),
+    ),
+  )
 }
 
-/** On each holder: removes the images that the operator specified. */
+/** On every node: removes the images that the operator specified. */
 async function commit(call: StepCall): Promise<void> {
   const { config, context, options } = call
-  const planned = (await StepInput.read(call.stdin)).all('removal')
+  const input = await StepInput.read(call.stdin)
   if (options.dryRun || (options.node ?? config.node.name) !== config.node.name) return
+  const entries = [...entriesIn(input, 'patch').values()]
+  // The node that wrote the plan must not define or remove other names.
+  const foreign = entries.find(
+    (entry) => isBuild(entry) || options.node !== undefined || !isSelected(call, entry),
+  )
+  if (foreign !== undefined) {
+    context.write('rejected\n')
+    throw new StarlingError(
+      'WIRE_MALFORMED',
+      `the plan changes ${foreign.name}, which the command does not specify`,
+    )
+  }
+  const planned = input.all('removal')
   const onWait = () => context.note(`waiting for an import on ${config.node.name}`)
+  await importsClient(config.ops.socket).declare(entries)
   await withImportLock(config.dataDir, { onWait }, async () => {
-    for (const image of imagesOf(call))
+    for (const image of imagesOf(call, input))
       await removeImage(config, image, planned.find((one) => one.image === image)?.digests)
   })
 }
@@ -54,10 +129,10 @@ async function commit(call: StepCall): Promise<void> {
 async function report(call: StepCall): Promise<void> {
   const { options, context } = call
   const input = await StepInput.read(call.stdin)
-  const missed = input
-    .from('failed')
-    .flatMap(([node]) => ((options.node ?? node) === node ? [node] : []))
-    .sort()
+  const failed = new Set([...input.nodes('failed', 'survey'), ...input.nodes('failed', 'commit')])
+  const missed = [...failed].filter((node) => (options.node ?? node) === node).sort()
+  const imports = importsOf(call, input)
+  const isEnded = (image: string) => options.node === undefined && imports.includes(image)
   const found = removals(call, input)
   const images = found.map(({ image, nodes, files }) => ({
     image,
@@ -76,19 +151,23 @@ async function report(call: StepCall): Promise<void> {
   for (const { image, nodes, files } of found) {
     for (const { node, file } of files)
       context.note(printable(`warning: ${file} on ${node} would restore ${image}; delete that file`))
-    if (nodes.length === 0)
+    if (imports.includes(image) && !isEnded(image))
+      context.note(`warning: the cluster restores the copies of ${image}; omit --node to end its import`)
+    if (nodes.length === 0 && !isEnded(image))
       fail(
         `${image} is not on ${options.node ?? 'any reachable node'}; kubectl starling images lists the holders`,
       )
   }
-  if (missed.length > 0)
-    fail(`could not reach ${missed.join(', ')}, where a copy may remain; repeat the command later`)
+  if (missed.length === 0) return
+  const isRecorded = input.nodes('done', 'record').length > 0 && found.every(({ image }) => isEnded(image))
+  const outlook = isRecorded ? ' until Starling runs there again' : '; repeat the command later'
+  fail(`could not reach ${missed.join(', ')}, where a copy may remain${outlook}`)
 }
 
 function removals(call: StepCall, input: StepInput) {
   const reported = input.from('holding').map(([node, holding]) => ({ ...holding, node }))
   const isChosen = ({ node }: { node: string }) => (call.options.node ?? node) === node
-  return imagesOf(call).map((image) => {
+  return imagesOf(call, input).map((image) => {
     const holdings = reported.filter((holding) => holding.image === image)
     const named = holdings.filter(({ stored }) => selectedBy(image, stored).length > 0)
     const digests = [

@@ -18,6 +18,8 @@ export interface StepOptions {
   readonly output: OutputFormat
   readonly node?: string
   readonly copies?: string
+  readonly maxDisk?: number
+  readonly allTags?: true
   readonly repair?: string
   readonly platform?: string
   readonly name?: string

@@ -5,11 +5,12 @@
 import type { Ajv2020 } from 'ajv/dist/2020.js'
 import { parseJson } from '../../archive/documents.ts'
 import {
-  flag,
   list,
+  nullable,
   number,
   object,
   optional,
+  record,
   type TypedSchema,
   type TypeOf,
   text,
@@ -17,7 +18,6 @@ import {
 import { readAtMost } from '../../core/bounded.ts'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
-import { importRecordSchema } from '../../core/import-record.ts'
 import { loadTransient } from '../../system/program-files.ts'
 import { holdingSchema } from '../remove.ts'
 
@@ -27,30 +27,15 @@ const digest: TypedSchema<Digest> = { json: { type: 'string', pattern: '^sha256:
 
 const schemas = {
   /** An image that the receiving node has staged. */
-  build: object({
-    name: text,
-    target: object({ mediaType: text, digest, sizeBytes: number }),
-    /** The temporary name under which peers serve it. */
-    stagedAs: text,
-    blobs: list(object({ digest, sizeBytes: number, isManifest: flag })),
-    platforms: list(text),
-    copies: text,
-    /** Fewer nodes than copies are an error only if the operator specified the number. */
-    isRequired: flag,
-    /** Set for a repair. */
-    importedMs: optional(number),
-  }),
-  /** A node's state before an import. */
-  survey: object({
-    zone: text,
-    platform: text,
-    records: list(importRecordSchema),
-    /** The builds that it has staged, by temporary name. */
-    staged: list(text),
-    files: list(object({ name: text, file: text })),
-  }),
-  /** The nodes that keep a build, which is identified by its temporary name. */
-  placement: object({ stagedAs: text, nodes: list(text), record: importRecordSchema }),
+  build: object({ name: text, digest, platforms: list(text), sizeBytes: number, via: optional(text) }),
+  /** The data of the ConfigMap. */
+  recorded: record(nullable(text)),
+  /** A new entry by its key, or null to delete that key from the ConfigMap. */
+  patch: record(nullable(text)),
+  /** The nodes that take the first copies of an entry. */
+  placement: object({ key: text, nodes: list(text) }),
+  /** An imported name that `remove` selects. */
+  selected: text,
   holding: holdingSchema,
   /** The digests that an image has on any node. */
   removal: object({ image: text, digests: list(digest) }),
@@ -60,8 +45,7 @@ const schemas = {
 }
 
 type Kind = keyof typeof schemas
-export type StepMessage<K extends Kind> = TypeOf<(typeof schemas)[K]>
-export type StagedBuild = StepMessage<'build'>
+type StepMessage<K extends Kind> = TypeOf<(typeof schemas)[K]>
 
 export function formatMessage<K extends Kind>(kind: K, value: StepMessage<K>): string {
   return `${kind} ${JSON.stringify(value)}\n`

@@ -1,10 +1,10 @@
 /**
- * The first phase of a cluster import stores each copy under a temporary name by digest. No tag changes until all copies are
- * complete, so a failed or cancelled import is undone by deleting those names.
+ * The receiving node stores an archive under temporary names by digest. No tag changes before the import is accepted, so a refused or
+ * cancelled one is undone by deleting those names.
  */
 import { hash } from 'node:crypto'
 import type { ImageContent } from '../../archive/image-content.ts'
-import { type planImages, targetOf, usableContent } from '../../archive/plan-images.ts'
+import { type planImages, usableContent } from '../../archive/plan-images.ts'
 import { readRegistries } from '../../config/config-files.ts'
 import { isShareable } from '../../core/cluster.ts'
 import type { NodeConfig } from '../../core/config.ts'
@@ -12,72 +12,80 @@ import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { imageLabels, pinnedLabels } from '../../core/image-labels.ts'
 import type { ImageWriter, ImportTransaction, Labels, NewImage } from '../../core/image-writer.ts'
+import { pluginSource } from '../../core/import-record.ts'
 import { formatPlatform, type Platform } from '../../core/platform.ts'
 import { formatReference, parseReference, parseStoredName } from '../../core/reference.ts'
-import { recordOf } from '../name-plan.ts'
-import { hostPlatform } from '../platform.ts'
+import { type DiskUsage, sourceOf, spareBytes } from '../desired/entries.ts'
+import type { NewBuild } from '../desired/placement.ts'
 import { notSharedError } from '../sharing.ts'
-import type { StagedBuild } from './messages.ts'
-import { defaultCopies } from './placement.ts'
 
-/** The origin that `starling images --pinned` shows. */
-export const pluginSource = 'kubectl starling import'
 const tagPrefix = 'starling-staged-'
 /** If the plugin is killed, containerd 2 deletes a staged name after this time. On 1.x, the next import does. */
 const lifetimeMs = 86_400_000
 const expiryLabel = 'containerd.io/gc.expire'
 
-export interface StageOptions {
-  readonly config: NodeConfig
-  /** Identifies one run of the plugin. */
-  readonly id: string
-  readonly copies: string | undefined
-}
-
-type Root = Pick<NewImage, 'name' | 'target'>
-type Store = Pick<ImportTransaction, 'sizeOf' | 'readSmall'>
-
-/** Returns a replacement for `planImages` that stages an archive's images, and adds them to `builds`. */
-export function stagingPlan(options: StageOptions, builds: StagedBuild[]): typeof planImages {
+/**
+ * Returns a replacement for `planImages` that stages an archive's images, and adds them to `builds`.
+ * @param id identifies one run of the plugin
+ */
+export function stagingPlan(config: NodeConfig, id: string, builds: NewBuild[]): typeof planImages {
   return async (roots, transaction, planOptions) => {
     const blobs = new Map<Digest, Labels>()
-    for (const root of roots) {
-      const content = await usableContent(root, transaction, planOptions)
+    const images: NewImage[] = []
+    for (const { name, target } of roots) {
+      const content = await usableContent({ name, target }, transaction, planOptions)
       for (const [digest, labels] of content.blobs) blobs.set(digest, labels)
-      builds.push(await describeBuild(root, content, transaction, options))
+      const build = {
+        name,
+        digest: target.digest,
+        platforms: platformsOf(content.images),
+        sizeBytes: await sizeOfContent(content, transaction),
+        ...(await carrierOf(name, config)),
+      }
+      const tag = `${tagPrefix}${id}-${hash('sha256', name).slice(0, 12)}`
+      builds.push(build)
+      images.push({ name: formatReference({ ...sourceOf(build), tag }), target, labels: stagedLabels() })
     }
-    return { blobs, images: builds.map(stagedImage) }
+    return { blobs, images }
   }
 }
 
-/**
- * Stages this node's pinned copies of a name for a repair.
- * @throws StarlingError NOT_FOUND
- */
-export async function stagePinned(
+/** Returns a writer that fails with DISK_FULL before its blobs raise the disk usage above the limit. */
+export function withinDiskLimit(
   writer: ImageWriter,
-  name: string,
-  options: StageOptions,
-): Promise<StagedBuild[]> {
-  const builds: StagedBuild[] = []
-  for (const image of await writer.images()) {
-    const record = recordOf(image)
-    const target = record?.name === name ? await targetOf(image.target, writer) : undefined
-    if (record === undefined || target === undefined) continue
-    const content = await storedContent({ name, target }, writer)
-    const copies = options.copies ?? record.copies
-    const build = await describeBuild({ name, target }, content, writer, { ...options, copies })
-    await inTransaction(writer, (transaction) => transaction.publish(new Map(), [stagedImage(build)]))
-    builds.push({
-      ...build,
-      isRequired: build.isRequired && options.copies !== undefined,
-      importedMs: record.importedMs,
-    })
+  node: string,
+  disk: DiskUsage | undefined,
+  maxDiskPercent: number,
+): ImageWriter {
+  let leftBytes = spareBytes(disk, maxDiskPercent)
+  async function* limited(source: AsyncIterable<Uint8Array>) {
+    for await (const chunk of source) {
+      leftBytes -= chunk.length
+      if (leftBytes < 0) {
+        throw new StarlingError(
+          'DISK_FULL',
+          `the archive would raise disk usage on ${node} above ${maxDiskPercent}%, so nothing was imported`,
+          {
+            hint: 'free disk space, select another node with --node, or raise --max-disk',
+          },
+        )
+      }
+      yield chunk
+    }
   }
-  if (builds.length > 0) return builds
-  throw new StarlingError('NOT_FOUND', `${options.config.node.name} has no pinned copy of ${name}`, {
-    hint: 'select a node that has one with --node, or import the archive again',
-  })
+  return {
+    ...writer,
+    async begin() {
+      const transaction = await writer.begin()
+      return {
+        addBlob: (source) => transaction.addBlob(limited(source)),
+        sizeOf: (digest) => transaction.sizeOf(digest),
+        readSmall: (digest) => transaction.readSmall(digest),
+        publish: (blobs, images) => transaction.publish(blobs, images),
+        close: () => transaction.close(),
+      }
+    },
+  }
 }
 
 /** Deletes the names that this run has staged, and the expired ones of other runs. */
@@ -90,18 +98,19 @@ export async function discardStaged(writer: ImageWriter, id: string): Promise<vo
   await writer.removeImages(obsolete.map(({ name }) => name))
 }
 
-export function stagedImage({ stagedAs, target }: StagedBuild): NewImage {
+function stagedLabels(): Labels {
   // Without Starling's own mark, this pin does not keep the aliases of the image pinned.
   const { [imageLabels.ownPin]: _, ...labels } = pinnedLabels(pluginSource)
-  return {
-    name: stagedAs,
-    target,
-    labels: { ...labels, [expiryLabel]: new Date(Date.now() + lifetimeMs).toISOString() },
-  }
+  return { ...labels, [expiryLabel]: new Date(Date.now() + lifetimeMs).toISOString() }
 }
 
-export function storedContent(root: Root, store: Store): Promise<ImageContent> {
-  return usableContent(root, store, { path: pluginSource, platform: 'all', hostPlatform: hostPlatform() })
+export async function sizeOfContent(
+  { blobs }: ImageContent,
+  store: Pick<ImportTransaction, 'sizeOf'>,
+): Promise<number> {
+  let sizeBytes = 0
+  for (const digest of blobs.keys()) sizeBytes += (await store.sizeOf(digest)) ?? 0
+  return sizeBytes
 }
 
 export async function inTransaction(
@@ -127,44 +136,15 @@ export function platformsOf(images: readonly { readonly platform: Platform | und
   ]
 }
 
-async function describeBuild(
-  { name, target }: Root,
-  content: ImageContent,
-  store: Store,
-  options: StageOptions,
-): Promise<StagedBuild> {
-  const blobs: StagedBuild['blobs'][number][] = []
-  // Only manifests and indexes have labels, which refer to their children.
-  for (const [digest, labels] of content.blobs)
-    blobs.push({
-      digest,
-      sizeBytes: (await store.sizeOf(digest)) ?? 0,
-      isManifest: Object.keys(labels).length > 0,
-    })
-  const platforms = platformsOf(content.images)
-  const tag = `${tagPrefix}${options.id}-${hash('sha256', `${name} ${platforms}`).slice(0, 12)}`
-  const stagedAs = formatReference({ ...(await sharedRepository(name, options)), tag, digest: target.digest })
-  const { copies } = options
-  return {
-    name,
-    target,
-    stagedAs,
-    blobs,
-    platforms,
-    copies: copies ?? String(defaultCopies),
-    isRequired: copies !== undefined && copies !== 'all',
-  }
-}
-
-/** No pod has to pull an image that every node holds, so a `localhost` image can travel under a mirrored registry's name. */
-async function sharedRepository(name: string, { config, copies }: StageOptions) {
+/**
+ * No pod has to pull an image that every node holds, so a `localhost` image can travel under a mirrored registry's name.
+ * @throws StarlingError USAGE if peers would not serve the image
+ */
+export async function carrierOf(name: string, config: NodeConfig): Promise<Pick<NewBuild, 'via'>> {
   const { mirrors } = await readRegistries(config)
-  const own = parseReference(name)
-  const reference =
-    copies === 'all' && !isShareable(own.registry)
-      ? { ...own, registry: mirrors.names[0] ?? 'docker.io', repository: 'starling-import/localhost' }
-      : own
-  const error = notSharedError(formatReference(reference), config, mirrors)
+  const isLocal = !isShareable(parseReference(name).registry)
+  const via = `${mirrors.names[0] ?? 'docker.io'}/starling-import/localhost`
+  const error = notSharedError(isLocal ? via : name, config, mirrors)
   if (error !== undefined) throw error
-  return reference
+  return isLocal ? { via } : {}
 }

@@ -3,10 +3,11 @@
 import type { NodeView } from '../../core/ops-view.ts'
 import type { Metrics } from '../../core/ports.ts'
 import type { ProblemCode } from '../../core/problems.ts'
+import type { BuildState } from '../../import/desired/reconcile.ts'
 import type { RecentRequests } from '../../routing/recent-requests.ts'
 import type { SpreadService } from '../../spread/service.ts'
 import { activityViews } from './activity-views.ts'
-import { drainView, thoroughDrainView } from './drain-view.ts'
+import { drainView, thoroughDrainView, withImports } from './drain-view.ts'
 import { withAuthorization } from './explain-private.ts'
 import { listViews } from './list-views.ts'
 import { readyView, statusView } from './node-status.ts'
@@ -18,6 +19,7 @@ import type { StatusSources } from './status-sources.ts'
 export interface NodeViewSources extends StatusSources {
   readonly requests: RecentRequests
   readonly spread: Pick<SpreadService, 'view'>
+  readonly importStates: () => readonly BuildState[]
   readonly metrics: Metrics
   /** Renders all metrics in Prometheus text format. */
   readonly metricsText: () => Promise<string>
@@ -52,8 +54,9 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     where: (query) => withAuthorization(where(query), sources),
     ...lists,
     ...withOutageOutlook({ images, listImages: lists.listImages }, sources),
-    drainCheck: (node) => drainView(node, shared()),
-    thoroughDrainCheck: (node) => thoroughDrainView(node, shared()),
+    drainCheck: (node) => withImports(drainView(node, shared()), sources.importStates()),
+    thoroughDrainCheck: async (node) =>
+      withImports(await thoroughDrainView(node, shared()), sources.importStates()),
     spread: () => sources.spread.view(),
     request: (id) => sources.requests.get(id),
     ...activityViews(sources, where, () => sources.spread.view().fetching),

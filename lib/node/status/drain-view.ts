@@ -3,6 +3,8 @@ import { StarlingError } from '../../core/errors.ts'
 import type { DrainView } from '../../core/ops-view.ts'
 import { isReachable, type Member } from '../../core/peer.ts'
 import type { PeerId } from '../../core/peer-id.ts'
+import { someOf } from '../../core/some-of.ts'
+import type { BuildState } from '../../import/desired/reconcile.ts'
 import type { ManifestReader } from '../manifest-reader.ts'
 import { type PartialLoss, partialLosses } from './drain-parts.ts'
 import type { ViewSources } from './node-view.ts'
@@ -59,6 +61,17 @@ export function drainView(
     code: onlyThereCount === 0 ? 'nothing-lost' : 'something-lost',
     verdict: verdictOf(isReachable(state), digests, onlyThereCount === 0 ? undefined : lost),
   }
+}
+
+/** Adds the imports that no other node has pinned, because the kubelet may delete any other copy. */
+export function withImports(view: DrainView, states: readonly BuildState[]): DrainView {
+  const names = states.flatMap(({ build, pinned }) =>
+    pinned.length === 1 && pinned[0] === view.name ? build.name : [],
+  )
+  if (names.length === 0) return view
+  const risk = `it has the last pinned copy of ${someOf(names, 3)}; see starling imports`
+  const verdict = view.code === 'something-lost' ? `${view.verdict}, and ${risk}` : risk
+  return { ...view, code: 'something-lost', verdict }
 }
 
 function verdictOf(isLive: boolean, digests: number, lost: string | undefined): string {

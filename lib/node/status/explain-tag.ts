@@ -10,6 +10,7 @@ import type { StepCode } from '../../core/explain-codes.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { formatReference, type Reference } from '../../core/reference.ts'
 import { majorityDigest } from '../../routing/majority.ts'
+import { isSharedTag } from '../../routing/references.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]
@@ -93,7 +94,7 @@ export function explainTag(
     code,
     text,
   })
-  if (!offerFilter(config).offers(registry, repository, tag)) {
+  if (!isSharedTag(offerFilter(config), network.catalog, { registry, repository, tag })) {
     const why = tag === 'latest' && config.shareLatest !== true ? 'shareLatest is off' : 'it is excluded'
     return stepOf(
       'warning',
@@ -125,6 +126,8 @@ export function explainTag(
     const text = `the cluster lacks parts of ${name}, so peers resolve it to ${known.digest} only if the registry cannot`
     return stepOf('warning', 'incomplete', text)
   }
+  if (known.state === 'agreed' && 'isImport' in network.catalog.findTag(registry, repository, tag))
+    return stepOf('good', 'agreed', `${name} is ${known.digest}, its last import`)
   if (known.state === 'agreed')
     return stepOf('good', 'agreed', `${name} is ${known.digest}: the nodes that have it agree`)
   if (known.state === 'foreign')

@@ -115,7 +115,6 @@ function networkProblems(
   }
   if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
   add('PEER_PORT_BLOCKED', silenceLine(silenceOf(sources), network.membership))
-  problems.push(...network.pinnedImports.problems(network))
   add('TAG_DISPUTED', ...disputeLines(network, settings.current()))
   const leftOut = network.catalog.leftOut()
   if (leftOut.length > 0) {

@@ -148,6 +148,16 @@ tests:
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: [{ labels: 'ALERTS{alertname="StarlingConfigRejected", alertstate="firing", instance="a", job="s", severity="critical"}', value: 1 }] }
 
+  - name: an import is lost, and another one is briefly short of copies
+    interval: 1m
+    input_series:
+      - { series: 'starling_ready{job="s", instance="a"}', values: '1x60' }
+      - { series: 'starling_problems_by_code{job="s", instance="a", code="IMPORT_UNAVAILABLE"}', values: '0x9 1x50' }
+      - { series: 'starling_problems_by_code{job="s", instance="b", code="IMPORT_UNAVAILABLE"}', values: '0x9 1x50' }
+      - { series: 'starling_problems_by_code{job="s", instance="a", code="IMPORT_COPIES_MISSING"}', values: '0x27 1x32' }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: [{ labels: 'ALERTS{alertname="StarlingImportAtRisk", alertstate="firing", code="IMPORT_UNAVAILABLE", job="s", severity="critical"}', value: 1 }] }
+
   - name: a node is powered off, and its Node is deleted 20 minutes later
     interval: 1m
     input_series:

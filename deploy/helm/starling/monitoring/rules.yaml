@@ -127,6 +127,16 @@ groups:
             The node keeps its previous settings, so a change such as `private` has no effect, and its next restart will fail. Run
             `starling status` on the node for the file, the line and the fix.
 
+      - alert: StarlingImportAtRisk
+        expr: max by (job, code) (starling_problems_by_code{code=~"IMPORT_UNAVAILABLE|IMPORT_COPIES_MISSING"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: An imported image is lost or has too few copies
+          description: >-
+            Problem: {{ $labels.code }}. Run `starling imports` for the image and its holders. Start a node that had it, free disk
+            space, or import it again.
+
       - alert: StarlingRegistryUnreachable
         expr: max by (job) (starling_unreachable_registries) > 0
         for: 10m

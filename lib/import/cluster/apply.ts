@@ -1,0 +1,42 @@
+// The store operations of `ImportReconciler`. A node without imports never loads them.
+
+import type { ImportProgress } from '../../archive/import-archive.ts'
+import { mirrorAccess } from '../../config/hosts/configure.ts'
+import type { NodeConfig } from '../../core/config.ts'
+import { type DiskUsage, spareBytes } from '../desired/entries.ts'
+import type { Change, LocalImports } from '../desired/reconcile.ts'
+import { withImportLock } from '../lock.ts'
+import { hostPlatform } from '../platform.ts'
+import { removeImage } from '../remove.ts'
+import { runJob } from '../run-job.ts'
+import { withWriter } from '../writer.ts'
+import { completeTarget, listImports, storeBuild, unpinBuild } from './pins.ts'
+
+export interface ApplyOptions {
+  readonly config: NodeConfig
+  readonly disk: () => Promise<DiskUsage | undefined>
+  readonly signal: AbortSignal
+  readonly onProgress: (progress: ImportProgress) => void
+}
+
+export function listLocal({ store }: NodeConfig): Promise<LocalImports> {
+  return withWriter(store, (writer) => listImports(writer, hostPlatform()))
+}
+
+/** Only a download needs a worker thread. */
+export function applyChange(
+  change: Change,
+  { config, disk, signal, onProgress }: ApplyOptions,
+): Promise<void> {
+  const { store, dataDir } = config
+  return withImportLock(dataDir, { signal }, async () => {
+    if (change.type === 'remove') return void (await removeImage(config, change.name))
+    await withWriter(store, async (writer) => {
+      if (change.type === 'unpin') return unpinBuild(writer, change.build)
+      if (await completeTarget(change, writer, hostPlatform()))
+        return storeBuild(writer, change, hostPlatform())
+      const spare = spareBytes(await disk(), change.build.maxDiskPercent)
+      await runJob({ change, store, mirror: mirrorAccess(config), spareBytes: spare }, onProgress, signal)
+    })
+  })
+}

@@ -1,0 +1,25 @@
+// Connects a node with the services that issue and rotate its keys.
+
+import { isReachable } from '../core/peer.ts'
+import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
+import type { PeerNetwork } from './peer-network-parts.ts'
+
+/** Maintains the trust files of a node with `trust.authority` or `trust.kubelet`. */
+export async function keepIssuedFiles(options: OwnCertificatesOptions & { readonly signal: AbortSignal }) {
+  const { trustAuthority, trustKubelet } = options.config
+  if (trustAuthority !== undefined)
+    return (await import('../supervisor/own-certificates.ts')).keepOwnCertificates(trustAuthority, options)
+  if (trustKubelet === undefined) return undefined
+  return (await import('../supervisor/kubelet-certificates.ts')).keepKubeletCertificates(
+    trustKubelet,
+    options,
+  )
+}
+
+/** Lists the members and their presence, for key rotation. */
+export function presenceIn(network: PeerNetwork | undefined) {
+  const members = network?.membership.members() ?? []
+  return members.map(({ record: { name, peerId }, state }) => {
+    return { name, peerId, isPresent: isReachable(state) || state === 'stalled' }
+  })
+}
