@@ -209,7 +209,9 @@ export class RegistryTrials {
     const { digest, remainingBytes, overheadMs, isCheap } = chosen
     const { requiredRate } = initial
     // Returning to another zone costs a second copy, so followers do that only if the trial is far slower.
-    const keptRate = isFar ? bytesPerSecond / (sourcePolicy.margin * downloadSlots) : undefined
+    // Followers cannot come back to a trial, so they keep a large one that beats their source by any margin.
+    const nearRate = isCheap ? undefined : uploadRate
+    const keptRate = isFar ? bytesPerSecond / (sourcePolicy.margin * downloadSlots) : nearRate
     const terms = { against: suspect, overheadMs, requiredRate, keptRate, besideRate: averageRate, isCheap }
     const hasSlot = sources.running(this.#nowMs).some((one) => one.digest === digest)
     const pending = pull.hasQueue ? sources.pending(pull, this.#nowMs) : []

@@ -8,26 +8,32 @@ import { ingestedBytes, type Lab, type LabNode, registry, skipLab, startLab } fr
 import { kubeletPull } from './cri-rollout.ts'
 import { mib } from './flights-lab.ts'
 
-const releases = ['38b9156e', release040]
+/** One node runs each release, after two nodes of this version. */
+const releases = Object.entries({
+  '0.3.0': '38b9156e',
+  '0.4.0': release040,
+  '0.5.0': '93ab2a9d',
+  '0.6.0': 'ad914ed2',
+})
+const currentNodes = 2
 /** The download takes three seconds, so the other nodes join it in mid-transfer. */
 const [sizeBytes, bytesPerSecond] = [24 * mib, 8 * mib]
 
-describe('nodes of this version and of 0.3.0 and 0.4.0', {
-  skip: skipLab || skipWithoutReleased(releases[0]),
+describe('nodes of this version and of earlier releases', {
+  skip: skipLab || skipWithoutReleased(release040),
 }, () => {
   let lab: Lab
   before(async () => {
-    const [older = '', newer = ''] = await Promise.all(releases.map((commit) => releasedBin(commit)))
+    const bins = await Promise.all(releases.map(([, commit]) => releasedBin(commit)))
     lab = await startLab({
-      nodes: 5,
+      nodes: currentNodes + releases.length,
       started: 0,
       cri: true,
       registryKind: 'token',
       bytesPerSecond,
       snapshotter: fastestSnapshotter(),
     })
-    for (const { starling } of lab.nodes.slice(2, 4)) starling.bin = older
-    lab.node(4).starling.bin = newer
+    for (const [index, bin] of bins.entries()) lab.node(currentNodes + index).starling.bin = bin
     await Promise.all(lab.nodes.map(({ starling }) => starling.start()))
     await lab.cluster.waitWhole()
   })
@@ -63,8 +69,7 @@ describe('nodes of this version and of 0.3.0 and 0.4.0', {
 
   for (const [name, index] of [
     ['this version starts', 0],
-    ['0.3.0 starts', 2],
-    ['0.4.0 starts', 4],
+    ...releases.map(([version], index) => [`${version} starts`, currentNodes + index] as const),
     ['all start together', undefined],
   ] as const)
     it(`download one copy when ${name}`, async () => {

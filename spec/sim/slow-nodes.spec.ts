@@ -109,10 +109,10 @@ test("measuring a slow registry costs less than a tenth of a zone's first rollou
   }
 })
 
-test('a single layer is downloaded twice only in the first slow rollout', async () => {
+test('a single layer is downloaded once in each slow rollout', async () => {
   const cluster = new Cluster(network(6, { registryMbit: 10, registry: 'private' }))
-  for (const [round, copies] of [2.001, 1.001, 1.001].entries())
-    assertWithin(await cluster.start(even(1)(round, 20 * mib)).finish(), round, [45, copies])
+  for (const round of [0, 1, 2])
+    assertWithin(await cluster.start(even(1)(round, 20 * mib)).finish(), round, [23, 1.001])
 })
 
 test('one node leads all layers of an image, and no request is requeued', async () => {

@@ -22,7 +22,7 @@ export interface Participant {
   /** The participant is known only as a holder or as its image's leader, and sends no reports. */
   silent: boolean
   heardMs: number
-  /** Time of this steward's last verdict for it. */
+  /** Time of this steward's last verdict for it, or of the start of its trial. */
   decidedMs: number
   /** The ID of its last claim, which may arrive more than once. */
   claimId: number | undefined

@@ -33,6 +33,8 @@ export interface OwnRole {
   parent: PeerId | undefined
   /** The parent that the steward has named for the next request. */
   nextParent?: PeerId | undefined
+  /** The parents from which the steward has moved this node. They have not failed, so a later claim may return to them. */
+  movedFrom: readonly PeerId[]
   progress: Progress
   readonly slots: number
   /** The download is too slow for other nodes to wait for it. Once complete, it is as good as any copy. */
@@ -110,6 +112,7 @@ export function beginRole(
     role,
     steward,
     parent: role === 'follow' ? parent : undefined,
+    movedFrom: known?.movedFrom.filter((one) => one !== known.parent) ?? [],
     progress: known?.progress ?? { state: slots > 0 ? 'open' : 'absent', offset, sizeBytes },
     slots,
     isWithdrawn: false,
@@ -206,6 +209,7 @@ export function noteStatus(role: OwnRole, status: Status, nowMs: number): void {
 export function moveToNextParent(role: OwnRole, nowMs: number): void {
   const { nextParent: parent } = role
   if (parent === undefined) return
+  if (role.parent !== undefined) role.movedFrom = [...new Set([...role.movedFrom, role.parent])]
   Object.assign(role, {
     parent,
     nextParent: undefined,

@@ -252,6 +252,8 @@ export class Steward {
     const { tree } = flight
     const me = tree.get(from) ?? tree.add(from, nowMs)
     if (report.role === 'lead' || report.state === 'done') {
+      // A trial gives a follower a new source without a claim, which excuses it like a verdict: see `#lost`.
+      if (me.parent !== undefined && report.state !== 'done') me.decidedMs = nowMs
       if (!me.root) tree.makeRoot(me)
     } else if (report.parent !== undefined && nowMs - me.decidedMs >= settledMs) {
       this.#acceptParent(tree, me, report.parent, nowMs)

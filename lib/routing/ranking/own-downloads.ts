@@ -27,7 +27,7 @@ export interface TrialTerms {
   besideRate: number
   /** A large blob slows a leader by itself, long after the result is known, so `besideRate` does not count for it. */
   readonly isCheap: boolean
-  /** Below this rate, other nodes return to the slow source. By default it is `requiredRate`. */
+  /** Below this rate, other nodes return to the slow source. `requiredRate` is its default and its maximum. */
   readonly keptRate?: number | undefined
   /** The part of a download's time in which no data may flow. */
   readonly overheadMs: number

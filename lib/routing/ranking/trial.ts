@@ -82,6 +82,8 @@ export class Trial {
   /** The last request that could not be requeued. */
   #blockingBlob: Digest | undefined
   #yieldingBlob: Digest | undefined
+  /** See `Comparison.steadyRate`. */
+  #isSuspectSteady = false
 
   constructor(plan: TrialPlan, nowMs: number) {
     this.plan = plan
@@ -110,11 +112,12 @@ export class Trial {
         this.#needsSlot = true
         return {}
       case 'looked':
-        return { withdraws: event.digest === blob.digest && isTooSlow(this.period, nowMs, terms.keptRate) }
+        return { withdraws: event.digest === blob.digest && isTooSlow(this.period, nowMs, this.#keptRate) }
       case 'stored':
         return event.digest === blob.digest ? { result: 'none' } : {}
       case 'compared':
         if (event.comparison.suspect.peerId !== terms.against) return {}
+        this.#isSuspectSteady = event.comparison.steadyRate !== undefined
         terms.requiredRate = event.comparison.requiredRate
         terms.besideRate = Math.max(terms.besideRate, event.comparison.suspect.averageRate)
         return {}
@@ -125,6 +128,11 @@ export class Trial {
       case 'superseded':
         return { result: 'none' }
     }
+  }
+
+  get #keptRate(): number {
+    const { requiredRate, keptRate = requiredRate } = this.plan.terms
+    return Math.min(keptRate, requiredRate)
   }
 
   #isOwn({ registry, repository }: BlobName): boolean {
@@ -165,9 +173,10 @@ export class Trial {
     const isSuspect = peerId === this.plan.terms.against && this.#isOwn(progress)
     if (able.length > 0 || !isSuspect || offset > startOffset) return {}
     // This blob is then downloaded twice too. If it costs more than the trial's own, another slot gets time to become free.
+    // Behind a steady leader, one always does.
     const { remainingBytes = 0 } = running.find((one) => one.digest === digest) ?? {}
     const isCostly = remainingBytes > Math.max(this.plan.blob.remainingBytes, sourcePolicy.burstBytes)
-    if (isCostly && nowMs - this.#beganMs < sourcePolicy.farCostMs) return {}
+    if (isCostly && (this.#isSuspectSteady || nowMs - this.#beganMs < sourcePolicy.farCostMs)) return {}
     this.#needsSlot = false
     return { step: hasResponded ? 'truncate' : 'registry' }
   }
@@ -186,7 +195,7 @@ export class Trial {
     const result = isFaster ? 'faster' : isMeasured ? 'slower' : 'unclear'
     const isClose = 2 * durationMs > terms.overheadMs
     pull.unclearTrial = result === 'unclear' ? { sizeBytes: blob.remainingBytes, isClose } : undefined
-    return { result, withdraws: bytesPerSecond < (terms.keptRate ?? terms.requiredRate) }
+    return { result, withdraws: bytesPerSecond < this.#keptRate }
   }
 
   #tick(isSuspectLeft: boolean, nowMs: number): TrialEffects {

@@ -3,6 +3,7 @@ import type { ClientDuplexStream } from '@grpc/grpc-js'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import type { StoredBlob } from '../../core/image-writer.ts'
+import { TimeoutError, within } from '../../system/within.ts'
 import { type ContainerdClient, isAlreadyStored, toUnavailable } from './client.ts'
 import type { WriteMessage } from './protocol.ts'
 
@@ -79,15 +80,20 @@ export async function testWrite(
   const data = randomBytes(stepBytes)
   const stream = client.write(namespace)
   const answers = stream[Symbol.asyncIterator]()
-  const timer = setTimeout(() => stream.cancel(), timeoutMs)
-  try {
-    for (let offset = 0; offset < sizeBytes; offset += stepBytes)
+  let isOver = false
+  const write = async () => {
+    for (let offset = 0; offset < sizeBytes && !isOver; offset += stepBytes)
       await step(stream, answers, { action: 1, ref, offset, data: data.subarray(0, sizeBytes - offset) })
-  } finally {
-    clearTimeout(timer)
+  }
+  // Even after the timeout, the abort waits for the running step, which could otherwise create the file afterwards.
+  const written = write().finally(() => {
     stream.cancel()
     client.change('contentAbort', { ref }, namespace).catch(() => {})
-  }
+  })
+  await within(timeoutMs, written).catch((error) => {
+    isOver = true
+    throw error instanceof TimeoutError ? toUnavailable(`the write took over ${timeoutMs} ms`) : error
+  })
 }
 
 async function step(

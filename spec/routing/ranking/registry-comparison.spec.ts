@@ -83,3 +83,14 @@ test("a leader's replacement is compared with the registry once, and only with a
   assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])
   assert.deepEqual([choose(5e7, true, false), choose(1e6, true, true)], [undefined, undefined])
 })
+
+test('a leader with capacity costs a large layer only if the zone has seen the registry faster', () => {
+  const choose = (remainingBytes: number, hasCapacity: boolean, samples: RateSample[] = []) => {
+    const facts = { comparison: slowPull(), samples, self, overheadMs: 200, unclear: undefined, hasCapacity }
+    return chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], facts)
+  }
+  assert.equal(choose(5e7, false)?.needsEvidence, true)
+  assert.equal(choose(5e7, true), undefined)
+  assert.equal(choose(1e6, true)?.needsEvidence, false)
+  assert.equal(choose(5e7, true, [earlier])?.needsEvidence, false)
+})

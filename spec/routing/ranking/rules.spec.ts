@@ -7,7 +7,7 @@ import { PeerRecords } from '../../../lib/routing/ranking/peer-records.ts'
 import { Pull } from '../../../lib/routing/ranking/pulls.ts'
 import type { RateFacts } from '../../../lib/routing/ranking/rate-facts.ts'
 import type { Comparison } from '../../../lib/routing/ranking/registry-comparison.ts'
-import { decide, type Facts, type RuleName } from '../../../lib/routing/ranking/rules.ts'
+import { decide, type Facts, type RuleName, rules } from '../../../lib/routing/ranking/rules.ts'
 import { fakeDigest, fakeMember, fakeMembership, recordingLog } from '../../support/fake-cluster.ts'
 import { testSelector } from '../../support/source-selector.ts'
 
@@ -199,6 +199,69 @@ for (const [name, [trigger, summary, ...variations]] of Object.entries(cases)) {
         penalty && `avoiding ${penalty.peerId}`,
       ]
       assert.deepEqual([rule, words.filter(Boolean).join(' ')], [expected && name, expected ?? 'stay'])
+    }
+  })
+}
+
+/** For each reason: pairs of rules that can both apply, of which the first must decide. */
+const precedence: Record<string, readonly (readonly [RuleName, RuleName, Change?])[]> = {
+  'a local problem blames no peer': [
+    ['dropped-spool', 'lost-parent'],
+    ['slow-disk', 'faster-holder'],
+    ['slow-disk', 'faster-registry'],
+    ['ended-role', 'slow-relay'],
+  ],
+  'a transfer does not continue into a spool that is unusable': [
+    ['dropped-spool', 'idle-slot'],
+    ['slow-disk', 'open-trial'],
+  ],
+  'a failed peer is replaced by another peer before the registry is used': [
+    ['lost-parent', 'late-metadata'],
+    ['lost-parent', 'open-trial'],
+    ['dead-peer', 'late-metadata'],
+    ['dead-peer', 'open-trial'],
+  ],
+  'a dead peer is not requested again': [['dead-peer', 'ended-role']],
+  'a trial, for which the zone is waiting, gets its request': [
+    ['open-trial', 'proven-holder'],
+    ['open-trial', 'faster-holder'],
+    ['open-trial', 'next-parent'],
+    ['open-trial', 'slow-source'],
+  ],
+  'a measured holder costs no download': [
+    ['proven-holder', 'proven-slow', { rates: { ...slow, kind: 'waiting' } }],
+  ],
+  "a trial's result is recorded even if another holder looks faster": [
+    ['faster-registry', 'faster-holder', { rates: { ...slow, faster: { to: other, isMeasured: false } } }],
+  ],
+  'a known holder is preferred to a new claim': [
+    [
+      'faster-holder',
+      'slow-relay',
+      { rates: { ...healthy, isSlowRelay: true, faster: { to: other, isMeasured: true } } },
+    ],
+  ],
+  'an avoided source is left, not merely rebalanced or detached': [
+    ['avoided-peer', 'next-parent'],
+    ['avoided-peer', 'idle-slot'],
+    ['avoided-root', 'next-parent'],
+    ['avoided-root', 'back-to-parent'],
+  ],
+  'a rule that stays never hides one that acts': [
+    ['faster-registry', 'slow-source'],
+    ['slow-relay', 'slow-source', { rates: { ...slow, isSlowRelay: true } }],
+    ['next-parent', 'slow-source'],
+    ['idle-slot', 'outdated-load'],
+    ['back-to-parent', 'outdated-load'],
+  ],
+}
+
+for (const [reason, pairs] of Object.entries(precedence)) {
+  test(reason, async () => {
+    for (const [first, second, change] of pairs) {
+      const facts = factsWith({ ...cases[second][0], ...cases[first][0], ...change })
+      assert.ok(await rules[second](facts), `${second} applies beside ${first}`)
+      assert.equal((await decide(facts)).rule, first)
     }
   })
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { TransferProgress } from '../../../lib/core/lookup.ts'
 import { Pull } from '../../../lib/routing/ranking/pulls.ts'
+import type { Comparison } from '../../../lib/routing/ranking/registry-comparison.ts'
 import { type RunningRequest, Trial } from '../../../lib/routing/ranking/trial.ts'
 import { peer } from '../../flights/planner/support.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
@@ -39,6 +40,18 @@ function fallbackMs(remainingBytes: number): number | undefined {
 
 test("a layer that is larger than the trial's own waits three seconds before it falls back to free a slot", () => {
   assert.deepEqual([5000, 400_000, 5e6, 5e9].map(fallbackMs), [500, 500, 3000, 3000])
+})
+
+test('a larger layer keeps its slot while its leader is steady', () => {
+  const blocking = request('blocking layer', 5e6)
+  const trial = beginTrial([blocking])
+  trial.step({ type: 'blocked', digest: blocking.digest }, 0)
+  const steps = [1e6, undefined].map((steadyRate) => {
+    const comparison = { suspect: { peerId, averageRate: 0 }, requiredRate: 2e6, steadyRate } as Comparison
+    trial.step({ type: 'compared', comparison }, 9000)
+    return progress(trial, [blocking], 9000)
+  })
+  assert.deepEqual(steps, [undefined, 'registry'])
 })
 
 test('a queued trial frees another slot and restarts its clock only while the blocking request holds its slot', () => {

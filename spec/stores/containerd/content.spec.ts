@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
@@ -55,6 +55,17 @@ describe('content of a real containerd', { skip: containerdAvailable() ?? false 
   }
   const label = (image: PlatformImage, host: string): Promise<string> =>
     containerd.ctr('content', 'label', image.root.digest, `${labelPrefix}${host}=team/app`)
+
+  it('keeps nothing of a test write, also after its timeout', async () => {
+    const { store } = await follow()
+    await eventually(() => store.status().state === 'connected', { what: 'the connection' })
+    const testWrite = async (sizeBytes: number, timeoutMs: number) => store.testWrite?.(sizeBytes, timeoutMs)
+    const isClean = async () => (await readdir(join(containerd.contentPath, 'ingest'))).length === 0
+    await testWrite(300_000, 30_000)
+    await eventually(isClean, { what: 'the removal of the data' })
+    await assert.rejects(testWrite(2 ** 40, 100), { code: 'STORE_UNAVAILABLE' })
+    await eventually(isClean, { what: 'the removal of the partial data' })
+  })
 
   it('has the source registries of its labels, which an audit updates', async () => {
     const image = await buildImage({ seed: 'labels', layers: [{ sizeBytes: 50 }] })

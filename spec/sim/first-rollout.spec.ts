@@ -1,0 +1,51 @@
+/** A new cluster pulls an image that has only large layers, from a registry that needs credentials. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { simulationSeed } from './random.ts'
+import { Cluster } from './rollout/cluster.ts'
+import { layersOf, mbit, type Network, network, sizeOf } from './rollout/network.ts'
+
+const firstSeed = simulationSeed(1)
+const seeds = Array.from({ length: Number(process.env.STARLING_SIM_RUNS ?? 4) }, (_, run) => firstSeed + run)
+
+const newCluster = (nodes: number, more: Partial<Network>) =>
+  new Cluster(network(nodes, { registry: 'private', ...more }))
+
+for (const sizesMib of [[30], [14, 20, 0.001, 0.001, 0.002, 0.005], [8, 8, 8, 8]]) {
+  test(`layers of ${sizesMib.join(', ')} MiB cross a slow uplink once`, async () => {
+    for (const seed of seeds) {
+      const layers = layersOf(`${seed}`, ...sizesMib)
+      const { registryCopies, seconds } = await newCluster(3, { seed, registryMbit: 9 })
+        .start(layers)
+        .finish()
+      assert.ok(registryCopies <= 1.1, `seed ${seed}: ${registryCopies} copies`)
+      assert.ok(seconds <= (1.1 * sizeOf(layers)) / (9 * mbit), `seed ${seed}: ${seconds} s`)
+    }
+  })
+}
+
+for (const fault of ['slow', 'slow-disk', 'hung'] as const) {
+  test(`a leader that has passed its capacity test is left within 10 s of becoming ${fault}`, async () => {
+    for (const seed of seeds) {
+      const cluster = newCluster(3, { seed, registryMbit: 20, nodeMbit: 100 })
+      const leaders = () => cluster.nodes.filter(({ isLeading }) => isLeading)
+      await cluster.start(layersOf(`${seed}`, 80)).run(6000)
+      assert.equal(leaders().length, 1)
+      cluster.inject(leaders()[0] ?? assert.fail(), fault)
+      await cluster.run(10_000)
+      assert.equal(leaders().length, 2, `seed ${seed}`)
+    }
+  })
+}
+
+test('the followers of a trial that is no faster return to the leader, also if they were moved away from it', async () => {
+  for (const seed of seeds) {
+    // The leader's own link is the bottleneck, so it fails the capacity test.
+    const cluster = newCluster(5, { seed, zones: [0, 1, 0, 1, 0], nodeMbit: 20, registryMbit: 30 })
+    const trying = new Set<string | undefined>()
+    cluster.trace = (line) => line.includes('"reason":"trial"') && trying.add(line.split(' ')[1])
+    const { errors } = await cluster.start(layersOf(`${seed}`, 50)).finish()
+    const others = cluster.nodes.filter(({ name, received }) => received.registry > 0 && !trying.has(name))
+    assert.deepEqual([errors, trying.size > 0, others.length], [[], true, 1], `seed ${seed}`)
+  }
+})
