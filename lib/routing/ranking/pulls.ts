@@ -1,6 +1,7 @@
 import type { Digest } from '../../core/digest.ts'
 import { type BlobName, type Claim, ingestStepBytes } from '../../core/lookup.ts'
 import type { ParsedManifest } from '../../core/manifest.ts'
+import type { PeerId } from '../../core/peer-id.ts'
 import { CommitBacklog } from './commit-backlog.ts'
 import { Meter } from './meter.ts'
 import { OwnLoad } from './own-load.ts'
@@ -39,6 +40,8 @@ export class Pull {
   hasSpoolFailed = false
   /** Everything that this node receives during the pull, because concurrent pulls share its link. */
   total = new Meter()
+  /** When each root's data last arrived through a relay. */
+  readonly relayedAtMs = new Map<PeerId, number>()
   /** The time of its last request or progress report. */
   activeMs = Number.NEGATIVE_INFINITY
   /** The blobs that containerd was waiting for when they were last listed. */

@@ -94,8 +94,9 @@ function compare(
   const isRelay = parent?.root !== undefined && zoneOf(parent.root) === undefined
   const pullRate = Math.max(bytesPerSecond, totalRate)
   const slowForMs = pull.total.sinceFasterMs(margin * pullRate, downloadSlots * ingestStepBytes)
+  const dataAtMs = Math.max(peers.of(peerId).receivedAtMs, pull.relayedAtMs.get(peerId) ?? -infinite)
   // A hung download looks like a slow one between two steps. The other half of the time is needed to replace it.
-  const isStalled = Math.min(pull.total.waitedMs, nowMs - peers.of(peerId).receivedAtMs) >= lateMs / 2
+  const isStalled = Math.min(pull.total.waitedMs, nowMs - dataAtMs) >= lateMs / 2
   const isSteady =
     evidence.kind === 'waiting' && parent?.bottleneck === 'registry' && !isStalled && slowForMs === undefined
   // Over a longer round trip, a test would end during TCP's slow start.

@@ -40,6 +40,14 @@ test('a node without slots can follow, but never becomes a leader or a parent', 
   assert.equal(ask(steward, peer(2), 0, {}), peer(1), 'not the one without slots')
 })
 
+test('a relay that was left is a parent again once its trial has given it a new source', () => {
+  const steward = new Steward(settings)
+  for (const index of [0, 1, 2]) ask(steward, peer(index), index)
+  assert.equal(ask(steward, peer(2), 100, { id: 901, lost: [peer(1)] }), peer(0))
+  tell(steward, peer(1), 200, { role: 'lead' })
+  assert.equal(ask(steward, peer(2), 300, { id: 902, lost: [peer(0), peer(1)] }), peer(1))
+})
+
 test('prefers holders to a new leader, and initially assigns one child to each', () => {
   const steward = new Steward(settings)
   const holders = [peer(100), peer(101)]

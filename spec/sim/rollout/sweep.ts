@@ -91,7 +91,7 @@ function victimOf({ nodes }: Cluster, { holders, fault }: Case): SimNode {
 export interface Round extends Outcome {
   /** The node that had the fault. */
   readonly victim?: number
-  /** In a cluster's first rollout from holders or with a fault: the share of the image that each zone may repeat to measure the registry. */
+  /** In the first rollout of a case with holders or a fault: the share of the image that each zone may repeat to measure the registry. */
   readonly trialCopies: number
   readonly layers: readonly Layer[]
 }
@@ -116,8 +116,8 @@ export async function runCase(one: Case, trace?: (line: string) => void): Promis
   // Half of the faults hit nodes that have measured nothing yet.
   for (const round of fault !== undefined && seed % 2 === 0 ? [2] : [1, 2]) {
     const layers = image(`round ${round}`, one.layers, imageBytes(one), seed + round)
-    const hasSuspect = one.holders.length > 0 || (fault !== undefined && round === 2)
-    const trialCopies = rounds.length === 0 && hasSuspect ? trialShare(layers) : 0
+    const trialCopies =
+      rounds.length === 0 && (one.holders.length > 0 || fault !== undefined) ? trialShare(layers) : 0
     cluster.hold(one.holders, layers).start(layers)
     if (fault !== undefined && round === 2) {
       await cluster.run(fault.share * one.limitSeconds * 1000)
