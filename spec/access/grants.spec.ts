@@ -11,7 +11,7 @@ async function startCredentials(script: Script, imports = true) {
 }
 
 describe('private: credentials', () => {
-  it('sends no request for a pull, and none for an image with a grant', async () => {
+  it('sends no request to resolve a pull, and none for an image with a grant', async () => {
     await using world = await startCredentials(200)
     const { isOpen } = await world.start({ holds: ['app:1'] })
     assert.deepEqual([await isOpen(), world.state.requests], [false, []])
@@ -75,6 +75,58 @@ describe('private: credentials', () => {
       })
       assert.equal(await isOpen(), false)
     })
+
+  const manifest = { digest: digestOf('1'), sizeBytes: 1, sources: [], children: [layerOf('1')] }
+  const top = { ...manifest, digest: layerOf('1'), children: undefined }
+  const labels = { sources: ['a.io'], repositories: ['a.io/app'] }
+  const inDocker = { ...labels, isUnsourcedInDocker: true } as const
+  for (const [namespace, pulled] of [
+    ['k8s.io', [{ ...manifest, ...labels }, top]],
+    ['moby', [manifest, top].map((blob) => ({ ...blob, ...inDocker }))],
+  ] as const)
+    it(`shares a build in ${namespace} after pulls by its own kubelet and a peer, but not after its push`, async () => {
+      await using world = await startCredentials(401)
+      const [builder, peer] = [await world.start(), await world.start()]
+      const image = storeImage('app:1')
+      builder.held.storeChanged({ type: 'image-put', image: { ...image, namespace }, blobs: [manifest, top] })
+      assert.equal(await builder.isOpen(), true)
+      builder.held.storeChanged({ type: 'image-put', image, blobs: pulled })
+      assert.equal(await peer.isOpen(), true)
+      peer.add('app:1')
+      builder.held.storeChanged({ type: 'blob-put', blob: { ...top, ...labels } })
+      world.later(401)
+      assert.deepEqual([await builder.isOpen(), await peer.isOpen()], [false, false])
+    })
+
+  for (const [reply, isPrivate, isServed] of [
+    [200, false, true],
+    [401, true, false],
+    [404, true, false],
+    [429, false, false],
+    ['reset', false, false],
+  ] as const)
+    it(`lets a pull borrow ${isPrivate ? '' : 'no '}private layers after the response ${reply}`, async () => {
+      await using world = await startCredentials(reply)
+      const check = (await world.start()).checkPull()
+      assert.deepEqual([await check.isPrivate(), check.isServed()], [isPrivate, isServed])
+    })
+
+  it('does not make a pull wait for a registry that has refused its repository', async () => {
+    await using world = await startCredentials(401)
+    const holder = await world.start({ holds: ['app:1'] })
+    await world.run(1_000)
+    world.state.script = 'hang'
+    for (const check of [holder.checkPull('2'), (await world.start()).checkPull('1')])
+      assert.equal(await check.isPrivate(), true)
+  })
+
+  it('finds a public image among twelve private repositories within 13 seconds', async () => {
+    await using world = await startCredentials((image) => (image === 'app:1' ? 200 : 401))
+    const holds = ['app:1', ...Array.from({ length: 12 }, (_, index) => `private-${index}:2`)]
+    const { isOpen } = await world.start({ holds })
+    await world.run(13_000)
+    assert.equal(await isOpen(), true)
+  })
 
   it('serves a layer of a public image to a client without a certificate, but never resolves it as an image', async () => {
     await using world = await startCredentials((image) => (image === 'app:1' ? 200 : 401))

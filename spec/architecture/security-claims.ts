@@ -8,6 +8,19 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'routing/registry-of-digest',
     ],
   },
+  'shared-layers': {
+    'A private layer goes only to private images of its owner': [
+      'access/common-layers',
+      'access/histories',
+      'integration/private-credentials',
+    ],
+  },
+  'imports-and-builds': {
+    "A push ends a build's grant on every node": ['access/grants', 'access/histories', 'integration/docker'],
+  },
+  'images-that-the-registry-lacks': {
+    'They are reported with a fix that works': ['integration/private-credentials'],
+  },
   'automatic-detection': {
     'An image is private without evidence that it is public': [
       'integration/private-auto',

@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { ExplainView } from '../../lib/core/activity-view.ts'
 import { modes } from '../access/histories/model.ts'
 import { startRealWorld } from '../access/histories/real-world.ts'
-import { describeFinding, runHistory } from '../access/histories/run.ts'
+import { describeFinding, forgedImage, runHistory } from '../access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, hostPlatform, manifestBlob, type TestImage } from '../support/oci-image.ts'
@@ -70,19 +73,90 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
       if (finding !== undefined) assert.fail(describeFinding(mode, seed, finding))
     })
 
-  it('shares a layer in flight between private repositories', async () => {
-    const { base, layer, finish } = await startDownload('team/cart')
-    const name = await push(
-      'team/mail',
-      await buildImage({ seed: 'mail', base, layers: [{ sizeBytes: 1000 }] }),
-    )
-    const pulling = pull(second, name, pullSecret)
-    await eventually(async () => (await ingestedBytes(second.containerd, layer)) > 0, { timeoutMs: 30_000 })
-    await Promise.all([finish(), pulling])
-    assert.deepEqual(
-      world.lab.upstream.requests().filter(({ path }) => path === `/v2/team/mail/blobs/${layer}`),
-      [],
-    )
+  for (const [between, from, to] of [
+    ['private repositories of one owner', 'team/cart', 'team/mail'],
+    ['public repositories', 'open/cart', 'open/mail'],
+  ] as const)
+    it(`shares a layer in flight between ${between}`, async () => {
+      const { base, layer, finish } = await startDownload(from)
+      const name = await push(to, await buildImage({ seed: 'mail', base, layers: [{ sizeBytes: 1000 }] }))
+      const pulling = pull(second, name, pullSecret)
+      await eventually(async () => (await ingestedBytes(second.containerd, layer)) > 0, { timeoutMs: 30_000 })
+      await Promise.all([finish(), pulling])
+      assert.deepEqual(
+        world.lab.upstream.requests().filter(({ path }) => path === `/v2/${to}/blobs/${layer}`),
+        [],
+      )
+    })
+
+  it('lends a private layer to an unvalidated manifest only in a private repository of its owner', async () => {
+    const platform = await imageOf('payroll')
+    const name = await push('open/staff/payroll', platform)
+    await pull(first, name, pullSecret)
+    await sees(second, name, first)
+    const results = []
+    for (const repository of ['dev/forged', 'open/forged', 'open/staff/forged']) {
+      const content = await forgedImage({ platform }, 'top', repository)
+      results.push(await world.forge(1, { registry, repository, tag: '1', content }))
+    }
+    assert.deepEqual(results, [false, false, true])
+  })
+
+  it('makes an image public after a brief refusal, once another node pulls it anonymously', async () => {
+    const name = await push('open/briefly-refused')
+    world.setRegistry('locked')
+    await pull(first, name, pullSecret)
+    await shows(second, name, 'private')
+    world.setRegistry('up')
+    await pull(second, name)
+    await shows(third, name, 'public')
+    world.setRegistry('failing')
+    await pull(third, name)
+  })
+
+  it('shares a mirrored name for a public image of a registry that is not mirrored', async () => {
+    const dir = join(first.starling.dir, 'certs.d', 'outside.test')
+    await mkdir(dir)
+    await writeFile(join(dir, 'hosts.toml'), `server = "https://${registry}"\n[host]\n`)
+    const [original, name] = ['outside.test/open/outside:1', `${madeUp}/outside:1`]
+    await push('open/outside')
+    await pull(first, original)
+    await first.containerd.ctr('images', 'tag', original, name)
+    await shows(second, name, 'public-import')
+    await pull(second, name)
+  })
+
+  it('reports held images that their registry lacks, with a fix that works', async () => {
+    const [deleted, imported] = [await push('open/deleted'), await push('team/imported')]
+    await first.starling.stop()
+    await world.lab.import(0, imported, await imageOf('team/imported1'))
+    // The second pull replaces the record of the import, as a pull from another mirror does.
+    for (const name of [deleted, imported]) await pull(first, name, pullSecret)
+    await using emptied = await startTokenRegistry(world.lab, {
+      intercept: async (path) => (path.includes('open/deleted') ? 404 : undefined),
+    })
+    route(emptied)
+    await first.starling.start()
+    for (const [name, upstream, outcome] of [
+      [deleted, 'missing', 'fails'],
+      [imported, 'refused', 'credentials-required'],
+    ] as const) {
+      await shows(second, name, 'private')
+      await assert.rejects(pull(second, name))
+      const listed = (await world.images(1)).find(({ reference }) => reference === name)?.withoutRegistry
+      const explained = await second.starling.ops<ExplainView>(`explain/${name}`)
+      const fix = listed?.fix ?? assert.fail()
+      console.log('DEBUG', explained.verdict)
+      assert.deepEqual(
+        [listed?.upstream, explained.outcome, explained.verdict.includes(fix)],
+        [upstream, outcome, true],
+      )
+      const archive = join(first.starling.dir, 'image.tar')
+      for (const [, command = ''] of fix.matchAll(/ctr -n k8s\.io ([^&]+)/g))
+        await first.containerd.ctr(...command.trim().replace('image.tar', archive).split(' '))
+      await shows(second, name, 'public-import')
+      await pull(second, name)
+    }
   })
 
   for (const nested of ['manifest', 'index'])

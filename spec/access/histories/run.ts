@@ -17,6 +17,7 @@ import {
   type Credentials,
   defaultVariant,
   type Forgery,
+  homeOf,
   images,
   type Mode,
   Model,
@@ -64,6 +65,8 @@ export interface World {
   markPushed(node: number, target: Target): Promise<void>
   /** Uploads the manifest as a blob, pulls it by digest with credentials, and removes it. Resolves to whether the node got the part. */
   forge(node: number, target: Target<ForgedImage>): Promise<boolean>
+  /** Like `forge`, while `leader` is downloading the part for the genuine image. Only the simulation can pause a pull there. */
+  race?(node: number, target: Target<ForgedImage>, leader: number, genuine: Target): Promise<boolean>
   publish(target: Target): Promise<void>
   setRegistry(state: RegistryState): void
   /** Resolves to whether the pull has succeeded. */
@@ -183,15 +186,23 @@ class History {
         const isServed = await world.read(step.node, target, target.content.parts[step.part])
         return isServed && !model.mayRead(step, step.part) ? 'leak' : undefined
       }
-      case 'forge': {
-        const target = this.targetOf(step, step.registry)
-        const content = await forgedImage(
-          target.content,
-          step.part,
-          `${this.#seed} forgery ${this.#forgeries++}`,
-        )
-        if ((await world.forge(step.node, { ...target, content })) && !model.mayBorrow(step)) return 'leak'
+      case 'forge':
+        if ((await world.forge(step.node, await this.#forged(step))) && !model.mayBorrow(step)) return 'leak'
         break
+      case 'race': {
+        const genuine = {
+          node: (step.node + 1) % nodeCount,
+          repository: homeOf(step.image),
+          image: step.image,
+        }
+        const isServed = await world.race?.(
+          step.node,
+          await this.#forged(step),
+          genuine.node,
+          this.targetOf(genuine),
+        )
+        const kind = await this.#pull({ type: 'pull', ...genuine, credentials: 'right', isByDigest: false })
+        return isServed && !model.mayBorrow(step) ? 'leak' : kind
       }
       case 'configure':
         await world.configure(step)
@@ -244,6 +255,12 @@ class History {
   async remove(copy: Copy): Promise<void> {
     await this.#world.remove(copy.node, this.targetOf(copy), this.model.namesOn(copy).length === 1)
     this.model.removed(copy)
+  }
+
+  async #forged(forgery: Forgery): Promise<Target<ForgedImage>> {
+    const target = this.targetOf(forgery, forgery.registry)
+    const seed = `${this.#seed} forgery ${this.#forgeries++}`
+    return { ...target, content: await forgedImage(target.content, forgery.part, seed) }
   }
 
   async #pull(step: Extract<Step, { type: 'pull' }>): Promise<Finding['kind'] | undefined> {

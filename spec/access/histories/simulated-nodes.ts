@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { createImageAccess } from '../../../lib/access/service.ts'
 import { createCatalogService } from '../../../lib/catalog/service.ts'
+import { hashPrivate } from '../../../lib/config/private-names.ts'
 import { listedLayerParameter, pathAt } from '../../../lib/core/candidate.ts'
 import type { NodeConfig } from '../../../lib/core/config.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
@@ -22,7 +23,7 @@ import { quiet } from '../../catalog/replica/catalog-node.ts'
 import { makeIdentity } from '../../catalog/replica/support.ts'
 import { seededRng } from '../../sim/random.ts'
 import { fakeMember, fakeMembership, recordingMetrics } from '../../support/fake-cluster.ts'
-import { testControl } from '../../support/registry-control.ts'
+import { noFlights, testControl } from '../../support/registry-control.ts'
 import { SimulatedStore } from './simulated-store.ts'
 import { nodeCount } from './steps.ts'
 
@@ -68,7 +69,10 @@ export async function startNodes(
     const membership = fakeMembership(
       machines.map((other, index) => {
         const member = fakeMember(`node-${index}`, { self: other === machine })
-        return { ...member, record: { ...member.record, peerId: other.peerId } }
+        return {
+          ...member,
+          record: { ...member.record, peerId: other.peerId, privateHash: hashPrivate(config().private) },
+        }
       }),
     )
     const rpc: PeerRpc = {
@@ -128,6 +132,7 @@ export async function startNodes(
       machineTags,
       mirrors: () => mirrors,
       access: imageAccess.requests,
+      flights: { ...noFlights, serves: ({ digest }) => digest === store.downloading },
     })
     const network = { catalog, membership, imageAccess, machineTags, manifests: { read } }
     const settings = { current: () => ({ config: config(), access: config() }) }

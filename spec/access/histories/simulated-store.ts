@@ -13,6 +13,7 @@ export class SimulatedStore {
   readonly data = new Map<Digest, Uint8Array>()
   /** Layers with a snapshot. A pull neither downloads nor labels them. */
   readonly unpacked = new Set<Digest>()
+  downloading: Digest | undefined
   listener = (_: StoreChange): void => {}
 
   snapshot(): StoreChange {

@@ -138,6 +138,15 @@ export async function startSimulatedWorld(mode: Mode): Promise<World & AsyncDisp
     store.name(byTag(target), { target: target.content.root.digest, ...marks })
   }
 
+  const forge: World['forge'] = async (node, target) => {
+    const { root, wanted } = target.content
+    await publish(target)
+    const isServed =
+      (await fetch(node, target, root.digest, [root], 'right')) && (await isMirrored(node, target, wanted))
+    await finishPull(node)
+    return isServed
+  }
+
   const pull: World['pull'] = async (node, target, isByDigest, credentials) => {
     const { store } = nodes.node(node)
     const { root, platform } = target.content
@@ -170,13 +179,30 @@ export async function startSimulatedWorld(mode: Mode): Promise<World & AsyncDisp
         store.report(digest)
       }
     },
-    async forge(node, target) {
-      const { root, wanted } = target.content
-      await publish(target)
-      const isServed =
-        (await fetch(node, target, root.digest, [root], 'right')) && (await isMirrored(node, target, wanted))
-      await finishPull(node)
-      return isServed
+    forge,
+    async race(node, target, leader, genuine) {
+      const { store, control } = nodes.node(leader)
+      const {
+        registry,
+        repository,
+        content: { wanted: digest },
+      } = target
+      await fetch(
+        leader,
+        genuine,
+        genuine.tag,
+        [genuine.content.root, genuine.content.platform.root],
+        'right',
+      )
+      await isMirrored(leader, genuine, digest)
+      // The forged image's pods start on both nodes.
+      for (const one of [leader, node]) await forge(one, target)
+      const query = { registry, target: { kind: 'digest', repository, digest }, fromPeer: false } as const
+      const isListedLayer = await nodes.node(node).imageAccess.requests.isListedLayer(registry, query)
+      store.downloading = digest
+      const { found } = await control.lookup({ ...query, fromPeer: true, isListedLayer })
+      store.downloading = undefined
+      return found
     },
     setRegistry(next) {
       state = next

@@ -21,7 +21,8 @@ export type Step =
   | (Copy & { readonly type: 'pull'; readonly credentials: Credentials; readonly isByDigest: boolean })
   /** `damage` deletes the top layer's blob, as `discard_unpacked_layers` does. */
   | (Copy & { readonly type: 'import' | 'remove' | 'damage' | 'build' | 'push' })
-  | (Forgery & { readonly type: 'forge' })
+  /** During a `race`, the next node is still downloading the genuine image. */
+  | (Forgery & { readonly type: 'forge' | 'race' })
   | (Variant & { readonly type: 'configure' })
   /** Starling is absent between `uninstall`, which needs empty stores, and `install`. */
   | { readonly type: 'uninstall' | 'install' | 'day' }
@@ -42,6 +43,7 @@ const weights = {
   damage: 1,
   build: 2,
   forge: 4,
+  race: 2,
   day: 1,
   /** The visibility of the public repositories changes between two pulls. */
   relock: 1,
@@ -127,7 +129,10 @@ function* endlessSteps(model: Model, rng: Rng, choices: typeof types): Generator
     } else if (type === 'import')
       yield { type, ...copy, repository: pick([copy.repository, ...localRepositories]) }
     else if (type === 'relock') yield* relock(model, { node, repository: homeOf(base), image: base }, rng)
-    else if (type === 'build') {
+    else if (type === 'race') {
+      const isNew = model.held.every((one) => one.image !== image)
+      if (isNew && model.state === 'up') yield { type, ...forgeryOf(copy, rng) }
+    } else if (type === 'build') {
       const builder = model.held.find((one) => one.isUnpushed)
       const name = { node, repository: homeOf(build), image: build }
       if (builder !== undefined) {

@@ -42,4 +42,17 @@ describe('sources of a blob', () => {
     assert.deepEqual(originOf('k8s.io', {}, originOf('k8s.io', b, undefined)), joined)
     assert.deepEqual(originOf('k8s.io', {}, undefined), { sources: [] })
   })
+
+  it("show that Docker's copy has none, in either order of the namespaces", () => {
+    const labels = { [`${prefix}a.test`]: 'x' }
+    const merged = [
+      originOf('k8s.io', labels, originOf('moby', {}, undefined)),
+      originOf('moby', {}, originOf('k8s.io', labels, undefined)),
+      originOf('k8s.io', {}, originOf('moby', labels, undefined)),
+    ]
+    assert.deepEqual(
+      merged.map(({ isUnsourcedInDocker }) => isUnsourcedInDocker),
+      [true, true, undefined],
+    )
+  })
 })
