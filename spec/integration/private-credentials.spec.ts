@@ -146,7 +146,6 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
       const listed = (await world.images(1)).find(({ reference }) => reference === name)?.withoutRegistry
       const explained = await second.starling.ops<ExplainView>(`explain/${name}`)
       const fix = listed?.fix ?? assert.fail()
-      console.log('DEBUG', explained.verdict)
       assert.deepEqual(
         [listed?.upstream, explained.outcome, explained.verdict.includes(fix)],
         [upstream, outcome, true],

@@ -1,5 +1,5 @@
 import { imageAccess, modeOf } from '../../access/rules/image-access.ts'
-import { type HeldImage, keyOf, type ManifestName } from '../../access/verdict.ts'
+import type { HeldImage, ManifestName } from '../../access/verdict.ts'
 import { resolveTagsOf } from '../../config/tag-policy.ts'
 import { forEachBounded } from '../../core/bounded.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
@@ -9,7 +9,7 @@ import type { AccessSettings } from '../../core/settings.ts'
 import { majorityDigest } from '../../routing/majority.ts'
 import { within } from '../../system/within.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
-import { PullParts } from './pull-parts.ts'
+import { nameOf, PullParts } from './pull-parts.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Outlook = NonNullable<ImageView['withoutRegistry']>
@@ -50,7 +50,7 @@ export function sharingFix(
 ): string {
   const name = `${registry}/${repository}${isDigest(reference) ? '@' : ':'}${reference}`
   const imports = settings.public?.imports ? '' : 'set public.imports and '
-  return `to let any pod pull it, add ${registry}/${repository} to public.repositories, or ${imports}import it again on a node that has it: ctr -n k8s.io images export image.tar ${name} && ctr -n k8s.io images import image.tar`
+  return `if any pod may use it, add ${registry}/${repository} to public.repositories, or ${imports}import it again on a node that has it: ctr -n k8s.io images export image.tar ${name} && ctr -n k8s.io images import image.tar`
 }
 
 /**
@@ -61,11 +61,24 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
   const { mirror, settings, clock } = sources
   const learnedMs = createLru<string, number>(maxTracked)
   const parts = new PullParts(clock)
+  const tracked = createLru<string, HeldImage>(maxTracked)
+
+  /** A name may return with another origin, to which the cached facts do not apply. */
+  function forgetRemoved({ catalog }: PeerNetwork): void {
+    for (const [key, image] of [...tracked]) {
+      if (isHeld(image, catalog)) continue
+      tracked.delete(key)
+      learnedMs.delete(key)
+      parts.forget(image)
+    }
+  }
 
   async function learn(items: readonly ImageView[], network: PeerNetwork): Promise<void> {
     const endMs = clock.monotonicMs() + learnMs
+    forgetRemoved(network)
     await forEachBounded(items.map(heldImageOf), concurrentQueries, async (image) => {
       if (clock.monotonicMs() > endMs) return
+      tracked.set(nameOf(image), image)
       await learnEvidence(image, network)
       if (network.imageAccess.images.accessOf(image, 'down').isOpen) await parts.read(image, network)
     })
@@ -81,7 +94,7 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
     const isGranted = mode === 'credentials' && known.isOpen && catalog.carriesGrants()
     if (isGranted || imageAccess(access, image).isOpen || (mode === 'list' && !access.public?.duringOutage))
       return
-    const key = `${keyOf(image)} ${image.digest}`
+    const key = nameOf(image)
     const forMs = known.reason === 'unverified' ? validMs.unverified : validMs.settled
     if (clock.monotonicMs() - (learnedMs.get(key) ?? Number.NEGATIVE_INFINITY) < forMs) return
     learnedMs.set(key, clock.monotonicMs())
@@ -130,6 +143,15 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
       return { total: page.total, items: annotated(page.items, network) }
     },
   }
+}
+
+function isHeld(
+  { registry, repository, reference, digest }: HeldImage,
+  catalog: PeerNetwork['catalog'],
+): boolean {
+  if (isDigest(reference) || reference === 'latest')
+    return catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
+  return catalog.findTag(registry, repository, reference).state !== 'unknown'
 }
 
 function heldImageOf({ registry, repository, tag, digest }: ImageView): HeldImage {

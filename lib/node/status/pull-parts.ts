@@ -11,7 +11,7 @@ const maxDigests = 65_536
 /** Manifests that no holder has served are requested again after this time. */
 const retryMs = 2_000
 
-const nameOf = (image: HeldImage) => `${keyOf(image)} ${image.digest}`
+export const nameOf = (image: HeldImage) => `${keyOf(image)} ${image.digest}`
 
 /** The blobs that a pull on this node would need. The catalog does not record them, so they are read from the holders' manifests. */
 export class PullParts {
@@ -39,6 +39,10 @@ export class PullParts {
         : catalog.tagHolders(registry, repository, reference).flatMap(({ holders }) => holders),
     )
     return complete.some((peerId) => named.has(peerId))
+  }
+
+  forget(image: HeldImage): void {
+    this.#known.delete(nameOf(image))
   }
 
   async read(image: HeldImage, { manifests, machineTags, imageAccess }: PeerNetwork): Promise<void> {

@@ -111,6 +111,8 @@ const nodes = [...Array(nodeCount).keys()]
 /** A grant may wait for a holder's backoff after an outage. */
 const settleMs = 90_000
 const withdrawalMs = 5_000
+/** A push is found by a poll, which slows down on a busy machine. */
+const pushMs = 30_000
 
 /** Every second image has an index. */
 async function buildContents(seed: string): Promise<Content[]> {
@@ -227,7 +229,7 @@ class History {
         await world.publish(this.targetOf(step))
         await world.markPushed(step.node, this.targetOf(step))
         model.pushed(step)
-        break
+        return this.settle(pushMs)
       case 'registry':
         world.setRegistry(step.state)
         return void model.setState(step.state)
@@ -284,7 +286,7 @@ class History {
   }
 
   /** Waits until every node lists the model's names, and offers those that it must serve. */
-  async settle(): Promise<'unsettled' | undefined> {
+  async settle(endsWithinMs = withdrawalMs): Promise<'unsettled' | undefined> {
     const [world, model] = [this.#world, this.model]
     if (!model.isInstalled) return undefined
     let listings: (readonly ImageView[])[] = []
@@ -319,7 +321,7 @@ class History {
     // If a grant does not end, a later pull shows the leak.
     const hasEnded = () =>
       listings.every((rows) => model.held.every((name) => model.mayServe(name) || !isOffered(rows, name)))
-    await world.until(async () => hasEnded() || ((await isSettled()) && hasEnded()), withdrawalMs)
+    await world.until(async () => hasEnded() || ((await isSettled()) && hasEnded()), endsWithinMs)
     return undefined
   }
 

@@ -144,8 +144,9 @@ function* endlessSteps(model: Model, rng: Rng, choices: typeof types): Generator
     } else if (held === undefined) continue
     else if (type === 'day') yield { type }
     else if (type === 'forge') {
+      const victim = { ...copyOf(pick(model.held.filter((one) => !model.mayServe(one))) ?? held), node }
       // Containerd itself gives any image the blobs that its node has.
-      if (model.namesOn({ ...held, node }).length === 0) yield { type, ...forgeryOf({ ...held, node }, rng) }
+      if (model.namesOn(victim).length === 0) yield { type, ...forgeryOf(victim, rng) }
     } else if (type === 'restart') yield { type, node }
     else if (type === 'read') {
       const repository = pick(['open/other', 'team/other', copy.repository])
