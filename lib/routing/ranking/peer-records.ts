@@ -4,7 +4,7 @@ import type { PeerId } from '../../core/peer-id.ts'
 import { Meter } from './meter.ts'
 import { Penalty } from './penalty.ts'
 import { sourcePolicy } from './policy.ts'
-import { Refusals } from './refusals.ts'
+import { BlobRefusals } from './refusals.ts'
 
 const never = Number.NEGATIVE_INFINITY
 const maxRecords = 1024
@@ -71,7 +71,7 @@ export class PeerRecord {
 
 /** The records of the peers that this node has used. Corrupt data is a fact, not an estimate: see `quarantine/`. */
 export class PeerRecords {
-  readonly refusals = new Refusals()
+  readonly refusals = new BlobRefusals()
   readonly #records = new LRUCache<PeerId, PeerRecord>({ max: maxRecords })
   /** The peers whose connections have timed out since any peer last responded. */
   readonly #unreachable = new Set<PeerId>()

@@ -24,7 +24,7 @@ const firstMs: Readonly<Record<Refusal, number>> = {
  * The blobs that peers have not served, although the catalog or a steward offered them. Unlike a penalty, a refusal
  * covers one blob of one repository, and does not end when the peer delivers another.
  */
-export class Refusals {
+export class BlobRefusals {
   readonly #entries = new LRUCache<string, { refusal: Refusal; count: number; untilMs: number }>({
     max: maxRefusals,
   })
