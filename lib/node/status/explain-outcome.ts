@@ -100,7 +100,9 @@ function authorizedPlan({ reference, authorization }: PullFacts, rule: Step, pla
     }
     default: {
       const outcome = plan.outcome === 'cluster' ? 'tag-from-registry' : plan.outcome
-      return { outcome, verdict: `${rule.text}; then ${plan.verdict}`, needs }
+      const isDoubtful = authorization?.response === 'unknown' && authorization.fix !== undefined
+      const condition = isDoubtful ? '; the pull fails unless that registry exists and has the image' : ''
+      return { outcome, verdict: `${rule.text}${condition}; then ${plan.verdict}`, needs }
     }
   }
 }
