@@ -18,9 +18,6 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   'imports-and-builds': {
     "A push ends a build's grant on every node": ['access/grants', 'access/histories', 'integration/docker'],
   },
-  'images-that-the-registry-lacks': {
-    'They are reported with a fix that works': ['integration/private-credentials'],
-  },
   'automatic-detection': {
     'An image is private without evidence that it is public': [
       'integration/private-auto',
@@ -29,6 +26,9 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     ],
     'Held images are classified in the background': ['access/held-images'],
     "Only containerd's hosts are contacted": ['integration/registry-hosts'],
+  },
+  'images-that-the-registry-lacks': {
+    'They are reported with a fix that works': ['integration/private-credentials'],
   },
   'registry-outages': {
     'Each image shows whether it needs its registry': ['integration/private-auto'],

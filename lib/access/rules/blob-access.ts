@@ -16,7 +16,7 @@ export interface BlobAccessRequest {
 }
 
 /** A repository from which containerd has requested a blob. */
-export interface BlobSource extends Pick<BlobAccessRequest, 'registry' | 'repository' | 'originals'> {
+export interface DownloadSource extends Pick<BlobAccessRequest, 'registry' | 'repository' | 'originals'> {
   /** The registry has served the manifest of that pull anonymously. */
   readonly isPublicPull: boolean
 }
@@ -31,7 +31,7 @@ export interface BlobFacts {
   /** This node's own manifests list the blob as a layer, and never as anything else. */
   readonly isLayer: boolean
   /** The repositories of any guarded registry from which containerd may be downloading the blob. */
-  readonly requestedFrom: readonly BlobSource[]
+  readonly requestedFrom: readonly DownloadSource[]
 }
 
 export type BlobDecision =

@@ -5,7 +5,7 @@ import { type FindNode, treeBounds } from '../../core/image-tree.ts'
 import type { ContentInfo } from './client.ts'
 import { fileSize } from './content-folder.ts'
 import type { SessionContext } from './context.ts'
-import { type BlobOrigin, originOf } from './labels.ts'
+import { type BlobLabels, originOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
 
 /**
@@ -57,7 +57,7 @@ async function compareWithFile(
   digest: Digest,
   records: readonly BlobRecord[],
 ): Promise<Inspected> {
-  let found: (BlobOrigin & Pick<StoreBlob, 'sizeBytes'>) | undefined
+  let found: (BlobLabels & Pick<StoreBlob, 'sizeBytes'>) | undefined
   for (const { namespace, sizeBytes, labels } of records)
     found = { sizeBytes, ...originOf(namespace, labels, found, context.filter) }
   if (context.contentPath !== undefined) {

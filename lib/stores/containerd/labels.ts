@@ -47,15 +47,15 @@ function repositoriesOf(labels: Readonly<Record<string, string>>): readonly stri
   return list
 }
 
-export type BlobOrigin = Pick<StoreBlob, 'sources' | 'repositories' | 'isUnsourcedInDocker'>
+export type BlobLabels = Pick<StoreBlob, 'sources' | 'repositories' | 'isUnsourcedInDocker'>
 
 /** Merges the sources in one namespace's labels with those already found in other namespaces. */
 export function originOf(
   namespace: string,
   labels: Readonly<Record<string, string>>,
-  others: BlobOrigin | undefined,
+  others: BlobLabels | undefined,
   filter?: OfferFilter,
-): BlobOrigin {
+): BlobLabels {
   const own = repositoriesOf(labels)
   const repositories = mergeSources(own, others?.repositories ?? [])
   const isUnsourcedInDocker = namespace === dockerNamespace ? own.length === 0 : others?.isUnsourcedInDocker

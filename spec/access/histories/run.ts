@@ -3,15 +3,8 @@ import type { Digest } from '../../../lib/core/digest.ts'
 import type { ImageView } from '../../../lib/core/ops-view.ts'
 import { headerOf } from '../../config/hosts/k3s-model.ts'
 import { seededRng } from '../../sim/random.ts'
-import {
-  buildImage,
-  buildIndex,
-  hostPlatform,
-  manifestBlob,
-  type PlatformImage,
-  type TestBlob,
-  type TestImage,
-} from '../../support/oci-image.ts'
+import type { TestImage } from '../../support/oci-image.ts'
+import { buildContents, type Content, type ForgedImage, forgedImage } from './contents.ts'
 import {
   type Copy,
   type Credentials,
@@ -22,7 +15,6 @@ import {
   type Mode,
   Model,
   type Name,
-  type Part,
   privatePrefixes,
   type RegistryState,
   registryOf,
@@ -30,22 +22,12 @@ import {
 } from './model.ts'
 import { nodeCount, randomSteps, type Step } from './steps.ts'
 
-export interface Content extends TestImage {
-  readonly platform: PlatformImage
-  readonly parts: Readonly<Record<Part, Digest>>
-}
-
 /** A name of the model, as the registry and the nodes see it. */
 export interface Target<T = Content> {
   readonly registry: string
   readonly repository: string
   readonly tag: string
   readonly content: T
-}
-
-/** An image whose registry lacks `wanted`. */
-export interface ForgedImage extends TestImage {
-  readonly wanted: Digest
 }
 
 export const byTag = ({ registry, repository, tag }: Target) => `${registry}/${repository}:${tag}`
@@ -113,46 +95,6 @@ const settleMs = 90_000
 const withdrawalMs = 5_000
 /** A push is found by a poll, which slows down on a busy machine. */
 const pushMs = 30_000
-
-/** Every second image has an index. */
-async function buildContents(seed: string): Promise<Content[]> {
-  const layers = [{ sizeBytes: 2000, gzip: true }]
-  const bases = await Promise.all([0, 1].map((base) => buildImage({ seed: `${seed} base ${base}`, layers })))
-  return Promise.all(
-    images.map(async ({ base }, index) => {
-      const platform = await buildImage({
-        seed: `${seed} ${index}`,
-        layers,
-        base: bases[base] as PlatformImage,
-      })
-      const [lower, top] = platform.layers.map(({ digest }) => digest) as [Digest, Digest]
-      const image =
-        index % 2 === 0 ? platform : await buildIndex([{ image: platform, platform: hostPlatform() }])
-      const parts = { base: lower, top, config: platform.config.digest, manifest: platform.root.digest }
-      return { root: image.root, blobs: image.blobs, platform, parts }
-    }),
-  )
-}
-
-export async function forgedImage(
-  { platform }: Pick<Content, 'platform'>,
-  part: Forgery['part'],
-  seed: string,
-): Promise<ForgedImage> {
-  const { config, blobs } = await buildImage({ seed, layers: [], env: [`SEED=${seed}`] })
-  const { digest, size } = (part === 'config' ? undefined : platform.layers.at(-1)) ?? platform.config
-  const mediaType = `application/vnd.oci.image.layer.${part === 'foreign' ? 'nondistributable.' : ''}v1.tar+gzip`
-  const { descriptor: root, bytes } = await manifestBlob({ config, layers: [{ mediaType, digest, size }] })
-  const asBlob = { descriptor: { ...root, mediaType: 'application/octet-stream' }, bytes }
-  return {
-    root,
-    wanted: digest,
-    blobs: new Map([
-      [root.digest, asBlob],
-      [config.digest, blobs.get(config.digest) as TestBlob],
-    ]),
-  }
-}
 
 /** Applies steps to a world and to the model, and compares the outcomes. */
 class History {
