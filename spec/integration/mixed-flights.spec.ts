@@ -16,6 +16,7 @@ const releases = Object.entries({
   '0.6.0': 'ad914ed2',
 })
 const currentNodes = 2
+const startTimeoutMs = 90_000
 /** The download takes three seconds, so the other nodes join it in mid-transfer. */
 const [sizeBytes, bytesPerSecond] = [24 * mib, 8 * mib]
 
@@ -34,8 +35,8 @@ describe('nodes of this version and of earlier releases', {
       snapshotter: fastestSnapshotter(),
     })
     for (const [index, bin] of bins.entries()) lab.node(currentNodes + index).starling.bin = bin
-    await Promise.all(lab.nodes.map(({ starling }) => starling.start()))
-    await lab.cluster.waitWhole()
+    await Promise.all(lab.nodes.map(({ starling }) => starling.start(startTimeoutMs)))
+    await lab.cluster.waitWhole(undefined, startTimeoutMs)
   })
   after(() => lab?.[Symbol.asyncDispose]())
 

@@ -20,6 +20,7 @@ import { Containerd } from './containerd.ts'
 import { Connection, Link } from './links.ts'
 import type { Download, Fault, Machine, World } from './machine.ts'
 import { imageName, type Layer, mbit } from './network.ts'
+import { receiveSample } from './samples.ts'
 
 /** A node knows the round trip of only this many members, because it probes one per second. */
 const probedMembers = 30
@@ -119,7 +120,7 @@ export class SimNode implements Machine {
         isMetered: network.isMetered,
       }),
       isReachable: async () => network.registry !== 'unreachable',
-      sampleBlob: (_, limits) => this.#receive(undefined, limits),
+      sampleBlob: (_, limits) => receiveSample(this, undefined, limits),
       readManifest: async () => ({
         mediaType: '',
         children: this.#layers.map(({ digest }) => digest),
@@ -327,7 +328,7 @@ export class SimNode implements Machine {
           const frames = await Array.fromAsync(to.handlers.get(protocol)?.(this.peerId, body) ?? [])
           if (protocol === rpcProtocols.capacity && frames.length > 1) {
             const maxBytes = frames.reduce((sum, { length }) => sum + length, 0)
-            if ((await this.#receive(to, { maxBytes, maxMs: timeoutMs })).bytes < maxBytes) return
+            if ((await receiveSample(this, to, { maxBytes, maxMs: timeoutMs })).bytes < maxBytes) return
           }
           time.after(delayMs(to), () => resolve(frames), this)
         }
@@ -335,27 +336,6 @@ export class SimNode implements Machine {
       })
     const handle = this.handlers.set.bind(this.handlers)
     return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
-  }
-
-  /** Downloads data that is not for containerd, from a peer or the registry. */
-  async #receive(from: Machine | undefined, { maxBytes, maxMs }: { maxBytes: number; maxMs: number }) {
-    const { time, flows } = this.cluster
-    const connection = new Connection(this.cluster.path(from, this), this.cluster.roundTripMs(this, from))
-    await time.sleep(connection.roundTripMs, this)
-    const startedMs = time.nowMs
-    let bytes = 0
-    const flow = {
-      connection,
-      demand: () => maxBytes - bytes,
-      deliver: (more: number) => {
-        bytes += more
-      },
-    }
-    flows.add(flow)
-    while (bytes < maxBytes && time.nowMs - startedMs < maxMs) await time.sleep(20, this)
-    flows.delete(flow)
-    this.received[from === undefined ? 'registry' : from.zone === this.zone ? 'near' : 'far'] += bytes
-    return { bytes, durationMs: time.nowMs - startedMs }
   }
 
   async #checkAccess(): Promise<BlobAccess> {
