@@ -172,6 +172,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
         return reconciler.progress().filter(({ build }) => names.has(build.name))
       },
       async 'imports-list'() {
+        if (network() === undefined && !isInUse()) return { imports: [] }
         const facts = await readyCluster()
         // Only its holders know an import of version 0.6.0.
         const entries = mergeEntries((await survey([])).flatMap((node) => node.entries))

@@ -6,10 +6,7 @@ import type { ListedImport } from '../../lib/import/cluster/client.ts'
 import { eventually } from '../support/eventually.ts'
 import {
   allShare,
-  chart,
   inStarling,
-  installChart,
-  provideStarling,
   starlingPodOn,
 } from '../support/kube/chart.ts'
 import {
@@ -19,8 +16,8 @@ import {
   runPod,
   startKubernetes,
 } from '../support/kube/cluster.ts'
-import { importImage, pushImage, sleepingImage } from '../support/kube/images.ts'
-import { k3sLayout } from '../support/kube/layouts.ts'
+import { importImage, nodeImage, nodeReference, pushImage, sleepingImage } from '../support/kube/images.ts'
+import { rke2Layout } from '../support/kube/layouts.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
 import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
@@ -92,7 +89,7 @@ describe('imports on a cluster with real kubelets', {
 
   before(async () => {
     if ('missing' in programs) return
-    cluster = await startKubernetes(programs, 3, k3sLayout)
+    cluster = await startKubernetes(programs, 3, rke2Layout)
     await cluster.control.kubectl(
       'taint',
       'nodes',
@@ -100,18 +97,14 @@ describe('imports on a cluster with real kubelets', {
       'node.cloudprovider.kubernetes.io/uninitialized-',
     )
     shell = await openWorkstation(cluster, programs)
-    await provideStarling(cluster)
-    await installChart(
-      cluster,
-      '--values',
-      join(chart, 'presets', 'k3s.yaml'),
-      '--set',
-      'private=credentials',
-    )
-    await shell('PATH=$PWD/bin:$PATH')
-    await allShare(cluster)
+    await importImage(cluster.machines, nodeReference, await nodeImage())
   })
   after(() => cluster?.[Symbol.asyncDispose]())
+
+  it('installs on RKE2 with another data directory', async () => {
+    assert.match(await shell('kubectl starling install'), /rke2 \(\/var\/lib\/data\/rke2\)/)
+    await allShare(cluster)
+  })
 
   it('imports a build, and runs it on another node', async () => {
     const holders = await importBuild(1)
@@ -122,6 +115,10 @@ describe('imports on a cluster with real kubelets', {
       KubeMachine,
     ]
     assert.equal(await run('old', third), 1)
+  })
+
+  it('names the pinned import that an uninstallation would keep', async () => {
+    assert.match(await shell('kubectl starling uninstall --dry-run 2>&1'), /library\/app:dev/)
   })
 
   it('replaces the build for new pods, while the running pod continues', async () => {

@@ -13,6 +13,7 @@ import type { StepCall } from './step.ts'
 /** On the receiving node: waits for the copies, and prints the result. An offline node fails only an import with `--copies all`. */
 export async function reportImport(call: StepCall): Promise<void> {
   const { config, options, context } = call
+  const unsupportedPins = await pinWarning(config.store)
   const input = await StepInput.read(call.stdin)
   const placed = placedBuilds(input)
   const missed = input.nodes('failed', 'apply').sort()
@@ -50,7 +51,7 @@ export async function reportImport(call: StepCall): Promise<void> {
 
   const shared = placed.flatMap(({ build }) => (build.via === undefined ? build.name : []))
   // Peers resolve an imported `latest` regardless of the setting.
-  warnings.push(...pullWarnings(shared, { ...config, shareLatest: true }), await pinWarning(config.store))
+  warnings.push(...pullWarnings(shared, { ...config, shareLatest: true }), unsupportedPins)
   for (const warning of new Set(warnings))
     if (warning !== undefined) context.note(printable(`warning: ${warning}`))
   if (missed.length > 0 && options.copies === 'all') context.setExitCode(exitCodes.failed)

@@ -118,8 +118,8 @@ async function commit(call: StepCall): Promise<void> {
   }
   const planned = input.all('removal')
   const onWait = () => context.note(`waiting for an import on ${config.node.name}`)
-  await importsClient(config.ops.socket).declare(entries)
   await withImportLock(config.dataDir, { onWait }, async () => {
+    await importsClient(config.ops.socket).declare(entries)
     for (const image of imagesOf(call, input))
       await removeImage(config, image, planned.find((one) => one.image === image)?.digests)
   })
