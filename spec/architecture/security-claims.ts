@@ -83,6 +83,10 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     'Manifests with external URLs are refused': ['integration/peer-responses'],
     'With fresh, peers resolve tags only in an outage': ['integration/fresh-tags'],
   },
+  imports: {
+    "A peer's tag does not override an entry": ['integration/cluster-import'],
+    'Only the chosen node supplies entries': ['cli/kubectl-plugin'],
+  },
   'with-join-tokens': {
     'A revoked node cannot return': ['integration/revocation', 'integration/ways-back'],
   },

@@ -17,7 +17,10 @@ async function measure(commit: string | undefined, rounds: number) {
   for (let index = 0; index < rounds; index++) {
     const { file } = await archive(`build ${index}`, undefined, { layers: [{ sizeBytes: 500_000 }] })
     const startedMs = performance.now()
-    await runOrFail(join(source, 'bin', 'kubectl-starling'), ['import', file], { env: kubectl.env, timeoutMs: 120_000 })
+    await runOrFail(join(source, 'bin', 'kubectl-starling'), ['import', file], {
+      env: kubectl.env,
+      timeoutMs: 120_000,
+    })
     seconds.push((performance.now() - startedMs) / 1000)
   }
   const calls = (await kubectl.received()).filter((word) => word === 'exec').length
@@ -29,7 +32,8 @@ export const importsBenchmark: Benchmark = {
   title: 'A small import to three nodes',
   async run(_, { quick, rounds = quick ? 1 : 7 }) {
     const rows = []
-    for (const commit of new Set([undefined, process.env.STARLING_BASELINE])) rows.push(await measure(commit, rounds))
+    for (const commit of new Set([undefined, process.env.STARLING_BASELINE]))
+      rows.push(await measure(commit, rounds))
     return {
       columns: ['Version', 'Median (s)', 'Maximum (s)', 'Calls of kubectl exec'],
       rows,

@@ -4,11 +4,7 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { ListedImport } from '../../lib/import/cluster/client.ts'
 import { eventually } from '../support/eventually.ts'
-import {
-  allShare,
-  inStarling,
-  starlingPodOn,
-} from '../support/kube/chart.ts'
+import { allShare, inStarling, starlingPodOn } from '../support/kube/chart.ts'
 import {
   type KubeCluster,
   refusePod,

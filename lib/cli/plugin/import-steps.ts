@@ -56,7 +56,16 @@ async function plan(call: StepCall): Promise<void> {
     repaired ? [repaired] : staged.map(({ name }) => name),
   )
   const recorded = [...entriesIn(input, 'recorded').values()]
-  const known = [...recorded, ...nodes.flatMap(({ entries }) => entries)]
+  const [own = [], ...others] = nodes.map(({ entries }) => entries)
+  const trusted = [...recorded, ...own]
+  const keys = new Set(trusted.map(keyOf))
+  const names = new Set([repaired, ...staged.map(({ name }) => name)])
+  // A peer may know a later revision, but must not exhaust the limit on imports or lift the disk limit of other nodes.
+  const reported = others
+    .flat()
+    .filter((entry) => names.has(entry.name) && !keys.has(keyOf(entry)))
+    .map((entry) => (isBuild(entry) ? { ...entry, maxDiskPercent: defaultMaxDiskPercent } : entry))
+  const known = [...trusted, ...reported]
   const builds =
     repaired === undefined
       ? declareBuilds(staged, options, known, Date.now())

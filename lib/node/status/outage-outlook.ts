@@ -167,9 +167,11 @@ function obstacleOf(
   const { config, tagRules } = settings.current()
   if (wholeCount === 0) return 'incomplete'
   if (tag === '') return undefined
-  if ((tag === 'latest' && !config.shareLatest) || resolveTagsOf(config, registry) === false)
+  const announced = catalog.findTag(registry, repository, tag)
+  const imported = announced.state === 'agreed' && announced.isImport ? announced.digest : undefined
+  if ((tag === 'latest' && !config.shareLatest && !imported) || resolveTagsOf(config, registry) === false)
     return 'tag-not-shared'
-  if (catalog.findTag(registry, repository, tag).state !== 'disputed') return undefined
+  if (announced.state !== 'disputed') return undefined
   // A pull by tag is open only if every image under that tag is.
   if (!images.accessOfName({ registry, repository, reference: tag }, 'down').isOpen) return 'tag-disputed'
   const found = machineTags.known({ registry, repository, tag })
