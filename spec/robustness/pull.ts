@@ -55,17 +55,20 @@ export async function waitAnnounced(
   }
 }
 
-/** Waits until the nodes promise the image for an outage. A holder needs about a second to learn that a new image is public. */
+/** The delay that "Registry outages" in docs/security.md states. */
+const protectionDelayMs = 5000
+
+/** Waits until the nodes promise a new image for an outage. One limit covers all of them. */
 export async function waitAvailableOffline(nodes: readonly MirrorNode[], reference: string): Promise<void> {
+  const untilMs = performance.now() + protectionDelayMs
   for (const { starling } of nodes) {
     const isPromised = async () => {
       const image = (await starling.ops<ImageView[]>('images')).find((one) => one.reference === reference)
       // A benchmark's baseline may be too old to predict outages.
       return image?.withoutRegistry?.pullable ?? image?.local
     }
-    // After an earlier outage, the holder pauses its requests for up to a minute.
     await eventually(isPromised, {
-      timeoutMs: 90_000,
+      timeoutMs: Math.max(1, untilMs - performance.now()),
       what: `${starling.name} shows that the image survives an outage`,
     })
   }
