@@ -17,7 +17,7 @@ import { containerdAvailable, startContainerd, type TestContainerd } from '../su
 import type { ContainerdRelease } from '../support/containerd-release.ts'
 import type { PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { writeOciArchive, writeOciLayout } from '../support/oci-files.ts'
+import { writeOciArchive } from '../support/oci-files.ts'
 import type { TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
@@ -191,7 +191,7 @@ export async function startLab(
     if (containerd === undefined) throw new Error(`${starling.name} has no containerd`)
     return { starling, containerd, ...(options.registryKind === 'token' && { pullSecret }) }
   })
-  for (const { starling, containerd } of nodes) {
+  const configuring = nodes.map(async ({ starling, containerd }) => {
     const configure = [starlingBin, 'configure', '--config', starling.configFile]
     if (options.cri !== true) await runOrFail(process.execPath, configure)
     else {
@@ -199,9 +199,12 @@ export async function startLab(
       const settings = ['--containerd', '--containerd-config', containerd.configFile]
       await runOrFail(process.execPath, [...configure, ...settings])
       await containerd.restart()
+      await waitStore(starling)
     }
-  }
-  if (options.cri === true) await Promise.all(nodes.map(({ starling }) => waitStore(starling)))
+  })
+  // After a failure, no containerd may restart once the cleanup has begun.
+  await Promise.allSettled(configuring)
+  await Promise.all(configuring)
   const cleanup = undo.move()
   const node = (index: number): LabNode => {
     const found = nodes[index]
@@ -216,13 +219,8 @@ export async function startLab(
     proxy,
     node,
     async push(target, image) {
-      const layout = join(dir, `layout-${++files}`)
-      const tag = target.slice(target.lastIndexOf(':') + 1)
-      if (options.registryKind === 'token')
-        return upstream.store(target.slice(0, -tag.length - 1), tag, image)
-      await writeOciLayout(layout, [{ name: `${registry}/${target}`, image }])
-      await upstream.push(layout, tag, target)
-      await rm(layout, { recursive: true })
+      const colon = target.lastIndexOf(':')
+      await upstream.store(target.slice(0, colon), target.slice(colon + 1), image)
     },
     async answerWith({ starling }, status) {
       const server = refuser(status).listen(0, address).unref()

@@ -1,12 +1,14 @@
 import { spawnSync } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, rmSync } from 'node:fs'
-import { mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { cp, mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { runNpm } from './npm.ts'
 import { onEarlyExit, runOrFail } from './processes.ts'
 import { projectDir } from './project.ts'
 import { skipWithout } from './requirements.ts'
 import type { TempFolder } from './temp-folder.ts'
+import { testCache } from './test-cache.ts'
 
 /** The first release. Later versions must understand its files and messages as long as clusters upgrade from it. */
 const firstRelease = 'da9c491'
@@ -27,10 +29,15 @@ export function skipWithoutReleased(commit = firstRelease): string | false {
   return found.status === 0 ? false : `the history of this clone has no commit ${commit}`
 }
 
-/** The `starling` of a released commit, built from the history once for this clone. Returns the path of the program. */
+/** The `starling` of a released commit, built from the history once for this user. Returns the path of the program. */
 export async function releasedBin(commit = firstRelease): Promise<string> {
   const builtDir = builtDirOf(commit)
-  if (!existsSync(builtDir)) await build(commit, builtDir)
+  // `npm ci` empties node_modules, so the user's cache keeps the original. A copy finds the clone's type declarations.
+  const cachedDir = testCache(`starling-${commit}`)
+  if (!existsSync(builtDir)) {
+    if (!existsSync(cachedDir)) await build(commit, cachedDir)
+    await copyAtomically(cachedDir, builtDir)
+  }
   return join(builtDir, 'bin', 'starling.js')
 }
 
@@ -49,10 +56,16 @@ async function build(commit: string, builtDir: string): Promise<void> {
     .replace('skipDeclarations = false', 'skipDeclarations = true')
   await writeFile(scriptFile, patched)
   await runOrFail(process.execPath, [script, built], { cwd: source.path })
-  await mkdir(dirname(builtDir), { recursive: true })
+  await copyAtomically(built, builtDir)
+}
+
+async function copyAtomically(source: string, target: string): Promise<void> {
+  const draft = `${target}.${randomUUID()}`
+  await cp(source, draft, { recursive: true, verbatimSymlinks: true })
   // Another test file may have been faster.
-  await rename(built, builtDir).catch((error: unknown) => {
-    if (!existsSync(builtDir)) throw error
+  await rename(draft, target).catch(async (error: unknown) => {
+    await rm(draft, { recursive: true })
+    if (!existsSync(target)) throw error
   })
 }
 

@@ -1,6 +1,7 @@
 import type { ChildProcess } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { closeSync, openSync, readFileSync } from 'node:fs'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { request as httpRequest } from 'node:http'
 import { request as httpsRequest } from 'node:https'
 import { dirname, join } from 'node:path'
@@ -151,13 +152,18 @@ export async function startUpstreamRegistry(options: UpstreamOptions): Promise<U
     async store(repository, tag, image) {
       const write = async (file: string, data: string | AsyncIterable<Uint8Array>) => {
         await mkdir(dirname(file), { recursive: true })
-        await writeFile(file, data)
+        // A pull may be reading a layer that this image shares.
+        const draft = `${file}.${randomUUID()}`
+        await writeFile(draft, data)
+        await rename(draft, file)
       }
       const link = (path: string, digest: Digest) =>
         write(join(storageDir, 'docker/registry/v2/repositories', repository, path, 'link'), digest)
       for (const [digest, { descriptor, bytes }] of image.blobs) {
         await write(registry.blobFile(digest), bytes())
-        const kind = /manifest|index/.test(descriptor.mediaType) ? '_manifests/revisions' : '_layers'
+        const kind = /\.manifest\.|\.image\.index\./.test(descriptor.mediaType)
+          ? '_manifests/revisions'
+          : '_layers'
         await link(`${kind}/sha256/${digestHex(digest)}`, digest)
       }
       await link(`_manifests/tags/${tag}/current`, image.root.digest)
