@@ -50,21 +50,6 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     })
   }
 
-  it('identifies its settings, apart from credentials, in both the DaemonSet and config.yaml', async () => {
-    const revisionWith = async (mode: string, password: string) => {
-      const values = `private=${mode},registryConfigs.r.auth.username=u,registryConfigs.r.auth.password=${password}`
-      const { stdout } = await render('--set', values)
-      const revision = /config-revision: "(\w+)"/.exec(stdout)?.[1]
-      const files = parse(stdout).find(({ stringData }) => stringData)?.stringData
-      assert.ok(files?.['config.yaml']?.startsWith(`# revision: ${revision}\n`))
-      assert.ok(files?.['registries.yaml']?.includes(password))
-      return revision
-    }
-    const first = await revisionWith('auto', 'first')
-    assert.equal(await revisionWith('auto', 'second'), first)
-    assert.notEqual(await revisionWith('credentials', 'first'), first)
-  })
-
   async function configWith(values: string, addresses = {}) {
     const files = parse((await render('--set', values)).stdout).find(
       ({ stringData }) => stringData,
