@@ -48,7 +48,7 @@ export class RequestAccess {
     if (await this.#isOpen(registry, query)) return undefined
     const name = `${registry}/${target.repository}`
     return asksFirst
-      ? `${name} is private: ${registry} must authorize the pull`
+      ? `${name} may be private, so ${registry} must authorize the pull`
       : `${name} is private, and the client presented no certificate`
   }
 

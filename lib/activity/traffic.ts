@@ -9,6 +9,9 @@ export type TrafficBytes = Record<TrafficKind, number>
 /** A node's traffic since the Unix time `sinceMs`, across restarts. */
 export type TrafficTotals = TrafficBytes & { sinceMs: number }
 
+/** The repository of the installer's test transfer, which saves no registry traffic. */
+export const installCheckRepository = 'starling/install-check'
+
 export const noTraffic = (): TrafficBytes => ({ local: 0, peers: 0, registry: 0, uploaded: 0 })
 
 export function sumTraffic(parts: readonly TrafficBytes[]): TrafficBytes {
@@ -62,7 +65,7 @@ export class Traffic {
   }
 
   #count(report: RequestReport, counted: number): void {
-    if (this.#isExcluded(report)) return
+    if (this.#isExcluded(report) || report.path.startsWith(`/v2/${installCheckRepository}/`)) return
     const { bytes, status, source, fromPeer } = report
     // The bodies of error responses do not count as traffic.
     if (status >= 400 || bytes <= counted) return

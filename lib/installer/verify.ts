@@ -60,15 +60,16 @@ export async function verifyHealth(
       const silent = {
         severity: 'error',
         code: 'NO_PEERS',
-        message: `the node does not respond to ${first.node}; run kubectl starling check --node ${node}`,
+        message: `the node does not respond to ${first.node}`,
+        fix: `Run kubectl starling check --node ${node}`,
       }
       return (health === 'unknown' ? [silent] : problems)
         .filter(({ code }) => pods.length > 1 || code !== 'NO_PEERS')
-        .map(({ severity, code, message }) => ({
+        .map(({ severity, code, message, fix }) => ({
           severity,
           code: code as ProblemCode,
           node,
-          detail: message,
+          detail: severity === 'error' ? `${message}. ${fix}` : message,
         }))
     })
     const errors = findings.filter(({ severity }) => severity === 'error')

@@ -182,6 +182,8 @@ describe('the plan of an upgrade', () => {
     const { values } = plan([{ registries: [embedded('docker.io', true), embedded('a.test')] }])
     assert.deepEqual([blockSettingOf(values), values.registryConfigs], [true, { 'a.test': {} }])
     assert.deepEqual(plan([{}], { release: release('1.2.3', values) }).values, values)
+    const extended = plan([{}], { release: release('1.2.3', values), given: { mirrors: { 'b.test': {} } } })
+    assert.deepEqual(extended.blockedRegistries, ['docker.io', 'b.test'])
   })
 
   it('moves 0.6.0 to the Node.js image, and changes neither its ports nor its access rules', () => {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { CheckLine } from '../../lib/core/check-line.ts'
@@ -7,6 +7,7 @@ import type { ImageView } from '../../lib/core/ops-view.ts'
 import { skipWithoutDocker, startDocker, type TestDocker } from '../support/docker.ts'
 import { eventually } from '../support/eventually.ts'
 import { codeBlocks } from '../support/manual.ts'
+import { projectDir } from '../support/project.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
@@ -79,6 +80,15 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     }
   })
   after(() => undo.disposeAsync())
+
+  it("accept the Dockerfile's build platform without BuildKit", async () => {
+    const [from] =
+      /^FROM --platform=\S+/m.exec(readFileSync(join(projectDir, 'Dockerfile'), 'utf8')) ?? assert.fail()
+    const { index, write, pathOf } = lab.hosts[2]
+    await write('classic/Dockerfile', `${from} scratch\nLABEL builder=classic\n`)
+    await daemons[index]?.run(['build', pathOf('classic')], undefined, { DOCKER_BUILDKIT: '0' })
+    assert.notEqual(await docker(index, 'images', '--all', '--quiet', '--filter=label=builder=classic'), '')
+  })
 
   it("log in with a company's CA, and only with valid credentials", async () => {
     const login = ['login', '--username', pullSecret.username, '--password-stdin', company]

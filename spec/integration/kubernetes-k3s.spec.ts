@@ -53,8 +53,10 @@ describe('an installation on the layout of K3s', { skip: 'missing' in programs &
   it("installs with the README's commands, and prints the plan that the README shows", async (test) => {
     const output = await shell(codeBlocks('README.md', 'sh', 'Install').join(''))
     test.diagnostic(output)
-    const firstWords = (text: string) => text.match(/^(?!warning)\w+/gm)
+    // Warnings and prompts are not on standard output.
+    const firstWords = (text: string) => text.match(/^(?!warning|.*\[y\/N\])\w+/gm)
     assert.deepEqual(firstWords(output), firstWords(codeBlocks('README.md', 'text', 'Install').join('')))
+    assert.equal(JSON.parse(await shell('kubectl starling status --output json')).traffic.savedBytes, 0)
   })
 
   it(`follows ${page} to a pull from a peer`, async () => {

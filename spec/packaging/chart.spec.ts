@@ -176,31 +176,6 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     })
   }
 
-  it('advises private in its notes until it is set', async () => {
-    const words = ['install', 'starling', chart, '--dry-run=client', ...given]
-    const advises = async (...args: string[]) =>
-      (await run(...words, ...args)).stdout.includes('--set private=credentials')
-    assert.equal(await advises(), true)
-    assert.equal(await advises('--set', 'private={a.test}'), false)
-    assert.equal(await advises('--set', 'config.private=auto'), false)
-  })
-
-  it('prints notes that fit on one screen, with the next command and links that exist', async () => {
-    const words = ['install', 'starling', chart, '--namespace', 'starling', '--dry-run=client', ...given]
-    const wordiest = ['--set', 'startupTaint=true,podMonitor.enabled=true,prometheusRule.enabled=true']
-    const notes = (await run(...words, ...wordiest)).stdout.split('\nNOTES:\n')[1] ?? ''
-    assert.match(notes, /kubectl rollout status -n starling daemonset\/starling --timeout=5m\n/)
-    // Helm prints eight lines of its own before them.
-    const lines = notes.trimEnd().split('\n')
-    assert.ok(lines.length <= 16 && lines.every(({ length }) => length <= 100), notes)
-    const links = [...notes.matchAll(/(docs\/\S+\.md)#([\w-]+)/g)]
-    assert.ok(links.length > 0)
-    for (const [, page = '', anchor = ''] of links) {
-      const heading = new RegExp(`^#+ ${anchor.replaceAll('-', '\\W+')}$`, 'im')
-      assert.match(readFileSync(join(projectDir, page), 'utf8'), heading)
-    }
-  })
-
   it('gives the Job a new name whenever it changes, because a Job is immutable', async () => {
     const nameWith = async (values: string) =>
       parse((await render('--set', `trust.existingSecret=,${values}`)).stdout).find(

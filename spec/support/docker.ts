@@ -57,7 +57,7 @@ export function withOwnFiles(network: ClusterNetwork, rootOf: (index: number) =>
 /** A private Docker daemon with the containerd image store. It builds and transfers images, but runs no containers. */
 export interface TestDocker extends AsyncDisposable {
   /** Runs the `docker` command against it, and resolves to the output. */
-  run(args: readonly string[], input?: string): Promise<string>
+  run(args: readonly string[], input?: string, variables?: Readonly<Record<string, string>>): Promise<string>
 }
 
 export interface DockerOptions {
@@ -101,9 +101,9 @@ export async function startDocker(options: DockerOptions): Promise<TestDocker> {
   const log = openSync(logFile, 'a')
   const daemon = startOwned(file, words, { stdio: ['ignore', log, log], env })
   closeSync(log)
-  const run: TestDocker['run'] = async (args, input = '') => {
+  const run: TestDocker['run'] = async (args, input = '', variables = {}) => {
     const [client, ...rest] = network.commandFor(index, join(binDir, 'docker'), args)
-    return (await runOrFail(client, rest, { env, input })).stdout
+    return (await runOrFail(client, rest, { env: { ...env, ...variables }, input })).stdout
   }
   try {
     await eventually(() => run(['version']), { what: 'Docker responds', timeoutMs: 40_000, intervalMs: 250 })

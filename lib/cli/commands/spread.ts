@@ -55,7 +55,7 @@ export function addSpreadCommand(program: Command, context: CliContext): void {
         'authority',
       ]),
     )
-    .option('--helper-image <reference>', "Starling's own image, required by --as-pods")
+    .option('--helper-image <reference>', 'an image with Node.js, required by --as-pods')
     .option('--zone <zone>', 'pull only on nodes in this zone (repeatable)', append)
     .option('--node <node>', 'pull only on the node with this name (repeatable)', append)
     .option(

@@ -1,4 +1,4 @@
-import type { ContainerdPaths, Distribution, InstallFacts, KubeNode } from './facts.ts'
+import type { ContainerdPaths, InstallFacts, KubeDistribution, KubeNode } from './facts.ts'
 import type { ChartValues } from './values.ts'
 
 /** The fields of a Node object that the installer reads. */
@@ -11,7 +11,7 @@ export interface NodeObject {
 }
 
 /** Patterns for a Node's kubelet version, operating system and annotation keys. Bottlerocket also runs on EKS, so it comes first. */
-const marks: readonly (readonly [Distribution, RegExp])[] = [
+const marks: readonly (readonly [KubeDistribution, RegExp])[] = [
   ['rke2', /\+rke2|\brke2\.io\/node-args/],
   ['k3s', /\+k3s|\bk3s\.io\/node-args/],
   ['k0s', /\+k0s/],
@@ -43,7 +43,10 @@ export function mostCommon<T>(items: readonly T[]): T | undefined {
 }
 
 /** Uses containerd's paths if the Nodes name no distribution. */
-export function distributionOf(nodes: readonly KubeNode[], paths: ContainerdPaths | undefined): Distribution {
+export function distributionOf(
+  nodes: readonly KubeNode[],
+  paths: ContainerdPaths | undefined,
+): KubeDistribution {
   const named = mostCommon(nodes.map(({ distribution }) => distribution)) ?? 'containerd'
   const dataDir = rancherDataDir(paths?.contentPath)
   if (named !== 'containerd' || dataDir === undefined) return named
@@ -53,7 +56,7 @@ export function distributionOf(nodes: readonly KubeNode[], paths: ContainerdPath
 /** The chart's preset, with its paths moved to the actual data directory. */
 export function presetOf(
   { presets }: InstallFacts,
-  distribution: Distribution,
+  distribution: KubeDistribution,
   paths: ContainerdPaths | undefined,
 ): ChartValues {
   const preset = presets[distribution] ?? {}

@@ -5,7 +5,15 @@ import type { ProblemCode } from '../../core/problems.ts'
 import type { ChartValues } from './values.ts'
 
 /** Each name except `containerd` is also that of a preset of the chart. */
-export type Distribution = 'k3s' | 'rke2' | 'k0s' | 'talos' | 'bottlerocket' | 'eks' | 'gke' | 'containerd'
+export type KubeDistribution =
+  | 'k3s'
+  | 'rke2'
+  | 'k0s'
+  | 'talos'
+  | 'bottlerocket'
+  | 'eks'
+  | 'gke'
+  | 'containerd'
 
 /** A Node, as the API server describes it. */
 export interface KubeNode {
@@ -13,7 +21,7 @@ export interface KubeNode {
   readonly isReady: boolean
   /** Such as `containerd://2.1.4`. */
   readonly runtime: string
-  readonly distribution: Distribution
+  readonly distribution: KubeDistribution
 }
 
 export interface ContainerdPaths {
@@ -104,13 +112,13 @@ export interface InstallFinding {
 }
 
 export interface InstallPlan {
-  readonly distribution: Distribution
+  readonly distribution: KubeDistribution
   /** The values to pass to Helm. */
   readonly values: ChartValues
   /** `values` over the chart's defaults. */
   readonly effective: ChartValues
   readonly embeddedRegistries: readonly string[]
-  /** The registries whose default endpoint every node disables. */
+  /** The registries whose default endpoint will be disabled on every node. */
   readonly blockedRegistries: readonly string[]
   readonly caFiles: readonly string[]
   /** Any of these prevents the installation. */

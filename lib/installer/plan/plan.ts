@@ -33,7 +33,7 @@ export function planInstall(facts: InstallFacts): InstallPlan {
     values,
     effective,
     embeddedRegistries: embeddedRegistries(inspections),
-    blockedRegistries: blockedRegistries(inspections),
+    blockedRegistries: blockedRegistries(inspections, values),
     caFiles: [...new Set(inspected.flatMap(({ caFiles }) => caFiles))].sort(),
     problems: [...inspections].flatMap((node) => nodeProblems(facts, effective, ...node)),
     warnings: [

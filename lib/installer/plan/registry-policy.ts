@@ -24,8 +24,15 @@ const isBlockedEverywhere = (inspections: Inspections, registry: string) =>
 export const embeddedRegistries = (inspections: Inspections): string[] =>
   namesWith(inspections, 'hasEmbeddedMirror')
 
-export const blockedRegistries = (inspections: Inspections): string[] =>
-  namesWith(inspections, 'isBlocked').filter((name) => isBlockedEverywhere(inspections, name))
+/** The registries whose default endpoint these values or all nodes disable. */
+export function blockedRegistries(inspections: Inspections, values: ChartValues): string[] {
+  const byNodes = namesWith(inspections, 'isBlocked').filter((name) => isBlockedEverywhere(inspections, name))
+  return [...new Set([...byNodes, ...sharedRegistries(values).filter((name) => isBlockedBy(values, name))])]
+}
+
+/** Whether the values disable the default endpoint of a registry that they share. */
+const isBlockedBy = (values: ChartValues, registry: string) =>
+  blockSettingOf(values) === true && !Object.hasOwn(values.registryConfigs ?? {}, registry)
 
 /** The registries that the chart shares with these values. */
 export function sharedRegistries({ mirrors = {} }: ChartValues): string[] {
@@ -56,8 +63,7 @@ export function policyValues(inspections: Inspections, given: ChartValues): Char
 export function policyWarnings(inspections: Inspections, values: ChartValues): InstallFinding[] {
   const shared = sharedRegistries(values)
   const isShared = (name: string) => shared.includes(name) || shared.includes('*')
-  const staysBlocked = (name: string) =>
-    blockSettingOf(values) === true && isShared(name) && !Object.hasOwn(values.registryConfigs ?? {}, name)
+  const staysBlocked = (name: string) => isShared(name) && isBlockedBy(values, name)
   const names = [...new Set([...shared, ...embeddedRegistries(inspections)])]
   return [...inspections].flatMap(([node, inspection]) => {
     const embedded = names

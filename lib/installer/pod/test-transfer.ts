@@ -4,6 +4,7 @@
 import { hash, randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
+import { installCheckRepository as repository } from '../../activity/traffic.ts'
 import { readRegistries } from '../../config/config-files.ts'
 import { mirrorAccess } from '../../config/hosts/configure.ts'
 import { readAtMost } from '../../core/bounded.ts'
@@ -16,7 +17,6 @@ import { hostPlatform } from '../../import/platform.ts'
 import { withWriter } from '../../import/writer.ts'
 import { MirrorClient } from '../../pull/mirror-client.ts'
 
-const repository = 'starling/install-check'
 const layerSizeBytes = 2 ** 20
 const timeoutMs = 30_000
 const retryMs = 500
