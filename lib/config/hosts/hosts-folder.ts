@@ -240,7 +240,15 @@ async function createHosts(
   await disk.makeFolder(scratch)
   await disk.writeNew(join(scratch, fileName), text, mode)
   await disk.sync(scratch)
-  await disk.rename(scratch, folder)
+  try {
+    await disk.rename(scratch, folder)
+  } catch (error) {
+    // A node and `starling configure` may apply the same plan concurrently.
+    const isTaken = ['ENOTEMPTY', 'EEXIST'].includes(systemErrorCode(error) ?? '')
+    const current = isTaken && (await readHostsFile(join(folder, fileName)))
+    if (typeof current !== 'object' || current.text !== text) throw error
+    await disk.removeTree(scratch)
+  }
 }
 
 async function replaceHosts(folder: string, { text, mode, keep }: Write, disk: HostsDisk): Promise<void> {

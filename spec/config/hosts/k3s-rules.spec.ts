@@ -89,6 +89,15 @@ describe('the certs.d of K3s', () => {
     assert.deepEqual(await route(certsDir), [mirror, cache, `${mirror}/last`])
   })
 
+  it('accepts a directory that another Starling process has created since planning', async () => {
+    const certsDir = await lab.lay({})
+    const { apply } = await planHostsChange(optionsOf(certsDir, wildcard))
+    await lab.configure(certsDir, wildcard)
+    const written = await tree(certsDir)
+    await apply()
+    assert.deepEqual(await tree(certsDir), written)
+  })
+
   it('does not lose a file that K3s writes between planning and applying', async () => {
     const certsDir = await lab.lay({ 'r.test/notes': '' })
     const { apply } = await planHostsChange(optionsOf(certsDir, wildcard))
