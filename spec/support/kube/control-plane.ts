@@ -148,7 +148,12 @@ export async function startControlPlane(
   await writeFile(join(dir, 'admission.json'), JSON.stringify(admission))
 
   // Do not pass the host's proxy variables to the cluster.
-  const env = { PATH: `${join(projectDir, 'bin')}:${process.env.PATH}`, HOME: dir, KUBECONFIG: config }
+  const env = {
+    PATH: `${join(projectDir, 'bin')}:${process.env.PATH}`,
+    HOME: dir,
+    KUBECONFIG: config,
+    GOGC: process.env.GOGC,
+  }
   const undo = new AsyncDisposableStack()
   const start = (name: keyof KubePrograms, ...args: readonly string[]) => {
     const log = openSync(join(dir, `${name}.log`), 'w')

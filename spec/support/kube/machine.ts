@@ -186,6 +186,7 @@ export async function kubeMachine(place: MachinePlace): Promise<KubeMachine> {
   const env = {
     PATH: process.env.PATH,
     HOME: '/root',
+    GOGC: process.env.GOGC,
     SSL_CERT_FILE: place.caFile,
     CONTAINERD_ADDRESS: layout.socket,
   }

@@ -34,7 +34,12 @@ export async function openWorkstation(cluster: KubeCluster, programs: KubeProgra
     await writeFile(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
   const variables = join(bin, 'variables')
   await writeFile(variables, '')
-  const env = { PATH: process.env.PATH, HOME: clone, KUBECONFIG: cluster.control.kubeconfig }
+  const env = {
+    PATH: process.env.PATH,
+    GOGC: process.env.GOGC,
+    HOME: clone,
+    KUBECONFIG: cluster.control.kubeconfig,
+  }
   return async (commands) => {
     const script = `. ${variables}\nPATH=${bin}:$PATH\n${commands}\nexport -p >${variables}`
     return (await runOrFail('sh', ['-euac', script], { cwd: clone, env, timeoutMs: 300_000 })).stdout

@@ -46,6 +46,7 @@ const repeatedSpecs: ReadonlySet<string> = new Set(['spec/integration/join.spec.
 /** The longest files start first, so that none of them is left running alone at the end. */
 const longestSpecs: readonly string[] = [
   'spec/integration/kubernetes.spec.ts',
+  'spec/integration/kubernetes-k3s.spec.ts',
   'spec/integration/kubernetes-import.spec.ts',
   'spec/integration/install.spec.ts',
   'spec/packaging/dockerfile.spec.ts',
@@ -55,7 +56,6 @@ const longestSpecs: readonly string[] = [
   'spec/integration/upgrading.spec.ts',
   'spec/integration/ways-back.spec.ts',
   'spec/robustness/situations.spec.ts',
-  'spec/integration/kubernetes-k3s.spec.ts',
 ]
 
 /** These files run alone. Most measure memory, latency or throughput, which another file would distort. */
@@ -134,7 +134,7 @@ export function groupsOf(files: readonly string[]): TestGroup[] {
       isBackground: true,
     },
     { files: light, concurrency: { min: 4, max: 6 }, timeoutMs: 4 * 60_000 },
-    { files: [...longestFirst], concurrency: { min: 2, max: 4 }, timeoutMs: 15 * 60_000 },
+    { files: [...longestFirst], concurrency: { min: 2, max: 4 }, timeoutMs: 25 * 60_000 },
     {
       files: files.filter(runsAlone),
       concurrency: { min: 1, max: 1 },

@@ -100,7 +100,8 @@ export async function runFile(
       cwd: projectDir,
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { NODE_COMPILE_CACHE: compileCache, ...userEnv() },
+      // Kubernetes, containerd and their clients then spend less CPU time on garbage collection.
+      env: { NODE_COMPILE_CACHE: compileCache, GOGC: '400', ...userEnv() },
     },
   )
   if (isBackground && child.pid !== undefined) lowerPriority(child.pid)
