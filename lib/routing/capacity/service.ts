@@ -52,7 +52,8 @@ export class CapacityTests {
     if (this.hasPassed(leader, bytesPerSecond) !== undefined) return
     const { rpc, log, membership } = this.#options
     const request = { type: 'test', bytesPerSecond: Math.ceil(bytesPerSecond) } as const
-    const limits = { timeoutMs: 2 * sourcePolicy.measuredMs, maxAnswerSizeBytes: maxMessageSizeBytes }
+    const timeoutMs = sourcePolicy.measuredMs + sourcePolicy.noiseMs
+    const limits = { timeoutMs, maxAnswerSizeBytes: maxMessageSizeBytes }
     const startedMs = this.#nowMs
     this.#offeredBytes.set(leader, capacityTerms(request.bytesPerSecond).sizeBytes)
     const response = await rpc
