@@ -169,9 +169,17 @@ export function parentView(role: OwnRole, hasBacklog: boolean, conditions: Condi
       waitsFor === 'source' || role.parentStatus?.isSlowReader ? role.parentStatus?.feedRate : undefined,
     averageRate,
     leaderRate: leaderRate(role, conditions),
+    leaderWaitedMs: leaderWaitedMs(role),
     isReplacement,
     timeoutMs: patienceMs,
   }
+}
+
+/** Zero once the leader's running or completed downloads amount to one visible step, or if it states no rate. */
+function leaderWaitedMs({ parentStatus }: OwnRole): number {
+  const { leaderRate, registryRate = 0, averageRate = 0, activeMs = 0, quietMs = 0 } = parentStatus ?? {}
+  const hasData = registryRate > 0 || (averageRate * activeMs) / 1000 >= ingestStepBytes
+  return hasData || leaderRate === undefined ? 0 : Math.min(activeMs, quietMs)
 }
 
 /** A leader that has just started, or is of version 0.3.0 or earlier, states no bound, so its last steps are assumed unseen. */

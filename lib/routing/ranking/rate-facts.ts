@@ -96,7 +96,8 @@ function compare(
   const slowForMs = pull.total.sinceFasterMs(margin * pullRate, downloadSlots * ingestStepBytes)
   const dataAtMs = Math.max(peers.of(peerId).receivedAtMs, pull.relayedAtMs.get(peerId) ?? -infinite)
   // A hung download looks like a slow one between two steps. The other half of the time is needed to replace it.
-  const isStalled = Math.min(pull.total.waitedMs, nowMs - dataAtMs) >= lateMs / 2
+  const waitedMs = Math.max(Math.min(pull.total.waitedMs, nowMs - dataAtMs), parent?.leaderWaitedMs ?? 0)
+  const isStalled = waitedMs >= lateMs / 2
   const isSteady =
     evidence.kind === 'waiting' && parent?.bottleneck === 'registry' && !isStalled && slowForMs === undefined
   // Over a longer round trip, a test would end during TCP's slow start.
