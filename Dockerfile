@@ -1,10 +1,11 @@
 # Both base images must provide Node.js 24 or later as `node`. The build image also needs npm and a shell.
 ARG BUILD_IMAGE=docker.io/library/node:26-bookworm-slim
 ARG RUNTIME_IMAGE=docker.io/library/node:26-bookworm-slim
+# Docker's classic builder does not set BUILDPLATFORM, and takes this as its own platform.
+ARG HOST_PLATFORM=linux
 
 # The build's output suits every platform, and the last stage runs no command, so cross-building needs no emulation.
-# Docker's classic builder does not set BUILDPLATFORM, and takes "linux" as its own platform.
-FROM --platform=${BUILDPLATFORM:-linux} ${BUILD_IMAGE} AS build
+FROM --platform=${BUILDPLATFORM:-$HOST_PLATFORM} ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci

@@ -83,7 +83,7 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
 
   it("accept the Dockerfile's build platform without BuildKit", async () => {
     const [from] =
-      /^FROM --platform=\S+/m.exec(readFileSync(join(projectDir, 'Dockerfile'), 'utf8')) ?? assert.fail()
+      /^.*?FROM --platform=\S+/s.exec(readFileSync(join(projectDir, 'Dockerfile'), 'utf8')) ?? assert.fail()
     const { index, write, pathOf } = lab.hosts[2]
     await write('classic/Dockerfile', `${from} scratch\nLABEL builder=classic\n`)
     await daemons[index]?.run(['build', pathOf('classic')], undefined, { DOCKER_BUILDKIT: '0' })

@@ -295,6 +295,7 @@ configs:
       'peers',
       'images',
       'images --pinned',
+      'imports',
       'where r.test/a:1',
       'explain r.test/a:1',
       'explain --last',
@@ -317,9 +318,12 @@ configs:
     ])
       await run('', `${line} --config`, config())
     // These steps read standard input, so they need their own process.
-    for (const line of ['plugin import', 'plugin remove']) {
+    for (const [line, step] of [
+      ['plugin import', '--step=prepare'],
+      ['plugin remove', '--step=survey'],
+    ] as const) {
       lines.push(line)
-      const words = [...line.split(' '), 'r.test/a:1', '--step=survey', '--id=test', '--config', config()]
+      const words = [...line.split(' '), 'r.test/a:1', step, '--id=test', '--config', config()]
       const { stdout, stderr } = await runToEnd(process.execPath, [starlingBin, ...words], { input: '' })
       said.push({ where: line, text: stdout + stderr })
     }
