@@ -10,7 +10,8 @@ WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci
 COPY . .
-RUN npm run build
+# A node reads neither the manual nor the chart.
+RUN npm run build && rm -r dist/docs dist/*.md dist/deploy/*/
 # This becomes the data and socket directories. It is created here because the runtime image may have no shell.
 RUN mkdir -p /empty
 

@@ -41,6 +41,23 @@ describe("containerd's download slots", { skip: skipLab || newest?.skip }, () =>
     return { image, name: `${registry}/team/${spec.seed}:1` }
   }
 
+  async function shareTwoImages(seed: string): Promise<void> {
+    const shape = { sizes: 'even', sizeBytes: mib } as const
+    const base = await realisticImage({ seed, layerCount: 4, ...shape })
+    const images = await Promise.all(
+      ['a', 'b'].map((name) => push({ seed: seed + name, base, layerCount: 20, ...shape })),
+    )
+    lab.upstream.forget()
+    await Promise.all(
+      lab.nodes.flatMap((node, index) =>
+        (index % 2 === 0 ? images : images.toReversed()).map(({ name }) => kubeletPull(node, name)),
+      ),
+    )
+    for (const { image } of images) await rightEverywhere(lab.nodes, image.host)
+    // A deadlock ends with followers that give up and download their own copies.
+    assert.ok(sentByUpstream(lab) < 1.15 * 3 * mib, `${sentByUpstream(lab)} bytes came from the registry`)
+  }
+
   for (const [slots, rangeBytes] of [
     [1, 0],
     [3, 0],
@@ -50,27 +67,19 @@ describe("containerd's download slots", { skip: skipLab || newest?.skip }, () =>
     const ranges = rangeBytes === 0 ? '' : ' and parallel ranges'
     it(`with ${slots} slots${ranges}, nodes that pull two images in opposite orders share their downloads`, async () => {
       await setTransfer({ max_concurrent_downloads: slots, concurrent_layer_fetch_buffer: rangeBytes })
-      const seed = `slots-${slots}-${rangeBytes}`
-      const shape = { sizes: 'even', sizeBytes: mib } as const
-      const base = await realisticImage({ seed, layerCount: 4, ...shape })
-      const images = await Promise.all(
-        ['a', 'b'].map((name) => push({ seed: seed + name, base, layerCount: 20, ...shape })),
-      )
-      lab.upstream.forget()
-      await Promise.all(
-        lab.nodes.flatMap((node, index) =>
-          (index % 2 === 0 ? images : images.toReversed()).map(({ name }) => kubeletPull(node, name)),
-        ),
-      )
-      for (const { image } of images) await rightEverywhere(lab.nodes, image.host)
-      // A deadlock ends with followers that give up and download their own copies.
-      assert.ok(sentByUpstream(lab) < 1.15 * 3 * mib, `${sentByUpstream(lab)} bytes came from the registry`)
+      await shareTwoImages(`slots-${slots}-${rangeBytes}`)
     })
   }
 
   it('are freed by requeued requests, which are not logged as failures', async () => {
-    const lines = (await Promise.all(lab.nodes.map(({ starling }) => starling.requestLog()))).flat()
-    const requeued = lines.filter(({ reason }) => String(reason).startsWith('requeued'))
+    const findRequeued = async () =>
+      (await Promise.all(lab.nodes.map(({ starling }) => starling.requestLog())))
+        .flat()
+        .filter(({ reason }) => String(reason).startsWith('requeued'))
+    // Nothing is requeued in a rollout in which one node happens to lead both images.
+    for (let round = 0; round < 5 && (await findRequeued()).length === 0; round++)
+      await shareTwoImages(`contended-${round}`)
+    const requeued = await findRequeued()
     assert.deepEqual(new Set(requeued.map(({ incomplete }) => incomplete)), new Set([false]))
   })
 
