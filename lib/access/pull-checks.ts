@@ -10,7 +10,7 @@ import { byDigest, type HeldImage } from './verdict.ts'
 /** The layers of one pull wait this long for the result, in total. Without it, they come only from their own repository or public images. */
 const maxWaitMs = 2_000
 
-/** What is known about the image of a running pull. Both results are false while the registry has not responded. */
+/** The access status of the image of a running pull. Both results are false while the registry has not responded. */
 export interface PullCheck {
   /** Whether the registry has served the manifest anonymously. */
   isServed(): boolean
