@@ -57,6 +57,7 @@ export class RegistryTrials {
   readonly #options: RegistryTrialsOptions
   #trial: Trial | undefined
   #isPreparing = false
+  #isListing = false
   #preparedMs = Number.NEGATIVE_INFINITY
   #refreshedMs = Number.NEGATIVE_INFINITY
 
@@ -95,9 +96,20 @@ export class RegistryTrials {
     }
   }
 
+  /** Updates a pull's queued layers. They can make it late although each running layer ends soon. */
+  listQueue(pull: Pull): void {
+    if (this.#isListing || !pull.hasQueue) return
+    this.#isListing = true
+    void this.#listPending(pull).finally(() => {
+      this.#isListing = false
+    })
+  }
+
   /** Returns what a trial needs from a new request of containerd. */
-  requested(blob: BlobName, claim: Request): Promise<TrialStep | undefined> {
-    return this.#perform(this.#step({ type: 'requested', blob }), blob, claim)
+  async requested(blob: BlobName, claim: Request): Promise<TrialStep | undefined> {
+    if (this.#trial === undefined) return undefined
+    const running = this.#options.sources.running(this.#nowMs)
+    return this.#perform(this.#step({ type: 'requested', blob, running }), blob, claim)
   }
 
   /** Returns what a trial needs from a running request. */
@@ -292,7 +304,7 @@ export class RegistryTrials {
     if (pull.listed === undefined || this.#nowMs - pull.listed.atMs > sourcePolicy.queueAgeMs) {
       const listed = await downloads().list()
       const blobs = listed
-        .filter(({ digest }) => pull.activeBlobs.get(digest) !== Number.POSITIVE_INFINITY)
+        .filter(({ digest }) => !pull.hasArrived(digest))
         .map(({ digest, sizeBytes, reachedBytes }) => ({
           digest,
           remainingBytes: sizeBytes - reachedBytes,

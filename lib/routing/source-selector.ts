@@ -4,11 +4,11 @@ import {
   type BlobName,
   type Claim,
   type Found,
+  firstProgressMs,
   foundIn,
   type HolderRequest,
   type LookupAnswer,
   type Miss,
-  progressIntervalMs,
   type TransferDecision,
   type TransferProgress,
   type TransferReport,
@@ -116,6 +116,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
     if (mayUseRegistry(facts)) void this.#fallback.mayTry(progress, this.#holderOf(facts))
     const { rule, decision, penalty, comparison } = await decide(facts)
     if (comparison !== undefined) this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
+    else if (rule === undefined && facts.rates?.kind === 'link') this.#trials.listQueue(facts.pull)
     if (penalty !== undefined && !this.isSkipped(penalty.peerId))
       this.observe(penalty.peerId, () => this.sources.avoid(penalty.peerId, penalty.cause, this.nowMs), rule)
     if (decision.action === 'ask-load') this.sources.peers.of(peerId).loadAskedMs = this.nowMs
@@ -167,7 +168,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
       isRoleEnded,
       isDead: this.member(peerId)?.state === 'dead',
       isSilent: silentMs >= this.patienceMs(defaultFlightSettings.patienceMs),
-      isFlowing: silentMs <= 1.2 * progressIntervalMs,
+      isFlowing: silentMs <= 1.2 * firstProgressMs,
       candidateOf: (other) => (this.isExpectedToServe(other, progress) ? this.parentOf(other) : undefined),
       isMetadataLate: () => this.#isLateMetadata(progress),
       canRegistryReplace: () => this.#fallback.replaces(progress, [peerId]),

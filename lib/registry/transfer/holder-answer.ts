@@ -1,6 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { BodySpan, RequestedRange } from '../../core/byte-range.ts'
-import { progressIntervalMs, type TransferReport, type UploadLoad } from '../../core/lookup.ts'
+import {
+  firstProgressMs,
+  progressIntervalMs,
+  type TransferReport,
+  type UploadLoad,
+} from '../../core/lookup.ts'
 import { every } from '../../system/ticker.ts'
 import { TimeoutError, within } from '../../system/within.ts'
 import { rangeHeader, readAnswerHead } from '../peers/answer-head.ts'
@@ -66,7 +71,7 @@ export class HolderAnswer {
     const holderTimeoutMs = deps.limits.stallTimeoutMs + roundTrips * holder.roundTripMs
     this.#stallTimeoutMs = Math.round(this.#isParent ? (parents?.timeoutMs ?? 0) : holderTimeoutMs)
     // Without a decision, the request stays with its peer.
-    const firstTickMs = deps.now() + progressIntervalMs / 2
+    const firstTickMs = deps.now() + firstProgressMs - progressIntervalMs
     this.#stopTicks = every(progressIntervalMs, () => {
       if (deps.now() >= firstTickMs) this.#tick().catch(() => {})
     })

@@ -13,6 +13,8 @@ const maxEntries = 1024
 export interface DownloadPeriod {
   startedMs: number
   activeMs: number
+  /** The time before its first data in which transfers from peers held all download slots. */
+  queuedMs: number
   bytes: number
   count: number
   readonly open: Set<Download>
@@ -45,7 +47,7 @@ interface Download extends BlobName {
 export type OwnSample = Omit<RateSample, 'node'> & { readonly registry: string }
 
 export function beginPeriod(nowMs: number, trial?: TrialTerms): DownloadPeriod {
-  return { startedMs: nowMs, activeMs: nowMs, bytes: 0, count: 0, open: new Set(), trial }
+  return { startedMs: nowMs, activeMs: nowMs, queuedMs: 0, bytes: 0, count: 0, open: new Set(), trial }
 }
 
 /**
@@ -92,6 +94,12 @@ export class OwnDownloads {
   /** Whether a pull has sent containerd to the registry for a blob that has not arrived, apart from a trial. */
   isWaitingFor(pull: Pull): boolean {
     return [...(this.#periods.get(pull.name.registry)?.open ?? [])].some((one) => one.pull === pull)
+  }
+
+  /** Transfers from peers hold all download slots, so a download that has not begun is still in containerd's queue. */
+  slotsTaken(nowMs: number): void {
+    for (const period of this.#periods.values())
+      if (period.bytes === 0) period.queuedMs = nowMs - period.startedMs
   }
 
   /** The blob comes from peers after all. */
@@ -159,14 +167,14 @@ function averageRate({ bytes, startedMs, activeMs }: DownloadPeriod, isLowerBoun
 }
 
 function sampleOf(period: DownloadPeriod): Omit<RateSample, 'node'> {
-  const { startedMs, activeMs, bytes, count, open, trial } = period
+  const { startedMs, activeMs, queuedMs, bytes, count, open, trial } = period
   const durationMs = Math.max(1, activeMs - startedMs)
   const eachMs = (durationMs * Math.min(count, downloadSlots)) / count
   const { measuredMs, farCostMs } = sourcePolicy
-  // Only a trial's end is observed immediately.
+  // Only a trial's end is observed immediately. A period that was mostly queued shows only a lower bound.
   const isLong =
     trial === undefined
-      ? eachMs >= measuredMs && durationMs >= farCostMs
+      ? eachMs >= measuredMs && durationMs >= Math.max(farCostMs, 2 * queuedMs)
       : eachMs >= measuredMs + 2 * trial.overheadMs
   const isMeasured = (isLong && bytes >= unseenBytes([...open])) || isTooSlow(period, activeMs)
   const bytesPerSecond = averageRate(period, false)

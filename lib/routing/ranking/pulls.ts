@@ -123,6 +123,10 @@ export class Pull {
     this.unlist(digest)
   }
 
+  hasArrived(digest: Digest): boolean {
+    return this.activeBlobs.get(digest) === Number.POSITIVE_INFINITY
+  }
+
   /** The store reports a blob later than its transfer or download ends. */
   unlist(digest: Digest): void {
     if (this.activeBlobs.has(digest)) this.activeBlobs.set(digest, Number.POSITIVE_INFINITY)

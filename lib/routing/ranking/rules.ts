@@ -2,10 +2,16 @@
 import type { LeaveReason } from '../../core/leave-reason.ts'
 import { type Candidate, progressIntervalMs, type TransferDecision } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import { provenHolder } from './faster-holder.ts'
+import { provenHolder, untriedHolder } from './faster-holder.ts'
 import { isSevere } from './penalty.ts'
 import { type RateFacts, starvedRate } from './rate-facts.ts'
-import { type Comparison, isProvenSlow, provingTrial, trialReason } from './registry-comparison.ts'
+import {
+  type Comparison,
+  isProvenSlow,
+  mayEndLate,
+  provingTrial,
+  trialReason,
+} from './registry-comparison.ts'
 import type { Knowledge, Situation } from './situation.ts'
 import type { TrialStep } from './trial.ts'
 import type { RateSample } from './zone-rates.ts'
@@ -244,6 +250,14 @@ export const rules = {
     facts.blocksLead && facts.progress.isSpooled && !facts.progress.isAhead && freeSlot(facts, 'slot-needed'),
 
   'back-to-parent': (facts) => facts.backTo !== undefined && switchTo(facts, facts.backTo),
+
+  // A trial comes first, because all holders may be behind one slow network.
+  'untried-holder': byRate(async ({ comparison }, facts) => {
+    const to = comparison && mayEndLate(comparison) && untriedHolder(facts, facts.known)
+    return to
+      ? !(mayUseRegistry(facts) && (await facts.canRegistryReplace())) && switchTo(facts, to)
+      : undefined
+  }),
 
   'outdated-load': (facts) =>
     comparesRates(facts) &&

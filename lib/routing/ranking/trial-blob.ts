@@ -10,6 +10,8 @@ export interface PendingBlob {
   readonly remainingBytes: number
   /** Data that has arrived but not reached containerd, so that the registry would send it again. */
   readonly heldBytes?: number
+  /** Its transfer is expected to end before the next progress report, at which a trial could take it over. */
+  readonly isEnding?: boolean
 }
 
 /** The pull's previous trial, whose result was unclear. */
@@ -77,6 +79,7 @@ export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFac
   const distance = ({ remainingBytes: bytes }: PendingBlob) =>
     Math.abs(Math.log(bytes / wanted)) * (bytes > wanted ? 1.5 : 1)
   const [best] = choices
+    .filter(({ isEnding }) => !isEnding)
     .map(({ digest, remainingBytes, heldBytes = 0 }) => ({
       digest,
       remainingBytes: remainingBytes + heldBytes,

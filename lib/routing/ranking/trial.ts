@@ -32,7 +32,7 @@ export type TrialStep = 'registry' | 'requeue' | 'truncate'
 
 export type TrialEvent =
   /** A request has received a slot. */
-  | { readonly type: 'requested'; readonly blob: BlobName }
+  | { readonly type: 'requested'; readonly blob: BlobName; readonly running: readonly RunningRequest[] }
   /** `running` lists the requests that hold a slot, those that lose the least by ending first. */
   | {
       readonly type: 'progressed'
@@ -101,7 +101,7 @@ export class Trial {
     }
     switch (event.type) {
       case 'requested':
-        return this.#requested(event.blob.digest, nowMs)
+        return this.#requested(event.blob.digest, event.running, nowMs)
       case 'progressed':
         return event.blob.canFallBack && !event.blob.isAhead
           ? this.#progressed(event.blob, event.running, nowMs)
@@ -140,10 +140,12 @@ export class Trial {
     return name.registry === registry && name.repository === repository
   }
 
-  #requested(digest: Digest, nowMs: number): TrialEffects {
+  #requested(digest: Digest, running: readonly RunningRequest[], nowMs: number): TrialEffects {
     const { pull, blob, pending } = this.plan
     if (digest === blob.digest) return this.#phase === 'seeking' ? this.#send(nowMs) : {}
     if (this.#phase === 'running' || !pending.some((one) => one.digest === digest)) return {}
+    // Each request allows only two requeues, so none is spent on seeking a blob that is not in the queue.
+    if (this.#phase === 'seeking' && running.some((one) => one.digest === blob.digest)) return {}
     if (!this.#requeued.has(digest)) return this.#rotate(digest, 'requeue', nowMs)
     if (this.#phase === 'queued') {
       this.#phase = 'running'
@@ -200,10 +202,12 @@ export class Trial {
 
   #tick(isSuspectLeft: boolean, nowMs: number): TrialEffects {
     const isExpired = nowMs - this.#beganMs >= sourcePolicy.trialMs
-    if (this.#phase === 'seeking') return isExpired || isSuspectLeft ? { result: 'none' } : {}
+    const { pull, blob } = this.plan
+    if (this.#phase === 'seeking')
+      return isExpired || isSuspectLeft || pull.hasArrived(blob.digest) ? { result: 'none' } : {}
     if (!isExpired) return {}
     // The registry is too slow even to show that, so this pull tries no further layer.
-    this.plan.pull.unclearTrial = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
+    pull.unclearTrial = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
     return { result: 'none', withdraws: true }
   }
 

@@ -180,6 +180,16 @@ const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
     [{ progress: { ...spooled, isAhead: true } }],
   ],
   'back-to-parent': [{ backTo: other }, 'switch slower-than-peer to other'],
+  'untried-holder': [
+    {
+      rates: slow,
+      pull: new Pull(progress, 0),
+      holders: () => [other],
+      canRegistryReplace: async () => false,
+    },
+    'switch slower-than-peer to other',
+    [{ rates: healthy }],
+  ],
   'outdated-load': [
     { rates: slow, prepare: (peers) => Object.assign(peers.of(peer), { loadAtMs: 0 }) },
     'ask-load',
@@ -251,6 +261,7 @@ const precedence: Record<string, readonly (readonly [RuleName, RuleName, Change?
     ['faster-registry', 'slow-source'],
     ['slow-relay', 'slow-source', { rates: { ...slow, isSlowRelay: true } }],
     ['next-parent', 'slow-source'],
+    ['untried-holder', 'slow-source'],
     ['idle-slot', 'outdated-load'],
     ['back-to-parent', 'outdated-load'],
   ],

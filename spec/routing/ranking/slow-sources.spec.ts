@@ -234,6 +234,21 @@ describe('among several holders', () => {
     assert.deepEqual([node.causeOf('holder'), node.causeOf('other')], [undefined, undefined])
   })
 
+  it('a transfer tries further ones without a registry, until the pull is late', async () => {
+    const node = pullingNode({ ...airGap, holders: [...'abcdefghij'] })
+    const tried = []
+    for (let next = 'a'; next !== 'stayed'; next = (await node.pull(next, { rate: slow })).result)
+      tried.push(next)
+    assert.deepEqual([tried.length, new Set(tried).size], [4, 4])
+  })
+
+  it('a transfer measures the registry before it tries a third one', async () => {
+    const node = pullingNode({ holders: [...'abc'] })
+    const second = (await node.pull('a', { rate: slow })).result
+    await node.pull(second, { rate: slow })
+    assert.equal(node.causeOf(second), 'slower-than-registry')
+  })
+
   it('a transfer does not try another zone without evidence, or any holder on a metered link', async () => {
     await assertResult({ ...airGap, holders: ['holder', 'far'] }, { rate: slow }, 'stayed')
     await assertResult({ isMetered: true, holders: ['holder', 'other'] }, { rate: slow }, 'stayed')

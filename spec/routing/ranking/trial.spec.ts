@@ -58,8 +58,8 @@ test('a queued trial frees another slot and restarts its clock only while the bl
   const [blocking, other] = [request('blocking layer'), request('other layer')]
   const outcomes = [[other, blocking], [other]].map((running) => {
     const trial = beginTrial([chosen, blocking, other])
-    trial.step({ type: 'requested', blob: { ...name, digest: chosen.digest } }, 100)
-    trial.step({ type: 'requested', blob: { ...name, digest: blocking.digest } }, 200)
+    trial.step({ type: 'requested', blob: { ...name, digest: chosen.digest }, running }, 100)
+    trial.step({ type: 'requested', blob: { ...name, digest: blocking.digest }, running }, 200)
     trial.step({ type: 'blocked', digest: blocking.digest }, 200)
     return [progress(trial, running, 500), trial.period.startedMs]
   })

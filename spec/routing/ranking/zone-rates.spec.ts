@@ -100,3 +100,16 @@ test("a download that ran beside a trial replaces the trial's result only if it 
     assert.equal(expected.bytesPerSecond, isKept ? 80 : 5000)
   }
 })
+
+test("a trial's proof survives a download that began before it, but not a later one", () => {
+  const proof = sample(self, 900, 1, { against: slow, isMeasured: false, isFaster: true })
+  const later = sample(self, 700, 2)
+  for (const bytesPerSecond of [10, 9000]) {
+    const rates = new ZoneRates()
+    const beside = sample(self, bytesPerSecond, 1, { endMs: hourMs + 20, durationMs: 4000 })
+    for (const one of [proof, beside]) rates.add('docker.io', one)
+    assert.deepEqual(rates.of('docker.io', beside.endMs), [beside, proof])
+    rates.add('docker.io', later)
+    assert.deepEqual(rates.of('docker.io', later.endMs), [later])
+  }
+})

@@ -124,8 +124,6 @@ function isUndetectable({ blob, holders }: Mix, { sink, durationMs }: Run): bool
 function assertDeliveredInTime(mix: Mix, run: Run): void {
   if (isUndetectable(mix, run)) return
   assertDelivered(mix, run)
-  // After two slow holders, the rules take this node's own link for the cause.
-  if (mix.holders.filter(({ behaviour }) => behaviour === 'slow').length > 1) return
   const lateMs = run.durationMs - run.sink.bytes / 12_500
   assert.ok(lateMs <= sourcePolicy.lateMs, `${lateMs} ms later than from the healthy holder alone`)
 }
