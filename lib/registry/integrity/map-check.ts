@@ -3,7 +3,9 @@ import type { Digest } from '../../core/digest.ts'
 import type { CandidatePeer } from '../../core/lookup.ts'
 import type { Metrics } from '../../core/ports.ts'
 import { maxBufferedSizeBytes } from '../../core/spool.ts'
+import { within } from '../../system/within.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
+import { ended } from '../transfer/ended.ts'
 import {
   type CheckJob,
   type StartCheck,
@@ -16,6 +18,8 @@ import { edgesOf, PieceCheck, type PieceEdges } from './piece-check.ts'
 
 /** The time allowed for fetching the edges of a range, from all holders together. */
 const edgesTimeoutMs = 3000
+/** A second holder is queried after this long, so that one slow holder cannot leave a range unverified. */
+const secondHolderMs = edgesTimeoutMs / 2
 
 export interface MapCheckDeps {
   readonly peers: Pick<PeerClient, 'open'>
@@ -44,20 +48,29 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
 
   /** Fetches the edges of a range, preferring the holders that voted for the map. */
   async function findEdges(
-    { body, path, signal: ended, candidates }: CheckJob,
+    { body, path, signal: over, candidates }: CheckJob,
     voters: readonly CandidatePeer[],
   ): Promise<PieceEdges | undefined> {
-    const signal = AbortSignal.any([ended, AbortSignal.timeout(edgesTimeoutMs + questionDelayMs(candidates))])
+    const distanceMs = questionDelayMs(candidates)
+    const enough = new AbortController()
+    const signal = AbortSignal.any([over, enough.signal, AbortSignal.timeout(edgesTimeoutMs + distanceMs)])
     const { before, after } = edgesOf(body)
     const voterIds = new Set(voters.map(({ peerId }) => peerId))
     const peers = candidates.map(({ peer }) => peer)
     peers.sort((a, b) => Number(voterIds.has(b.peerId)) - Number(voterIds.has(a.peerId)))
-    for (const peer of peers) {
-      const question = { peers: deps.peers, peer, path, signal }
-      const [first, last] = await Promise.all([askForPart(question, before), askForPart(question, after)])
-      if (first !== undefined && last !== undefined) return { before: first, after: last }
+    const ask = async (): Promise<PieceEdges | undefined> => {
+      for (let peer = peers.shift(); peer !== undefined && !signal.aborted; peer = peers.shift()) {
+        const question = { peers: deps.peers, peer, path, signal }
+        const [first, last] = await Promise.all([askForPart(question, before), askForPart(question, after)])
+        if (first === undefined || last === undefined) continue
+        enough.abort(ended)
+        return { before: first, after: last }
+      }
+      return undefined
     }
-    return undefined
+    const asked = ask()
+    await within(secondHolderMs + distanceMs, asked).catch(() => {})
+    return (await ask()) ?? asked
   }
 
   async function withMap(job: CheckJob): Promise<TransferCheck | undefined> {

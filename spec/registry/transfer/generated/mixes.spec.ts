@@ -148,3 +148,15 @@ test('a slow holder delivers the blob if the others are intact but unavailable',
     assertDelivered,
   )
 })
+
+test('a resumed blob is verified although the first holder is too slow to supply the start of its piece', async () => {
+  const mix: Mix = {
+    blob: blobs.get(5 * mib + 1) as TestBlob,
+    wanted: parseRange(`bytes=${2 * mib - 1}-`) as RequestedRange,
+    holders: [{ ...healthy, behaviour: 'slow' }, healthy],
+    isRegistryUp: false,
+  }
+  const run = await runMix(mix, limitMsOf(mix))
+  assertDelivered(mix, run)
+  assert.equal(run.result?.verified, true)
+})
