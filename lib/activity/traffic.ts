@@ -65,7 +65,7 @@ export class Traffic {
   }
 
   #count(report: RequestReport, counted: number): void {
-    if (this.#isExcluded(report) || report.path.startsWith(`/v2/${installCheckRepository}/`)) return
+    if (this.#isExcluded(report)) return
     const { bytes, status, source, fromPeer } = report
     // The bodies of error responses do not count as traffic.
     if (status >= 400 || bytes <= counted) return

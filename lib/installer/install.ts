@@ -1,7 +1,7 @@
 import { version } from '../system/version.ts'
 import type { InstallFacts, InstallPlan } from './plan/facts.ts'
 import type { PodObject } from './plan/objects.ts'
-import { neededPermissions } from './plan/permissions.ts'
+import { chartPermissions, installerPermissions } from './plan/permissions.ts'
 import { inspectionRequest, planInstall } from './plan/plan.ts'
 import { isPodReady, nodeOf, podProblem } from './plan/rollout.ts'
 import { cleanupName } from './plan/task-pods.ts'
@@ -35,7 +35,7 @@ export async function installOnCluster(
   const draft = planInstall(facts)
   const { objects, agent } = await renderRelease(tools, release, draft.values)
   const { image } = agent.spec.template.spec.containers[0]
-  await requirePermissions(tools, neededPermissions(objects, tools.namespace, isNewNamespace))
+  await requirePermissions(tools, chartPermissions(objects, isNewNamespace))
   if (options.dryRun === 'client') return options.showPlan(draft, facts, image)
 
   await session.confirm('Inspect the nodes of this cluster with temporary pods?')
@@ -62,7 +62,7 @@ async function readFacts(
   tools: ClusterTools,
   given: ChartValues,
 ): Promise<{ facts: InstallFacts; program: PackedProgram; isNewNamespace: boolean }> {
-  await requirePermissions(tools, neededPermissions([], tools.namespace, false))
+  await requirePermissions(tools, installerPermissions(tools.namespace))
   const namespace = await tools.find('namespace', tools.namespace)
   const isEnding = namespace?.metadata.deletionTimestamp !== undefined
   if (isEnding) await tools.kubectl(['wait', '--for=delete', `namespace/${tools.namespace}`, '--timeout=2m'])

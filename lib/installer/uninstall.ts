@@ -1,6 +1,6 @@
 import type { HelmRelease } from './plan/facts.ts'
 import type { DaemonSetObject, PodObject } from './plan/objects.ts'
-import { neededPermissions } from './plan/permissions.ts'
+import { installerPermissions } from './plan/permissions.ts'
 import { isPodReady, nodeOf } from './plan/rollout.ts'
 import { cleanupDaemonSet, cleanupName, hostPathOf, inspectionName, pausedLabel } from './plan/task-pods.ts'
 import { refuseSecondInstallation, requirePermissions } from './preflight.ts'
@@ -28,7 +28,7 @@ export async function uninstallFromCluster(
   options: { readonly dryRun: boolean; showPlan(removal: ClusterRemoval): void },
 ): Promise<void> {
   const { tools } = session
-  await requirePermissions(tools, neededPermissions([], tools.namespace, false))
+  await requirePermissions(tools, installerPermissions(tools.namespace))
   const release = await findRelease(tools)
   await refuseSecondInstallation(tools, release)
   const [agent] = await tools.listNamed<DaemonSetObject>('daemonsets', 'starling')

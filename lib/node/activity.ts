@@ -8,7 +8,7 @@ import { PullEvents } from '../activity/pull-events.ts'
 import { PullRequests } from '../activity/pull-requests.ts'
 import { PulledContent } from '../activity/pulled-content.ts'
 import { isDown } from '../activity/roll-call.ts'
-import { Traffic, type TrafficKind } from '../activity/traffic.ts'
+import { installCheckRepository, Traffic, type TrafficKind } from '../activity/traffic.ts'
 import { persistTraffic } from '../activity/traffic-file.ts'
 import { TrafficHistory } from '../activity/traffic-history.ts'
 import { Transfers } from '../activity/transfers.ts'
@@ -63,7 +63,9 @@ export function createActivity(options: ActivityOptions): Activity {
       count(kind, bytes)
       if (kind === 'uploaded') rate.add(bytes)
     },
-    (report) => options.importRequests?.has(report) === true,
+    (report) =>
+      options.importRequests?.has(report) === true ||
+      report.path.startsWith(`/v2/${installCheckRepository}/`),
   )
   const persistence = persistTraffic(history, dataDir, log)
   const ownLoad = (withHealth: boolean) => ({

@@ -21,16 +21,20 @@ const ownRequests: readonly (readonly [group: string, resource: string, verbs: s
   ['apps', 'controllerrevisions', 'list'],
 ]
 
-/** The permissions for installing the rendered `objects`, each once. */
-export function neededPermissions(
-  objects: readonly KubeObject[],
-  namespace: string,
-  createsNamespace: boolean,
-): KubePermission[] {
+/** The permissions for reading the cluster's facts, and for running the installer's own pods. */
+export function installerPermissions(namespace: string): KubePermission[] {
   const own = ownRequests.flatMap(([group, path, verbs]) => {
     const [resource = '', subresource] = path.split('/')
     return verbs.split(' ').map((verb) => ({ verb, group, resource, subresource, namespace }))
   })
+  return [{ verb: 'list', group: '', resource: 'nodes' }, ...own]
+}
+
+/** The permissions for installing the rendered `objects`, each once. */
+export function chartPermissions(
+  objects: readonly KubeObject[],
+  createsNamespace: boolean,
+): KubePermission[] {
   const ofChart = objects.flatMap(({ apiVersion, kind, metadata }) => {
     const resource = `${kind.toLowerCase().replace(/y$/, 'ie')}s`
     const group = apiVersion.split('/').at(-2) ?? ''
@@ -42,6 +46,6 @@ export function neededPermissions(
     }))
   })
   const ofCluster = createsNamespace ? [{ verb: 'create', group: '', resource: 'namespaces' }] : []
-  const all = [{ verb: 'list', group: '', resource: 'nodes' }, ...ofCluster, ...own, ...ofChart]
+  const all = [...ofCluster, ...ofChart]
   return [...new Map(all.map((permission) => [JSON.stringify(permission), permission])).values()]
 }
