@@ -96,7 +96,7 @@ export class RegistryTrials {
     }
   }
 
-  /** Updates a pull's queued layers. They can make it late although each running layer ends soon. */
+  /** Refreshes the list of a pull's queued layers, so that its estimated download time includes them. */
   listQueue(pull: Pull): void {
     if (this.#isListing || !pull.hasQueue) return
     this.#isListing = true

@@ -70,6 +70,7 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
     }
     const asked = ask()
     await within(secondHolderMs + distanceMs, asked).catch(() => {})
+    // If the first call has ended, the second sends no request. Otherwise the faster one aborts the other.
     return (await ask()) ?? asked
   }
 

@@ -59,9 +59,9 @@ export function provingTrial(
  */
 export type TrialReason = 'expected' | 'unknown' | 'outdated'
 
-/** Whether the pull takes so long that a much faster source would make it count as late. */
-export function mayEndLate({ waitedMs, remainingBytes, pullRate }: Comparison): boolean {
-  return waitedMs + (remainingBytes * 1000) / pullRate >= sourcePolicy.lateMs
+/** Estimates the pull's total download time: the time so far, plus the remaining bytes at the current rate. */
+export function estimatedPullMs({ waitedMs, remainingBytes, pullRate }: Comparison): number {
+  return waitedMs + (remainingBytes * 1000) / pullRate
 }
 
 /** Why the registry deserves a trial, if it does. */
@@ -71,7 +71,7 @@ export function trialReason(
   self: PeerId,
 ): TrialReason | undefined {
   const { suspect, requiredRate, pullBeganMs, slowedMs } = comparison
-  const { margin } = sourcePolicy
+  const { margin, lateMs } = sourcePolicy
   // A trial beside a fast source shares the node's link, and shows only that the registry does not beat that source.
   const isCurrent = ({ isMeasured, endMs, against, node }: RateSample) =>
     isMeasured &&
@@ -84,7 +84,7 @@ export function trialReason(
   const { bytesPerSecond, isConfirmed } = expectedRate(samples, self, suspect, pullBeganMs)
   // If a leader's replacement is slow too, the registry is the likelier cause.
   if (bytesPerSecond >= requiredRate * (suspect.isReplacement ? margin : 1)) return 'expected'
-  if (suspect.isRelay || !mayEndLate(comparison)) return undefined
+  if (suspect.isRelay || estimatedPullMs(comparison) < lateMs) return undefined
   if (!isConfirmed) return 'unknown'
   if (!suspect.isNearHolder && slowedMs === undefined) return undefined
   return samples.some(isCurrent) ? undefined : 'outdated'

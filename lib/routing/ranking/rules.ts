@@ -4,11 +4,12 @@ import { type Candidate, progressIntervalMs, type TransferDecision } from '../..
 import type { PeerId } from '../../core/peer-id.ts'
 import { provenHolder, untriedHolder } from './faster-holder.ts'
 import { isSevere } from './penalty.ts'
+import { sourcePolicy } from './policy.ts'
 import { type RateFacts, starvedRate } from './rate-facts.ts'
 import {
   type Comparison,
+  estimatedPullMs,
   isProvenSlow,
-  mayEndLate,
   provingTrial,
   trialReason,
 } from './registry-comparison.ts'
@@ -251,12 +252,13 @@ export const rules = {
 
   'back-to-parent': (facts) => facts.backTo !== undefined && switchTo(facts, facts.backTo),
 
-  // A trial comes first, because all holders may be behind one slow network.
   'untried-holder': byRate(async ({ comparison }, facts) => {
-    const to = comparison && mayEndLate(comparison) && untriedHolder(facts, facts.known)
-    return to
-      ? !(mayUseRegistry(facts) && (await facts.canRegistryReplace())) && switchTo(facts, to)
-      : undefined
+    const isLong = comparison !== undefined && estimatedPullMs(comparison) >= sourcePolicy.lateMs
+    const to = isLong ? untriedHolder(facts, facts.known) : undefined
+    if (to === undefined) return undefined
+    // The registry is measured first, because all holders may be behind one slow network.
+    if (mayUseRegistry(facts) && (await facts.canRegistryReplace())) return undefined
+    return switchTo(facts, to)
   }),
 
   'outdated-load': (facts) =>

@@ -1,7 +1,7 @@
 import type { Digest } from '../../core/digest.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { sourcePolicy } from './policy.ts'
-import { type Comparison, type TrialReason, trialReason } from './registry-comparison.ts'
+import { type Comparison, estimatedPullMs, type TrialReason, trialReason } from './registry-comparison.ts'
 import { expectedRate, type RateSample } from './zone-rates.ts'
 
 /** A blob that containerd is waiting for, and its missing bytes. */
@@ -102,7 +102,7 @@ function isWorthAnyBlob(
   reason: TrialReason,
   { comparison, samples, self, overheadMs, unclear }: TrialFacts,
 ): boolean {
-  const { suspect, waitedMs, remainingBytes, pullRate } = comparison
+  const { suspect, pullRate } = comparison
   if (reason === 'outdated') return false
   // A suspect that uploads measurably faster than it has downloaded was limited by the registry, not by its own link.
   const showsRegistry = (node: PeerId, bytesPerSecond: number) =>
@@ -117,6 +117,5 @@ function isWorthAnyBlob(
   const { lateMs, margin } = sourcePolicy
   const expected = expectedRate(samples, self, suspect, comparison.pullBeganMs).bytesPerSecond
   if (comparison.isInconclusive && expected < margin * comparison.requiredRate) return false
-  const totalMs = waitedMs + (remainingBytes * 1000) / pullRate
-  return totalMs * (1 - pullRate / expected) >= lateMs
+  return estimatedPullMs(comparison) * (1 - pullRate / expected) >= lateMs
 }
