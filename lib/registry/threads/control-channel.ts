@@ -18,6 +18,7 @@ import type {
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Spool } from '../../core/spool.ts'
 import { MessageBatch } from './message-batch.ts'
+import { TurnQueue } from './turn-queue.ts'
 
 type Question =
   | { readonly ask: 'lookup'; readonly id: number; readonly query: LookupQuery }
@@ -49,6 +50,8 @@ type Answer =
 /** Request reports are dropped while this many are unacknowledged. */
 const maxUnreadReports = 4096
 const reportsPerReceipt = 64
+/** Enough for the progress reports of an ordinary pull, which arrive together. */
+const messagesPerTurn = 8
 
 export interface ControlClientOptions {
   /** After this timeout, a call rejects with StarlingError INTERNAL. */
@@ -249,12 +252,14 @@ export function serveControl(
     }
   }
 
+  const incoming = new TurnQueue(messagesPerTurn, receive)
   port.on('message', (messages: readonly (Question | Notice)[]) => {
-    for (const message of messages) receive(message)
+    for (const message of messages) incoming.push(message)
   })
   return () => {
     if (closed) return
     closed = true
+    incoming.flush()
     port.close()
     for (const [peerId, count] of running) {
       for (let index = 0; index < count; index++) {

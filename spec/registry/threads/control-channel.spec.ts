@@ -5,6 +5,7 @@ import type {
   LookupAnswer,
   RegistryControl,
   RequestReport,
+  TransferProgress,
   TransferReport,
 } from '../../../lib/core/lookup.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
@@ -129,4 +130,19 @@ test("reports a worker's open transfers as cancelled when its channel closes", a
     control.transfers.map(({ outcome }) => outcome),
     ['complete', 'cancelled', 'cancelled'],
   )
+})
+
+test('a burst of progress reports is handled in order, and does not occupy one turn of the event loop', async () => {
+  const offsets = Array.from({ length: 64 }, (_, index) => index)
+  const handled: number[] = []
+  const inFirstTurn = Promise.withResolvers<number>()
+  const control = new SpecControl()
+  control.progressed = async ({ offset }) => {
+    if (handled.push(offset) === 1) setImmediate(() => inFirstTurn.resolve(handled.length))
+    return { action: 'stay', isFlowing: true }
+  }
+  using opened = channel(control, { maxInFlight: offsets.length })
+  await Promise.all(offsets.map((offset) => opened.client.progressed({ offset } as TransferProgress)))
+  assert.deepEqual(handled, offsets)
+  assert.ok((await inFirstTurn.promise) <= offsets.length / 4)
 })
