@@ -68,8 +68,11 @@ function ownRate(
 }
 
 /** Records that a transfer has ended. A new request for the blob, or a report of its progress, reverses that. */
-export function recordTransferEnd(role: OwnRole | undefined, parent: PeerId): void {
-  if (role?.parent === parent && isDirect(role)) role.watchedMs = Number.NEGATIVE_INFINITY
+export function recordTransferEnd(role: OwnRole | undefined, parent: PeerId, nowMs: number): void {
+  if (role?.parent !== parent || !isDirect(role)) return
+  role.watchedMs = Number.NEGATIVE_INFINITY
+  // The role must last until the claim that follows a refusal: see `wasAskedEarly`.
+  role.grewMs = nowMs
 }
 
 /** Makes a role refuse children, and reports that immediately. */

@@ -147,6 +147,24 @@ export function isDirect({ role, steward }: OwnRole): boolean {
   return role === 'follow' && steward === undefined
 }
 
+/**
+ * The peers that a request could not read from. They exclude those from which a steward has moved it, because a lost
+ * leader would rule out all of its followers too.
+ * @param tried every peer that the transfer has left
+ */
+export function leftPeers(role: OwnRole | undefined, tried: readonly PeerId[]): readonly PeerId[] {
+  const failed = tried.filter((one) => role?.movedFrom.includes(one) !== true)
+  return role?.parent === undefined ? failed : [role.parent, ...failed]
+}
+
+/**
+ * Whether a follower may have requested a blob from its image's leader before that node's containerd did. The leader has
+ * then not failed, and only the steward knows whether it is downloading the blob now.
+ */
+export function wasAskedEarly(role: OwnRole | undefined, peerId: PeerId): boolean {
+  return role?.parent === peerId && isDirect(role) && !hasStarted(role)
+}
+
 /** Aligns the timers of all roles, so that the node wakes once for them. */
 export function nextMultiple(nowMs: number, intervalMs: number): number {
   return (Math.floor(nowMs / intervalMs) + 1) * intervalMs
