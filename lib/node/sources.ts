@@ -61,6 +61,7 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
     isReachable: (registry) => upstream.isReachable(registry),
     sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
     checkAccess: (blob) => registryClient.blobAccess(blob),
+    seesDownloads: store.source().kind === 'containerd',
     isEmbeddedSource: ({ registry, digest }) =>
       options.settings.current().access?.hasEmbeddedMirror?.(registry) === true &&
       parts.catalog.findHolders(registry, digest, 1).peers.length > 0,

@@ -22,6 +22,8 @@ export interface FallbackOptions {
    * slow one nor shows the registry's rate.
    */
   readonly isEmbeddedSource?: (blob: BlobName) => boolean
+  /** False if the store does not show its clients' downloads, so that a trial could have no result. */
+  readonly seesDownloads?: boolean
   readonly clock: Clock
   readonly metrics: Metrics
 }
@@ -42,7 +44,7 @@ export class Fallback {
    * @param holder undefined if a leader is downloading the blob
    */
   async mayTry(blob: BlobName, holder: PeerId | undefined): Promise<boolean> {
-    if (this.#options.isEmbeddedSource?.(blob)) return false
+    if (this.#options.seesDownloads === false || this.#options.isEmbeddedSource?.(blob)) return false
     const repository = this.#options.sources.registries.repository(blob)
     const isLeader = holder === undefined
     const [isImported] = await Promise.all([this.#isImport(blob, holder), this.#check(blob)])

@@ -35,7 +35,7 @@ import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from 
 export interface SourceSelectorOptions
   extends PeerRankingOptions,
     Pick<RegistryTrialsOptions, 'sampleBlob' | 'capacity'>,
-    Pick<FallbackOptions, 'isReachable' | 'checkAccess' | 'isEmbeddedSource'> {
+    Pick<FallbackOptions, 'isReachable' | 'checkAccess' | 'isEmbeddedSource' | 'seesDownloads'> {
   readonly rates: RegistryTrialsOptions['rates'] & Pick<RateService, 'askHolder'>
   readonly downloads: () => LocalDownloads
   /** Reads from the local store. Never rejects. */

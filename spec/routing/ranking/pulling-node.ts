@@ -46,6 +46,7 @@ export interface NodeOptions {
   /** The holders have imported the image. */
   readonly isImported?: boolean
   readonly hasEmbeddedMirror?: boolean
+  readonly seesDownloads?: boolean
 }
 
 export type Status = Pick<
@@ -119,6 +120,7 @@ export function pullingNode(options: NodeOptions = {}) {
     clock,
     rates,
     isEmbeddedSource: () => options.hasEmbeddedMirror === true,
+    seesDownloads: options.seesDownloads ?? true,
     checkAccess: async () => ({ access, durationMs: registryRoundTripMs }),
     downloads: () => ({
       list: async () =>

@@ -85,6 +85,7 @@ describe('a holder is kept', () => {
       { rate: slow },
     ],
     ['if the embedded mirror would use it too', { hasEmbeddedMirror: true }, { rate: slow }],
+    ['if the store could not measure a trial', { seesDownloads: false }, { rate: slow }],
     ['in an air gap', { access: 'absent', isReachable: false }, { rate: 1000 }],
     ['on a metered link', { isMetered: true }, { rate: 1000 }],
     ['if the pull is almost finished', {}, { rate: slow, sizeBytes: 3 * slow }],
