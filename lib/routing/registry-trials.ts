@@ -186,7 +186,7 @@ export class RegistryTrials {
     const { rates, fallback, sources, capacity, log } = this.#options
     const { registry } = blob
     const pull = sources.pulls.of(blob)
-    const { peerId: suspect, bytesPerSecond, uploadRate, averageRate, isFar } = initial.suspect
+    const { peerId: suspect, bytesPerSecond, uploadRate, averageRate, isFar, isNearHolder } = initial.suspect
     const plan = async () => this.#plan(pull, initial, await this.#listPending(pull))
     if ((await plan()) === undefined) {
       if (this.#nowMs - this.#refreshedMs < refreshMs) return
@@ -205,7 +205,7 @@ export class RegistryTrials {
       )
       if (sourcePolicy.blobMargin * downloadRate <= uploadRate) return
     }
-    if (!(await rates.beginTrial(registry, suspect, first.isCheap))) return
+    if (!(await rates.beginTrial(registry, suspect, first.isCheap, isNearHolder))) return
     // The coordinator's rates may have changed the plan.
     let chosen = await plan()
     let preview: Preview

@@ -11,6 +11,7 @@ import type { PeerId } from '../../core/peer-id.ts'
 import type { Clock, Service } from '../../core/ports.ts'
 import { chooseStewards, contender } from '../../flights/planner/rendezvous.ts'
 import type { StateFile } from '../../system/state-file.ts'
+import { within } from '../../system/within.ts'
 import type { OwnSample } from '../ranking/own-downloads.ts'
 import { sourcePolicy } from '../ranking/policy.ts'
 import { maxRegistries, type RateSample, ZoneRates } from '../ranking/zone-rates.ts'
@@ -104,11 +105,14 @@ export class RateService implements Service {
   /**
    * Requests the zone's trial. All nodes that suspect a peer skip it as a coordinator, so they ask the same one.
    * @param isCheap otherwise the first coordinator must agree too, which nodes with another suspect ask
+   * @param isHolder the suspect's response would queue behind its uploads on a slow link, so only a prompt refusal counts
    */
-  async beginTrial(registry: string, suspect: PeerId, isCheap: boolean): Promise<boolean> {
+  async beginTrial(registry: string, suspect: PeerId, isCheap: boolean, isHolder = false): Promise<boolean> {
     if (!(await this.exchange(registry, true, suspect))) return false
-    if (isCheap || this.#coordinatorsOf(registry)[0] !== suspect || (await this.exchange(registry, true)))
-      return true
+    if (isCheap || this.#coordinatorsOf(registry)[0] !== suspect) return true
+    const request = this.#ask(suspect, { registry, isTrying: true })
+    const response = await (isHolder ? within(sourcePolicy.noiseMs, request).catch(() => undefined) : request)
+    if (response === undefined || response.isGranted === true) return true
     await this.exchange(registry, false, suspect)
     return false
   }

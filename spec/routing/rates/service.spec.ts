@@ -48,7 +48,11 @@ function network() {
     const known = () => service.samples(registry).map(({ node, bytesPerSecond }) => [node, bytesPerSecond])
     return { service, measure, known }
   }
-  return { time, start }
+  const hang = (name: string) =>
+    handlers.set(idOf(name), async function* () {
+      yield await new Promise<Uint8Array>(() => {})
+    })
+  return { time, start, hang }
 }
 
 test("a node's rate reaches its zone through the coordinator, and no other zone", async () => {
@@ -93,6 +97,20 @@ test('a cheap and an expensive trial exclude each other, whichever peer is slow'
       await b.endTrial(registry, suspect)
       assert.deepEqual(granted, [true, false, true])
     }
+  }
+})
+
+test('a trial does not wait for the slow holder, whichever node coordinates', {
+  timeout: 10_000,
+}, async () => {
+  for (const holder of ['a', 'b', 'c', 'd']) {
+    const { start, hang } = network()
+    const nodes = await Promise.all(names.filter((name) => name !== holder).map((name) => start(name)))
+    hang(holder)
+    const granted: boolean[] = []
+    for (const { service } of nodes.slice(0, 2))
+      granted.push(await service.beginTrial(registry, idOf(holder), false, true))
+    assert.deepEqual(granted, [true, false])
   }
 })
 
