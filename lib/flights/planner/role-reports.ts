@@ -71,7 +71,7 @@ function ownRate(
 export function recordTransferEnd(role: OwnRole | undefined, parent: PeerId, nowMs: number): void {
   if (role?.parent !== parent || !isDirect(role)) return
   role.watchedMs = Number.NEGATIVE_INFINITY
-  // The role must last until the claim that follows a refusal: see `wasAskedEarly`.
+  // The role must last until the claim that follows a refusal: see `lostPeers`.
   role.grewMs = nowMs
 }
 

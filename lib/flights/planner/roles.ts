@@ -148,21 +148,23 @@ export function isDirect({ role, steward }: OwnRole): boolean {
 }
 
 /**
- * The peers that a request could not read from. They exclude those from which a steward has moved it, because a lost
- * leader would rule out all of its followers too.
+ * The peers that a new claim reports as lost. A lost leader rules out all of its followers too, so two kinds are omitted:
+ *
+ * - A parent from which a steward has moved this node.
+ * - A healthy leader of the image that had no data for a direct read. Its containerd may not have requested the blob yet,
+ *   and only the steward knows whether it has done so since.
+ *
  * @param tried every peer that the transfer has left
  */
-export function leftPeers(role: OwnRole | undefined, tried: readonly PeerId[]): readonly PeerId[] {
-  const failed = tried.filter((one) => role?.movedFrom.includes(one) !== true)
-  return role?.parent === undefined ? failed : [role.parent, ...failed]
-}
-
-/**
- * Whether a follower may have requested a blob from its image's leader before that node's containerd did. The leader has
- * then not failed, and only the steward knows whether it is downloading the blob now.
- */
-export function wasAskedEarly(role: OwnRole | undefined, peerId: PeerId): boolean {
-  return role?.parent === peerId && isDirect(role) && !hasStarted(role)
+export function lostPeers(
+  role: OwnRole | undefined,
+  tried: readonly PeerId[],
+  isAvoided: (peerId: PeerId) => boolean,
+): readonly PeerId[] {
+  if (role?.parent === undefined) return tried
+  const others = tried.filter((one) => one !== role.parent && !role.movedFrom.includes(one))
+  const wasAskedEarly = isDirect(role) && !hasStarted(role) && !isAvoided(role.parent)
+  return wasAskedEarly ? others : [role.parent, ...others]
 }
 
 /** Aligns the timers of all roles, so that the node wakes once for them. */
