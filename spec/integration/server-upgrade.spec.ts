@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
 import { createOpsClient } from '../../lib/ops/client.ts'
 import type { ClusterState } from '../../lib/trust/cluster-state.ts'
 import { isClosed } from '../../lib/trust/revocation-list.ts'
@@ -18,6 +18,8 @@ const stateOf = async (server: ClusterNode) =>
   JSON.parse(await readFile(join(server.dir, 'data', 'server', 'state.json'), 'utf8')) as ClusterState
 const admin = <T>(server: ClusterNode, action: string, body: object = {}) =>
   createOpsClient(server.opsSocket).admin<T>(action, body)
+const hasLivePeer = async (server: ClusterNode) =>
+  (await server.ops<PeerView[]>('peers')).some(({ name, state }) => name !== server.name && state === 'alive')
 
 async function changeTo(bin: string, server: ClusterNode): Promise<void> {
   await server.stop()
@@ -67,12 +69,15 @@ describe('servers of the released version', { skip: skipWithoutReleased() }, () 
       what: 'the end of a rotation with servers of both versions',
     })
 
+    // The revoked agents keep dialing with the old PSK, which a restarted server correctly reports as a problem.
+    await Promise.all(agents.slice(0, 2).map((agent) => agent.stop()))
     await changeTo(released, second)
     await assertShare(first, second)
     await changeTo(current, second)
     await changeTo(current, first)
     await assertShare(first, second)
     for (const server of [first, second]) {
+      await eventually(() => hasLivePeer(server), { ...waits, what: `${server.name} has rejoined` })
       assert.deepEqual((await server.ops<StatusView>('status')).problems, [])
       const { servers, revocations } = await stateOf(server)
       assert.ok(Object.values(servers).every(({ peerId }) => peerId !== undefined))
