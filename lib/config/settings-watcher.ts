@@ -26,6 +26,8 @@ export interface SettingsWatcherOptions {
   readonly config: NodeConfig
   /** The file to watch. If undefined, `config` never changes. */
   readonly configFile?: string | undefined
+  /** The content of `configFile` when startup began. A caller of the library may pass a different `config`. */
+  readonly savedConfig?: NodeConfig | undefined
   /** Rereads the configuration. The default validates it for no particular role. */
   readonly readConfig?: ((file: string) => Promise<NodeConfig>) | undefined
   /** False while the servers have disabled mirroring, which overrides the files. */
@@ -111,7 +113,8 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
     if (trust && differs(trust, credentials?.current())) credentials?.set(trust)
     const hasPaths = options.loadCredentials === undefined || trust !== undefined
     if (next && (hasPaths || !differs(next.config.trust, current.config.trust))) apply(next)
-    seen = await fingerprint()
+    // A newer fingerprint could cover a write that was never read.
+    seen = now
     problem = problems.length === 0 ? undefined : problems.join('; ')
     metrics.count(problem === undefined ? 'starling_reloads_total' : 'starling_reload_failures_total')
     if (problem !== undefined)
@@ -128,6 +131,13 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
     } catch {
       return false
     }
+  }
+
+  /** Startup can wait for a server indefinitely, and the kubelet can replace the file at any time. */
+  async function hasChangedDuringStartup(): Promise<boolean> {
+    const saved = await readOwnConfig().catch(() => undefined)
+    if (first.revision !== undefined && saved?.revision !== first.revision) return true
+    return options.savedConfig !== undefined && differs(saved, options.savedConfig)
   }
 
   async function readOwnConfig(): Promise<NodeConfig> {
@@ -175,14 +185,9 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
 
   return {
     async start() {
-      current = settingsOf(first, await readAllowedRegistries(first), hosts)
       seen = await fingerprint()
-      // The kubelet may have replaced the file while the node was starting.
-      if (
-        first.revision !== undefined &&
-        (await readOwnConfig().catch(() => undefined))?.revision !== first.revision
-      )
-        seen = ''
+      current = settingsOf(first, await readAllowedRegistries(first), hosts)
+      if (await hasChangedDuringStartup()) seen = ''
       unsubscribe = sharingAllowed?.subscribe(() => void poll.now())
       poll.start()
     },

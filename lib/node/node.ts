@@ -68,6 +68,8 @@ export async function startNode(
   const running = new ServiceStack(log)
   let network: () => PeerNetwork | undefined = () => undefined
   let isStarting = true
+  const savedConfig =
+    configFile === undefined ? undefined : await readConfig(configFile, role).catch(() => undefined)
 
   try {
     const lock = await lockDataDir(config.dataDir, (error) =>
@@ -126,6 +128,7 @@ export async function startNode(
     const settings = createSettingsWatcher({
       ...common,
       configFile,
+      savedConfig,
       readConfig: (file) => readConfig(file, role),
       sharingAllowed: copies.sharingAllowed(agent?.sharingAllowed),
       credentials,

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
 import { mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -127,6 +128,36 @@ describe('settings of registries.yaml', () => {
       ['new', 'the certificate is bad'],
     )
   })
+
+  it('include a change that is saved while the previous one is applied', async () => {
+    await settings.start()
+    const unsubscribe = settings.subscribe(() => {
+      unsubscribe()
+      writeFileSync(file, 'mirrors:\n  quay.io:\n')
+    })
+    await put('mirrors:\n  docker.io:\n')
+    await settings.reload()
+    await settings.reload()
+    assert.deepEqual(settings.current().mirrors.names, ['quay.io'])
+  })
+
+  for (const [outcome, text, names] of [
+    ['include a change that is saved during startup', 'registries: other.yaml\n', ['quay.io']],
+    ["keep the caller's configuration while the file is unchanged", 'registries: unused.yaml\n', []],
+  ] as const)
+    it(outcome, async () => {
+      const configFile = join(dir, 'config.yaml')
+      await writeFile(join(dir, 'other.yaml'), 'mirrors:\n  quay.io:\n')
+      await writeFile(join(dir, 'unused.yaml'), 'mirrors:\n  docker.io:\n')
+      await writeFile(configFile, 'registries: unused.yaml\n')
+      const savedConfig = await readConfig(configFile)
+      const config = { ...savedConfig, registries: file }
+      await writeFile(configFile, text)
+      settings = createSettingsWatcher({ config, savedConfig, configFile, log, metrics })
+      await settings.start()
+      await settings.reload()
+      assert.deepEqual(settings.current().mirrors.names, names)
+    })
 
   it('applies a rejected configuration once the file that it names is corrected', async () => {
     const [configFile, named] = [join(dir, 'config.yaml'), join(dir, 'other.yaml')]
