@@ -77,7 +77,10 @@ export type FlightMessage =
       readonly sourceRate?: number
       /** The rate at which the flight's leader downloads, if it is in the sender's zone. Nodes of 0.2.0 and earlier ignore it. */
       readonly registryRate?: number
-      /** The time since the leader last sent its containerd to the registry. Nodes of 0.2.0 and earlier ignore it. */
+      /**
+       * The time since the leader last sent its containerd to the registry, or since this download's first data if that is
+       * longer. Nodes of 0.2.0 and earlier ignore it.
+       */
       readonly activeMs?: number
       /** An upper bound of the rate at which the leader downloads this image. Nodes of 0.3.0 and earlier ignore it. */
       readonly leaderRate?: number

@@ -63,7 +63,8 @@ export function statusFor(
     const mayBeQueued = role.progress.state === 'open' && !hasStarted(role)
     const quietMs = Math.max(1, nowMs - role.grewMs)
     const state = mayBeQueued && nowMs - busyMs < patienceMs / 2 ? 'absent' : role.progress.state
-    const activeMs = Math.round(nowMs - ledMs)
+    // A slow containerd requests its layers for seconds, but a running download no longer waits for those requests.
+    const activeMs = Math.round(nowMs - Math.min(ledMs, role.firstDataMs ?? ledMs))
     return { ...role.progress, state, quietMs, activeMs, ...(role.isSuccessor && { isReplacement: true }) }
   }
   if (role !== undefined) {

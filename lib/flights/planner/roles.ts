@@ -54,6 +54,8 @@ export interface OwnRole {
   readonly waitsSinceMs: number
   /** Time of the download's last progress, or of its start. */
   grewMs: number
+  /** When the role's first data was observed. */
+  firstDataMs?: number
   /** When a status or data last arrived from the parent. */
   parentHeardMs: number
   /** The number of status requests without a response. `askedMs` is the time of the first. */
@@ -211,6 +213,13 @@ export function hasStarted(role: OwnRole): boolean {
   return role.progress.state === 'done' || reachedBytes(role) > role.startOffset
 }
 
+/** Records the state of containerd's download. */
+export function recordProgress(role: OwnRole, progress: Progress, grew: boolean, nowMs: number): void {
+  role.progress = progress
+  if (hasStarted(role)) role.firstDataMs ??= nowMs
+  noteLag(role, grew, nowMs)
+}
+
 /** The peers that an unfinished download waits for, nearest first. A long list skips to the root. */
 export function ancestorsOf({ parent, parentStatus, progress }: OwnRole): readonly PeerId[] {
   if (parent === undefined || progress.state === 'done') return []
@@ -284,7 +293,7 @@ function notePassed(role: OwnRole, passedBytes: number, nowMs: number): void {
 }
 
 /** Updates `lagsSinceMs` after this node read bytes, or its parent sent a status. */
-export function noteLag(role: OwnRole, took: boolean, nowMs: number): void {
+function noteLag(role: OwnRole, took: boolean, nowMs: number): void {
   // The parent did not have these bytes before, so the time counts from its status.
   if (backlogBytes(role) <= 0) role.lagsSinceMs = undefined
   else if (took || role.lagsSinceMs === undefined) role.lagsSinceMs = nowMs

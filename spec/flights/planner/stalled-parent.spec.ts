@@ -116,6 +116,19 @@ test('a leader reports its time to download, which begins with its last lead', (
   assert.deepEqual(statusAt(7100), ['absent', 2100, undefined], 'a follower without data may block it')
 })
 
+test('a later lead does not restart the time of a download that is already running', () => {
+  const own = claimant()
+  own.step(want(1), 0)
+  own.step(verdict(1, 'lead'), 1)
+  own.step({ type: 'seen', key, progress: { ...seen, offset: 10 } }, 1000)
+  own.step({ type: 'seen', key, progress: { ...seen, offset: 20 } }, 2000)
+  own.step(want(2, { digest: digestOf('other') }), 3000)
+  own.step(verdict(2, 'lead'), 3000)
+  const [effect] = own.step(childAsks, 3500)
+  assert.ok(effect?.type === 'send' && effect.message.type === 'status')
+  assert.equal(effect.message.activeMs, 2500)
+})
+
 test('a leader may be blocked by a download that has stopped halfway, unless its source has or gets data', () => {
   for (const [more, expected] of [
     [{}, undefined],
