@@ -30,6 +30,8 @@ const settleMs = 2000
 const timeoutMs = 1000
 /** A coordinator may be slow, unresponsive, or of version 0.3.0 or earlier, so there are stand-ins. */
 const maxCoordinators = 3
+/** A coordinator sends a trial's result to this many nodes. Further ones get it with their next request. */
+const maxNotified = 16
 
 export interface RateServiceOptions {
   readonly membership: Pick<MembershipService, 'get' | 'self' | 'members'>
@@ -45,8 +47,10 @@ export interface RateServiceOptions {
 export class RateService implements Service {
   readonly #options: RateServiceOptions
   readonly #rates = new ZoneRates()
-  /** As a coordinator: the node that runs each registry's trial. */
-  readonly #trials = new LRUCache<string, { node: PeerId; untilMs: number }>({ max: maxRegistries })
+  /** As a coordinator: the node that runs each registry's trial, and the nodes that were refused meanwhile. */
+  readonly #trials = new LRUCache<string, { node: PeerId; untilMs: number; waiting: Set<PeerId> }>({
+    max: maxRegistries,
+  })
   /** The registries whose own sample the coordinators do not know yet. */
   readonly #unsent = new Set<string>()
   #timer: NodeJS.Timeout | undefined
@@ -157,15 +161,25 @@ export class RateService implements Service {
     this.#merge(from, request)
     const response = { registry, samples: this.samples(registry) }
     if (digest !== undefined) return response
-    const { node, untilMs = 0 } = this.#trials.get(registry) ?? {}
+    const { node, untilMs = 0, waiting = new Set<PeerId>() } = this.#trials.get(registry) ?? {}
     const isTaken = node !== undefined && node !== from && this.#nowMs < untilMs && this.#isLive(node)
-    if (isTaken) return response
-    if (isTrying !== true) {
-      if (node === from) this.#trials.delete(registry)
+    if (isTaken) {
+      if (isTrying === true && waiting.size < maxNotified) waiting.add(from)
       return response
     }
-    this.#trials.set(registry, { node: from, untilMs: this.#nowMs + sourcePolicy.trialMs })
+    if (isTrying !== true) {
+      if (node === from) this.#conclude(registry, from, waiting)
+      return response
+    }
+    this.#trials.set(registry, { node: from, untilMs: this.#nowMs + sourcePolicy.trialMs, waiting })
     return { ...response, isGranted: true }
+  }
+
+  /** Ends a trial, and sends a faster rate to the refused nodes. They ask again only while they have a rate to compare. */
+  #conclude(registry: string, tester: PeerId, waiting: ReadonlySet<PeerId>): void {
+    this.#trials.delete(registry)
+    if (!this.samples(registry).some(({ node, isFaster }) => node === tester && isFaster)) return
+    for (const peerId of waiting) if (peerId !== this.#self) void this.#ask(peerId, { registry })
   }
 
   /** Another zone has its own link to the registry. */

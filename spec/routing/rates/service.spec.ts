@@ -84,6 +84,18 @@ test('one node at a time may run a trial, until it ends that or its time is up',
   assert.equal(await a.exchange(registry, true), true)
 })
 
+test('the nodes that were refused a trial learn its faster rate without another request', async () => {
+  const { time, start } = network()
+  const [a, b, c] = await Promise.all(names.map((name) => start(name)))
+  assert.ok(a && b && c)
+  const against = idOf('d')
+  for (const { service } of [a, b, c]) await service.beginTrial(registry, against, true)
+  const rate = { bytesPerSecond: 9000, isMeasured: false, endMs: time.monotonicMs, durationMs: 50 }
+  a.service.measured({ registry, ...rate, against, isFaster: true })
+  await a.service.endTrial(registry, against)
+  for (const { known } of [b, c]) assert.deepEqual(await eventually(() => known()[0]), [idOf('a'), 9000])
+})
+
 test('a cheap and an expensive trial exclude each other, whichever peer is slow', async () => {
   const { start } = network()
   const [a, b] = await Promise.all(names.map(async (name) => (await start(name)).service))
