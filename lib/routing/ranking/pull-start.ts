@@ -27,12 +27,12 @@ export class PullStart {
     if (this.#requested.size <= serialBlobs) this.#requested.add(digest)
   }
 
-  /** Whether the pull is still waiting for its metadata, long after the registry would have delivered it. */
+  /** Whether the pull is still waiting for its metadata, and the registry would have been faster by both a timeout and the margin. */
   isLate(patienceMs: number, nowMs: number): boolean {
     if (this.#resolvedMs === undefined || this.#requested.size > serialBlobs) return false
     // The tag needs a connection and a token first, so it takes about as many round trips as all the metadata.
     const registryMs = this.#resolvedMs - this.#beganMs
-    return nowMs - this.#resolvedMs >= patienceMs + sourcePolicy.margin * registryMs
+    return nowMs - this.#resolvedMs >= Math.max(registryMs + patienceMs, sourcePolicy.margin * registryMs)
   }
 }
 

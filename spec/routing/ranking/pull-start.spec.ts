@@ -47,7 +47,8 @@ async function waitForBlob({ resolveMs, sizeBytes = 2000, earlier = 0, ...option
 describe("a pull's metadata", () => {
   it('waits longer for peers the longer the registry has needed for the tag', async () => {
     assert.equal((await waitForBlob({ resolveMs: 50 })).afterMs, 2500)
-    assert.equal((await waitForBlob({ resolveMs: 2000 })).afterMs, 10_000)
+    assert.equal((await waitForBlob({ resolveMs: 500 })).afterMs, 2500)
+    assert.equal((await waitForBlob({ resolveMs: 2000 })).afterMs, 8000)
   })
 
   it('comes from the registry after one part has, but the layers still come from peers', async () => {
