@@ -3,6 +3,7 @@ import type { Digest } from '../core/digest.ts'
 import { type BlobName, downloadSlots, progressIntervalMs, type TransferProgress } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../core/ports.ts'
+import { within } from '../system/within.ts'
 import type { CapacityTests } from './capacity/service.ts'
 import type { Fallback } from './fallback.ts'
 import type { OwnSample } from './ranking/own-downloads.ts'
@@ -56,7 +57,8 @@ type Request = { readonly offset?: number | undefined; readonly canRequeue?: boo
 export class RegistryTrials {
   readonly #options: RegistryTrialsOptions
   #trial: Trial | undefined
-  #isPreparing = false
+  /** Set while a trial is prepared. It resolves early if that takes long. */
+  #preparation: Promise<void> | undefined
   #isListing = false
   #preparedMs = Number.NEGATIVE_INFINITY
   #refreshedMs = Number.NEGATIVE_INFINITY
@@ -68,8 +70,13 @@ export class RegistryTrials {
   /**
    * Compares a slow source with its registry. A trial begins if one is needed.
    * @param holderOf returns a holder of the blob, or undefined if it comes from a leader
+   * @returns whether a trial has begun promptly. A longer preparation continues in the background.
    */
-  compare(blob: BlobName, comparison: Comparison, holderOf: () => PeerId | undefined): void {
+  async compare(
+    blob: BlobName,
+    comparison: Comparison,
+    holderOf: () => PeerId | undefined,
+  ): Promise<boolean> {
     const nowMs = this.#nowMs
     const { rates, self } = this.#options
     const proof = provingTrial(comparison, rates.samples(blob.registry), nowMs)
@@ -80,20 +87,20 @@ export class RegistryTrials {
         void rates.exchange(blob.registry, false, comparison.suspect.peerId)
       }
       this.#step({ type: 'superseded' })
-      return
+      return false
     }
     this.#step({ type: 'compared', comparison })
-    if (
-      this.#trial === undefined &&
-      !this.#isPreparing &&
-      nowMs - this.#preparedMs >= progressIntervalMs / 2
-    ) {
-      this.#isPreparing = true
-      void this.#prepare(blob, comparison, holderOf).finally(() => {
-        this.#isPreparing = false
+    if (this.#trial !== undefined) return false
+    if (this.#preparation === undefined && nowMs - this.#preparedMs >= progressIntervalMs / 2) {
+      const prepared = this.#prepare(blob, comparison, holderOf)
+      void prepared.finally(() => {
+        this.#preparation = undefined
         this.#preparedMs = this.#nowMs
       })
+      this.#preparation = within(sourcePolicy.noiseMs, prepared).catch(() => {})
     }
+    await this.#preparation
+    return this.#trial !== undefined
   }
 
   /** Refreshes the list of a pull's queued layers, so that its estimated download time includes them. */

@@ -27,7 +27,7 @@ import { sourcePolicy } from './ranking/policy.ts'
 import { isMetadata, PullStart } from './ranking/pull-start.ts'
 import type { Pull } from './ranking/pulls.ts'
 import { rateFacts } from './ranking/rate-facts.ts'
-import { decide, type Facts, mayUseRegistry, type SpoolFacts } from './ranking/rules.ts'
+import { decide, type Facts, mayUseRegistry, needsQueue, rules, type SpoolFacts } from './ranking/rules.ts'
 import type { Situation } from './ranking/situation.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from './registry-trials.ts'
@@ -113,10 +113,8 @@ export class SourceSelector extends PeerRanking implements SourceModel {
     const { peerId, digest } = progress
     const facts = { ...this.#record(progress, follower), ...spools }
     // The responses are cached, and may take as long over a slow link as the request for the peer's load.
-    if (mayUseRegistry(facts)) void this.#fallback.mayTry(progress, this.#holderOf(facts))
-    const { rule, decision, penalty, comparison } = await decide(facts)
-    if (comparison !== undefined) this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
-    else if (rule === undefined && facts.rates?.kind === 'link') this.#trials.listQueue(facts.pull)
+    if (mayUseRegistry(facts)) void facts.canTryRegistry()
+    const { rule, decision, penalty } = await this.#decide(facts)
     if (penalty !== undefined && !this.isSkipped(penalty.peerId))
       this.observe(penalty.peerId, () => this.sources.avoid(penalty.peerId, penalty.cause, this.nowMs), rule)
     if (decision.action === 'ask-load') this.sources.peers.of(peerId).loadAskedMs = this.nowMs
@@ -131,6 +129,20 @@ export class SourceSelector extends PeerRanking implements SourceModel {
       (one) => this.usable(one) && this.isHealthyFor(one, progress),
     )
     return decision.action === 'stay' && recovered?.length ? { ...decision, recovered } : decision
+  }
+
+  /** Applies the rules. A comparison may begin a trial or learn a trial's result, and neither waits for the next report. */
+  async #decide(facts: Facts): ReturnType<typeof decide> {
+    const { progress, pull } = facts
+    const result = await decide(facts)
+    const { rule, comparison } = result
+    if (rule === undefined && needsQueue(facts)) this.#trials.listQueue(pull)
+    if (comparison === undefined) return result
+    const hasBegun = await this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
+    if (rule !== 'slow-source') return result
+    const next = hasBegun ? 'open-trial' : 'proven-slow'
+    const revised = await rules[next]({ ...facts, samples: this.#options.rates.samples(progress.registry) })
+    return revised ? { ...revised, rule: next } : result
   }
 
   /** Records a transfer's progress, and returns the facts for the rules. */
@@ -172,6 +184,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
       candidateOf: (other) => (this.isExpectedToServe(other, progress) ? this.parentOf(other) : undefined),
       isMetadataLate: () => this.#isLateMetadata(progress),
       canRegistryReplace: () => this.#fallback.replaces(progress, [peerId]),
+      canTryRegistry: () => this.#fallback.mayTry(progress, this.#holderOf(situation)),
       trialStep: () => this.#trials.progressed(progress),
       isMetered,
       self,

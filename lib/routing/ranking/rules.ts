@@ -47,6 +47,8 @@ export interface Facts extends Situation, SpoolFacts {
   readonly candidateOf: (peerId: PeerId) => Candidate | undefined
   readonly isMetadataLate: () => Promise<boolean>
   readonly canRegistryReplace: () => Promise<boolean>
+  /** Whether this node could run a trial. */
+  readonly canTryRegistry: () => Promise<boolean>
   /** Advances this node's open trial, and returns the step that it needs from the request. */
   readonly trialStep: () => Promise<TrialStep | undefined>
   /** The link is metered and data has arrived recently, so neither a low rate nor a pause counts against the peer. */
@@ -119,8 +121,11 @@ function comparesRates(facts: Facts): boolean {
 }
 
 /** The parent or its root in this zone, if a trial of this pull has found it too slow. */
-function provenSlow({ parent, rates, known, progress, pull, samples, nowMs }: Facts): PeerId | undefined {
-  if (rates?.comparison === undefined) return undefined
+function provenSlow(facts: Facts): PeerId | undefined {
+  const { parent, rates, known, progress, pull, samples, nowMs } = facts
+  // Only a measured peer that delivers is excused. The pull's rate alone may be that of the peer's replacement.
+  const isUnexcused = progress.canFallBack && isWaiting(facts) && (rates === undefined || !facts.isFlowing)
+  if (rates?.comparison === undefined && !isUnexcused) return undefined
   const roots = parent?.root !== undefined && known.zoneOf(parent.root) === undefined ? [parent.root] : []
   return [...roots, progress.peerId].find((one) =>
     samples.some((sample) => isProvenSlow(one, sample, pull.beganMs, nowMs)),
@@ -143,6 +148,13 @@ export function mayUseRegistry({ rates, samples, self, nowMs }: Facts): boolean 
   return Boolean(
     comparison && (provingTrial(comparison, samples, nowMs) ?? trialReason(comparison, samples, self)),
   )
+}
+
+/** Whether the next report compares the source's rate, so that the pull's remaining time must include its queued layers. */
+export function needsQueue({ rates, parent, pull, timeoutMs }: Facts): boolean {
+  const isLeaderDue =
+    parent?.bottleneck === 'registry' && pull.total.waitedMs + progressIntervalMs >= timeoutMs
+  return rates?.kind === 'link' || (rates !== undefined && isLeaderDue)
 }
 
 /** Other nodes may have joined or left the rollout since the peer's response began. */
@@ -257,7 +269,8 @@ export const rules = {
     const to = isLong ? untriedHolder(facts, facts.known) : undefined
     if (to === undefined) return undefined
     // The registry is measured first, because all holders may be behind one slow network.
-    if (mayUseRegistry(facts) && (await facts.canRegistryReplace())) return undefined
+    if (mayUseRegistry(facts) && (await facts.canRegistryReplace()) && (await facts.canTryRegistry()))
+      return undefined
     return switchTo(facts, to)
   }),
 

@@ -100,6 +100,7 @@ function factsWith({ prepare, ...change }: Change): Facts {
     candidateOf: (peerId) => ({ peer: { peerId } }) as Candidate,
     isMetadataLate: async () => false,
     canRegistryReplace: async () => true,
+    canTryRegistry: async () => true,
     trialStep: async () => undefined,
     ...change,
   }
@@ -144,6 +145,10 @@ const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
     { rates: slow, samples: [{ ...trial, isFaster: true }] },
     'leave slower-than-registry avoiding peer',
     [{ parent, samples: [{ ...trial, against: other, isFaster: true }] }, 'stay avoiding other'],
+    [{ rates: healthy, isFlowing: false }, 'leave slower-than-registry avoiding peer'],
+    [{ rates: undefined }, 'leave slower-than-registry avoiding peer'],
+    [{ rates: healthy, isFlowing: false, progress: { ...progress, waitedMs: 0 } }],
+    [{ rates: healthy }],
   ],
   'faster-registry': [
     { rates: slow, samples: [trial] },
@@ -188,6 +193,10 @@ const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
       canRegistryReplace: async () => false,
     },
     'switch slower-than-peer to other',
+    [
+      { canRegistryReplace: async () => true, canTryRegistry: async () => false },
+      'switch slower-than-peer to other',
+    ],
     [{ rates: healthy }],
   ],
   'outdated-load': [

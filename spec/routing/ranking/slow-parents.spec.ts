@@ -189,3 +189,20 @@ test('a follower leaves a parent whose own source it skips', async () => {
     ['left', undefined],
   )
 })
+
+test('a follower leaves a slow leader no later if its large layers are queued than if they are running', async () => {
+  const leader: Pull = {
+    rate: 0,
+    status: () => ({ state: 'absent', offset: 0, quietMs: 1, activeMs: 9000, leaderRate: 2 * megabyte }),
+  }
+  const follow = (runningBytes: number, queuedBytes: number) =>
+    pullingNode({ holders: [] }).pull('parent', {
+      ...leader,
+      sizeBytes: runningBytes,
+      queued: [megabyte, queuedBytes],
+    })
+  const running = await follow(50 * megabyte, megabyte)
+  const queued = await follow(megabyte, 50 * megabyte)
+  assert.deepEqual([running.result, queued.result], ['left', 'left'])
+  assert.ok(queued.afterMs <= running.afterMs, `after ${queued.afterMs} ms`)
+})

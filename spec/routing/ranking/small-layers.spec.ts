@@ -11,10 +11,19 @@ const claim = { lost: [], sizeBytes, canRequeue: true }
 const load = { peers: 1, limitBytesPerSecond: unlimited }
 const blobOf = (layer: string) => ({ ...name, digest: fakeDigest(layer) })
 
-/** The layers `a`, `b` and `c` hold containerd's slots, and thirty more wait in its queue. */
-async function congestedPull() {
+/**
+ * The layers `a`, `b` and `c` hold containerd's slots, and thirty more wait in its queue.
+ * @param isGrantLate the coordinator grants a trial only between two reports
+ */
+async function congestedPull(isGrantLate = true) {
   const node = pullingNode()
-  const { selector, queue, wait } = node
+  const { selector, queue, wait, rates } = node
+  let grant = () => {}
+  const beginTrial = rates.beginTrial.bind(rates)
+  rates.beginTrial = async (...request) => {
+    if (isGrantLate) await new Promise<void>((resolve) => (grant = resolve))
+    return beginTrial(...request)
+  }
   const offsets = new Map<string, number>()
   const request = (layer: string) => selector.requested(blobOf(layer), claim, false)
   await node.beginPull()
@@ -43,6 +52,7 @@ async function congestedPull() {
         (await progress(layer, bytes)).action === 'release' ? [layer] : [],
       )
       const released = (await Promise.all(reports)).flat()
+      grant()
       await wait(0)
       return released
     },
@@ -75,6 +85,13 @@ test("time in containerd's queue does not count as a measurement of the registry
     store('fallback', sizeBytes)
     assert.equal(rates.samples(name.registry)[0]?.isMeasured, isMeasured)
   }
+})
+
+test('a trial that is granted promptly takes its layer at the report that has caused it', async () => {
+  const { tick } = await congestedPull(false)
+  const released = []
+  for (let turn = 0; turn < 4; turn++) released.push(await tick({ a: 0, b: 0, c: 65_000 }))
+  assert.deepEqual(released, [[], [], [], ['b']])
 })
 
 test('a trial does not choose a layer that will arrive before its next report', async () => {
