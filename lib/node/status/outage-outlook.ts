@@ -50,7 +50,8 @@ export function sharingFix(
 ): string {
   const name = `${registry}/${repository}${isDigest(reference) ? '@' : ':'}${reference}`
   const imports = settings.public?.imports ? '' : 'set public.imports and '
-  return `if any pod may use it, add ${registry}/${repository} to public.repositories, or ${imports}import it again on a node that has it: ctr -n k8s.io images export image.tar ${name} && ctr -n k8s.io images import image.tar`
+  // Without --local, ctr 2.1 can exit successfully before it has written the whole archive.
+  return `if any pod may use it, add ${registry}/${repository} to public.repositories, or ${imports}import it again on a node that has it (omit --local on containerd 1.6): ctr -n k8s.io images export --local image.tar ${name} && ctr -n k8s.io images import image.tar`
 }
 
 /**
