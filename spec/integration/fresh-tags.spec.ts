@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { ExplainView } from '../../lib/core/activity-view.ts'
+import { probeValidMs } from '../../lib/upstream/upstream-reach.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -76,9 +78,13 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
     await pull(lab.node(0), 'ctr', name)
     await waitHolders(lab.node(1).starling, name, ['node-1'])
     for (const status of [401, 403, 404]) {
-      await lab.answerWith(lab.node(1), status)
+      // A host that also responds 404 for the API root has no registry behind it, which is an outage.
+      using failing = await startFailingRegistry(lab, status, status === 404 ? /manifests/ : /^/)
+      lab.proxy.redirect(lab.node(1).starling.name, failing.host)
       await assert.rejects(pull(lab.node(1), 'ctr', name), `after ${status}`)
       lab.admit(lab.node(1))
+      // The next status must not be decided by this one's cached probe.
+      await delay(probeValidMs)
     }
     await pull(lab.node(1), 'ctr', name)
   })
