@@ -2,13 +2,14 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView } from '../../lib/core/ops-view.ts'
 import { createOpsClient } from '../../lib/ops/client.ts'
 import type { ClusterState } from '../../lib/trust/cluster-state.ts'
 import { isClosed } from '../../lib/trust/revocation-list.ts'
 import { builtBin } from '../support/built.ts'
 import { createJoinedNodes, firstToken } from '../support/cluster/joined-nodes.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
+import { waitAllAlive } from '../support/cluster/views.ts'
 import { eventually } from '../support/eventually.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 
@@ -18,8 +19,6 @@ const stateOf = async (server: ClusterNode) =>
   JSON.parse(await readFile(join(server.dir, 'data', 'server', 'state.json'), 'utf8')) as ClusterState
 const admin = <T>(server: ClusterNode, action: string, body: object = {}) =>
   createOpsClient(server.opsSocket).admin<T>(action, body)
-const hasLivePeer = async (server: ClusterNode) =>
-  (await server.ops<PeerView[]>('peers')).some(({ name, state }) => name !== server.name && state === 'alive')
 
 async function changeTo(bin: string, server: ClusterNode): Promise<void> {
   await server.stop()
@@ -76,8 +75,8 @@ describe('servers of the released version', { skip: skipWithoutReleased() }, () 
     await changeTo(current, second)
     await changeTo(current, first)
     await assertShare(first, second)
+    await waitAllAlive([first, second], waits.timeoutMs)
     for (const server of [first, second]) {
-      await eventually(() => hasLivePeer(server), { ...waits, what: `${server.name} has rejoined` })
       assert.deepEqual((await server.ops<StatusView>('status')).problems, [])
       const { servers, revocations } = await stateOf(server)
       assert.ok(Object.values(servers).every(({ peerId }) => peerId !== undefined))
