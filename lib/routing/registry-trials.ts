@@ -1,3 +1,4 @@
+import { LRUCache } from 'lru-cache'
 import type { ListedDownload } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
 import { type BlobName, downloadSlots, progressIntervalMs, type TransferProgress } from '../core/lookup.ts'
@@ -7,7 +8,7 @@ import type { CapacityTests } from './capacity/service.ts'
 import { DownloadList } from './download-list.ts'
 import type { Fallback } from './fallback.ts'
 import { needsPause } from './ranking/own-bottleneck.ts'
-import type { OwnSample } from './ranking/own-downloads.ts'
+import { type OwnSample, reassess } from './ranking/own-downloads.ts'
 import { isSevere } from './ranking/penalty.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import type { Pull } from './ranking/pulls.ts'
@@ -20,6 +21,7 @@ import { type Preview, type PreviewOptions, previewTrial } from './trial-preview
 
 /** A node whose knowledge suggests no trial updates that knowledge at most this often. */
 const refreshMs = 30_000
+const maxSuspects = 64
 
 /** Containerd's downloads on this node. */
 export interface LocalDownloads {
@@ -54,7 +56,8 @@ export class RegistryTrials {
   #pause: Promise<void> | undefined
   /** Resolves when the open trial ends. */
   #ended = Promise.withResolvers<void>()
-  #preparedMs = Number.NEGATIVE_INFINITY
+  /** Reports recur in the same order, so with one time for all, a source that needs no trial would take every turn. */
+  readonly #preparedMs = new LRUCache<PeerId, number>({ max: maxSuspects })
   #refreshedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: RegistryTrialsOptions) {
@@ -77,7 +80,9 @@ export class RegistryTrials {
     const proof = provingTrial(comparison, rates.samples(blob.registry), nowMs)
     if (proof !== undefined) {
       // The source has become slower since this node's trial, which the zone does not know yet.
-      if (proof.node === self() && proof.isFaster !== true) {
+      // A sudden drop may be a fault of this node's own link, so each node must see it for itself.
+      const hasDropped = comparison.slowedMs !== undefined && comparison.slowedMs > proof.endMs
+      if (proof.node === self() && proof.isFaster !== true && !hasDropped) {
         rates.measured({ ...proof, registry: blob.registry, isFaster: true })
         void rates.exchange(blob.registry, false, comparison.suspect.peerId)
       }
@@ -86,7 +91,11 @@ export class RegistryTrials {
     }
     this.#step({ type: 'compared', comparison })
     if (this.#trial !== undefined) return false
-    if (this.#preparation === undefined && nowMs - this.#preparedMs >= progressIntervalMs / 2) {
+    const { peerId } = comparison.suspect
+    // The running preparation may be that of another source.
+    if (this.#preparation !== undefined && this.#pause === undefined) await this.#preparation
+    const isDue = nowMs - (this.#preparedMs.get(peerId) ?? Number.NEGATIVE_INFINITY) >= progressIntervalMs / 2
+    if (isDue && this.#preparation === undefined && this.#trial === undefined) {
       const prepared = this.#prepare(blob, comparison, holderOf)
       const pull = sources.pulls.of(blob)
       if (needsPause(pull, comparison, rates.samples(blob.registry))) {
@@ -95,11 +104,11 @@ export class RegistryTrials {
       }
       void prepared.finally(() => {
         this.#preparation = this.#pause = undefined
-        this.#preparedMs = this.#nowMs
+        this.#preparedMs.set(peerId, this.#nowMs)
       })
       this.#preparation = within(sourcePolicy.noiseMs, prepared).catch(() => {})
+      if (this.#pause === undefined) await this.#preparation
     }
-    if (this.#pause === undefined) await this.#preparation
     return this.#trial !== undefined || this.#pause !== undefined
   }
 
@@ -280,18 +289,17 @@ export class RegistryTrials {
     const guessedBytes = pull.hasQueue ? 0 : (initial.waitedMs * initial.pullRate) / 1000
     const comparison = { ...initial, remainingBytes: Math.max(listedBytes, guessedBytes) }
     const { setupRequests, noiseMs, turnaroundsPerDownload } = sourcePolicy
-    const overheadMs =
-      setupRequests * registries.repository(pull.name).latencyMs +
-      noiseMs +
-      turnaroundsPerDownload * pull.load.turnaroundMs
+    const { latencyMs } = registries.repository(pull.name)
+    const overheadMs = setupRequests * latencyMs + noiseMs + turnaroundsPerDownload * pull.load.turnaroundMs
+    const timing = { overheadMs, slowStartMs: sourcePolicy.slowStartRoundTrips * latencyMs }
     const choices = pull.hasQueue && !pull.isListStale ? pending : sources.running(this.#nowMs)
     const chosen = chooseTrialBlob(
       choices.filter(({ digest }) => !pull.foreign.has(digest)),
       {
         comparison,
-        samples,
+        samples: samples.map((sample) => reassess(sample, initial.requiredRate, timing)),
         self: self(),
-        overheadMs,
+        ...timing,
         unclear: pull.unclearTrial,
         hasCapacity: steadyRate !== undefined && capacity.hasPassed(suspect.peerId, steadyRate) === true,
       },

@@ -5,12 +5,18 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream'
 import { Bucket } from '../support/bucket.ts'
 
-/** A second port of a registry, like a pull-through cache behind a slow link. */
+/** A second port of a registry, like a pull-through cache behind a slow or long link. */
 export interface SlowEndpoint extends Disposable {
   /** `address:port` */
   readonly host: string
   /** Writes an operator's hosts.toml that downloads from this endpoint, but resolves tags at the registry. */
   writeHostsFile(certsDir: string): Promise<void>
+}
+
+export interface EndpointLink {
+  readonly rateMbit: number
+  /** Delays TLS handshakes and requests, but not TCP's slow start. */
+  readonly roundTripMs?: number
 }
 
 const creditMs = 100
@@ -19,7 +25,10 @@ const creditMs = 100
  * Each client address has the rate to itself, so that a control takes no bandwidth from a node.
  * @param registry `address:port`
  */
-export async function startSlowEndpoint(registry: string, rateMbit: number): Promise<SlowEndpoint> {
+export async function startSlowEndpoint(
+  registry: string,
+  { rateMbit, roundTripMs = 0 }: EndpointLink,
+): Promise<SlowEndpoint> {
   const [address = '', port] = registry.split(':')
   const buckets = new Map<string | undefined, Bucket>()
   const server = createServer((client) => {
@@ -34,7 +43,7 @@ export async function startSlowEndpoint(registry: string, rateMbit: number): Pro
     const inner = connect(Number(port), address)
     // A reset can arrive after the pipeline has ended.
     for (const socket of [client, inner]) socket.on('error', () => client.destroy())
-    client.pipe(inner)
+    client.on('data', (chunk) => setTimeout(() => inner.write(chunk), roundTripMs))
     client.once('close', () => inner.destroy())
     pipeline(inner, throttle, client, () => {})
   })

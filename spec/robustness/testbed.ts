@@ -12,7 +12,7 @@ import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { pullSecret, type RegistryKind, type UpstreamRegistry } from '../support/upstream-registry.ts'
 import { mountDisk } from './disk.ts'
-import { startSlowEndpoint } from './slow-endpoint.ts'
+import { type EndpointLink, startSlowEndpoint } from './slow-endpoint.ts'
 import { healthyUplinkRate, type Uplink, watchUplink } from './uplink.ts'
 
 export const nodeCount = 4
@@ -52,8 +52,8 @@ export interface TestbedOptions {
   readonly binOf?: (index: number) => string | undefined
   /** Keeps `private` and `public` despite `binOf`. Versions from 0.6.0 accept them. */
   readonly hasReadmeSettings?: boolean
-  /** Every hosts.toml lists an endpoint with this rate and only the `pull` capability before the registry. */
-  readonly endpointMbit?: number
+  /** Every hosts.toml lists an endpoint with this link and only the `pull` capability before the registry. */
+  readonly endpoint?: EndpointLink
   /** The round trip between the first node and the others. Needs ethtool. */
   readonly firstRoundTripMs?: number
 }
@@ -78,7 +78,7 @@ export interface Testbed extends AsyncDisposable {
 
 /** Every directory, address and namespace is private to this process, so several testbeds can run concurrently. */
 export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
-  const { registryKind, nodes: count = nodeCount, linkRate: rate = linkRate, endpointMbit } = options
+  const { registryKind, nodes: count = nodeCount, linkRate: rate = linkRate } = options
   const { settings = { registry: { workers: workerCount } } } = options
   await using undo = new AsyncDisposableStack()
   const dir = undo.use(await tempFolder('robustness')).path
@@ -89,8 +89,7 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
       undo.use(await addDistantLink(network, options.firstRoundTripMs, distantLinkMbit, index))
   const { upstream, caFile } = await startUpstream(dir, network.hostAddress, registryKind)
   undo.use(upstream)
-  const endpoint =
-    endpointMbit === undefined ? undefined : undo.use(await startSlowEndpoint(upstream.host, endpointMbit))
+  const endpoint = options.endpoint && undo.use(await startSlowEndpoint(upstream.host, options.endpoint))
   const uplink = await watchUplink(network, site.nodes, [upstream.host, ...(endpoint ? [endpoint.host] : [])])
   const env = { SSL_CERT_FILE: caFile, NODE_EXTRA_CA_CERTS: caFile, NO_PROXY: '*', no_proxy: '*' }
 

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
-import { layersOf, mib, network } from './rollout/network.ts'
+import { type Layer, layersOf, mib, type Network, network } from './rollout/network.ts'
 import { randomCase, runCase } from './rollout/sweep.ts'
 
 const seeds = consecutiveSeeds(6)
@@ -27,22 +27,58 @@ for (const sizeMib of [0.03, 5]) {
     ))
 }
 
+/** Slows the holder or leader of a rollout to a fiftieth of its link, beside a fast registry. */
+async function slowDown(
+  links: Partial<Network> & { readonly nodes: number },
+  holders: readonly number[],
+  layers: readonly Layer[],
+  afterMs: number,
+) {
+  const cluster = new Cluster(
+    network(links.nodes, { nodeMbit: 200, registryMbit: 2000, registry: 'private', ...links }),
+  )
+  await cluster.hold(holders, layers).start(layers).run(afterMs)
+  cluster.inject(cluster.nodes.find(({ isLeading }) => isLeading) ?? cluster.node(0), 'slow')
+  return cluster.finish()
+}
+
+async function slowDownAfterTrial(seed: number, holders: readonly number[]) {
+  const layers = unevenImage({ seed, sizeBytes: 700 * mib }, 30)
+  const outcome = await slowDown({ nodes: 5, seed, registryRoundTripMs: 200 }, holders, layers, 12_000)
+  // The link time is 29 s, and the slow source would need 15 minutes.
+  return verdictOf(outcome, { seconds: 2 * 29 })
+}
+
 for (const holders of [[], [0]]) {
   test(`a trial beside a fast source is repeated when that becomes slow (${holders.length} holders)`, () =>
-    assertSweep(
-      seeds,
-      async (seed) => {
-        const links = { nodeMbit: 200, registryMbit: 2000, registryRoundTripMs: 200 }
-        const cluster = new Cluster(network(5, { ...links, seed, registry: 'private' }))
-        const layers = unevenImage({ seed, sizeBytes: 700 * mib }, 30)
-        await cluster.hold(holders, layers).start(layers).run(12_000)
-        cluster.inject(cluster.nodes.find(({ isLeading }) => isLeading) ?? cluster.node(0), 'slow')
-        // The link time is 29 s, and the slow source would need 15 minutes.
-        return verdictOf(await cluster.finish(), { seconds: 2 * 29 })
-      },
-      0,
-    ))
+    assertSweep(seeds, (seed) => slowDownAfterTrial(seed, holders), 0))
 }
+
+test("a short trial that has missed a high rate does not count as the registry's rate", () =>
+  assertSweep([11], (seed) => slowDownAfterTrial(seed, [0]), 0))
+
+test('a node whose own link slows after its trial does not make the zone leave a healthy holder', () =>
+  assertSweep([53], (seed) => slowDownAfterTrial(seed, [0]), 0))
+
+test('a slow holder gets a trial although the transfers from its relay always report first', () =>
+  assertSweep(
+    [237, 417],
+    async (seed) => {
+      const layers = unevenImage({ seed, sizeBytes: 500 * mib }, 30)
+      return verdictOf(await slowDown({ nodes: 3, seed, registryRoundTripMs: 200 }, [0], layers, 9000), {
+        seconds: 21 + 10,
+      })
+    },
+    0,
+  ))
+
+test('a tiny layer from a distant registry does not keep large layers at a slow source', () =>
+  assertSweep(consecutiveSeeds(24), async (seed) => {
+    const links = { nodes: 2 + (seed % 3), seed, registryRoundTripMs: 100 + 50 * (seed % 5) }
+    const layers = layersOf(`${seed}`, 100, 100, 100, 100, 0.3, 0.1)
+    const outcome = await slowDown(links, seed % 2 === 0 ? [] : [0], layers, 1000 * (1 + (seed % 7)))
+    return verdictOf(outcome, { seconds: 2 * 17 })
+  }))
 
 test('followers do not wait for a hung trial until its download times out', async () => {
   const [{ seconds } = assert.fail()] = await runCase(randomCase(1230, { maxNodes: 12, isFaulty: true }))

@@ -153,8 +153,29 @@ export function isTooSlow(
   rate = trial?.requiredRate ?? 0,
 ): boolean {
   const mostBytes = bytes + unseenBytes([...open])
-  const leastMs = nowMs - startedMs - (trial?.overheadMs ?? 0)
-  return trial !== undefined && mostBytes * 1000 < rate * leastMs
+  return trial !== undefined && missesRate(mostBytes, nowMs - startedMs - trial.overheadMs, rate)
+}
+
+const missesRate = (bytes: number, transferMs: number, rate: number) => bytes * 1000 < rate * transferMs
+const isLongTrial = (durationMs: number, overheadMs: number) =>
+  durationMs >= sourcePolicy.measuredMs + 2 * overheadMs
+
+/**
+ * A trial that ends during TCP's slow start counts as measured only because it has missed the rate that its own comparison
+ * required. For a lower required rate, which it may have reached without its overhead, it is only a lower bound.
+ */
+export function reassess(
+  sample: RateSample,
+  requiredRate: number,
+  { overheadMs, slowStartMs }: { readonly overheadMs: number; readonly slowStartMs: number },
+): RateSample {
+  const { against, bytesPerSecond, durationMs } = sample
+  const stillHolds =
+    against === undefined ||
+    durationMs > slowStartMs ||
+    isLongTrial(durationMs, overheadMs) ||
+    missesRate((bytesPerSecond * durationMs) / 1000, durationMs - overheadMs, requiredRate)
+  return stillHolds ? sample : { ...sample, isMeasured: false }
 }
 
 /**
@@ -175,7 +196,7 @@ function sampleOf(period: DownloadPeriod): Omit<RateSample, 'node'> {
   const isLong =
     trial === undefined
       ? eachMs >= measuredMs && durationMs >= Math.max(farCostMs, 2 * queuedMs)
-      : eachMs >= measuredMs + 2 * trial.overheadMs
+      : isLongTrial(eachMs, trial.overheadMs)
   const isMeasured = (isLong && bytes >= unseenBytes([...open])) || isTooSlow(period, activeMs)
   const bytesPerSecond = averageRate(period, false)
   const result = trial && {

@@ -17,8 +17,7 @@ export interface PendingBlob {
 /** The pull's previous trial, whose result was unclear. */
 export interface UnclearTrial {
   readonly sizeBytes: number
-  /** It lasted long enough to show that the registry is not far faster than required. */
-  readonly isClose: boolean
+  readonly durationMs: number
 }
 
 export interface TrialFacts {
@@ -27,6 +26,8 @@ export interface TrialFacts {
   readonly self: PeerId
   /** The part of a download's time in which no data may flow. */
   readonly overheadMs: number
+  /** The time that a new connection to the registry needs to reach its rate. */
+  readonly slowStartMs: number
   readonly unclear: UnclearTrial | undefined
   /** The suspect is a steady leader, and has passed its capacity test. */
   readonly hasCapacity: boolean
@@ -111,7 +112,7 @@ export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFac
 /** An expensive blob is spent only to keep a pull from being too late, and only once to learn a zone's rate. */
 function isWorthAnyBlob(
   reason: TrialReason,
-  { comparison, samples, self, overheadMs, unclear }: TrialFacts,
+  { comparison, samples, self, overheadMs, slowStartMs, unclear }: TrialFacts,
 ): boolean {
   const { suspect, pullRate } = comparison
   if (reason === 'outdated') return false
@@ -119,14 +120,25 @@ function isWorthAnyBlob(
   const showsRegistry = (node: PeerId, bytesPerSecond: number) =>
     isIndependent(node, suspect) ||
     (suspect.kind === 'link' && bytesPerSecond * (1 + 1 / sourcePolicy.margin) <= suspect.uploadRate)
-  // A trial of this pull that outlasted its overhead has shown that the registry is not far faster than required.
-  const isAnswer = ({ node, against, isMeasured, endMs, durationMs, bytesPerSecond }: RateSample) =>
-    against === undefined
-      ? isMeasured && showsRegistry(node, bytesPerSecond)
-      : isMeasured || (endMs >= comparison.pullBeganMs && 2 * durationMs > overheadMs)
-  if (reason === 'unknown') return unclear?.isClose !== true && !samples.some(isAnswer)
+  const isAnswer = ({ node, against, isMeasured, bytesPerSecond }: RateSample) =>
+    isMeasured && (against !== undefined || showsRegistry(node, bytesPerSecond))
+  // An unclear trial of this pull that outlasted its overhead suggests that the registry is not far faster than required.
+  // One that ended during TCP's slow start shows only the round trip, so it counts only beside another explanation.
+  const minMs = Math.max(overheadMs / 2, hasOtherExplanation(comparison) ? 0 : slowStartMs)
+  const trials = samples.filter(
+    ({ against, endMs }) => against !== undefined && endMs >= comparison.pullBeganMs,
+  )
+  const longestMs = Math.max(unclear?.durationMs ?? 0, ...trials.map(({ durationMs }) => durationMs))
+  if (reason === 'unknown') return longestMs <= minMs && !samples.some(isAnswer)
   const { lateMs, margin } = sourcePolicy
   const expected = expectedRate(samples, self, suspect, comparison.pullBeganMs).bytesPerSecond
   if (comparison.isInconclusive && expected < margin * comparison.requiredRate) return false
   return estimatedPullMs(comparison) * (1 - pullRate / expected) >= lateMs
+}
+
+/** Whether overload or a slow uplink would explain the source's rate, and no capacity test can tell. */
+function hasOtherExplanation({ suspect, slowedMs, steadyRate, isInconclusive }: Comparison): boolean {
+  if (suspect.isSelf || isInconclusive) return true
+  if (slowedMs !== undefined) return false
+  return suspect.isFar === true || (suspect.kind === 'waiting' && steadyRate === undefined)
 }

@@ -217,12 +217,12 @@ export class Trial {
     durationMs,
     bytesPerSecond,
   }: OwnSample): TrialEffects {
-    const { pull, terms } = this.plan
+    const { pull } = this.plan
     const isOver = isFaster === true || isMeasured || this.period.open.size === 0
     if (registry !== pull.name.registry || against === undefined || !isOver) return {}
     const result = isFaster ? 'faster' : isMeasured ? 'slower' : 'unclear'
-    const isClose = 2 * durationMs > terms.overheadMs
-    pull.unclearTrial = result === 'unclear' ? { sizeBytes: this.#blob.remainingBytes, isClose } : undefined
+    pull.unclearTrial =
+      result === 'unclear' ? { sizeBytes: this.#blob.remainingBytes, durationMs } : undefined
     return { result, withdraws: bytesPerSecond < this.#keptRate }
   }
 
@@ -233,7 +233,7 @@ export class Trial {
       return isExpired || isSuspectLeft || pull.hasArrived(this.digest) ? { result: 'none' } : {}
     if (!isExpired) return {}
     // The registry is too slow even to show that, so this pull tries no further layer.
-    pull.unclearTrial = { sizeBytes: Number.POSITIVE_INFINITY, isClose: true }
+    pull.unclearTrial = { sizeBytes: Number.POSITIVE_INFINITY, durationMs: sourcePolicy.trialMs }
     return { result: 'none', withdraws: true }
   }
 

@@ -78,6 +78,19 @@ export const situations = {
   'slow-first-link': faultyFirstNode('A node on 4 Mbit/s starts the rollout', 25 * mb, (scene) =>
     scene.limitLink(scene.first, 4),
   ),
+  'distant-registry': {
+    title:
+      'A node on 4 Mbit/s starts the rollout; the registry has a round trip of 200 ms; 40 MB in large and tiny layers',
+    testbed: { ...pair, endpoint: { rateMbit: 1000, roundTripMs: 200 } },
+    copies: 2,
+    async play(scene) {
+      const sizes = [...Array(3).fill(100), ...Array(16).fill(1)]
+      const image = await scene.push({ layerCount: sizes.length, sizes, sizeBytes: 40 * mb })
+      await scene.limitLink(scene.first, 4)
+      await scene.lead(image)
+      await scene.pull(scene.others, image)
+    },
+  },
   'slow-first-disk': faultyFirstNode('A node that writes 2 MB/s starts the rollout', 60 * mb, (scene) =>
     slowDownDisk(scene.first, scene.repair),
   ),
@@ -101,7 +114,7 @@ export const situations = {
   'slow-endpoint': {
     title:
       'hosts.toml has a pull-only endpoint of 2 Mbit/s before a fast registry; the holder sends 4 Mbit/s; 6 MB',
-    testbed: { ...pair, endpointMbit: 2 },
+    testbed: { ...pair, endpoint: { rateMbit: 2 } },
     copies: 0,
     async play(scene) {
       const image = await scene.hold({ layerCount, sizeBytes: 6 * mb })

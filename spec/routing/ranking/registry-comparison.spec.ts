@@ -77,8 +77,9 @@ test("a leader's replacement is compared with the registry once, and only with a
       samples: [earlier],
       self,
       overheadMs: 200,
+      slowStartMs: 0,
       hasCapacity: false,
-      unclear: isRepeated ? { sizeBytes: 1000, isClose: true } : undefined,
+      unclear: isRepeated ? { sizeBytes: 1000, durationMs: 500 } : undefined,
     })?.remainingBytes
   assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])
   assert.deepEqual([choose(5e7, true, false), choose(1e6, true, true)], [undefined, undefined])
@@ -86,7 +87,15 @@ test("a leader's replacement is compared with the registry once, and only with a
 
 test('a leader with capacity costs a large layer only if the zone has seen the registry faster', () => {
   const choose = (remainingBytes: number, hasCapacity: boolean, samples: RateSample[] = []) => {
-    const facts = { comparison: slowPull(), samples, self, overheadMs: 200, unclear: undefined, hasCapacity }
+    const facts = {
+      comparison: slowPull(),
+      samples,
+      self,
+      overheadMs: 200,
+      slowStartMs: 0,
+      unclear: undefined,
+      hasCapacity,
+    }
     return chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], facts)
   }
   assert.equal(choose(5e7, false)?.needsEvidence, true)
