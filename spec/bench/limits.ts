@@ -1,7 +1,7 @@
 /**
  * The release check of every limit that depends on the machine's speed. It runs the specs that use
  * `spec/support/limits.ts` one at a time, so it needs an idle machine. A `*.limits.ts` file only measures, so the gate
- * skips it. `--part` selects files.
+ * skips it. The simulated sweeps run here with more seeds than in the gate. `--part` selects files.
  */
 import { globSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
@@ -21,7 +21,7 @@ const fileTimeoutMs = 20 * 60_000
 
 const partOf = (file: string) => file.slice('spec/'.length, file.indexOf('.'))
 const measuringSpecs = globSync('spec/**/*.{spec,limits}.ts', { cwd: projectDir })
-  .filter((file) => readSource(file)?.includes("/support/limits.ts'"))
+  .filter((file) => /\/support\/limits\.ts'|\bconsecutiveSeeds\(/.test(readSource(file) ?? ''))
   .sort()
 const rounded = (value: number) => Number(value.toPrecision(4))
 

@@ -22,27 +22,18 @@ for (const [nodes, holders, maxTime, maxCopies] of [
   [30, 0, 1.25, 1.1],
 ] as const) {
   test(`${nodes} nodes with ${holders} holders need at most ${maxTime} times the link time`, () =>
-    assertSweep(
-      consecutiveSeeds(nodes < 10 ? 3 : 1),
-      async (seed) =>
-        verdictOf(await rollOut(nodes, holders, seed), { time: maxTime, registryCopies: maxCopies }),
-      0,
+    assertSweep(consecutiveSeeds(nodes < 10 ? 6 : 1), async (seed) =>
+      verdictOf(await rollOut(nodes, holders, seed), { time: maxTime, registryCopies: maxCopies }),
     ))
 }
 
 test('12 nodes on slow links pass on layers of a few MiB in chains too', () =>
-  assertSweep(
-    consecutiveSeeds(3),
-    async (seed) => {
-      const sizeBytes = 60 * mib
-      const cluster = new Cluster(
-        network(12, { seed, nodeMbit: 20, registryMbit: 1000, registry: 'private' }),
-      )
-      const outcome = await cluster.start(unevenImage({ seed, sizeBytes }, 14)).finish()
-      return verdictOf(outcome, { seconds: (1.18 * sizeBytes) / (20 * mbit) })
-    },
-    0,
-  ))
+  assertSweep(consecutiveSeeds(6), async (seed) => {
+    const sizeBytes = 60 * mib
+    const cluster = new Cluster(network(12, { seed, nodeMbit: 20, registryMbit: 1000, registry: 'private' }))
+    const outcome = await cluster.start(unevenImage({ seed, sizeBytes }, 14)).finish()
+    return verdictOf(outcome, { seconds: (1.18 * sizeBytes) / (20 * mbit) })
+  }))
 
 test('without a read-ahead, the same rollout leaves links idle', async () => {
   const { time } = await rollOut(6, 0, 1, { readAheadBytes: 0 })

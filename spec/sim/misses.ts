@@ -1,5 +1,7 @@
 /** Judges a sweep by its share of misses, so that a test does not depend on seeds that happen to pass. */
 import assert from 'node:assert/strict'
+import * as nodeTest from 'node:test'
+import { isMeasuring, measure } from '../support/limits.ts'
 import { simulationSeed } from './random.ts'
 
 /** What one run of a sweep has shown. */
@@ -10,10 +12,14 @@ export interface Verdict {
   readonly misses: readonly string[]
 }
 
+/** The seeds of each sweep in `npm run bench -- limits`. The gate's few cannot show a fault that hits one rollout in twenty. */
+const measuredRuns = 40
+
 /** Consecutive seeds from `STARLING_SIM_SEED`. `STARLING_SIM_RUNS` replaces their number. */
 export function consecutiveSeeds(count: number): number[] {
   const first = simulationSeed(1)
-  return Array.from({ length: Number(process.env.STARLING_SIM_RUNS ?? count) }, (_, run) => first + run)
+  const length = Number(process.env.STARLING_SIM_RUNS ?? (isMeasuring ? measuredRuns : count))
+  return Array.from({ length }, (_, run) => first + run)
 }
 
 /** Compares figures with their limits. A figure with several values counts with its highest. */
@@ -43,6 +49,9 @@ export async function assertSweep(
       if (misses.length > 0) missed.push(`seed ${seed}: ${misses.join(', ')}`)
     }
   }
-  const isTolerable = missed.length < count && missed.length <= Math.ceil(maxShare * count)
-  assert.ok(isTolerable, `${missed.length} of ${count} runs miss a limit:\n${missed.join('\n')}`)
+  const atMost = Math.min(count - 1, Math.ceil(maxShare * count))
+  // Node.js 24 lacks this function, so a named import would fail there.
+  if (isMeasuring)
+    measure(`${nodeTest.getTestContext()?.name}: misses in ${count} runs`, missed.length, { atMost })
+  assert.ok(missed.length <= atMost, `${missed.length} of ${count} runs miss a limit:\n${missed.join('\n')}`)
 }
