@@ -15,6 +15,7 @@ const releases = Object.entries({
   '0.4.0': release040,
   '0.5.0': '93ab2a9d',
   '0.6.0': 'ad914ed2',
+  '0.7.0': '7e43d5e8',
 })
 const currentNodes = 2
 const startTimeoutMs = 90_000
