@@ -16,6 +16,7 @@ import {
   groupsOf,
   isPreRelease,
   nameFilterOf,
+  nodeFlagsOf,
   type Selection,
   startsNodes,
   type TestGroup,
@@ -56,7 +57,11 @@ async function runChecks(): Promise<Part[]> {
 
 async function runAndTell(file: string, group: TestGroup, selection: Selection): Promise<FileResult> {
   const { timeoutMs, isBackground } = group
-  const result = await runFile(file, timeoutMs, { ...nameFilterOf(file, selection), isBackground })
+  const result = await runFile(file, timeoutMs, {
+    ...nameFilterOf(file, selection),
+    isBackground,
+    nodeFlags: nodeFlagsOf(file),
+  })
   const failures = describeFailures(result)
   const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}`
   print(`${failures === '' ? '✓' : '✗'} ${file} (${outcome})`)

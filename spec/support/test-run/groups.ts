@@ -54,6 +54,8 @@ const longestSpecs: readonly string[] = [
   'spec/integration/install-systemd.spec.ts',
   'spec/packaging/release.spec.ts',
   'spec/packaging/from-git.spec.ts',
+  'spec/integration/cluster-import.spec.ts',
+  'spec/integration/transfer-faults.spec.ts',
   'spec/integration/upgrading.spec.ts',
   'spec/integration/ways-back.spec.ts',
 ]
@@ -80,6 +82,16 @@ const aloneSpecs: ReadonlySet<string> = new Set([
 function isLongSimulation(file: string): boolean {
   const isVirtual = folderOf(file) === 'sim' || file.startsWith('spec/registry/transfer/generated/')
   return isVirtual && longSpecs.has(file) && file !== 'spec/sim/scenarios.spec.ts'
+}
+
+/**
+ * V8 collects the complete heap after each 64 MiB of buffers, which takes a third of the CPU time of a spec that generates images.
+ * Nodes keep the flags of production. Light specs keep the defaults, because some of them test garbage collection.
+ */
+export function nodeFlagsOf(file: string): string[] {
+  return startsNodes(file)
+    ? ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=128']
+    : []
 }
 
 /**

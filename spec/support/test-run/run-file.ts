@@ -27,6 +27,7 @@ export interface NameFilter {
 export interface RunOptions extends NameFilter {
   /** Runs the file at the lowest CPU priority. */
   readonly isBackground?: boolean | undefined
+  readonly nodeFlags?: readonly string[]
   /** Further environment variables. */
   readonly env?: Readonly<Record<string, string>>
 }
@@ -84,7 +85,7 @@ export function userEnv(): NodeJS.ProcessEnv {
 export async function runFile(
   file: string,
   timeoutMs: number,
-  { only, except, isBackground, env }: RunOptions = {},
+  { only, except, isBackground, nodeFlags = [], env }: RunOptions = {},
 ): Promise<FileResult> {
   const startedMs = performance.now()
   counter += 1
@@ -92,6 +93,7 @@ export async function runFile(
   const child = spawn(
     process.execPath,
     [
+      ...nodeFlags,
       `--test-reporter=${join(import.meta.dirname, 'event-reporter.ts')}`,
       `--test-reporter-destination=${resultsPath}`,
       ...(only === undefined ? [] : [`--test-name-pattern=${RegExp.escape(only)}`]),
