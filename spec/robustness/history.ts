@@ -17,7 +17,7 @@ export async function prepareHistory(testbed: Testbed, history: History, name: s
 }
 
 /** All nodes stop first, because a running node would pass on its measurements. */
-async function restartEmpty({ nodes, cluster }: Testbed): Promise<void> {
+export async function restartEmpty({ nodes, cluster }: Testbed): Promise<void> {
   await Promise.all(nodes.map(({ starling }) => starling.stop()))
   for (const { starling } of nodes) {
     const dataDir = join(starling.dir, 'data')

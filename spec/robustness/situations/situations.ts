@@ -2,6 +2,7 @@ import { availableParallelism } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
 import { endBy, startOwned } from '../../support/processes.ts'
 import type { RealisticImageSpec } from '../../support/realistic-image.ts'
+import { restartEmpty } from '../history.ts'
 import { waitAnnounced, waitAvailableOffline } from '../pull.ts'
 import { slowDownDisk } from '../slow-disk.ts'
 import { outageSettings } from '../testbed.ts'
@@ -80,14 +81,15 @@ export const situations = {
   ),
   'distant-registry': {
     title:
-      'A node on 4 Mbit/s starts the rollout; the registry has a round trip of 200 ms; 40 MB in large and tiny layers',
+      'The only holder sends 8 Mbit/s; the unmeasured registry has a round trip of 200 ms; 40 MB in large and tiny layers',
     testbed: { ...pair, endpoint: { rateMbit: 1000, roundTripMs: 200 } },
-    copies: 2,
+    copies: 1,
     async play(scene) {
       const sizes = [...Array(3).fill(100), ...Array(16).fill(1)]
-      const image = await scene.push({ layerCount: sizes.length, sizes, sizeBytes: 40 * mb })
-      await scene.limitLink(scene.first, 4)
-      await scene.lead(image)
+      const image = await scene.hold({ layerCount: sizes.length, sizes, sizeBytes: 40 * mb })
+      await restartEmpty(scene.testbed)
+      await waitAnnounced(scene.others, image.reference, [scene.first.name])
+      await scene.limitLink(scene.first, 8)
       await scene.pull(scene.others, image)
     },
   },
