@@ -41,19 +41,20 @@ export class VirtualTime {
 
   /** Runs until this time, or until `isOver` holds. Only one run may be active in a thread. */
   async run(untilMs: number, isOver: () => boolean): Promise<void> {
-    const real = { setTimeout, clearTimeout }
+    const real = { setTimeout, clearTimeout, setImmediate }
     Object.assign(globalThis, {
       setTimeout: (run: () => void, delayMs: number) => {
         const timer = { isCleared: false, unref: () => timer }
         this.after(delayMs, () => timer.isCleared || run(), this.#current)
         return timer
       },
+      setImmediate: (run: () => void) => this.after(0, run, this.#current),
       clearTimeout: (timer: object | undefined) => Object.assign(timer ?? {}, { isCleared: true }),
     })
     try {
       for (let count = 1; !isOver(); count++) {
         // Unhandled rejections are reported only when the real event loop turns.
-        if (count % 1000 === 0) await new Promise(setImmediate)
+        if (count % 1000 === 0) await new Promise(real.setImmediate)
         const event = (this.#events.nextMs() ?? Number.NaN) <= untilMs ? this.#events.pop() : undefined
         this.nowMs = event?.atMs ?? Math.max(this.nowMs, untilMs)
         if (event === undefined) return
