@@ -142,6 +142,8 @@ export interface ContentStore {
    * keeps polling detects a stall, so an idle node sends no checks.
    */
   pollStalled?(): boolean
+  /** The totals of the process that downloads into the store. Undefined if that process is not visible, as in a pod. */
+  cpuTimes?(): CpuTimes | undefined
   /**
    * Writes this much data the way a download does, and discards it. It tests the speed of the store.
    * @throws StarlingError STORE_UNAVAILABLE, also after the timeout, or DISK_FULL
@@ -156,4 +158,10 @@ export interface ContentStore {
   audit(): Promise<void>
   reader(): BlobReader
   source(): BlobSource
+}
+
+/** The time for which a process's threads have run, and for which they were ready but had no CPU. */
+export interface CpuTimes {
+  readonly ranMs: number
+  readonly queuedMs: number
 }

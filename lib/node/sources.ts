@@ -5,12 +5,14 @@ import { parseManifest } from '../core/manifest.ts'
 import type { PeerRpc } from '../core/messaging.ts'
 import type { Service } from '../core/ports.ts'
 import type { FlightsService } from '../flights/service.ts'
+import { OwnLink } from '../routing/capacity/own-link.ts'
 import { CapacityTests } from '../routing/capacity/service.ts'
 import { ratesFile } from '../routing/rates/file.ts'
 import { ImportedBlobs } from '../routing/rates/imported-blobs.ts'
 import { RateService } from '../routing/rates/service.ts'
 import type { ReadAhead } from '../routing/read-ahead.ts'
 import { SourceSelector, type SourceSelectorOptions } from '../routing/source-selector.ts'
+import { processCpuTimes } from '../system/cpu-wait.ts'
 import { createManifestReader, type ManifestReader, type ManifestReaderOptions } from './manifest-reader.ts'
 import type { PeerNetworkOptions } from './peer-network-parts.ts'
 import { createReadAhead } from './read-ahead.ts'
@@ -55,12 +57,18 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
     ...parts,
     rates,
     capacity: new CapacityTests({ ...parts, isDownloading, clock, log: sourcesLog }),
+    ownLink: new OwnLink({ ...parts, clock, log: sourcesLog }),
     clock,
     rng,
     metrics,
     isReachable: (registry) => upstream.isReachable(registry),
     sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
     checkAccess: (blob) => registryClient.blobAccess(blob),
+    cpuTimes() {
+      const containerd = store.cpuTimes?.()
+      const mirror = containerd && processCpuTimes()
+      return containerd && mirror && { containerd, mirror }
+    },
     seesDownloads: store.source().kind === 'containerd',
     isEmbeddedSource: ({ registry, digest }) =>
       options.settings.current().access?.hasEmbeddedMirror?.(registry) === true &&

@@ -57,10 +57,10 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     sendHeadersEarly: (blob) => flights.sendHeadersEarly(blob),
     isOffline: async (registry) => options.isOffline(registry),
     async progressed(reported) {
+      if (readAhead?.isStale(reported)) return { action: 'release', reason: 'reassigned' }
       const { progress = reported, facts } = readAhead?.observe(reported) ?? {}
       const { uploadRate } = selector.sources.peers.of(progress.peerId)
-      // The role of a dropped spool may belong to a direct transfer now.
-      const follower = facts?.isSpoolDropped ? undefined : flights.watch(progress, uploadRate)
+      const follower = flights.watch(progress, uploadRate)
       const decision = await selector.progressed(progress, follower, facts)
       readAhead?.enforce(progress, decision)
       return decision

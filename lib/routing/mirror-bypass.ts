@@ -1,6 +1,7 @@
 import type { BlobName, Claim } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
+import type { CpuShares } from './cpu-shares.ts'
 import type { Fallback } from './fallback.ts'
 import { compareOwnRate } from './ranking/own-bottleneck.ts'
 import type { OwnSample } from './ranking/own-downloads.ts'
@@ -12,6 +13,7 @@ import type { RateService } from './rates/service.ts'
 export interface MirrorBypassOptions {
   readonly self: () => PeerId
   readonly sources: Sources
+  readonly cpu: Pick<CpuShares, 'isOverloadEven'>
   readonly fallback: Pick<Fallback, 'mayTry'>
   readonly rates: Pick<RateService, 'samples'>
   readonly holderOf: (blob: BlobName) => PeerId | undefined
@@ -31,12 +33,13 @@ export class MirrorBypass {
 
   /** Records the progress of a starved pull. Returns its comparison with the registry, unless it must stay with peers. */
   progressed({ pull, progress }: Situation, remainingBytes: number): Comparison | undefined {
-    const { self, settings, rates, clock } = this.#options
+    const { self, settings, rates, cpu, clock } = this.#options
     const nowMs = clock.monotonicMs()
     const comparison = compareOwnRate(pull, self(), remainingBytes)
     if (comparison === undefined) return undefined
     this.starvedAtMs = nowMs
-    if (settings().isMetered || !progress.canFallBack || !pull.load.isFarBehind) return undefined
+    if (settings().isMetered || !progress.canFallBack) return undefined
+    if (!pull.load.isFarBehind || cpu.isOverloadEven) return undefined
     if (provingTrial(comparison, rates.samples(progress.registry), nowMs)) pull.bypassMirror(nowMs)
     return comparison
   }

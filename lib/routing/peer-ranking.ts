@@ -109,7 +109,7 @@ export class PeerRanking {
   }
 
   isSkipped(peerId: PeerId): boolean {
-    return isSevere(this.penaltyOf(peerId)?.cause)
+    return this.sources.peers.isSkipped(peerId, this.nowMs)
   }
 
   isUnreliable(peerId: PeerId): boolean {

@@ -47,6 +47,11 @@ export class ReadAhead {
     this.spools = new Spools(options)
   }
 
+  /** Whether a report's spool has been dropped. Its worker is about to cancel it, and a direct transfer may have its role now. */
+  isStale(progress: TransferProgress): boolean {
+    return progress.isSpooled === true && this.spools.named(progress) === undefined
+  }
+
   /** Records a transfer's progress. Returns it as containerd sees it, and the facts for the rules. */
   observe(progress: TransferProgress): { readonly progress: TransferProgress; readonly facts: SpoolFacts } {
     const state = progress.isSpooled ? this.spools.named(progress) : undefined
@@ -56,7 +61,6 @@ export class ReadAhead {
         ? { ...progress, startOffset: state.spool.start, isAhead: !state.isAttached }
         : progress,
       facts: {
-        isSpoolDropped: progress.isSpooled === true && state === undefined,
         isDiskBound: this.#isDiskBound(this.#options.sources.pulls.of(progress)),
         isReadAheadDue: () => this.#isDue(progress),
       },
@@ -69,8 +73,7 @@ export class ReadAhead {
     const { action } = decision
     const state = this.spools.named(progress)
     if ('readsAhead' in decision) sources.pulls.of(progress).plannedMs = this.#nowMs
-    // A direct transfer may have taken over from a dropped spool.
-    if (progress.isSpooled && state === undefined) return
+    if (this.isStale(progress)) return
     if (action === 'detach' && state !== undefined) state.isAttached = false
     if (action === 'detach' || (action === 'release' && progress.hasResponded)) sources.requeued(progress)
   }

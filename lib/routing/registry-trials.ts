@@ -1,26 +1,19 @@
 import { LRUCache } from 'lru-cache'
 import type { ListedDownload } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
-import { type BlobName, downloadSlots, progressIntervalMs, type TransferProgress } from '../core/lookup.ts'
+import { type BlobName, progressIntervalMs, type TransferProgress } from '../core/lookup.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import { within } from '../system/within.ts'
-import type { CapacityTests } from './capacity/service.ts'
 import { DownloadList } from './download-list.ts'
-import type { Fallback } from './fallback.ts'
 import { needsPause } from './ranking/own-bottleneck.ts'
-import { type OwnSample, reassess } from './ranking/own-downloads.ts'
-import { isSevere } from './ranking/penalty.ts'
+import type { OwnSample } from './ranking/own-downloads.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import type { Pull } from './ranking/pulls.ts'
-import { type Comparison, provingTrial, trialReason } from './ranking/registry-comparison.ts'
+import { type Comparison, provingTrial } from './ranking/registry-comparison.ts'
 import { canResume } from './ranking/situation.ts'
 import { Trial, type TrialEffects, type TrialEvent, type TrialStep } from './ranking/trial.ts'
-import { chooseTrialBlob, type PendingBlob } from './ranking/trial-blob.ts'
-import type { RateService } from './rates/service.ts'
-import { type Preview, type PreviewOptions, previewTrial } from './trial-preview.ts'
+import { TrialPlanner, type TrialPlannerOptions } from './trial-planner.ts'
 
-/** A node whose knowledge suggests no trial updates that knowledge at most this often. */
-const refreshMs = 30_000
 const maxSuspects = 64
 
 /** Containerd's downloads on this node. */
@@ -34,19 +27,21 @@ export interface LocalDownloads {
   requeue(blob: BlobName, keepsRole: boolean): Promise<boolean>
 }
 
-export interface RegistryTrialsOptions extends PreviewOptions {
-  readonly self: () => PeerId
-  readonly fallback: Fallback
-  readonly rates: Pick<RateService, 'samples' | 'measured' | 'exchange' | 'beginTrial' | 'endTrial'>
-  readonly capacity: Pick<CapacityTests, 'test' | 'hasPassed'>
+export interface RegistryTrialsOptions extends TrialPlannerOptions {
   readonly downloads: () => LocalDownloads
   readonly nameOf: (peerId: PeerId) => string | undefined
 }
 
 type Request = { readonly offset?: number | undefined; readonly canRequeue?: boolean }
 
-/** Prepares this node's trials, and performs the effects of their state machine in `ranking/trial.ts`. */
+/**
+ * Begins this node's trials, and performs the effects of their state machine in `ranking/trial.ts`. Invariants:
+ * - A node has at most one trial, and begins a preparation only while it has neither.
+ * - `#pause` exists only during a preparation.
+ * - Every trial ends in `#step`, which frees the zone's turn.
+ */
 export class RegistryTrials {
+  readonly planner: TrialPlanner
   readonly #options: RegistryTrialsOptions
   readonly #list: DownloadList
   #trial: Trial | undefined
@@ -58,11 +53,11 @@ export class RegistryTrials {
   #ended = Promise.withResolvers<void>()
   /** Reports recur in the same order, so with one time for all, a source that needs no trial would take every turn. */
   readonly #preparedMs = new LRUCache<PeerId, number>({ max: maxSuspects })
-  #refreshedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: RegistryTrialsOptions) {
     this.#options = options
     this.#list = new DownloadList(() => options.downloads().list(), options.clock)
+    this.planner = new TrialPlanner(options, this.#list)
   }
 
   /**
@@ -98,7 +93,7 @@ export class RegistryTrials {
     if (isDue && this.#preparation === undefined && this.#trial === undefined) {
       const prepared = this.#prepare(blob, comparison, holderOf)
       const pull = sources.pulls.of(blob)
-      if (needsPause(pull, comparison, rates.samples(blob.registry))) {
+      if (needsPause(pull, comparison, this.planner.samples(pull, comparison))) {
         pull.hasPaused = true
         this.#pause = prepared
       }
@@ -164,8 +159,9 @@ export class RegistryTrials {
 
   /** Passes an event to the open trial, and reports its end to the zone, where other nodes are waiting for it. */
   #step(event: TrialEvent): TrialEffects {
-    if (this.#trial !== undefined && event.type !== 'tick')
-      this.#step({ type: 'tick', isSuspectLeft: this.#isLeft(this.#trial.plan.terms.against) })
+    const suspect = this.#trial?.plan.terms.against
+    if (suspect !== undefined && event.type !== 'tick')
+      this.#step({ type: 'tick', isSuspectLeft: this.#options.sources.peers.isSkipped(suspect, this.#nowMs) })
     if (this.#trial === undefined) return {}
     const { pull, terms } = this.#trial.plan
     const { registry } = pull.name
@@ -201,119 +197,18 @@ export class RegistryTrials {
     return undefined
   }
 
-  async #prepare(blob: BlobName, initial: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
-    const { rates, fallback, sources, capacity, log } = this.#options
-    const { registry } = blob
-    const pull = sources.pulls.of(blob)
-    const {
-      peerId: suspect,
-      bytesPerSecond,
-      uploadRate,
-      averageRate,
-      isFar,
-      isNearHolder,
-      isSelf,
-    } = initial.suspect
-    const plan = async () => this.#plan(pull, initial, await this.#listPending(pull))
-    if ((await plan()) === undefined) {
-      if (this.#nowMs - this.#refreshedMs < refreshMs) return
-      this.#refreshedMs = this.#nowMs
-      await rates.exchange(registry, false, suspect)
-      if ((await plan()) === undefined) return
-    }
-    const holder = holderOf()
-    if (!(await fallback.mayTry(blob, holder))) return
-    const first = await plan()
-    if (first === undefined) return
-    if (first.isSpeculative && holder !== undefined) {
-      const { downloadRate = Number.POSITIVE_INFINITY } = await fallback.originOf(
-        { ...blob, digest: first.digest },
-        holder,
-      )
-      if (sourcePolicy.blobMargin * downloadRate <= uploadRate) return
-    }
-    // If the registry is known to be fast, the trial tests only this node's containerd, so no other trial can replace it.
-    const isLocal = isSelf && trialReason(initial, rates.samples(registry), suspect) === 'expected'
-    if (!isLocal && !(await rates.beginTrial(registry, suspect, first.isCheap, isNearHolder))) return
-    // The coordinator's rates may have changed the plan.
-    let chosen = await plan()
-    let preview: Preview
-    // A preview would be as starved as the transfers.
-    if (chosen !== undefined && !isSelf && (!chosen.isCheap || chosen.isSpeculative)) {
-      preview = await previewTrial(
-        { ...blob, digest: chosen.digest },
-        initial,
-        chosen.overheadMs,
-        this.#options,
-      )
-      chosen = preview === 'slower' ? undefined : await plan()
-    }
-    if (chosen?.needsEvidence && preview !== 'faster' && initial.steadyRate !== undefined) {
-      await capacity.test(suspect, initial.steadyRate)
-      chosen = await plan()
-    }
-    if (chosen === undefined) return rates.endTrial(registry, suspect)
-    const { digest, remainingBytes, overheadMs, isCheap, substitutes } = chosen
-    const { requiredRate } = initial
-    // Returning to another zone costs a second copy, so followers do that only if the trial is far slower.
-    // Followers cannot come back to a trial, so they keep a large one that beats their source by any margin.
-    const nearRate = isCheap ? undefined : uploadRate
-    const keptRate = isFar ? bytesPerSecond / (sourcePolicy.margin * downloadSlots) : nearRate
-    const terms = { against: suspect, overheadMs, requiredRate, keptRate, besideRate: averageRate, isCheap }
-    const hasSlot = sources.running(this.#nowMs).some((one) => one.digest === digest)
-    const pending = pull.hasQueue ? sources.pending(pull, this.#nowMs) : []
-    this.#trial = new Trial(
-      { pull, blob: chosen, substitutes, terms, pending, hasSlot, isExclusive: isSelf === true },
-      this.#nowMs,
-    )
-    const fields = { registry, peer: this.#options.nameOf(suspect), digest, remainingBytes }
+  async #prepare(blob: BlobName, comparison: Comparison, holderOf: () => PeerId | undefined): Promise<void> {
+    const { log, nameOf } = this.#options
+    const plan = await this.planner.plan(blob, comparison, holderOf)
+    if (plan === undefined) return
+    this.#trial = new Trial(plan, this.#nowMs)
+    const { digest, remainingBytes } = plan.blob
     log.info(
-      fields,
-      isSelf
+      { registry: blob.registry, peer: nameOf(plan.terms.against), digest, remainingBytes },
+      plan.isExclusive
         ? 'Starling lacks CPU time, so one layer will measure the registry'
         : 'a peer is slow, so one layer will measure the registry',
     )
-  }
-
-  /** The blob for a trial, if one is needed. */
-  #plan(pull: Pull, initial: Comparison, pending: readonly PendingBlob[]) {
-    const { rates, sources, capacity, self } = this.#options
-    const { suspect, steadyRate } = initial
-    const { registries } = sources
-    const samples = rates.samples(pull.name.registry)
-    if (this.#isLeft(suspect.peerId) || provingTrial(initial, samples, this.#nowMs)) return undefined
-    // A trial must be clearly faster than all that arrives now, which includes this download from the same registry.
-    if (sources.isDownloading(pull, this.#nowMs)) return undefined
-    const listedBytes = pending.reduce((sum, one) => sum + one.remainingBytes, 0)
-    // Without a list of the queued layers, the pull is expected to take as long again.
-    const guessedBytes = pull.hasQueue ? 0 : (initial.waitedMs * initial.pullRate) / 1000
-    const comparison = { ...initial, remainingBytes: Math.max(listedBytes, guessedBytes) }
-    const { setupRequests, noiseMs, turnaroundsPerDownload } = sourcePolicy
-    const { latencyMs } = registries.repository(pull.name)
-    const overheadMs = setupRequests * latencyMs + noiseMs + turnaroundsPerDownload * pull.load.turnaroundMs
-    const timing = { overheadMs, slowStartMs: sourcePolicy.slowStartRoundTrips * latencyMs }
-    const choices = pull.hasQueue && !pull.isListStale ? pending : sources.running(this.#nowMs)
-    const chosen = chooseTrialBlob(
-      choices.filter(({ digest }) => !pull.foreign.has(digest)),
-      {
-        comparison,
-        samples: samples.map((sample) => reassess(sample, initial.requiredRate, timing)),
-        self: self(),
-        ...timing,
-        unclear: pull.unclearTrial,
-        hasCapacity: steadyRate !== undefined && capacity.hasPassed(suspect.peerId, steadyRate) === true,
-      },
-    )
-    return chosen && { ...chosen, overheadMs }
-  }
-
-  async #listPending(pull: Pull): Promise<PendingBlob[]> {
-    await this.#list.update(pull)
-    return this.#options.sources.pending(pull, this.#nowMs)
-  }
-
-  #isLeft(peerId: PeerId): boolean {
-    return isSevere(this.#options.sources.peers.penaltyOf(peerId, this.#nowMs)?.cause)
   }
 
   get #nowMs(): number {

@@ -21,6 +21,7 @@ import type { SourceModel } from '../flights/planner/claimant-events.ts'
 import type { FlightFacts } from '../flights/planner/role-health.ts'
 import { defaultFlightSettings } from '../flights/planner/settings.ts'
 import { within } from '../system/within.ts'
+import { CpuShares, type PullCpuTimes } from './cpu-shares.ts'
 import { Fallback, type FallbackOptions } from './fallback.ts'
 import { MirrorBypass } from './mirror-bypass.ts'
 import { PeerRanking, type PeerRankingOptions } from './peer-ranking.ts'
@@ -35,16 +36,18 @@ import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from 
 
 export interface SourceSelectorOptions
   extends PeerRankingOptions,
-    Pick<RegistryTrialsOptions, 'sampleBlob' | 'capacity'>,
+    Pick<RegistryTrialsOptions, 'sampleBlob' | 'capacity' | 'ownLink'>,
     Pick<FallbackOptions, 'isReachable' | 'checkAccess' | 'isEmbeddedSource' | 'seesDownloads'> {
   readonly rates: RegistryTrialsOptions['rates'] & Pick<RateService, 'askHolder'>
   readonly downloads: () => LocalDownloads
   /** Reads from the local store. Never rejects. */
   readonly readManifest: (digest: Digest) => Promise<ParsedManifest | undefined>
+  /** See `CpuShares`. */
+  readonly cpuTimes?: () => PullCpuTimes | undefined
   readonly metrics: Metrics
 }
 
-const noSpools: SpoolFacts = { isSpoolDropped: false, isDiskBound: false, isReadAheadDue: () => false }
+const noSpools: SpoolFacts = { isDiskBound: false, isReadAheadDue: () => false }
 
 /**
  * Applies the model of the sources (`ranking/`) to the lookups and running transfers of all threads. Workers replace a
@@ -55,6 +58,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
   readonly #fallback: Fallback
   readonly #trials: RegistryTrials
   readonly #bypass: MirrorBypass
+  readonly #cpu: CpuShares
 
   constructor(options: SourceSelectorOptions) {
     super(options)
@@ -66,10 +70,13 @@ export class SourceSelector extends PeerRanking implements SourceModel {
       sources,
       fallback: this.#fallback,
       self: () => this.self,
+      zones: () => new Set(options.membership.members().map(({ record }) => record.zone)).size,
       nameOf: (peerId) => this.member(peerId)?.record.name,
     })
+    this.#cpu = new CpuShares(options.cpuTimes)
     this.#bypass = new MirrorBypass({
       ...options,
+      cpu: this.#cpu,
       sources,
       fallback: this.#fallback,
       self: () => this.self,
@@ -149,24 +156,26 @@ export class SourceSelector extends PeerRanking implements SourceModel {
   /** Applies the rules. A comparison may begin a trial or learn a trial's result, and neither waits for the next report. */
   async #decide(facts: Facts, mayRevise = true): ReturnType<typeof decide> {
     const { progress, pull } = facts
+    const known = this.#options.rates.samples(progress.registry)
     const result = await decide(facts)
     const { rule, comparison } = result
     if (rule === undefined && needsQueue(facts)) this.#trials.listQueue(pull)
     if (comparison === undefined) return result
     const hasBegun = await this.#trials.compare(progress, comparison, () => this.#holderOf(facts))
     const samples = this.#options.rates.samples(progress.registry)
-    const hasNews = hasBegun || samples.some((sample) => !facts.samples.includes(sample))
+    const hasNews = hasBegun || samples.some((sample) => !known.includes(sample))
     return rule === 'slow-source' && hasNews && mayRevise
-      ? this.#decide({ ...facts, samples }, false)
+      ? this.#decide({ ...facts, samples: this.#trials.planner.samples(pull, comparison) }, false)
       : result
   }
 
   /** Records a transfer's progress, and returns the facts for the rules. */
   #record(progress: TransferProgress, follower: FlightFacts): Omit<Facts, keyof SpoolFacts> {
     const { sources, self, nowMs } = this
-    const { peerId, registry } = progress
+    const { peerId } = progress
     const { parent, lost, backTo, isMoved = false, blocksLead = false, isRoleEnded = false } = follower ?? {}
     const pull = sources.pulls.of(progress)
+    this.#cpu.sample(nowMs)
     const situation: Situation = {
       progress,
       pull,
@@ -184,14 +193,14 @@ export class SourceSelector extends PeerRanking implements SourceModel {
     const { isBottleneck } = pull.load
     const rates =
       isMetered || isBottleneck || this.isSkipped(peerId) ? undefined : rateFacts(situation, known, nowMs)
-    const samples = this.#options.rates.samples(registry)
+    const ownComparison = isBottleneck ? this.#bypass.progressed(situation, known.remainingBytes) : undefined
     const silentMs = nowMs - sources.peers.of(peerId).receivedAtMs
     return {
       ...situation,
       known,
       rates,
-      ownComparison: isBottleneck ? this.#bypass.progressed(situation, known.remainingBytes) : undefined,
-      samples,
+      ownComparison,
+      samples: this.#trials.planner.samples(pull, ownComparison ?? rates?.comparison),
       lost,
       backTo,
       isMoved,
@@ -267,9 +276,10 @@ export class SourceSelector extends PeerRanking implements SourceModel {
     pull.requested(blob.digest, claim, this.nowMs)
     this.sources.registries.requested(blob, pull.start !== undefined, this.nowMs)
     if (isStored) return undefined
+    this.#cpu.sample(this.nowMs)
     if (pull.start?.hasFallenBack && (await this.#isLateMetadata(blob))) return 'late-metadata'
     const step = claim.lost.length === 0 ? await this.#trials.requested(blob, claim) : undefined
-    const isBypassed = step === undefined && pull.load.isBypassed(this.nowMs)
+    const isBypassed = step === undefined && this.nowMs < pull.bypassedUntilMs
     if (isBypassed && (await this.#bypass.divert(blob, claim))) return 'cpu-starved'
     return step && (step === 'registry' ? 'trial' : 'requeue')
   }

@@ -31,6 +31,13 @@ for (const [sizeMb, busy] of [
     }))
 }
 
+test('a busy node that sees a favoured containerd is at most 10 s late', () =>
+  assertSweep(consecutiveSeeds(4), async (seed) => {
+    const pull = pullOf(seed, 100e6, { containerdShare: 0.4, seesContainerd: true })
+    const control = await busyPull({ ...pull, network: { seed, hasMirror: false } })
+    return verdictOf(await busyPull(pull), { seconds: control.seconds + 10 })
+  }))
+
 describe('a busy node stays with its peers', () => {
   for (const [name, network, registryCopies] of [
     ['is slower', { registryMbit: 10 }, 0.1],
@@ -61,6 +68,12 @@ describe('a busy node stays with its peers', () => {
         left += Number(line.includes('"reason":"cpu-starved"'))
       })
       return verdictOf({ errors, left }, { left: 0 })
+    }))
+
+  test("without a trial if it sees that containerd's share of the CPU is similar", () =>
+    assertSweep(consecutiveSeeds(8), async (seed) => {
+      const pull = pullOf(seed, 100e6, { containerdShare: 1.5 * starvedShare, seesContainerd: true })
+      return verdictOf(await busyPull(pull), { registryCopies: 0 })
     }))
 
   test('without a trial if it waits for a CPU most of the time, but less than three quarters of it', async () => {

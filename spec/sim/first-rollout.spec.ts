@@ -1,6 +1,7 @@
 /** A new cluster pulls an image that has only large layers, from a registry that needs credentials. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { OwnLink } from '../../lib/routing/capacity/own-link.ts'
 import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { layersOf, mbit, type Network, network, sizeOf } from './rollout/network.ts'
@@ -34,7 +35,9 @@ for (const fault of ['slow', 'slow-disk', 'hung'] as const) {
   })
 }
 
-test('the followers of a trial that is no faster return to the leader, also if they were moved away from it', async () => {
+test('the followers of a trial that is no faster return to the leader, also if they were moved away from it', async (t) => {
+  // Beside peers of 0.8.0, a node cannot test its own link, which would prevent the trial.
+  t.mock.method(OwnLink.prototype, 'test', async () => {})
   for (const seed of seeds) {
     // The leader's own link is the bottleneck, so it fails the capacity test.
     const cluster = newCluster(5, { seed, zones: [0, 1, 0, 1, 0], nodeMbit: 20, registryMbit: 30 })
@@ -45,3 +48,13 @@ test('the followers of a trial that is no faster return to the leader, also if t
     assert.deepEqual([errors, trying.size > 0, others.length], [[], true, 1], `seed ${seed}`)
   }
 })
+
+for (const holders of [[], [0]]) {
+  test(`nodes whose own links are full repeat no large layer (${holders.length} holders)`, () =>
+    assertSweep(seeds, async (seed) => {
+      const layers = layersOf(`${seed}`, 120)
+      const cluster = newCluster(4, { seed, nodeMbit: 40, registryMbit: 1000 }).hold(holders, layers)
+      const limits = { registryCopies: 1.1 - holders.length, seconds: (1.2 * sizeOf(layers)) / (40 * mbit) }
+      return verdictOf(await cluster.start(layers).finish(), limits)
+    }))
+}

@@ -45,11 +45,15 @@ const fromHolders = (
 
 const slowHolder = fromHolders(4, [2], [0.5, 1, 2, 4])
 
-/**
- * `slow-disk` reacts to slow commits, which the simulation lacks. `dropped-spool` only keeps the other rules from judging a transfer that
- * its worker is about to cancel.
- */
-const scenarios: Record<Exclude<RuleName, 'slow-disk' | 'dropped-spool'>, Scenario> = {
+const scenarios: Record<RuleName, Scenario> = {
+  'slow-disk': seeded((seed) => {
+    const layers = layersOf('a', 3, 3, 3, 3, 3, 3, 20, 20, 20, 20)
+    const cluster = new Cluster(
+      network(3, { seed, nodeMbit: 40, hasPageCache: true, registry: 'unreachable' }),
+    )
+    for (const { disk } of cluster.nodes) disk.bytesPerSecond = 2 * mib
+    return cluster.hold([0], layers).start(layers).finish()
+  }),
   'lost-parent': found(30, true),
   'dead-peer': seeded(async (seed) => {
     const layers = layersOf('a', 30, 30, 30, 30)

@@ -4,7 +4,15 @@ import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
 import { Cluster, type Outcome } from './rollout/cluster.ts'
 import { type FaultRound, runFaultRound, slowMbit } from './rollout/fault-round.ts'
 import { image, mbit, mib, type Network, network } from './rollout/network.ts'
-import { describeCase, lateness, lateSeconds, randomCase, runCase, violations } from './rollout/sweep.ts'
+import {
+  describeCase,
+  hasCostlyTrials,
+  lateness,
+  lateSeconds,
+  randomCase,
+  runCase,
+  violations,
+} from './rollout/sweep.ts'
 
 const seeds = consecutiveSeeds(12)
 const unlimited = 10_000
@@ -68,6 +76,19 @@ test('peers at a round trip of 646 ms are not left during slow start', async () 
   assert.deepEqual(verdictOf(first, { late: 25, registryCopies: 2.2 }), { errors: [], misses: [] })
   assert.deepEqual([second.misses, second.late <= lateSeconds], [[], true])
 })
+
+for (const [cause, seed, maxNodes] of [
+  ['its own full link for a slow holder', 2, 12],
+  ['its own full link for a slow leader', 47, 8],
+  ['a leader in slow start for a slow one, once it has recovered', 27, 8],
+  ['the last stripe of a layer for all that remains of it', 185, 8],
+  ["a rollout's share for trials for that of its own zone", 79, 8],
+] as const) {
+  test(`a node does not mistake ${cause}`, async () => {
+    const one = randomCase(seed, { maxNodes, isFaulty: false })
+    assert.deepEqual(await hasCostlyTrials(one, await runCase(one)), [false, false])
+  })
+}
 
 describe('one copy', () => {
   for (const [nodes, nodeMbit, registryMbit, sizeMib] of [

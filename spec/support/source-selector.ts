@@ -26,6 +26,7 @@ export function testSelector(options: Partial<SourceSelectorOptions> = {}): Sour
     clock,
     rates: loneRates(membership, clock),
     capacity: { test: async () => {}, hasPassed: () => false },
+    ownLink: { test: async () => {}, isFull: () => false },
     downloads: () => ({
       list: async () => [],
       lead: async () => {},

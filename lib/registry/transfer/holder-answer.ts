@@ -155,6 +155,7 @@ export class HolderAnswer {
       hasResponded: this.#job.hasResponded(),
       peerId: this.holder.peer.peerId,
       offset: this.#next,
+      gapBytes: Math.max(0, this.#next - (this.#job.position() ?? this.#next)),
       sizeBytes: this.#sizeBytes,
       startOffset: wanted.kind === 'span' ? wanted.start : 0,
       isStripe: this.#holders.isStripe(this.holder),

@@ -69,6 +69,8 @@ export interface TransferJob
 /** A job as its requests see it. */
 export interface RunningJob extends TransferJob {
   readonly hasResponded: () => boolean
+  /** The end of the data that has arrived without a gap. Undefined before the first response. */
+  readonly position: () => number | undefined
   /** Ends the transfer with this outcome. */
   readonly release: (outcome: 'release' | 'requeue', reason: LeaveReason) => void
 }

@@ -39,6 +39,7 @@ class Transfer {
   readonly #deadline: Deadline
   #begun: boolean
   #sizeBytes: number | undefined
+  #position: number | undefined
   #isVerified = false
   #released: { readonly outcome: 'release' | 'requeue'; readonly reason: LeaveReason } | undefined
   /** The holders that supplied the current pass, each with its starting offset. */
@@ -63,7 +64,7 @@ class Transfer {
       this.#stop.abort(ended)
     }
     this.#reader = new BodyReader(
-      { ...job, signal, hasResponded, release },
+      { ...job, signal, hasResponded, release, position: () => this.#position },
       deps,
       this.#deadline,
       () => this.#begun,
@@ -133,6 +134,7 @@ class Transfer {
    */
   async #pass(from: number, body: BodySpan, check: TransferCheck): Promise<number | undefined> {
     let next = from
+    this.#position = from
     this.#senders = []
     const settle = async ({ free, wrong }: CheckOutcome): Promise<number | undefined> => {
       const isEmpty = body.end < body.start && wrong === undefined
@@ -147,6 +149,7 @@ class Transfer {
       else if (!this.#deadline.mayBuffer(this.#deps.now())) check.stopBuffering?.()
       const outcome = check.pass(chunk.bytes)
       next += chunk.bytes.length
+      this.#position = next
       if (outcome.wrong === undefined && next > body.end) {
         // Verify before the attempt ends, so that its report has the verdict and precedes the last byte.
         const last = check.finish()

@@ -9,10 +9,16 @@ import { applies, type CapacityResult, capacityTerms } from '../ranking/capacity
 import { sourcePolicy } from '../ranking/policy.ts'
 import { decodeCapacity, encodeCapacity, maxMessageSizeBytes } from './messages.ts'
 
-/** With `maxTestBytes`, this limits the data that all peers together can make a node write. */
+/** With `maxTestBytes`, this limits the data that all peers together can make a node write or send. */
 export const maxTestsPerMinute = 6
 const frameBytes = 2 ** 16
 const maxEntries = 64
+
+/** The connection is encrypted, so no link can compress the zeros. */
+function* zeros(sizeBytes: number): Iterable<Uint8Array> {
+  const frame = new Uint8Array(frameBytes)
+  for (let left = sizeBytes; left > 0; left -= frameBytes) yield frame.subarray(0, left)
+}
 
 export interface CapacityTestsOptions {
   readonly membership: Pick<MembershipService, 'get'>
@@ -25,7 +31,7 @@ export interface CapacityTestsOptions {
   readonly log: Logger
 }
 
-/** Both sides of the capacity test that `ranking/capacity.ts` describes. */
+/** Both sides of the capacity test that `ranking/capacity.ts` describes. It also serves the data for a peer's `OwnLink`. */
 export class CapacityTests {
   readonly #options: CapacityTestsOptions
   /** As a follower: each leader's last result, and the bytes that a leader under test may request. */
@@ -76,6 +82,7 @@ export class CapacityTests {
   async *#handle(from: PeerId, frame: Uint8Array): AsyncIterable<Uint8Array> {
     const { type, bytesPerSecond } = decodeCapacity(frame)
     if (type === 'fill') yield* this.#fill(from)
+    if (type === 'sample' && this.#admit()) yield* zeros(capacityTerms(bytesPerSecond).sizeBytes)
     if (type !== 'test') return
     // Concurrent tests would slow each other. The limits of `PeerRpc` bound this queue.
     const test = this.#lastTest.then(() => this.#undergo(from, bytesPerSecond))
@@ -87,12 +94,18 @@ export class CapacityTests {
     })
   }
 
-  /** The connection is encrypted, so no link can compress the zeros. */
-  *#fill(leader: PeerId): Iterable<Uint8Array> {
+  /** Counts a test. False if there have been too many. */
+  #admit(): boolean {
+    const recent = this.#startsMs.filter((atMs) => this.#nowMs - atMs < 60_000)
+    if (recent.length >= maxTestsPerMinute) return false
+    this.#startsMs = [...recent, this.#nowMs]
+    return true
+  }
+
+  #fill(leader: PeerId): Iterable<Uint8Array> {
     const sizeBytes = this.#offeredBytes.get(leader) ?? 0
     this.#offeredBytes.delete(leader)
-    const zeros = new Uint8Array(frameBytes)
-    for (let left = sizeBytes; left > 0; left -= frameBytes) yield zeros.subarray(0, left)
+    return zeros(sizeBytes)
   }
 
   /** Returns undefined if this node fails or refuses the test. Never rejects. */
@@ -101,11 +114,8 @@ export class CapacityTests {
     const { zone = '', name } = membership.get(follower)?.record ?? {}
     const known = this.#passes.get(zone)
     if (known !== undefined && applies(known, bytesPerSecond, this.#nowMs)) return known
-    const recent = this.#startsMs.filter((atMs) => this.#nowMs - atMs < 60_000)
-    if (store.testWrite === undefined || !isDownloading() || recent.length >= maxTestsPerMinute)
-      return undefined
+    if (store.testWrite === undefined || !isDownloading() || !this.#admit()) return undefined
     const startedMs = this.#nowMs
-    this.#startsMs = [...recent, startedMs]
     const { sizeBytes, timeoutMs } = capacityTerms(bytesPerSecond)
     try {
       const request = encodeCapacity({ type: 'fill', bytesPerSecond })

@@ -15,7 +15,6 @@ export class OwnLoad {
   #lateMs = 0
   /** The requests' recent time and data. Older reports fade out. */
   #recent = { atMs: 0, totalMs: 0, starvedMs: 0, bytes: 0, chunks: 0 }
-  #bypassedUntilMs = Number.NEGATIVE_INFINITY
 
   /** Whether the requests spend most of their time waiting for a CPU, and their data arrives in full buffers. */
   get isBottleneck(): boolean {
@@ -23,10 +22,7 @@ export class OwnLoad {
     return 2 * starvedMs > totalMs && bytes > chunks * backlogChunkBytes
   }
 
-  /**
-   * Whether the requests would be faster by the policy's margin if they had a CPU. Containerd has no more than that to gain, and on a
-   * machine that is evenly overloaded it gains far less.
-   */
+  /** Whether the requests would be faster by the policy's margin if they had a CPU. Containerd has no more than that to gain. */
   get isFarBehind(): boolean {
     const { totalMs, starvedMs } = this.#recent
     return sourcePolicy.margin * (totalMs - starvedMs) < totalMs
@@ -42,15 +38,6 @@ export class OwnLoad {
       bytes: weight * old.bytes + bytes,
       chunks: weight * old.chunks + chunks,
     }
-  }
-
-  /** A trial has found containerd faster without the mirror. */
-  bypass(nowMs: number): void {
-    this.#bypassedUntilMs = nowMs + sourcePolicy.maxPenaltyMs
-  }
-
-  isBypassed(nowMs: number): boolean {
-    return nowMs < this.#bypassedUntilMs
   }
 
   /** Whether the workers' timers fire late, so that this node itself slows its transfers. */

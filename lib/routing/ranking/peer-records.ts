@@ -2,7 +2,7 @@ import { LRUCache } from 'lru-cache'
 import type { AvoidCause, TransferReport, UploadLoad } from '../../core/lookup.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import { Meter } from './meter.ts'
-import { Penalty } from './penalty.ts'
+import { isSevere, Penalty } from './penalty.ts'
 import { sourcePolicy } from './policy.ts'
 import { BlobRefusals } from './refusals.ts'
 
@@ -84,6 +84,11 @@ export class PeerRecords {
     const record = this.#records.get(peerId) ?? new PeerRecord()
     this.#records.set(peerId, record)
     return record
+  }
+
+  /** Whether the registry is preferred to the peer. */
+  isSkipped(peerId: PeerId, nowMs: number): boolean {
+    return isSevere(this.penaltyOf(peerId, nowMs)?.cause)
   }
 
   find(peerId: PeerId): PeerRecord | undefined {

@@ -56,6 +56,7 @@ export class Pull {
   unclearTrial: UnclearTrial | undefined
   /** Its transfers have paused while a trial was prepared. They do so only once, because no trial may follow. */
   hasPaused = false
+  bypassedUntilMs = Number.NEGATIVE_INFINITY
 
   constructor({ registry, repository }: ImageName, beganMs: number, start?: PullStart, root?: Digest) {
     this.name = { registry, repository }
@@ -109,7 +110,7 @@ export class Pull {
 
   /** A trial has found containerd faster without the mirror, so the rest of this pull comes from the registry. */
   bypassMirror(nowMs: number): void {
-    this.load.bypass(nowMs)
+    this.bypassedUntilMs = nowMs + sourcePolicy.maxPenaltyMs
     this.hasSpoolFailed = true
   }
 

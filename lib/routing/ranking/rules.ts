@@ -12,8 +12,6 @@ import type { RateSample } from './zone-rates.ts'
 
 /** The state of a pull's read-ahead. */
 export interface SpoolFacts {
-  /** The transfer fills a spool that has been deleted. */
-  readonly isSpoolDropped: boolean
   /** Containerd waits for the disk, which therefore cannot write the data twice. */
   readonly isDiskBound: boolean
   readonly isReadAheadDue: () => boolean
@@ -108,10 +106,7 @@ async function preferRegistry(facts: Facts, peerId: PeerId): Promise<RuleResult>
 
 const isWaiting = ({ progress }: Facts) => progress.waitedMs >= progressIntervalMs / 2
 const causeOf = ({ known, progress, nowMs }: Facts) => known.peers.penaltyOf(progress.peerId, nowMs)?.cause
-
-function comparesRates(facts: Facts): boolean {
-  return !facts.isMetered && !isSevere(causeOf(facts))
-}
+const comparesRates = (facts: Facts) => !facts.isMetered && !isSevere(causeOf(facts))
 
 /** The parent or its root in this zone, if a trial of this pull has found it too slow. */
 function provenSlow(facts: Facts): PeerId | undefined {
@@ -163,8 +158,6 @@ function loadState(facts: Facts): 'known' | 'requested' | 'outdated' {
 }
 
 export const rules = {
-  'dropped-spool': ({ isSpoolDropped }) => isSpoolDropped && release('reassigned'),
-
   'slow-disk': ({ isDiskBound, progress }) => isDiskBound && progress.isSpooled && release('reassigned'),
 
   'lost-parent': ({ lost, isMetered }) => lost && !(isMetered && lost === 'unresponsive') && leave(lost),
@@ -183,7 +176,10 @@ export const rules = {
     progress.canFallBack && !progress.hasResponded && (await isMetadataLate()) && release('late-metadata'),
 
   'starved-node': async ({ pull, progress, nowMs, canTryRegistry }) =>
-    pull.load.isBypassed(nowMs) && progress.canFallBack && (await canTryRegistry()) && release('cpu-starved'),
+    nowMs < pull.bypassedUntilMs &&
+    progress.canFallBack &&
+    (await canTryRegistry()) &&
+    release('cpu-starved'),
 
   async 'open-trial'(facts) {
     const step = await facts.trialStep()
@@ -205,8 +201,7 @@ export const rules = {
   // A relay is as slow as its root, so it needs no trial of its own.
   'proven-slow'(facts) {
     const peerId = comparesRates(facts) ? provenSlow(facts) : undefined
-    const isNew = peerId !== undefined && !isSevere(facts.known.peers.penaltyOf(peerId, facts.nowMs)?.cause)
-    return isNew && preferRegistry(facts, peerId)
+    return peerId && !facts.known.peers.isSkipped(peerId, facts.nowMs) && preferRegistry(facts, peerId)
   },
 
   'faster-registry': byRate(

@@ -29,14 +29,16 @@ export interface TrialFacts {
   /** The time that a new connection to the registry needs to reach its rate. */
   readonly slowStartMs: number
   readonly unclear: UnclearTrial | undefined
-  /** The suspect is a steady leader, and has passed its capacity test. */
-  readonly hasCapacity: boolean
+  /** The suspect is not the bottleneck. */
+  readonly isExcused: boolean
+  /** The number of zones. Each measures the registry for itself, so they divide `trialShare`. */
+  readonly zones: number
 }
 
 export interface TrialBlob extends PendingBlob {
   readonly isCheap: boolean
   readonly isSpeculative: boolean
-  /** It is too large to spend on a leader that passes a capacity test. */
+  /** It is too large to spend on an excused suspect. */
   readonly needsEvidence: boolean
   /** See `TrialPlan.substitutes`. */
   readonly substitutes: readonly PendingBlob[]
@@ -49,7 +51,8 @@ export interface TrialBlob extends PendingBlob {
  */
 export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFacts): TrialBlob | undefined {
   const { comparison, samples, self, overheadMs, unclear } = facts
-  const { burstBytes, trialShare, farCostMs, margin, trialMargin } = sourcePolicy
+  const { farCostMs, margin, trialMargin, burstBytes } = sourcePolicy
+  const trialShare = sourcePolicy.trialShare / Math.min(facts.zones, margin)
   const { suspect, remainingBytes, pullRate } = comparison
   const reason = trialReason(comparison, samples, self)
   // If a leader's replacement is slow too, the registry is the likelier cause, so it gets a single cheap trial.
@@ -57,10 +60,10 @@ export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFac
   // A leader shows that the registry is at least as fast as it is. A follower may be passing on a holder's data.
   const leaderRate = suspect.kind === 'link' || suspect.isFollower ? 0 : suspect.bytesPerSecond
   const seenRate = Math.max(suspect.averageRate, ...samples.map(({ bytesPerSecond }) => bytesPerSecond))
-  const knownRate = Math.max(leaderRate, seenRate)
   const measuredMs = sourcePolicy.measuredMs + overheadMs
   const significantBytes = (suspect.bytesPerSecond * measuredMs) / 2000
-  const [shareBytes, safeBytes] = [remainingBytes * trialShare, (knownRate * farCostMs) / 1000]
+  const shareBytes = remainingBytes * trialShare
+  const safeBytes = (Math.max(leaderRate, seenRate) * farCostMs) / 1000
   // A starved mirror is still fast for a small blob, so a trial can beat it only if it outlasts its own overhead.
   const decisiveBytes = (trialMargin * comparison.requiredRate * overheadMs) / 1000
   if (suspect.isSelf && unclear !== undefined && unclear.sizeBytes >= decisiveBytes) return undefined
@@ -70,15 +73,14 @@ export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFac
       ? Math.max(shareBytes, Math.min(decisiveBytes, safeBytes))
       : Math.min(significantBytes, shareBytes, safeBytes),
   )
-  const cheapBytes = Math.max(burstBytes, margin * trialShare * remainingBytes)
+  const cheapBytes = Math.max(burstBytes, margin * sourcePolicy.trialShare * remainingBytes)
   const minBytes = 1.25 * (unclear?.sizeBytes ?? 0)
   // A measured rate may be outdated, but the pull must not take much longer if it still holds.
   const isBounded = reason !== 'expected' && samples.some(({ isMeasured }) => isMeasured)
   // A faster rate in the zone's past is evidence. A small blob needs none, and also finds a route that only the leader has.
-  const freeBytes =
-    reason === 'expected' ? Number.POSITIVE_INFINITY : trialMargin * trialShare * remainingBytes
+  const freeBytes = reason === 'expected' ? Number.POSITIVE_INFINITY : trialMargin * shareBytes
   const maxBytes = Math.min(
-    facts.hasCapacity || (suspect.isSelf && reason === 'outdated') ? freeBytes : Number.POSITIVE_INFINITY,
+    facts.isExcused || (suspect.isSelf && reason === 'outdated') ? freeBytes : Number.POSITIVE_INFINITY,
     isBounded
       ? Math.max(burstBytes, (trialMargin * seenRate * remainingBytes) / pullRate)
       : Number.POSITIVE_INFINITY,

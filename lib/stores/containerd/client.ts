@@ -80,6 +80,11 @@ export class ContainerdClient {
     return answer.version
   }
 
+  /** Containerd's process ID, and the inode of its PID namespace. Both are 0 before version 1.7. */
+  process(): Promise<{ readonly pid: number; readonly pidns: number }> {
+    return this.#unary(this.#protocol.server, {}, undefined)
+  }
+
   /** Returns the content directory, or undefined if the content plugin does not export it. */
   async contentPath(): Promise<string | undefined> {
     const type = 'io.containerd.content.v1'

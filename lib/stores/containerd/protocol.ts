@@ -80,6 +80,7 @@ export type Method<Request extends object, Response extends object> = MethodDefi
 /** The containerd API methods that Starling uses. */
 export interface Protocol {
   readonly version: Method<object, { version: string; revision: string }>
+  readonly server: Method<object, { pid: number; pidns: number }>
   readonly plugins: Method<{ filters: readonly string[] }, { plugins: readonly PluginMessage[] }>
   readonly namespaces: Method<object, { namespaces: readonly { name: string }[] }>
   readonly namespaceDelete: Method<{ name: string }, object>
@@ -144,6 +145,7 @@ export function loadProtocol(): Protocol {
 function createProtocol(): Protocol {
   return {
     version: methodOf('containerd.services.version.v1.Version', 'Version'),
+    server: methodOf('containerd.services.introspection.v1.Introspection', 'Server'),
     plugins: methodOf('containerd.services.introspection.v1.Introspection', 'Plugins'),
     namespaces: methodOf('containerd.services.namespaces.v1.Namespaces', 'List'),
     namespaceDelete: methodOf('containerd.services.namespaces.v1.Namespaces', 'Delete'),

@@ -1,12 +1,13 @@
 // The content store adapter for containerd. It tracks images and blobs through the gRPC API and a watch on the content
 // directory, and reads blobs directly from that directory when possible.
 
-import type { BlobReader, BlobSource, ContentStore, StoreStatus } from '../../core/content-store.ts'
+import type { BlobReader, BlobSource, ContentStore, CpuTimes, StoreStatus } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { keptNamespace } from '../../core/kept-image.ts'
 import type { Clock, Logger, Metrics } from '../../core/ports.ts'
 import type { OfferFilter } from '../../core/reference.ts'
+import { type ProcessId, processCpuTimes } from '../../system/cpu-wait.ts'
 import { FollowedStore } from '../followed-store.ts'
 import { createContainerdReader } from './blob-reader.ts'
 import { testWrite } from './blob-write.ts'
@@ -59,6 +60,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
   readonly #timing: StoreTiming
   #session: Session | undefined
   #client: ContainerdClient | undefined
+  #process: ProcessId | undefined
   #check = { isRunning: false, startedMs: Number.NEGATIVE_INFINITY }
   #contentPath: string | undefined
   #contentProblem: string | undefined
@@ -90,6 +92,10 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     const end = () => Object.assign(check, { isRunning: false })
     this.#client.version().then(end, end)
     return false
+  }
+
+  cpuTimes(): CpuTimes | undefined {
+    return this.#process && processCpuTimes(this.#process)
   }
 
   async manifestParents(digest: Digest): Promise<readonly Digest[]> {
@@ -126,6 +132,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     signal.addEventListener('abort', close, { once: true })
     try {
       const version = await probeVersion(client, socket)
+      this.#process = await client.process().catch(() => undefined)
       await reportNamespaces(client, this.#pullNamespaces, log)
       const place = await resolveContentPath(client, this.#options.contentPath, namespaces, log)
       const { path: contentPath } = place
@@ -150,7 +157,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
       this.#client = client
       await session.run(signal, () => this.setStatus('connected', version, undefined))
     } finally {
-      this.#session = this.#client = undefined
+      this.#session = this.#client = this.#process = undefined
       signal.removeEventListener('abort', close)
       client.close()
     }

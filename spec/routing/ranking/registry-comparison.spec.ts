@@ -78,7 +78,8 @@ test("a leader's replacement is compared with the registry once, and only with a
       self,
       overheadMs: 200,
       slowStartMs: 0,
-      hasCapacity: false,
+      zones: 1,
+      isExcused: false,
       unclear: isRepeated ? { sizeBytes: 1000, durationMs: 500 } : undefined,
     })?.remainingBytes
   assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])
@@ -86,7 +87,7 @@ test("a leader's replacement is compared with the registry once, and only with a
 })
 
 test('a leader with capacity costs a large layer only if the zone has seen the registry faster', () => {
-  const choose = (remainingBytes: number, hasCapacity: boolean, samples: RateSample[] = []) => {
+  const choose = (remainingBytes: number, isExcused: boolean, samples: RateSample[] = []) => {
     const facts = {
       comparison: slowPull(),
       samples,
@@ -94,7 +95,8 @@ test('a leader with capacity costs a large layer only if the zone has seen the r
       overheadMs: 200,
       slowStartMs: 0,
       unclear: undefined,
-      hasCapacity,
+      zones: 1,
+      isExcused,
     }
     return chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], facts)
   }

@@ -65,7 +65,7 @@ const trial = {
 }
 
 const bypassed = new Pull(progress, 0)
-bypassed.load.bypass(nowMs)
+bypassed.bypassMirror(nowMs)
 
 type Change = Partial<Facts> & { readonly prepare?: (peers: PeerRecords) => unknown }
 
@@ -104,7 +104,6 @@ function factsWith({ prepare, ...change }: Change): Facts {
     isSilent: false,
     isFlowing: true,
     isMetered: false,
-    isSpoolDropped: false,
     isDiskBound: false,
     isReadAheadDue: () => false,
     candidateOf: (peerId) => ({ peer: { peerId } }) as Candidate,
@@ -118,7 +117,6 @@ function factsWith({ prepare, ...change }: Change): Facts {
 
 /** For each rule: facts that trigger it, its decision, and variations with their decisions. Without a decision, no rule may apply. */
 const cases: Record<RuleName, [Change, string, ...[Change, string?][]]> = {
-  'dropped-spool': [{ isSpoolDropped: true }, 'release reassigned'],
   'slow-disk': [{ isDiskBound: true, progress: spooled }, 'release reassigned', [{ progress }]],
   'lost-parent': [{ lost: 'unresponsive' }, 'leave unresponsive', [{ isMetered: true }]],
   'dead-peer': [
@@ -246,16 +244,12 @@ for (const [name, [trigger, summary, ...variations]] of Object.entries(cases)) {
 /** For each reason: pairs of rules that can both apply, of which the first must decide. */
 const precedence: Record<string, readonly (readonly [RuleName, RuleName, Change?])[]> = {
   'a local problem blames no peer': [
-    ['dropped-spool', 'lost-parent'],
     ['slow-disk', 'faster-holder'],
     ['slow-disk', 'faster-registry'],
     ['ended-role', 'slow-relay'],
     ['starved-node', 'faster-registry'],
   ],
-  'a transfer does not continue into a spool that is unusable': [
-    ['dropped-spool', 'idle-slot'],
-    ['slow-disk', 'open-trial'],
-  ],
+  'a transfer does not continue into a spool that is unusable': [['slow-disk', 'open-trial']],
   'a failed peer is replaced by another peer before the registry is used': [
     ['lost-parent', 'late-metadata'],
     ['lost-parent', 'open-trial'],

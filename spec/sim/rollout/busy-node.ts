@@ -17,6 +17,7 @@ export interface BusyPull {
   /** The shares of a core that Starling and containerd get on a saturated node. */
   readonly share?: number
   readonly containerdShare?: number
+  readonly seesContainerd?: boolean
 }
 
 export function shapedImage(seed: number, sizeBytes: number, shape: number | 'uneven'): readonly Layer[] {
@@ -39,6 +40,7 @@ export async function busyPull(
   await cluster.run(5000)
   cluster.trace = trace
   for (const node of cluster.nodes.slice(0, busy)) {
+    node.seesContainerd = pull.seesContainerd === true
     node.cpu.limit(share)
     node.containerdCpu.limit(containerdShare)
   }

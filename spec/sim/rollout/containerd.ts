@@ -64,6 +64,14 @@ export class Containerd {
     if (offset > download.offset) download.breaks = 0
     download.offset = Math.max(offset, download.offset)
     if (offset < download.sizeBytes) return
+    const { cluster, disk } = this.#node
+    if (cluster.network.hasPageCache) {
+      download.request?.close()
+      cluster.time.after(disk.backlogMs(cluster.time.nowMs), () => this.#commit(download))
+    } else this.#commit(download)
+  }
+
+  #commit(download: Download): void {
     download.state = 'done'
     this.#release(download)
     this.#node.stored(download)

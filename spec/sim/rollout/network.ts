@@ -40,6 +40,10 @@ export interface Network {
   readonly hasConfig: boolean
   /** False for a control, in which containerd uses only the registry. */
   readonly hasMirror: boolean
+  /** False for a control that shows the cost of trials. */
+  readonly hasTrials: boolean
+  /** Writes of data from peers do not wait for the disk. Only containerd's commit of a blob does. */
+  readonly hasPageCache: boolean
   /** `transfer.readAhead`. */
   readonly readAheadBytes: number
 }
@@ -63,6 +67,8 @@ export function network(nodes: number, more: Partial<Network> = {}): Network {
     requeues: true,
     hasConfig: true,
     hasMirror: true,
+    hasPageCache: false,
+    hasTrials: true,
     readAheadBytes: normaliseTransfer().readAheadBytes ?? 0,
     ...more,
   }

@@ -11,6 +11,7 @@ import { createFlightsService, type FlightsService } from '../../../lib/flights/
 import { defaultRegistryLimits } from '../../../lib/registry/limits.ts'
 import type { Scheduler } from '../../../lib/registry/transfer/scheduler.ts'
 import { TransferBudget } from '../../../lib/registry/transfer/transfer-budget.ts'
+import { OwnLink } from '../../../lib/routing/capacity/own-link.ts'
 import { CapacityTests } from '../../../lib/routing/capacity/service.ts'
 import { RateService } from '../../../lib/routing/rates/service.ts'
 import { ReadAhead } from '../../../lib/routing/read-ahead.ts'
@@ -64,6 +65,8 @@ export class SimNode implements Machine {
   received = { registry: 0, near: 0, far: 0 }
   fault: Fault | undefined
   faultAtMs = 0
+  /** True on a plain host. A pod cannot see containerd's process. */
+  seesContainerd = false
   isKnownDead = false
   onDatagram: Parameters<DatagramTransport['onDatagram']>[0] = ignore
   readonly handlers = new Map<string, (from: PeerId, body: Uint8Array) => Uint8Array[]>()
@@ -124,11 +127,17 @@ export class SimNode implements Machine {
             time.sleep(this.isContainerdRunning ? this.disk.add(sizeBytes, time.nowMs) : timeoutMs + 1, this),
         },
       }),
+      ownLink: new OwnLink({ ...common, rpc: transports.rpc }),
       downloads: () => this.flights,
       settings: () => ({
         stallTimeoutMs: defaultRegistryLimits.stallTimeoutMs,
         isMetered: network.isMetered,
       }),
+      seesDownloads: network.hasTrials,
+      cpuTimes: () =>
+        this.seesContainerd
+          ? { containerd: this.containerdCpu.totals(time.nowMs), mirror: this.cpu.totals(time.nowMs) }
+          : undefined,
       isReachable: async () => network.registry !== 'unreachable',
       sampleBlob: (_, limits) => receiveSample(this, undefined, limits),
       readManifest: async () => ({

@@ -1,4 +1,5 @@
 /** The CPU and the disk of a machine. Both are free unless a fault or a test limits them. */
+import type { CpuTimes } from '../../../lib/core/content-store.ts'
 import type { Scheduler } from '../../../lib/registry/transfer/scheduler.ts'
 import { Link } from './links.ts'
 import type { Process, VirtualTime } from './virtual-time.ts'
@@ -46,6 +47,12 @@ export class Cpu extends Stage {
   times(nowMs: number): ReturnType<Scheduler['times']> {
     const activeMs = this.#workMs - this.backlogMs(nowMs)
     return { activeMs, cpuWaitMs: activeMs * (1 - this.#share) }
+  }
+
+  /** A real process always has a little work, which shows its share too. */
+  totals(nowMs: number): CpuTimes {
+    const activeMs = this.times(nowMs).activeMs + nowMs / 100
+    return { ranMs: activeMs * this.#share, queuedMs: activeMs * (1 - this.#share) }
   }
 
   /** The time at which the process runs an event that is due at `atMs`: in its next slice. */

@@ -4,8 +4,10 @@ import { firstRollout, linkBoundCase } from './link-bound.ts'
 import {
   type Case,
   describeCase,
+  hasCostlyTrials,
   lateness,
   lateSeconds,
+  maxTrialCopies,
   type Round,
   randomCase,
   runCase,
@@ -58,9 +60,12 @@ export const randomRollouts: SimScenario = {
       const isFaulty = name === 'faulty'
       const all = []
       let missed = 0
+      let costly = 0
       for (let run = 0; run < runs; run++) {
         const one = randomCase(seed + run, { maxNodes: nodes, isFaulty })
-        for (const result of (await runCase(one)).slice(isFaulty ? -1 : 0)) {
+        const rounds = (await runCase(one)).slice(isFaulty ? -1 : 0)
+        if (!isFaulty) costly += (await hasCostlyTrials(one, rounds)).filter(Boolean).length
+        for (const result of rounds) {
           const figures = await figuresOf(one, result)
           const misses = violations(one, result)
           all.push(figures)
@@ -74,6 +79,7 @@ export const randomRollouts: SimScenario = {
       notes.push(
         `Of ${all.length} ${name} rollouts, ${late} are over 10 s late, and ${missed} miss a target.`,
       )
+      if (!isFaulty) notes.push(`Trials add over ${maxTrialCopies} copies to ${costly} of them.`)
     }
     return { columns, rows, notes }
   },

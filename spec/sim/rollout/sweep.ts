@@ -135,6 +135,19 @@ export async function lateness(one: Case, { layers, victim, seconds }: Round): P
   return Math.max(0, seconds - (await control.finish(undefined, seconds * 1000)).seconds)
 }
 
+/** The registry copies that trials may add to a healthy rollout. */
+export const maxTrialCopies = 0.1
+
+/** Whether trials have added more than that to each round of a healthy case. */
+export async function hasCostlyTrials(one: Case, rounds: readonly Round[]): Promise<boolean[]> {
+  const exceed = (copiesOf: (index: number) => number) =>
+    rounds.map(({ registryCopies }, index) => registryCopies > copiesOf(index) + maxTrialCopies)
+  const exceedMinimum = exceed(() => Number(one.holders.length === 0))
+  if (!exceedMinimum.includes(true)) return exceedMinimum
+  const control = await runCase({ ...one, network: { ...one.network, hasTrials: false } })
+  return exceed((index) => control[index]?.registryCopies ?? 0)
+}
+
 /** The time by which a rollout may end after its control. */
 export const lateSeconds = 10
 /** The time that a fault may cost. */

@@ -192,8 +192,10 @@ export class MirrorRequest {
   async #write(offset: number, bytes: number): Promise<void> {
     const { node, download, filled } = this
     const { time } = node.cluster
+    const { hasPageCache } = node.cluster.network
+    const flushMs = node.disk.add(bytes, time.nowMs)
     const stored = Math.max(
-      node.disk.add(bytes, time.nowMs),
+      hasPageCache ? 0 : flushMs,
       filled ? 0 : node.containerdCpu.add(bytes, time.nowMs),
     )
     const waitMs = Math.max(node.cpu.backlogMs(time.nowMs), stored)

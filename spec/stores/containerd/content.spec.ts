@@ -10,7 +10,12 @@ import { createContainerdReader } from '../../../lib/stores/containerd/blob-read
 import { blobPath } from '../../../lib/stores/containerd/content-folder.ts'
 import type { StoreTiming } from '../../../lib/stores/containerd/context.ts'
 import { createContainerdStore } from '../../../lib/stores/containerd/store.ts'
-import { containerdAvailable, startContainerd, type TestContainerd } from '../../support/containerd.ts'
+import {
+  containerdAvailable,
+  containerdVersion,
+  startContainerd,
+  type TestContainerd,
+} from '../../support/containerd.ts'
 import { eventually } from '../../support/eventually.ts'
 import { writeDockerArchive, writeOciArchive } from '../../support/oci-files.ts'
 import { buildImage, type PlatformImage, type TestImage } from '../../support/oci-image.ts'
@@ -68,6 +73,14 @@ describe('content of a real containerd', { skip: containerdAvailable() ?? false 
     }
     await assert.rejects(testWrite(2 ** 40, 100), { code: 'STORE_UNAVAILABLE' })
     await eventually(isClean, { what: 'the removal of the partial data' })
+  })
+
+  it("reads containerd's CPU time, from version 1.7", async () => {
+    const { store } = await follow()
+    await eventually(() => store.status().state === 'connected', { what: 'the connection' })
+    const [major, minor] = await containerdVersion()
+    const { ranMs = 0 } = store.cpuTimes?.() ?? {}
+    assert.equal(ranMs > 0, major > 1 || minor >= 7)
   })
 
   it('has the source registries of its labels, which an audit updates', async () => {
