@@ -64,7 +64,7 @@ async function measureSpec(file: string): Promise<Table> {
 export const limits: Benchmark = {
   name: 'limits',
   title: 'Limits on real time, copies and memory; fails on a miss',
-  parts: measuringSpecs.map(partOf),
+  parts: [...new Set(measuringSpecs.map(partOf))],
   async run(log, { parts }) {
     const files = measuringSpecs.filter((file) => parts?.includes(partOf(file)) ?? true)
     await installMissingPackages(packagesOf(files), log)

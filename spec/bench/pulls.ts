@@ -2,6 +2,7 @@
  * Realistic images, pulled through CRI by the newest containerd, with and without the mirror. If `STARLING_BASELINE`
  * names a released commit or the `bin/starling.js` of another build, the rounds of both builds alternate.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Lab } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
@@ -10,8 +11,9 @@ import type { RealisticImageSpec } from '../support/realistic-image.ts'
 import { withoutAes } from '../support/without-aes.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
 import { addLatency, zoneOf } from './pulls/latency.ts'
+import { measureNewCluster } from './pulls/new-cluster.ts'
 import { mirrorCpuSeconds, prepareImage, type Round, removeMirrors, runRound } from './pulls/round.ts'
-import { type Workload, workloads } from './pulls/workloads.ts'
+import { maxRolloutCopies, type Workload, workloads } from './pulls/workloads.ts'
 import { fastLinks, mib, withLab } from './support/bench-lab.ts'
 import { builds } from './support/builds.ts'
 import { residentBytes } from './support/process-usage.ts'
@@ -102,7 +104,11 @@ function figures({ title, hasLatency = false }: Workload, contenders: readonly C
     const crossed = hasLatency ? [median(valuesOf(one, 'crossedMib'))] : []
     return [one.name, one.results.length, ...[...times, ...costs, ...crossed].map((value) => round(value))]
   })
-  return { part: title, columns, rows }
+  const misses = contenders
+    .flatMap((one) => (one.name === 'Starling' ? valuesOf(one, 'registryCopies') : []))
+    .filter((copies) => copies > maxRolloutCopies)
+    .map((copies) => `${title}: ${round(copies)} copies`)
+  return { part: title, columns, rows, misses }
 }
 
 /** This build's medians as a share of the baseline's, if there is one. */
@@ -147,7 +153,7 @@ async function measureIdle({ quick }: BenchmarkOptions): Promise<Table> {
   return { part: `Idle: 10 nodes, after ${10 * images} pulls`, columns, rows }
 }
 
-const partNames = [...Object.keys(workloads), 'idle']
+const partNames = [...Object.keys(workloads), 'new-cluster', 'idle']
 
 export const pulls: Benchmark = {
   name: 'pulls',
@@ -158,6 +164,7 @@ export const pulls: Benchmark = {
     for (const part of options.parts ?? partNames) {
       const workload = workloads[part]
       if (workload !== undefined) tables.push(...(await measure(workload, log, options)))
+      else if (part === 'new-cluster') tables.push(await measureNewCluster(log, options))
       else if (part === 'idle') tables.push(await measureIdle(options))
     }
     return tables

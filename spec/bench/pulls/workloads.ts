@@ -19,6 +19,9 @@ export interface Workload {
   readonly rounds: number
 }
 
+/** A healthy rollout that takes more registry copies fails its benchmark. */
+export const maxRolloutCopies = 1.1
+
 const rollout = { nodes: 8, pullers: 8, image: { layerCount: 14, sizeBytes: 200 * mib }, rates: slowLinks }
 const fromPeer = { nodes: 2, pullers: 1, hasHolder: true }
 const cipherCost = { ...fromPeer, image: rollout.image, isCpuOnly: true, rounds: 5 }
