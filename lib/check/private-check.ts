@@ -90,7 +90,7 @@ export async function privateLines(
 
 function redirectLines({ transfer }: NodeConfig): CheckLine[] {
   if (transfer === undefined || transfer.mode === 'proxy') return []
-  const detail = `transfer.mode is ${transfer.mode}: containerd connects directly to peers, so a compromised peer can redirect it and obtain pull credentials for any registry that private does not cover; set transfer.mode to proxy to prevent this`
+  const detail = `transfer.mode is ${transfer.mode}, so a compromised peer can obtain pull credentials for any registry that private does not cover; set transfer.mode to proxy`
   return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
 }
 

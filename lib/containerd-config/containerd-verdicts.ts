@@ -71,7 +71,7 @@ function lazyLayers(name: string, lazyPulls: boolean): Verdict {
     return ok(`${name} may mount layers from peers, and its containers then need Starling for their reads`)
   return warning(
     'LAZY_SNAPSHOTTER',
-    `${unshared}. Starling declines these mounts, so that no running container depends on it; the snapshotter uses the registry or an ordinary pull. To mount layers from peers, set transfer.lazyPulls`,
+    `${unshared}; set transfer.lazyPulls to mount layers from peers, which makes running containers depend on Starling`,
     'not-shared',
   )
 }

@@ -187,7 +187,7 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
       const words = (on: boolean) => (on ? 'on' : 'off')
       return [
         ...replicator.problems(),
-        `embedded-registry is ${words(configured)} in this server's configuration but ${words(effective)} in the cluster, because another server's setting takes precedence; use the same value on all servers`,
+        `embedded-registry is ${words(configured)} on this server but ${words(effective)} in the cluster; use the same value on all servers`,
       ]
     },
     async start() {

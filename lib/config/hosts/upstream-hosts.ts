@@ -65,7 +65,7 @@ export function unknownHostsProblem(
   )
   if (affected.length === 0) return undefined
   const effect = isAuto ? 'treats their images as private' : 'cannot resolve their tags in an outage'
-  return `${config.certsDir} has no readable hosts.toml for ${someOf(affected)}, so Starling does not query these registries and ${effect}; run starling configure, or list every host that containerd uses, including the registry itself, under endpoint in ${plan.file}`
+  return `${config.certsDir} has no readable hosts.toml for ${someOf(affected)}, so Starling ${effect}; run starling configure, or list the registry and its mirrors under endpoint in ${plan.file}`
 }
 
 /** The endpoints in registries.yaml. The default endpoint counts only if it is listed. */

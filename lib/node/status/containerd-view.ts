@@ -51,7 +51,7 @@ export function containerdView({
 export const slowContent = (reason: string): Verdict =>
   warning(
     'CONTENT_UNREADABLE',
-    `${reason}; blobs are read over containerd's socket, which is slower, and running downloads cannot be shared: let the service read that directory (as root, with ProtectHome=read-only below /home), or mount it into the container`,
+    `${reason}, so reads are slower and running downloads are not shared: mount that directory, or let the service read it (below /home: ProtectHome=read-only)`,
     'slower',
   )
 
