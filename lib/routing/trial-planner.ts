@@ -159,7 +159,8 @@ export class TrialPlanner {
         self: self(),
         ...this.#timing(pull),
         unclear: pull.unclearTrial,
-        zones: suspect.isSelf ? 1 : zones(),
+        // A slow download looks slow from every zone, but a slow link only from those behind it.
+        zones: suspect.kind === 'waiting' ? zones() : 1,
         isExcused: this.#isExcused(pull, initial),
       },
     )

@@ -31,7 +31,7 @@ export interface TrialFacts {
   readonly unclear: UnclearTrial | undefined
   /** The suspect is not the bottleneck. */
   readonly isExcused: boolean
-  /** The number of zones. Each measures the registry for itself, so they divide `trialShare`. */
+  /** The number of zones that may run this trial, and that therefore divide `trialShare`. */
   readonly zones: number
 }
 
