@@ -35,13 +35,23 @@ function npmSettings(): string {
  * running Node.js, npm, a shell and their dependencies.
  */
 export async function makeRootFolder(root: string): Promise<void> {
-  const programs = ['sh', 'env', 'mkdir', 'rm', 'ls', 'cat', 'id', 'dirname', 'readlink', 'uname'].map(
-    (name) => {
-      const path = findProgram(name)
-      if (path === undefined) throw new Error(`this machine has no ${name}`)
-      return { path, as: `/usr/bin/${name}` }
-    },
-  )
+  const programs = [
+    'sh',
+    'env',
+    'mkdir',
+    'rm',
+    'find',
+    'ls',
+    'cat',
+    'id',
+    'dirname',
+    'readlink',
+    'uname',
+  ].map((name) => {
+    const path = findProgram(name)
+    if (path === undefined) throw new Error(`this machine has no ${name}`)
+    return { path, as: `/usr/bin/${name}` }
+  })
   programs.push({ path: process.execPath, as: '/usr/local/bin/node' })
   for (const { path, as } of programs) {
     await copyInto(root, path, as)
