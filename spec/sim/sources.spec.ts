@@ -9,6 +9,7 @@ import {
   hasCostlyTrials,
   lateness,
   lateSeconds,
+  maxTrialCopies,
   randomCase,
   runCase,
   violations,
@@ -44,14 +45,16 @@ async function judge(seed: number, isFaulty: boolean, maxNodes = 12) {
 }
 
 // docs/scale.md publishes the measured shares, and lists the usual causes.
+const costlyShare = 0.07
 for (const [isFaulty, missedShare, lateShare] of [
   [false, 0.1, 0.01],
   [true, 0.1, 0.04],
 ] as const) {
   const name = `random networks ${isFaulty ? 'with one faulty node' : 'without a fault'}`
+  const maxNodes = seeds.length > 100 ? 200 : 12
   const judged = new Map<number, ReturnType<typeof judge>>()
   function roundsOf(seed: number) {
-    const rounds = judged.get(seed) ?? judge(seed, isFaulty, seeds.length > 100 ? 200 : 12)
+    const rounds = judged.get(seed) ?? judge(seed, isFaulty, maxNodes)
     judged.set(seed, rounds)
     return rounds
   }
@@ -61,6 +64,16 @@ for (const [isFaulty, missedShare, lateShare] of [
       seeds,
       async (seed) => (await roundsOf(seed)).map((round) => verdictOf(round, { late: lateSeconds })),
       lateShare,
+    ))
+  if (isFaulty) continue
+  test(`${name} rarely spend over ${maxTrialCopies} copies on trials`, () =>
+    assertSweep(
+      seeds,
+      async (seed) => {
+        const rounds = await hasCostlyTrials(randomCase(seed, { maxNodes, isFaulty }), await roundsOf(seed))
+        return rounds.map((isCostly) => ({ errors: [], misses: isCostly ? ['costly trials'] : [] }))
+      },
+      costlyShare,
     ))
 }
 
@@ -72,8 +85,8 @@ test('a slow node that relays for a remote zone is bypassed without a usable reg
 test('peers at a round trip of 646 ms are not left during slow start', async () => {
   const [first, second] = await judge(46, false)
   assert.ok(first && second)
-  // A known miss, which must not grow: full links look like slow peers, so each zone spends the only layer on a trial.
-  assert.deepEqual(verdictOf(first, { late: 25, registryCopies: 2.2 }), { errors: [], misses: [] })
+  // A known miss, which must not grow: the holder's zone has no third node to test a link with, so it spends the only layer on a trial.
+  assert.deepEqual(verdictOf(first, { late: lateSeconds, registryCopies: 1 }), { errors: [], misses: [] })
   assert.deepEqual([second.misses, second.late <= lateSeconds], [[], true])
 })
 

@@ -65,7 +65,7 @@ const longestSpecs: readonly string[] = [
 const aloneSpecs: ReadonlySet<string> = new Set([
   // A fast holder that is starved of CPU is not clearly faster than a slow one.
   'spec/integration/bad-holders.spec.ts',
-  // A node that is starved of CPU can leave its holder for the registry before the test kills that holder.
+  // If other files starve the holder, a trial can move the pull to the registry before the test kills that holder.
   'spec/integration/containerd-interrupted.spec.ts',
   // A node that is starved of CPU during the flood would be suspected.
   'spec/integration/flood.spec.ts',
