@@ -2,7 +2,7 @@ import type { CatalogService, MembershipService } from '../../../lib/core/cluste
 import type { BlobReader, BlobSource, StoreBlob } from '../../../lib/core/content-store.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import type { RegistryControl } from '../../../lib/core/lookup.ts'
-import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../../../lib/core/messaging.ts'
+import type { DatagramTransport } from '../../../lib/core/messaging.ts'
 import type { Member, MemberRecord } from '../../../lib/core/peer.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
 import type { Logger, Metrics } from '../../../lib/core/ports.ts'
@@ -25,6 +25,7 @@ import type { Download, Fault, Machine, World } from './machine.ts'
 import { imageName, type Layer, mbit } from './network.ts'
 import { Cpu, Stage, virtualScheduler } from './resources.ts'
 import { receiveSample } from './samples.ts'
+import { type Handlers, transportsOf } from './transports.ts'
 
 /** A node knows the round trip of only this many members, because it probes one per second. */
 const probedMembers = 30
@@ -69,7 +70,7 @@ export class SimNode implements Machine {
   seesContainerd = false
   isKnownDead = false
   onDatagram: Parameters<DatagramTransport['onDatagram']>[0] = ignore
-  readonly handlers = new Map<string, (from: PeerId, body: Uint8Array) => Uint8Array[]>()
+  readonly handlers: Handlers = new Map()
   #layers: readonly Layer[] = []
   readonly #members = new Map<PeerId, Member>()
   readonly #idle = new Map<Machine | undefined, Connection[]>()
@@ -107,7 +108,7 @@ export class SimNode implements Machine {
       hint: ignore,
     } as Partial<MembershipService> as MembershipService
     const common = { catalog, membership, clock, rng, log, metrics }
-    const transports = this.#transports()
+    const transports = transportsOf(this, this.handlers, (peerId) => this.selector.roundTripMs(peerId))
     this.rates = new RateService({
       ...common,
       rpc: transports.rpc,
@@ -315,49 +316,6 @@ export class SimNode implements Machine {
     const { attemptMs, sizeBytes } = download
     const look = async () => ({ state: download.state, reachedBytes: download.writtenBytes, sizeBytes })
     return { attemptMs, look, read: async () => 0, close: async () => {} }
-  }
-
-  #transports(): { datagrams: DatagramTransport; rpc: PeerRpc } {
-    const { cluster } = this
-    const { time, rng, network } = cluster
-    const delayMs = (to: Machine) => cluster.roundTripMs(this, to) / 2 + 2 * rng.next()
-    const datagrams: DatagramTransport = {
-      available: () => true,
-      onDatagram: (listener) => Object.assign(this, { onDatagram: listener }),
-      send: (endpoint, body) => {
-        const to = cluster.nodes[endpoint.port] as Machine
-        cluster.messages++
-        if (rng.next() >= network.lossRate)
-          time.after(delayMs(to), () => to.onDatagram(this.peerId, body, endpoint), to)
-      },
-    }
-    const request = (
-      peerId: PeerId,
-      protocol: string,
-      body: Uint8Array,
-      { timeoutMs }: { timeoutMs: number },
-    ) =>
-      new Promise((resolve, reject) => {
-        const to = cluster.node(peerId)
-        cluster.messages++
-        time.after(
-          timeoutMs + 6 * this.selector.roundTripMs(peerId),
-          () => reject(new Error('timeout')),
-          this,
-        )
-        if (this.fault === 'isolated' || to.fault === 'isolated') return
-        const respond = async () => {
-          const frames = await Array.fromAsync(to.handlers.get(protocol)?.(this.peerId, body) ?? [])
-          if (protocol === rpcProtocols.capacity && frames.length > 1) {
-            const maxBytes = frames.reduce((sum, { length }) => sum + length, 0)
-            if ((await receiveSample(this, to, { maxBytes, maxMs: timeoutMs })).bytes < maxBytes) return
-          }
-          time.after(delayMs(to), () => resolve(frames), this)
-        }
-        time.after(delayMs(to), respond, to)
-      })
-    const handle = this.handlers.set.bind(this.handlers)
-    return { datagrams, rpc: { request, handle } as unknown as PeerRpc }
   }
 
   async #checkAccess(): Promise<BlobAccess> {
