@@ -51,7 +51,7 @@ export function containerdView({
 export const slowContent = (reason: string): Verdict =>
   warning(
     'CONTENT_UNREADABLE',
-    `${reason}, so reads are slower and running downloads are not shared: mount that directory, or let the service read it (below /home: ProtectHome=read-only)`,
+    `${reason}; reads are slower and running downloads are not shared: mount that directory, or let the service read it (below /home: ProtectHome=read-only)`,
     'slower',
   )
 
