@@ -5,6 +5,12 @@ import { systemErrorCode } from '../core/errors.ts'
 let isAvailable = true
 let totalMs = 0
 
+/** Reads the statistics of the thread that has this directory in /proc. @throws Error if they are unavailable */
+export function threadCpuTimes(dir: string): CpuTimes {
+  const [ranNs, queuedNs] = readFileSync(`${dir}/schedstat`, 'latin1').split(' ')
+  return { ranMs: Number(ranNs) / 1e6, queuedMs: Number(queuedNs) / 1e6 }
+}
+
 /**
  * The total time for which the calling thread was ready to run, but had no CPU. It stays 0 on a system without these
  * statistics. See sched-stats.rst in Linux's documentation.
@@ -13,7 +19,7 @@ export function cpuWaitMs(): number {
   if (!isAvailable) return totalMs
   try {
     // The file lives in the kernel, and names the thread that opens it.
-    totalMs = Number(readFileSync('/proc/thread-self/schedstat', 'latin1').split(' ')[1]) / 1e6 || 0
+    totalMs = threadCpuTimes('/proc/thread-self').queuedMs || 0
   } catch (error) {
     // A lack of file descriptors or memory passes.
     isAvailable = /^(?:EMFILE|ENFILE|ENOMEM)$/.test(systemErrorCode(error) ?? '')
@@ -34,9 +40,9 @@ export function processCpuTimes(id?: ProcessId): CpuTimes | undefined {
     const pid = id?.pid ?? 'self'
     const times = { ranMs: 0, queuedMs: 0 }
     for (const thread of readdirSync(`/proc/${pid}/task`)) {
-      const [ranNs, queuedNs] = readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'latin1').split(' ')
-      times.ranMs += Number(ranNs) / 1e6
-      times.queuedMs += Number(queuedNs) / 1e6
+      const { ranMs, queuedMs } = threadCpuTimes(`/proc/${pid}/task/${thread}`)
+      times.ranMs += ranMs
+      times.queuedMs += queuedMs
     }
     return times
   } catch {

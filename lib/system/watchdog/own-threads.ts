@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { threadCpuTimes } from '../cpu-wait.ts'
 import type { ThreadTimes } from './silence.ts'
 
 const folder = '/proc/self/task'
@@ -37,12 +38,8 @@ export function readThreads(): Map<number, ThreadTimes> {
   for (const entry of readdirSync(folder)) {
     const id = Number(entry)
     if (threadStartTicks(id) === undefined) continue
-    const [ranNs, queuedNs] = read(id, 'schedstat').split(' ')
-    threads.set(id, {
-      state: statOf(id)[0] ?? '',
-      ranMs: Number(ranNs) / 1e6,
-      queuedMs: Number(queuedNs) / 1e6,
-    })
+    const times = threadCpuTimes(`${folder}/${id}`)
+    threads.set(id, { state: statOf(id)[0] ?? '', ...times })
   }
   return threads
 }
