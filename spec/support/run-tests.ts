@@ -63,7 +63,7 @@ async function runAndTell(file: string, group: TestGroup, selection: Selection):
     nodeFlags: nodeFlagsOf(file),
   })
   const failures = describeFailures(result)
-  const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}`
+  const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}, ${seconds(result.cpuMs)} of CPU time`
   print(`${failures === '' ? '✓' : '✗'} ${file} (${outcome})`)
   if (failures !== '') print(failures)
   return result

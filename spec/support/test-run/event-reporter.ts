@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import type { TestEvent } from 'node:test/reporters'
 
 /** One finished test, as a line of JSON. */
@@ -9,6 +10,18 @@ export interface TestResult {
   /** Reason of a skip, or error of a failure. */
   readonly detail: string
   readonly line: number | undefined
+}
+
+/** The last line of a file's report. */
+export interface FileUsage {
+  readonly cpuMs: number
+}
+
+/** The CPU time of this process, and of the descendants whose end it has awaited: fields 14 to 17 of proc_pid_stat(5). */
+function usage(): FileUsage {
+  const stat = readFileSync('/proc/self/stat', 'utf8')
+  const ticks = stat.slice(stat.lastIndexOf(')')).split(' ').slice(12, 16)
+  return { cpuMs: ticks.reduce((sum, value) => sum + 10 * Number(value), 0) }
 }
 
 interface EventData {
@@ -63,4 +76,5 @@ export default async function* eventReporter(source: AsyncIterable<TestEvent>): 
       if (result !== undefined) yield `${JSON.stringify(result)}\n`
     }
   }
+  yield `${JSON.stringify(usage())}\n`
 }

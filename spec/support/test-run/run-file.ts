@@ -6,12 +6,14 @@ import { constants, setPriority, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onEarlyExit } from '../processes.ts'
 import { projectDir } from '../project.ts'
-import type { TestResult } from './event-reporter.ts'
+import type { FileUsage, TestResult } from './event-reporter.ts'
 
 export interface FileResult {
   readonly file: string
   readonly results: readonly TestResult[]
   readonly durationMs: number
+  /** Includes the processes that it started and stopped, but not containers. 0 if the file was killed. */
+  readonly cpuMs: number
   /** Why the file failed apart from its tests, if it did. */
   readonly problem: string | undefined
   /** Its output, truncated to the end if it is long. */
@@ -57,17 +59,20 @@ function lowerPriority(pid: number): void {
   }
 }
 
-function parseResults(text: string): TestResult[] {
+function parseReport(text: string): { results: TestResult[]; cpuMs: number } {
+  let cpuMs = 0
   const results: TestResult[] = []
   for (const line of text.split('\n')) {
     if (line === '') continue
     try {
-      results.push(JSON.parse(line) as TestResult)
+      const entry = JSON.parse(line) as TestResult | FileUsage
+      if ('cpuMs' in entry) cpuMs = entry.cpuMs
+      else results.push(entry)
     } catch {
       // The last line from a killed process may be truncated.
     }
   }
-  return results
+  return { results, cpuMs }
 }
 
 /**
@@ -127,7 +132,7 @@ export async function runFile(
   clearTimeout(hard)
   endGroup(child, 'SIGKILL')
   forget()
-  const results = parseResults(await readFile(resultsPath, 'utf8').catch(() => ''))
+  const { results, cpuMs } = parseReport(await readFile(resultsPath, 'utf8').catch(() => ''))
   await rm(resultsPath, { force: true })
   const failedTests = results.some((result) => result.outcome === 'failed')
   const problem = timedOut
@@ -137,5 +142,5 @@ export async function runFile(
       : code !== 0 && !failedTests
         ? `ended with ${signal ?? `exit code ${code}`}`
         : undefined
-  return { file, results, durationMs: performance.now() - startedMs, problem, output }
+  return { file, results, durationMs: performance.now() - startedMs, cpuMs, problem, output }
 }

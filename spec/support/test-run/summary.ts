@@ -60,19 +60,23 @@ export function skipAnnotations(parts: readonly Part[]): string[] {
   return [...new Set(lines)]
 }
 
-/** A table of the files that took longest. A background file's time includes its waits for the CPU. */
-function slowestFiles(parts: readonly Part[], count = 15): string {
+/** A table of the files that took the most CPU time, which limits a run. A background file's time includes its waits for the CPU. */
+function costliestFiles(parts: readonly Part[], count = 15): string {
   const rows = parts
     .flatMap(({ files }) => files)
-    .sort((a, b) => b.durationMs - a.durationMs)
+    .sort((a, b) => b.cpuMs - a.cpuMs)
     .slice(0, count)
-    .map(({ file, results, durationMs }) => [file, results.length, `${(durationMs / 1000).toFixed(1)} s`])
-  return formatTable(['slowest files', 'tests', 'time'], rows)
+    .map(({ file, results, durationMs, cpuMs }) => [
+      file,
+      results.length,
+      ...[durationMs, cpuMs].map((ms) => (ms / 1000).toFixed(1)),
+    ])
+  return formatTable(['costliest files', 'tests', 'time (s)', 'CPU time (s)'], rows)
 }
 
-/** Prints the slowest files, the time of each part, the skipped tests by name, and at the very end, alone on its line, the totals. */
+/** Prints the costliest files, the time of each part, the skipped tests by name, and at the very end, alone on its line, the totals. */
 export function printSummary(parts: readonly Part[], print: (text: string) => void): Totals {
-  if (parts.some(({ files }) => files.length > 0)) print(`\n${slowestFiles(parts)}`)
+  if (parts.some(({ files }) => files.length > 0)) print(`\n${costliestFiles(parts)}`)
   const rows = parts.map((part) => {
     const { passed, failed, skipped } = totalsOf(part)
     return [part.name, part.files.length, passed, failed, skipped, `${(part.durationMs / 1000).toFixed(1)} s`]
