@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { download } from '../copies/download.ts'
+import type { MirrorClient, MirrorRequest } from '../copies/mirror-client.ts'
+import type { PeerContent } from '../copies/peer-content.ts'
 import { type Digest, parseDigest } from '../core/digest.ts'
 import type { Platform } from '../core/platform.ts'
 import { formatReference, type Reference } from '../core/reference.ts'
-import { download } from '../pull/download.ts'
-import type { MirrorClient, MirrorRequest } from '../pull/mirror-client.ts'
-import type { PeerContent } from '../pull/peer-content.ts'
 import { cannotExport } from './plan-image.ts'
 
 /** A holder has confirmed each blob, so a declined download is repeated: the holder may be busy. */

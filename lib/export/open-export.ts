@@ -3,19 +3,19 @@
 
 import type { ArchiveImage } from '../archive/write-archive.ts'
 import { mirrorAccess } from '../config/hosts/configure.ts'
+import { MirrorClient, type MirrorRequest } from '../copies/mirror-client.ts'
+import { openStoreReader, storeContent } from '../copies/store-content.ts'
+import { withWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
 import { formatPlatform, type Platform } from '../core/platform.ts'
 import { parseReference, parseStoredName, type Reference } from '../core/reference.ts'
-import { hostPlatform } from '../import/platform.ts'
-import { withWriter } from '../import/writer.ts'
 import { criName, readStartupImages } from '../kubernetes/startup-images.ts'
-import { MirrorClient, type MirrorRequest } from '../pull/mirror-client.ts'
 import { ContainerdClient } from '../stores/containerd/client.ts'
 import type { PodName } from '../stores/containerd/pod-pins.ts'
+import { hostPlatform } from '../system/host-platform.ts'
 import { mirrorContent } from './mirror-content.ts'
 import { planImage } from './plan-image.ts'
-import { openStoreReader, storeContent } from './store-content.ts'
 
 export interface ExportRequest {
   readonly references: readonly Reference[]

@@ -1,6 +1,7 @@
 import { parseDescriptor, parseEntries, parseJson } from '../archive/documents.ts'
 import { foreignLayer } from '../archive/image-content.ts'
 import type { ArchiveImage } from '../archive/write-archive.ts'
+import type { PeerContent } from '../copies/peer-content.ts'
 import { readAtMost } from '../core/bounded.ts'
 import type { Digest } from '../core/digest.ts'
 import { StarlingError } from '../core/errors.ts'
@@ -9,7 +10,6 @@ import type { ImageTarget } from '../core/image-writer.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { bestFor, formatPlatform, type Platform, readPlatform } from '../core/platform.ts'
-import type { PeerContent } from '../pull/peer-content.ts'
 
 export function cannotExport(name: string, reason: string): StarlingError {
   return new StarlingError('NOT_FOUND', `cannot export ${name}: ${reason}`, {

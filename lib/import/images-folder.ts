@@ -4,6 +4,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { ImportProgress } from '../archive/import-archive.ts'
 import { mirrorAccess } from '../config/hosts/configure.ts'
 import type { MirrorAccess } from '../config/hosts/registry-hosts.ts'
+import { importDir, lockImports } from '../copies/lock.ts'
+import { openWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError } from '../core/errors.ts'
 import type { ImportView } from '../core/ops-view.ts'
@@ -13,7 +15,6 @@ import { every } from '../system/ticker.ts'
 import { nameStored } from './import-file.ts'
 import type { FileOutcome } from './import-known.ts'
 import { FolderLister, type SkippedFile } from './list-folder.ts'
-import { importDir, lockImports } from './lock.ts'
 import {
   configNames,
   type FolderFile,
@@ -28,7 +29,6 @@ import {
 import { runJob } from './run-job.ts'
 import { type FileRecord, readState, writeState } from './state-file.ts'
 import { missingImages } from './store-images.ts'
-import { openWriter } from './writer.ts'
 
 export interface ImagesFolderOptions {
   /** Returns the current configuration. Changes take effect at the next poll. */

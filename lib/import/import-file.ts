@@ -1,10 +1,10 @@
 import type { ImportedArchive, ImportOptions, ImportProgress } from '../archive/import-archive.ts'
 import { type NamedDigest, type OtherArchives, planImages, targetOf } from '../archive/plan-images.ts'
+import { openWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { Platform } from '../core/platform.ts'
-import { hostPlatform } from './platform.ts'
-import { openWriter } from './writer.ts'
+import { hostPlatform } from '../system/host-platform.ts'
 
 export interface ImportFileJob {
   readonly path: string

@@ -1,16 +1,16 @@
 import type { ImportProgress } from '../archive/import-archive.ts'
 import { type NamedDigest, type OtherArchives, planImages, targetOf } from '../archive/plan-images.ts'
+import { type MirrorAddress, MirrorClient } from '../copies/mirror-client.ts'
+import { openWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { Digest } from '../core/digest.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { ImageTarget, ImageWriter, Labels } from '../core/image-writer.ts'
 import type { Platform } from '../core/platform.ts'
 import { parseReference } from '../core/reference.ts'
-import { type MirrorAddress, MirrorClient } from '../pull/mirror-client.ts'
 import { pullImage } from '../pull/pull-image.ts'
-import { hostPlatform } from './platform.ts'
+import { hostPlatform } from '../system/host-platform.ts'
 import { readReferenceList } from './reference-list.ts'
-import { openWriter } from './writer.ts'
 
 export interface ImportListJob {
   readonly path: string

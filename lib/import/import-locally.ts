@@ -1,6 +1,7 @@
 import type { ImportProgress } from '../archive/import-archive.ts'
 import { type NamedDigest, planImages, usableContent } from '../archive/plan-images.ts'
 import { readRegistries } from '../config/config-files.ts'
+import { withWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { bestFor } from '../core/platform.ts'
 import { parseReference } from '../core/reference.ts'
@@ -8,7 +9,6 @@ import { platformsOf } from './desired/entries.ts'
 import { importFile } from './import-file.ts'
 import { notSharedError, pullWarnings } from './sharing.ts'
 import { type RelatedName, relatedNames, releaseReplaced } from './stored-names.ts'
-import { withWriter } from './writer.ts'
 
 /**
  * Imports an archive for `starling import`, and unpins the builds that it replaces. A name that is not shared fails a stream, but

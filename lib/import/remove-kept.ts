@@ -1,12 +1,12 @@
 // The part of `remove` that concerns kept copies.
 
+import { openKeptStore, ownerOf } from '../copies/kept-store.ts'
+import { withWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { ImageWriter } from '../core/image-writer.ts'
 import { keptCopyOf, keptLabels, keptName, keptNamespace, tagNameOf } from '../core/kept-image.ts'
 import { parseReference } from '../core/reference.ts'
-import { openKeptStore, ownerOf } from './kept-store.ts'
 import { isInRepository, planRemoval, type RemovalOptions, type StoredName } from './name-plan.ts'
-import { withWriter } from './writer.ts'
 
 const keptStoreOf = ({ store }: NodeConfig): NodeConfig['store'] =>
   store.type === 'containerd' ? { ...store, namespaces: [keptNamespace] } : store

@@ -1,4 +1,5 @@
 import { targetOf } from '../archive/plan-images.ts'
+import { inTransaction, withWriter } from '../copies/writer.ts'
 import { flag, list, object, record, type TypeOf, text } from '../core/api/shape.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { Digest } from '../core/digest.ts'
@@ -7,8 +8,7 @@ import type { ImageWriter } from '../core/image-writer.ts'
 import { importEndedLabel } from '../core/import-record.ts'
 import { planRemoval, type RemovalOptions, selectedBy } from './name-plan.ts'
 import { findKept, removeKept } from './remove-kept.ts'
-import { applyChanges, inTransaction, relatedNames, restoringFiles } from './stored-names.ts'
-import { withWriter } from './writer.ts'
+import { applyChanges, relatedNames, restoringFiles } from './stored-names.ts'
 
 export const holdingSchema = object({
   image: text,

@@ -1,5 +1,6 @@
 import { imageContent } from '../archive/image-content.ts'
 import type { NamedDigest } from '../archive/plan-images.ts'
+import { withWriter } from '../copies/writer.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import { imageLabels, sourceLabel } from '../core/image-labels.ts'
@@ -8,8 +9,7 @@ import { pluginSource } from '../core/import-record.ts'
 import { mediaTypes } from '../core/media-types.ts'
 import type { Platform } from '../core/platform.ts'
 import { parseStoredName } from '../core/reference.ts'
-import { hostPlatform } from './platform.ts'
-import { withWriter } from './writer.ts'
+import { hostPlatform } from '../system/host-platform.ts'
 
 /** An image in the local store, with its import and pin status. */
 export interface StoreImageView {

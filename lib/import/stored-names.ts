@@ -1,11 +1,11 @@
 import { join } from 'node:path'
+import { importDir } from '../copies/lock.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { imageLabels } from '../core/image-labels.ts'
 import { isIndexMediaType } from '../core/image-tree.ts'
-import type { ImageWriter, ImportTransaction, LabelledImage } from '../core/image-writer.ts'
+import type { ImageWriter, LabelledImage } from '../core/image-writer.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { parseReference } from '../core/reference.ts'
-import { importDir } from './lock.ts'
 import {
   digestsOf,
   isInRepository,
@@ -51,18 +51,6 @@ export async function applyChanges(
   for (const one of former) await writer.labelImage(one, { [imageLabels.formerName]: name })
   // The tag goes last, so that an interrupted removal can be repeated.
   await writer.removeImages(remove.toReversed())
-}
-
-export async function inTransaction(
-  writer: ImageWriter,
-  work: (transaction: ImportTransaction) => Promise<void>,
-): Promise<void> {
-  const transaction = await writer.begin()
-  try {
-    await work(transaction)
-  } finally {
-    await transaction.close()
-  }
 }
 
 /** Unpins the builds that `name` selected `before` an import. */

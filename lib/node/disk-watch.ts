@@ -1,11 +1,11 @@
 import { stat, statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { BlobSource } from '../core/content-store.ts'
 import type { Service } from '../core/ports.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { formatSize } from '../core/units.ts'
-import type { DiskUsage } from '../spread/plan/disk-space.ts'
 import { isNotCreatedYet } from '../stores/containerd/content-folder.ts'
 import { Poll } from '../system/poll.ts'
 

@@ -28,7 +28,7 @@ import {
 import type { BuildSpread } from '../import/desired/placement.ts'
 import type { BuildState } from '../import/desired/reconcile.ts'
 import { asOneBlob } from '../import/desired/space.ts'
-import { hostPlatform } from '../import/platform.ts'
+import { hostPlatform } from '../system/host-platform.ts'
 import { Poll } from '../system/poll.ts'
 import { every } from '../system/ticker.ts'
 import { contentDisk } from './disk-watch.ts'

@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
+import { type MirrorAddress, MirrorClient } from '../copies/mirror-client.ts'
 import { StarlingError } from '../core/errors.ts'
 import type { RequestSource } from '../core/lookup.ts'
 import type { RequestView } from '../core/ops-view.ts'
 import { formatPlatform, type Platform } from '../core/platform.ts'
 import { formatReference, type Reference } from '../core/reference.ts'
 import { hostsOrder } from './hosts-order.ts'
-import { type MirrorAddress, MirrorClient } from './mirror-client.ts'
 import { type Piece, type PieceKind, pullImage } from './pull-image.ts'
 
 /** One manifest or blob of a pull. */

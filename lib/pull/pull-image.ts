@@ -4,15 +4,15 @@
  */
 
 import { type Descriptor, parseDescriptor, parseEntries, parseJson } from '../archive/documents.ts'
+import { unavailable } from '../copies/download.ts'
+import type { MirrorClient } from '../copies/mirror-client.ts'
+import { peerContent } from '../copies/peer-content.ts'
 import { isDigest } from '../core/digest.ts'
 import { isIndexMediaType, treeBounds } from '../core/image-tree.ts'
 import type { ImageTarget } from '../core/image-writer.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { bestFor, formatPlatform, type Platform } from '../core/platform.ts'
 import { formatReference, type Reference } from '../core/reference.ts'
-import { unavailable } from './download.ts'
-import type { MirrorClient } from './mirror-client.ts'
-import { peerContent } from './peer-content.ts'
 
 export type PieceKind = 'index' | 'manifest' | 'config' | 'layer'
 

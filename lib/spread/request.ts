@@ -1,8 +1,8 @@
+import { defaultMaxDiskPercent } from '../copies/plan/disk-space.ts'
 import { StarlingError } from '../core/errors.ts'
 import { formatReference, parseReference, type Reference } from '../core/reference.ts'
 import { maxPinMs, type SpreadRequest } from '../core/spread.ts'
 import { maxItems, minBytesPerSecond } from './order.ts'
-import { defaultMaxDiskPercent } from './plan/disk-space.ts'
 
 const defaultPinMs = 3_600_000
 /** This many nodes can follow one shared download without queueing. */

@@ -2,6 +2,8 @@
  * Pre-pulling. The node that runs `starling spread` coordinates an order (run.ts, plan/scheduler.ts): it signs a list of images
  * (order.ts) and keeps sending it to the target nodes. Each of them pulls the images (worker.ts) and responds with its progress.
  */
+
+import { orderAcrossZones } from '../copies/plan/zone-order.ts'
 import type { MembershipService } from '../core/cluster.ts'
 import type { Credentials, KeyPair } from '../core/credentials.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
@@ -14,7 +16,6 @@ import type { Reference } from '../core/reference.ts'
 import type { SpreadReport, SpreadRequest, SpreadsView, SpreadView } from '../core/spread.ts'
 import { readOrder } from './order.ts'
 import type { SpreadMember } from './plan/scheduler.ts'
-import { orderAcrossZones } from './plan/zone-order.ts'
 import { type ParsedRequest, readRequest } from './request.ts'
 import { type SpreadAnswer, SpreadRun } from './run.ts'
 import { SpreadWorker, type SpreadWorkerOptions } from './worker.ts'

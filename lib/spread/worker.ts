@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import type { Digest } from '../core/digest.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import type { PeerId } from '../core/peer-id.ts'
@@ -13,7 +14,6 @@ import type {
   SpreadsView,
 } from '../core/spread.ts'
 import { PinTimer } from './pin-timer.ts'
-import type { DiskUsage } from './plan/disk-space.ts'
 import { checkDiskSpace, checkImport } from './plan/refusals.ts'
 import { explainPullError, type PulledImage, pullCurrentTag, type SpreadUpstream } from './upstream.ts'
 

@@ -8,7 +8,7 @@ import {
   parsePlatform,
   readPlatform,
 } from '../../lib/core/platform.ts'
-import { hostPlatform } from '../../lib/import/platform.ts'
+import { hostPlatform } from '../../lib/system/host-platform.ts'
 
 const platform = (text: string): Platform => {
   const parsed = parsePlatform(text)

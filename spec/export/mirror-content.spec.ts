@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { it } from 'node:test'
+import type { MirrorAnswer, MirrorRequest } from '../../lib/copies/mirror-client.ts'
 import { parseReference } from '../../lib/core/reference.ts'
 import { mirrorContent } from '../../lib/export/mirror-content.ts'
-import type { MirrorAnswer, MirrorRequest } from '../../lib/pull/mirror-client.ts'
 import { bytesBlob } from '../support/oci-image.ts'
 
 it('resumes a layer after the mirror has interrupted and declined it in favour of the registry', async () => {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import type { PeerContent } from '../../lib/copies/peer-content.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
 import { mediaTypes } from '../../lib/core/media-types.ts'
 import { planImage } from '../../lib/export/plan-image.ts'
-import type { PeerContent } from '../../lib/pull/peer-content.ts'
 import { fc } from '../support/fast-check.ts'
 import { buildImage, buildIndex, bytesBlob, type TestImage, without } from '../support/oci-image.ts'
 

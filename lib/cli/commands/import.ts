@@ -52,7 +52,7 @@ export function addImportCommand(program: Command, context: CliContext): void {
 async function importFiles(files: readonly string[], options: Options, context: CliContext): Promise<void> {
   const { readImageName, readPlatformOption } = await import('../image-arguments.ts')
   const { pinWarning } = await import('../../import/sharing.ts')
-  const { lockImports } = await import('../../import/lock.ts')
+  const { lockImports } = await import('../../copies/lock.ts')
   const { readConfig } = await import('../../config/config-files.ts')
   const platform = readPlatformOption(options.platform)
   const name = options.name === undefined ? undefined : readImageName(options.name)

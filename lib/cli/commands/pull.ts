@@ -41,7 +41,7 @@ export function addPullCommand(program: Command, context: CliContext): void {
 async function pull(text: string, options: Options, context: CliContext): Promise<void> {
   const { diagnosePull } = await import('../../pull/diagnose.ts')
   const { parsePlatform } = await import('../../core/platform.ts')
-  const { hostPlatform } = await import('../../import/platform.ts')
+  const { hostPlatform } = await import('../../system/host-platform.ts')
   const { readConfig } = await import('../../config/config-files.ts')
   const { mirrorAccess } = await import('../../config/hosts/configure.ts')
   const { resolveTagsOf } = await import('../../config/tag-policy.ts')

@@ -24,7 +24,7 @@ export function addRemoveCommand(program: Command, context: CliContext): void {
 async function removeImages(given: readonly string[], options: Options, context: CliContext): Promise<void> {
   const { readImageName } = await import('../image-arguments.ts')
   const { readConfig } = await import('../../config/config-files.ts')
-  const { withImportLock } = await import('../../import/lock.ts')
+  const { withImportLock } = await import('../../copies/lock.ts')
   const { planRemoval } = await import('../../import/name-plan.ts')
   const { findHoldings, removeImage } = await import('../../import/remove.ts')
   const images = new Set(given.map(readImageName))

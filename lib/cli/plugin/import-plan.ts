@@ -1,5 +1,7 @@
 // The step of `kubectl starling import` that decides on the entries and their holders.
 
+import { defaultMaxDiskPercent } from '../../copies/plan/disk-space.ts'
+import { withWriter } from '../../copies/writer.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { repairCommand } from '../../core/import-record.ts'
 import { importsClient } from '../../import/cluster/client.ts'
@@ -13,8 +15,6 @@ import {
   type SurveyedNode,
   withoutStaged,
 } from '../../import/desired/placement.ts'
-import { withWriter } from '../../import/writer.ts'
-import { defaultMaxDiskPercent } from '../../spread/plan/disk-space.ts'
 import { readImageName } from '../image-arguments.ts'
 import { entriesIn, patchMessages } from './config-map.ts'
 import { declarePlaced, type PlacedBuild } from './import-progress.ts'

@@ -1,10 +1,10 @@
 // The steps of `kubectl starling import`, in the order in which the plugin runs them.
 
+import { defaultMaxDiskPercent, spareBytes } from '../../copies/plan/disk-space.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { importsClient } from '../../import/cluster/client.ts'
 import { formatMessage, StepInput } from '../../import/cluster/messages.ts'
 import type { SurveyedNode } from '../../import/desired/placement.ts'
-import { defaultMaxDiskPercent, spareBytes } from '../../spread/plan/disk-space.ts'
 import { awaitOwnPart, declarePlaced, placedBuilds } from './import-progress.ts'
 import type { StepCall } from './step.ts'
 

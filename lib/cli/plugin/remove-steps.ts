@@ -1,6 +1,7 @@
 // The steps of `kubectl starling remove`, in the order in which the plugin runs them.
 
 import { setTimeout as delay } from 'node:timers/promises'
+import { withImportLock } from '../../copies/lock.ts'
 import { isDigest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { parseReference } from '../../core/reference.ts'
@@ -8,7 +9,6 @@ import { importsClient } from '../../import/cluster/client.ts'
 import { formatMessage, StepInput } from '../../import/cluster/messages.ts'
 import { type Entry, isBuild, mergeEntries } from '../../import/desired/entries.ts'
 import { nextRevision } from '../../import/desired/placement.ts'
-import { withImportLock } from '../../import/lock.ts'
 import { digestsOf, isInRepository, planRemoval, selectedBy } from '../../import/name-plan.ts'
 import { findHoldings, removeImage } from '../../import/remove.ts'
 import { exitCodes } from '../context.ts'

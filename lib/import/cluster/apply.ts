@@ -2,14 +2,14 @@
 
 import type { ImportProgress } from '../../archive/import-archive.ts'
 import { mirrorAccess } from '../../config/hosts/configure.ts'
+import { withImportLock } from '../../copies/lock.ts'
+import type { DiskUsage } from '../../copies/plan/disk-space.ts'
+import { withWriter } from '../../copies/writer.ts'
 import type { NodeConfig } from '../../core/config.ts'
-import type { DiskUsage } from '../../spread/plan/disk-space.ts'
+import { hostPlatform } from '../../system/host-platform.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
-import { withImportLock } from '../lock.ts'
-import { hostPlatform } from '../platform.ts'
 import { removeImage } from '../remove.ts'
 import { runJob } from '../run-job.ts'
-import { withWriter } from '../writer.ts'
 import { completeTarget, detachBuild, listImports, storeBuild, unpinBuild } from './pins.ts'
 
 export interface ApplyOptions {

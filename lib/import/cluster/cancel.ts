@@ -2,8 +2,8 @@
 
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { importDir } from '../../copies/lock.ts'
 import { StarlingError } from '../../core/errors.ts'
-import { importDir } from '../lock.ts'
 
 const pollIntervalMs = 250
 

@@ -1,8 +1,8 @@
 // The commands' side of the node's `imports-…` actions.
 
+import type { DiskUsage } from '../../copies/plan/disk-space.ts'
 import type { Digest } from '../../core/digest.ts'
 import { createOpsClient } from '../../ops/client.ts'
-import type { DiskUsage } from '../../spread/plan/disk-space.ts'
 import type { Build, Entry, Removal } from '../desired/entries.ts'
 import type { BuildSpread, SurveyedNode } from '../desired/placement.ts'
 import type { CopyRole } from '../desired/reconcile.ts'

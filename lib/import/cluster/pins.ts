@@ -3,6 +3,8 @@
 import { hash } from 'node:crypto'
 import { imageContent } from '../../archive/image-content.ts'
 import { planImages, targetOf } from '../../archive/plan-images.ts'
+import { defaultMaxDiskPercent } from '../../copies/plan/disk-space.ts'
+import { inTransaction } from '../../copies/writer.ts'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { imageLabels, pinnedLabels } from '../../core/image-labels.ts'
@@ -10,13 +12,12 @@ import type { ImageTarget, ImageWriter, ImportTransaction, NewImage } from '../.
 import { type ImportRecord, pluginSource } from '../../core/import-record.ts'
 import { bestFor, formatPlatform, type Platform } from '../../core/platform.ts'
 import { formatReference, parseReference } from '../../core/reference.ts'
-import { defaultMaxDiskPercent } from '../../spread/plan/disk-space.ts'
 import { type Build, buildFor, isBuild, parseEntry, platformsOf } from '../desired/entries.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { platformFor } from '../desired/space.ts'
 import { recordOf } from '../name-plan.ts'
 import { unpinning } from '../plan.ts'
-import { inTransaction, relatedNames, releaseReplaced } from '../stored-names.ts'
+import { relatedNames, releaseReplaced } from '../stored-names.ts'
 import { sizeOfContent } from './stage.ts'
 
 export type StoreBuild = Extract<Change, { isTagged: boolean }>

@@ -1,9 +1,9 @@
 import type { ImportProgress } from '../../archive/import-archive.ts'
+import type { DiskUsage } from '../../copies/plan/disk-space.ts'
 import type { Digest } from '../../core/digest.ts'
 import { describeError } from '../../core/errors.ts'
 import type { Clock, Logger } from '../../core/ports.ts'
 import type { Problem } from '../../core/problems.ts'
-import type { DiskUsage } from '../../spread/plan/disk-space.ts'
 import { EntryArrivals } from '../desired/arrivals.ts'
 import { type ImportCluster, isCompleteHere, type Mark } from '../desired/copies.ts'
 import {

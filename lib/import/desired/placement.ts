@@ -1,13 +1,13 @@
 // Turns staged builds into entries, and chooses the nodes that take the first copies.
 
 import { hash } from 'node:crypto'
+import { type DiskUsage, defaultMaxDiskPercent } from '../../copies/plan/disk-space.ts'
+import { type AgedNode, longLivedAmong } from '../../copies/plan/long-lived.ts'
+import { orderAcrossZones } from '../../copies/plan/zone-order.ts'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { someOf } from '../../core/some-of.ts'
 import { formatSize } from '../../core/units.ts'
-import { type DiskUsage, defaultMaxDiskPercent } from '../../spread/plan/disk-space.ts'
-import { type AgedNode, longLivedAmong } from '../../spread/plan/long-lived.ts'
-import { orderAcrossZones } from '../../spread/plan/zone-order.ts'
 import {
   type Build,
   buildFor,

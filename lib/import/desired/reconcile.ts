@@ -5,9 +5,9 @@
  * offers and sort them alike, so only the missing number of them start to copy.
  */
 
+import type { DiskUsage } from '../../copies/plan/disk-space.ts'
+import { absenceMs, oldestAmong } from '../../copies/plan/long-lived.ts'
 import type { Digest } from '../../core/digest.ts'
-import type { DiskUsage } from '../../spread/plan/disk-space.ts'
-import { oldestAmong } from '../../spread/plan/long-lived.ts'
 import {
   type ImportCluster,
   isCompleteHere,
@@ -25,8 +25,8 @@ export const delaysMs = {
   announcement: 5000,
   /** Lets a node that has just started announce its pins. */
   start: 15_000,
-  /** Lets an absent node restart, or a partition heal, before its copies are replaced. The last copy does not wait. */
-  absence: 180_000,
+  /** The last copy does not wait for an absent node. */
+  absence: absenceMs,
 } as const
 
 export interface LocalImports {

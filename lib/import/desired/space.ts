@@ -1,7 +1,7 @@
 // The blobs of a build, and the disk space that they need on one node.
 
+import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../copies/plan/disk-space.ts'
 import type { Digest } from '../../core/digest.ts'
-import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../spread/plan/disk-space.ts'
 import { type Build, buildFor } from './entries.ts'
 
 export interface BuildBlob {

@@ -1,8 +1,8 @@
 // Compares one local image with the policy and with the cluster's copies, and returns this node's next steps.
 
 import { isDeepStrictEqual } from 'node:util'
+import { absenceMs } from '../../copies/plan/long-lived.ts'
 import { type KeptCopy, type KeptImage, mergeKept } from '../../core/kept-image.ts'
-import { delaysMs } from '../../import/desired/reconcile.ts'
 import { copyMark, isNewestBuild, type KeepCluster, type KeepNode, tagMark, userMark } from './cluster.ts'
 import { keeperOrder } from './placement.ts'
 import { type KeepPolicy, type KeepTerms, resolutionMs, termsOf } from './policy.ts'
@@ -67,7 +67,7 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageT
   const keepers = keeperOrder(held?.isIntact ? [self, ...others] : others)
   const isSurplus = keepers.indexOf(self) >= terms.copies
   // A damaged copy would keep its corrupt blob from being pulled again.
-  const lifeMs = held?.isIntact === false ? restartMs : isSurplus ? delaysMs.absence : Infinity
+  const lifeMs = held?.isIntact === false ? restartMs : isSurplus ? absenceMs : Infinity
   const timers = {
     keepers: keepers.length,
     waitsUntilMs: keepers.length < before.keepers ? nowMs + restartMs : before.waitsUntilMs,

@@ -3,11 +3,11 @@
  * candidate decides by its own settings and space. So no node plans an image that it does not have, and none leads the cluster.
  */
 import { hash } from 'node:crypto'
+import { longLivedAmong } from '../../copies/plan/long-lived.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import type { StoredBlob } from '../../core/image-writer.ts'
 import type { KeptImage, Shortage } from '../../core/kept-image.ts'
 import type { PeerId } from '../../core/peer-id.ts'
-import { longLivedAmong } from '../../spread/plan/long-lived.ts'
 import type { KeepCluster, KeepNode } from './cluster.ts'
 import type { KeepTerms } from './policy.ts'
 

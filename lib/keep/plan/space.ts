@@ -1,14 +1,14 @@
 // Decides which copies fit on a node, and which go first.
 
-import type { Digest } from '../../core/digest.ts'
-import type { StoredBlob } from '../../core/image-writer.ts'
-import type { KeepReason, KeptCopy } from '../../core/kept-image.ts'
 import {
   type DiskUsage,
   defaultMaxDiskPercent,
   kubeletDiskPercent,
   spareBytes,
-} from '../../spread/plan/disk-space.ts'
+} from '../../copies/plan/disk-space.ts'
+import type { Digest } from '../../core/digest.ts'
+import type { StoredBlob } from '../../core/image-writer.ts'
+import type { KeepReason, KeptCopy } from '../../core/kept-image.ts'
 
 /**
  * Limits on disk usage in percent. `admit` and `release` exclude the images that the kubelet can collect, and the gap between them

@@ -3,7 +3,7 @@ import { type HeldImage, keyOf } from '../../access/verdict.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import { hasExternalUrls } from '../../core/external-urls.ts'
 import type { Clock } from '../../core/ports.ts'
-import { hostPlatform } from '../../import/platform.ts'
+import { hostPlatform } from '../../system/host-platform.ts'
 import { imageParts } from '../image-parts.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 

@@ -1,8 +1,8 @@
 // The reasons for which a node refuses an image of an order.
 
+import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../copies/plan/disk-space.ts'
 import type { Digest } from '../../core/digest.ts'
 import { formatSize } from '../../core/units.ts'
-import { type DiskUsage, estimateDiskBytes, spareBytes } from './disk-space.ts'
 
 /** @throws Error if the missing bytes of an image would exceed the disk limit, once unpacked */
 export function checkDiskSpace(

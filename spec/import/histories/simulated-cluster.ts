@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto'
 import { setImmediate as turn } from 'node:timers/promises'
+import type { PeerContent } from '../../../lib/copies/peer-content.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
 import { StarlingError } from '../../../lib/core/errors.ts'
 import { imageLabels, pinnedLabels } from '../../../lib/core/image-labels.ts'
@@ -24,9 +25,8 @@ import {
 } from '../../../lib/import/desired/placement.ts'
 import type { Change } from '../../../lib/import/desired/reconcile.ts'
 import { stagedTag } from '../../../lib/import/name-plan.ts'
-import { hostPlatform } from '../../../lib/import/platform.ts'
 import { removeNames } from '../../../lib/import/remove.ts'
-import type { PeerContent } from '../../../lib/pull/peer-content.ts'
+import { hostPlatform } from '../../../lib/system/host-platform.ts'
 import { layerBytes, SimulatedNode } from './simulated-node.ts'
 
 const tickMs = 2000

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
 import { parseConfig } from '../../../lib/config/config-file.ts'
+import { kubeletDiskPercent } from '../../../lib/copies/plan/disk-space.ts'
 import type { CatalogMark } from '../../../lib/core/cluster.ts'
 import type { StoreBlob, StoreImage } from '../../../lib/core/content-store.ts'
 import type { Digest } from '../../../lib/core/digest.ts'
@@ -13,7 +14,6 @@ import { LocalImages, minCollectedAgeMs } from '../../../lib/keep/plan/local-ima
 import type { KeepPolicy } from '../../../lib/keep/plan/policy.ts'
 import { distinctBytes } from '../../../lib/keep/plan/space.ts'
 import { KeepReconciler } from '../../../lib/keep/reconciler.ts'
-import { kubeletDiskPercent } from '../../../lib/spread/plan/disk-space.ts'
 import { quiet } from '../../catalog/replica/catalog-node.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 

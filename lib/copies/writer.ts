@@ -1,5 +1,5 @@
 import type { NodeConfig } from '../core/config.ts'
-import type { ImageWriter } from '../core/image-writer.ts'
+import type { ImageWriter, ImportTransaction } from '../core/image-writer.ts'
 
 const kubernetesNamespace = 'k8s.io'
 
@@ -27,5 +27,17 @@ export async function withWriter<T>(
     return await work(writer)
   } finally {
     await writer.close()
+  }
+}
+
+export async function inTransaction(
+  writer: ImageWriter,
+  work: (transaction: ImportTransaction) => Promise<void>,
+): Promise<void> {
+  const transaction = await writer.begin()
+  try {
+    await work(transaction)
+  } finally {
+    await transaction.close()
   }
 }

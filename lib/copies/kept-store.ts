@@ -2,8 +2,7 @@ import type { NodeConfig } from '../core/config.ts'
 import type { ImageWriter, LabelledImage } from '../core/image-writer.ts'
 import { type KeptStore, keptCopyOf, keptLabels, keptName, tagNameOf } from '../core/kept-image.ts'
 import { withImportLock } from './lock.ts'
-import { inTransaction } from './stored-names.ts'
-import { withWriter } from './writer.ts'
+import { inTransaction, withWriter } from './writer.ts'
 
 /** Opens the kept copies of the configured store, loading only that adapter. */
 export async function openKeptStore(config: NodeConfig): Promise<KeptStore> {

@@ -2,10 +2,10 @@ import { createHash } from 'node:crypto'
 import type { NodeConfig } from '../core/config.ts'
 import type { BlobReader } from '../core/content-store.ts'
 import { StarlingError } from '../core/errors.ts'
-import { unavailable } from '../pull/download.ts'
-import type { PeerContent } from '../pull/peer-content.ts'
 import { createContainerdReader } from '../stores/containerd/blob-reader.ts'
 import { createOciLayoutReader } from '../stores/oci-layout/blob-reader.ts'
+import { unavailable } from './download.ts'
+import type { PeerContent } from './peer-content.ts'
 
 const chunkBytes = 2 ** 20
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { orderAcrossZones } from '../../lib/copies/plan/zone-order.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
-import { orderAcrossZones } from '../../lib/spread/plan/zone-order.ts'
 
 it('places copies round-robin across zones, with holders first and unreachable nodes last', () => {
   const member = (name: string, isReachable = true) => {

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
+import { download } from '../../lib/copies/download.ts'
+import type { MirrorAnswer, MirrorRequest } from '../../lib/copies/mirror-client.ts'
 import type { Digest } from '../../lib/core/digest.ts'
 import { StarlingError } from '../../lib/core/errors.ts'
-import { download } from '../../lib/pull/download.ts'
-import type { MirrorAnswer, MirrorRequest } from '../../lib/pull/mirror-client.ts'
 
 const content = Buffer.from('starling '.repeat(1000))
 const digest = `sha256:${createHash('sha256').update(content).digest('hex')}` as Digest

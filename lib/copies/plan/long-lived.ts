@@ -23,3 +23,6 @@ export function oldestAmong(nodes: readonly AgedNode[]): (node: AgedNode) => boo
   const firstMs = nodes.reduce((first, { createdMs = first }) => Math.min(first, createdMs), Infinity)
   return ({ createdMs }) => createdMs === firstMs
 }
+
+/** Lets an absent node restart, or a partition heal, before the number of copies is corrected. */
+export const absenceMs = 180_000
