@@ -17,3 +17,14 @@ export function readPlatformOption(text: string): Platform | 'all' {
   const hint = 'for example --platform linux/amd64, or all'
   throw new StarlingError('USAGE', `invalid platform ${JSON.stringify(text)}`, { hint })
 }
+
+export const namesRepository = (text: string): boolean => !/[:@][^/]*$/.test(text)
+
+/** Reads an argument of `--all-builds`, where a missing tag does not mean `latest`. @throws StarlingError USAGE */
+export function readBuildsArgument(text: string): { image: string; isRepository: boolean } {
+  if (text.includes('@'))
+    throw new StarlingError('USAGE', `--all-builds requires a tag or a repository, but got ${text}`, {
+      hint: 'omit the digest',
+    })
+  return { image: readImageName(text), isRepository: namesRepository(text) }
+}

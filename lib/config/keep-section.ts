@@ -47,6 +47,7 @@ export interface KeepUsedDocument {
   readonly budget?: string
   readonly exclude?: readonly string[]
   readonly crossZones?: boolean
+  readonly evictionPercent?: number
 }
 
 const keepUsedDefaults = { period: '35d', copies: 2, budget: '10%' } as const
@@ -64,11 +65,12 @@ export const keepUsedSchema: Schema = section('Copies of the images that contain
     { default: [], examples: ['[registry.example.com/ci]'] },
   ),
   crossZones: flag('Distribute the copies across zones', false),
+  evictionPercent: integer('The usage of the image disk at which the kubelet evicts pods', 85, 50, 99),
 })
 
 /** Returns undefined unless it is enabled. */
 export function normaliseKeepUsed(document: Required<KeepUsedDocument>): KeepUsedConfig | undefined {
-  const { enabled, period, copies, budget, exclude, crossZones } = document
+  const { enabled, period, copies, budget, exclude, crossZones, evictionPercent } = document
   if (!enabled) return undefined
   return {
     periodMs: parseDurationMs(period) ?? 0,
@@ -76,6 +78,7 @@ export function normaliseKeepUsed(document: Required<KeepUsedDocument>): KeepUse
     budget: parseDiskShare(budget) ?? { bytes: 0 },
     exclude: exclude.flatMap((name) => privateNameOf(name) ?? []),
     crossZones,
+    evictionPercent,
   }
 }
 

@@ -50,6 +50,8 @@ function layoutCopies({ store, dataDir }: NodeConfig): KeptStore {
         const owners = new Set(images.map(keptName))
         return writer.removeImages(stored.flatMap((one) => (owners.has(ownerOf(one) ?? '') ? one.name : [])))
       }),
+    // No pull reuses a layout's files, and a download replaces the damaged one.
+    discard: async () => {},
     // The next transaction deletes the remains of an interrupted one.
     sweep: async () => {},
     close: () => closed.abort(),

@@ -25,7 +25,7 @@ export function storeContent(reader: BlobReader): PeerContent {
     },
     async *read(_kind, digest) {
       const blob = await reader.open(digest)
-      if (blob === undefined) throw unavailable(digest, 'it was deleted during the export')
+      if (blob === undefined) throw unavailable(digest, 'it has been deleted from this node')
       const hash = createHash('sha256')
       try {
         for (let offset = 0; offset < blob.sizeBytes; ) {

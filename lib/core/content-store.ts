@@ -13,6 +13,8 @@ export interface StoreBlob {
   readonly repositories?: readonly string[]
   /** Docker's namespace has the blob without a source label, whatever the labels in other namespaces are. */
   readonly isUnsourcedInDocker?: true
+  /** Only kept copies have the blob, in a form that no pull can reuse. It belongs to no other image, even if one lists it. */
+  readonly isMasked?: true
   /** Set where the blob is a manifest or an index: the digests that it names, present or not. */
   readonly children: readonly Digest[] | undefined
 }
@@ -117,6 +119,12 @@ export interface BlobReader {
   close(): Promise<void>
 }
 
+/** Maps the digests of masked blobs to those of their files. `id` tells two tables apart. */
+export interface MaskTable {
+  readonly id: string
+  readonly slots: SharedArrayBuffer
+}
+
 /** How to read blobs, as plain data that can be sent to a worker thread. */
 export type BlobSource =
   | {
@@ -125,6 +133,7 @@ export type BlobSource =
       readonly contentPath: string | undefined
       readonly socket: string
       readonly namespaces: readonly string[]
+      readonly masks?: MaskTable
     }
   | { readonly kind: 'oci-layout'; readonly path: string }
 

@@ -58,16 +58,24 @@ export interface KeptCopy extends KeptImage {
   readonly reason: KeepReason
   /** The store deletes the copy at this time, even without Starling. */
   readonly untilMs: number
+  /** Identifies the set of its masked blobs. Absent if there is none. */
+  readonly masks?: string
 }
 
 /** The reasons why an image has too few copies. */
 export const shortages = ['no-space', 'incomplete', 'other-zones', 'no-node'] as const
 export type Shortage = (typeof shortages)[number]
 
+/** The reasons why an image has lost its last copy. */
+export const lossCauses = ['displaced', 'no-space', 'nodes-gone'] as const
+export type LossCause = (typeof lossCauses)[number]
+
 export interface KeptBlob extends StoredBlob {
   readonly labels: Labels
   /** The store may use the data that it already has. Otherwise only a download adds the blob. */
   readonly isLocal: boolean
+  /** No pull may reuse the stored blob. */
+  readonly isMasked?: boolean
   /** Throws if the data does not match the digest. */
   read(): AsyncIterable<Uint8Array>
 }
@@ -84,12 +92,15 @@ export interface KeptStore {
   ): Promise<void>
   /** Deletes copies, and frees their disk space before it resolves. */
   release(images: readonly KeptImage[]): Promise<void>
+  /** Deletes a damaged blob from every copy, so that a pull or `save` downloads it again. */
+  discard(digest: Digest): Promise<void>
   /** Deletes the remains of interrupted copies, and of those whose name another tool has deleted. */
   sweep(): Promise<void>
   close(): void
 }
 
-export const manifestOf = ({ digest, path }: KeptImage): Digest => path.at(-1) ?? digest
+export const manifestOf = ({ digest, path }: Pick<KeptImage, 'digest' | 'path'>): Digest =>
+  path.at(-1) ?? digest
 export const tagNameOf = ({ registry, repository }: KeptImage, tag: string) =>
   `${registry}/${repository}:${tag}`
 
@@ -181,7 +192,8 @@ export function keptCopyOf(labels: Labels): KeptCopy | undefined {
       users: pairs?.map(([id, time]) => ({ id, lastUsedMs: Number(time) })),
     })
     if (image === undefined || !isTime(value.untilMs)) return undefined
-    return { ...image, reason: value.reason === 'rule' ? 'rule' : 'use', untilMs: value.untilMs }
+    const masks = typeof value.masks === 'string' && { masks: value.masks }
+    return { ...image, reason: value.reason === 'rule' ? 'rule' : 'use', untilMs: value.untilMs, ...masks }
   } catch {
     return undefined
   }
@@ -198,10 +210,14 @@ export interface ImageUse {
   readonly user?: { readonly id: string; readonly repositories: readonly string[] } | undefined
   readonly sinceMs: number
   readonly lastUsedMs: number
+  /** The container's pod has ended. */
+  readonly isEnded?: boolean
 }
 
 /** The state of a node's containers. */
 export interface UseReport {
+  /** A listing has failed, so further images may be in use, and the kubelet may be able to collect others. */
+  readonly isPartial?: boolean
   readonly current: readonly ImageUse[]
   /** The containers that were created since the last report, which may be gone already. */
   readonly started: readonly ImageUse[]

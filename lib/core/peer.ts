@@ -82,6 +82,8 @@ export const memberFeatures = {
   imports: 64,
   /** The node responds to requests for kept copies. */
   keptCopies: 4096,
+  /** The node keeps a private image without exposing it to its pods. */
+  maskedCopies: 8192,
   /** The node announces tag notes under `resolveTags: current`. */
   tagNotes: 1024,
 } as const

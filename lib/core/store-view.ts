@@ -56,6 +56,7 @@ export function sameBlob(a: StoreBlob, b: StoreBlob): boolean {
   return (
     a.digest === b.digest &&
     a.sizeBytes === b.sizeBytes &&
+    a.isMasked === b.isMasked &&
     a.isUnsourcedInDocker === b.isUnsourcedInDocker &&
     sameList(a.sources, b.sources) &&
     sameList(a.repositories, b.repositories) &&

@@ -2,6 +2,7 @@ import { parseDescriptor, parseEntries, parseJson } from '../archive/documents.t
 import { foreignLayer } from '../archive/image-content.ts'
 import type { ArchiveImage } from '../archive/write-archive.ts'
 import type { PeerContent } from '../copies/peer-content.ts'
+import { locateBlob } from '../copies/sources.ts'
 import { readAtMost } from '../core/bounded.ts'
 import type { Digest } from '../core/digest.ts'
 import { StarlingError } from '../core/errors.ts'
@@ -32,10 +33,8 @@ export async function planImage(
   const readers = new Map<Digest, () => AsyncIterable<Uint8Array>>()
 
   async function locate(kind: 'manifests' | 'blobs', digest: Digest, sizeBytes?: number): Promise<void> {
-    for (const source of sources) {
-      if (!readers.has(digest) && (await source.has(kind, digest)))
-        readers.set(digest, () => source.read(kind, digest, sizeBytes))
-    }
+    const reader = readers.get(digest) ?? (await locateBlob({ kind, digest, sizeBytes }, sources))
+    if (reader !== undefined) readers.set(digest, reader)
   }
   function readerOf(digest: Digest) {
     const reader = readers.get(digest)

@@ -60,3 +60,15 @@ export function removeKept(
     return remove
   })
 }
+
+/** The digests of the copies in an image's repository, or of those that have ever had a tag. @throws StarlingError STORE_UNAVAILABLE */
+export async function findKeptBuilds(
+  config: NodeConfig,
+  image: string,
+  tag: string | undefined,
+): Promise<string[]> {
+  const names = await withWriter(keptStoreOf(config), (writer) => keptNames(writer, image))
+  return names.flatMap(({ copy }) =>
+    tag === undefined || copy.tags.some((one) => one.tag === tag) ? copy.digest : [],
+  )
+}

@@ -6,8 +6,9 @@ import type { Digest } from '../core/digest.ts'
 import { imageLabels, isFromArchive, isPinnedByOthers } from '../core/image-labels.ts'
 import type { ImageWriter } from '../core/image-writer.ts'
 import { importEndedLabel } from '../core/import-record.ts'
-import { planRemoval, type RemovalOptions, selectedBy } from './name-plan.ts'
-import { findKept, removeKept } from './remove-kept.ts'
+import { parseReference } from '../core/reference.ts'
+import { isInRepository, planRemoval, type RemovalOptions, selectedBy } from './name-plan.ts'
+import { findKept, findKeptBuilds, removeKept } from './remove-kept.ts'
 import { applyChanges, relatedNames, restoringFiles } from './stored-names.ts'
 
 export const holdingSchema = object({
@@ -42,6 +43,22 @@ export async function findHoldings(config: NodeConfig, image: string): Promise<H
   )
   const [kept, ...found] = await Promise.all([findKept(config, image), ...holdings])
   return kept.length === 0 ? found : [...found, { image, stored: kept, isImport: false, files: [] }]
+}
+
+/**
+ * Names by digest every build that this node has of an image's tag, or of its repository. Only a kept copy records a former tag.
+ * @throws StarlingError STORE_UNAVAILABLE
+ */
+export async function findBuilds(
+  config: NodeConfig,
+  { image, isRepository }: { readonly image: string; readonly isRepository: boolean },
+): Promise<string[]> {
+  const reference = parseReference(image)
+  const digests = await findKeptBuilds(config, image, isRepository ? undefined : reference.tag)
+  for (const store of storesOf(config))
+    for (const { name, target } of await withWriter(store, (writer) => writer.images()))
+      if (isRepository ? isInRepository(name, reference) : name === image) digests.push(target)
+  return [...new Set(digests)].map((digest) => `${reference.registry}/${reference.repository}@${digest}`)
 }
 
 /**

@@ -1,14 +1,18 @@
 // The store operations of `KeepReconciler`.
 
+import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { mirrorAccess } from '../config/hosts/configure.ts'
 import { unavailable } from '../copies/download.ts'
 import { openKeptStore } from '../copies/kept-store.ts'
 import { MirrorClient } from '../copies/mirror-client.ts'
-import { peerContent } from '../copies/peer-content.ts'
+import { type PeerContent, peerContent } from '../copies/peer-content.ts'
+import { readBlob, registryContent } from '../copies/sources.ts'
+import { storeContent } from '../copies/store-content.ts'
 import { readAtMost } from '../core/bounded.ts'
 import type { NodeConfig } from '../core/config.ts'
+import type { BlobReader } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
 import { StarlingError } from '../core/errors.ts'
 import { sourceLabel } from '../core/image-labels.ts'
@@ -16,6 +20,7 @@ import { type KeptCopy, type KeptImage, type KeptStore, keptName } from '../core
 import { isUnsourced } from '../core/store-view.ts'
 import { type KeptContent, readKeptContent } from './content.ts'
 import type { LocalImages } from './plan/local-images.ts'
+import { maskRule, masksOf } from './plan/masks.ts'
 import { keepRequestId, type PullPriority } from './pull-priority.ts'
 
 /** The time within which the store reports a change. */
@@ -31,6 +36,16 @@ export interface CopyWriterOptions {
   readonly readManifest: (image: KeptImage, digest: Digest) => Promise<Uint8Array | undefined>
   /** Whether this node offers a blob to its peers. A copy must not expose any other. */
   readonly isOffered: (registry: string, digest: Digest) => boolean
+  readonly isOnPeer: (registry: string, digest: Digest) => boolean
+  /** Whether a copy must be kept from this node's pulls. */
+  readonly isPrivate: (image: KeptImage) => boolean
+  readonly reader: () => BlobReader | undefined
+  /** Undefined if the image must not be completed from its registry. */
+  readonly registryOf: (image: KeptImage) => Parameters<typeof registryContent>[0] | undefined
+  /** See `claimBlobs`. */
+  readonly claim: (image: KeptImage, digests: readonly Digest[], signal: AbortSignal) => Promise<Disposable>
+  /** Discards those of the blobs that are damaged. */
+  readonly verify: (digests: readonly Digest[]) => Promise<void>
 }
 
 export class CopyWriter {
@@ -48,38 +63,104 @@ export class CopyWriter {
     return this.#store
   }
 
-  contentOf(image: KeptImage): Promise<KeptContent | undefined> {
+  #contentOf(image: KeptImage): Promise<KeptContent | undefined> {
     return readKeptContent(image, (digest) => this.#options.readManifest(image, digest))
   }
 
-  /** @throws StarlingError NOT_FOUND, PEER_UNREACHABLE, STORE_UNAVAILABLE, DISK_FULL */
-  async save(copy: KeptCopy, tags: () => readonly string[], signal: AbortSignal): Promise<void> {
-    const { config, local, priority, isOffered } = this.#options
-    const name = keptName(copy)
-    const content = await this.contentOf(copy)
+  /** The blobs that no live node offers. */
+  #unheld({ registry }: KeptImage, blobs: KeptContent['blobs']): KeptContent['blobs'] {
+    const { isOffered, isOnPeer } = this.#options
+    return blobs.filter(({ digest }) => !isOffered(registry, digest) && !isOnPeer(registry, digest))
+  }
+
+  /** Undefined if a blob has no source, because a hopeless download would displace copies, and delay the other downloads. */
+  async blobsOf(image: KeptImage): Promise<KeptContent['blobs'] | undefined> {
+    const blobs = (await this.#contentOf(image))?.blobs
+    const [first] = this.#unheld(image, blobs ?? [])
+    if (first === undefined) return blobs
+    const client = this.#options.registryOf(image)
+    return client && (await registryContent(client, image).has(first.kind, first.digest)) ? blobs : undefined
+  }
+
+  /**
+   * Creates, renews, repairs or converts a copy.
+   * @throws StarlingError NOT_FOUND, PEER_UNREACHABLE, STORE_UNAVAILABLE, DISK_FULL
+   */
+  async save(
+    { masks: _, ...given }: KeptCopy,
+    tags: () => readonly string[],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { local, isOffered, isPrivate, verify } = this.#options
+    const name = keptName(given)
+    const isKept = local.copy(name) !== undefined
+    const isLocal = (digest: Digest) => isOffered(given.registry, digest)
+    const damaged = isKept ? local.partsOf(given).filter((digest) => !isLocal(digest)) : []
+    if (damaged.length > 0) await verify(damaged)
+    // Containerd never replaces a file, so a download would be in vain.
+    if (damaged.some((digest) => local.isOwn(digest)))
+      throw unavailable(name, "this node's own image is damaged")
+    const content = await this.#contentOf(given)
     if (content === undefined) throw unavailable(name, 'no node serves its manifests')
-    const mirror = await MirrorClient.open(mirrorAccess(config()))
-    const close = () => mirror.close()
-    signal.addEventListener('abort', close)
-    try {
-      const pieces = { sizeBytes: pieceBytes, before: () => priority.turn(signal) }
-      const peers = peerContent(mirror, copy, { nextId: () => keepRequestId, pieces, signal })
-      const isRenewal = local.copy(name) !== undefined
-      const blobs = content.blobs.map((blob) => ({
+    await using undo = new AsyncDisposableStack()
+    const { own, peers, registry } = await this.#openSources(given, content, signal, undo)
+    // Only the mirror decides whether a further repository may have a blob that this node has never pulled.
+    const foreign = content.blobs.filter(
+      ({ digest }) => !isKept && local.blob(digest)?.isMasked && isLocal(digest),
+    )
+    const needsMirror = foreign.length > 0 || !content.blobs.every(({ digest }) => isLocal(digest))
+    // The mirror serves a common layer from another private repository only after the manifest that lists it.
+    for (const { kind, digest, sizeBytes } of needsMirror ? content.blobs : [])
+      if (kind === 'manifests') await readAtMost(peers.read(kind, digest, sizeBytes), sizeBytes)
+    for (const { kind, digest, sizeBytes } of foreign)
+      await readAtMost(peers.read(kind, digest, sizeBytes), 0)
+    const masked = maskRule(local, isPrivate)(given, content.blobs)
+    const blobs = content.blobs.map((blob) => {
+      const sources = isLocal(blob.digest) ? [...own, peers] : [peers, ...registry]
+      return {
         ...blob,
-        labels: blob.kind === 'manifests' ? this.#sourceLabels(copy, blob.digest) : {},
-        isLocal: isRenewal || isOffered(copy.registry, blob.digest),
-        read: () => peers.read(blob.kind, blob.digest, blob.sizeBytes),
-      }))
-      // The mirror serves a common layer from another private repository only after the manifest that lists it.
-      for (const { kind, digest, sizeBytes, isLocal } of blobs.every((one) => one.isLocal) ? [] : blobs)
-        if (kind === 'manifests' && isLocal) await readAtMost(peers.read(kind, digest, sizeBytes), sizeBytes)
-      await (await this.#open()).save(copy, { target: content.target, blobs, tags })
-    } finally {
-      signal.removeEventListener('abort', close)
-      close()
+        labels: blob.kind === 'manifests' ? this.#sourceLabels(given, blob.digest) : {},
+        isLocal: isLocal(blob.digest),
+        isMasked: masked.includes(blob.digest),
+        read: () => readBlob(blob, sources),
+      }
+    })
+    const masks = masksOf(masked)
+    const copy = { ...given, ...(masks && { masks }) }
+    await (await this.#open()).save(copy, { target: content.target, blobs, tags }).catch(async (error) => {
+      if (error instanceof StarlingError && error.code === 'STORE_INVALID') await verify(local.partsOf(copy))
+      throw error
+    })
+    await this.#reported(() => isDeepStrictEqual(local.copy(name), copy) && local.contentOf(copy).isComplete)
+    // A failed pull may have kept the damaged file from being deleted.
+    if (damaged.length > 0) await verify(damaged)
+  }
+
+  async #openSources(
+    image: KeptImage,
+    content: KeptContent,
+    signal: AbortSignal,
+    undo: AsyncDisposableStack,
+  ) {
+    const { config, priority, isOnPeer, registryOf, claim } = this.#options
+    const before = () => priority.turn(signal)
+    const unheld = this.#unheld(image, content.blobs).map(({ digest }) => digest)
+    const client = unheld.length > 0 ? registryOf(image) : undefined
+    if (client !== undefined) undo.use(await claim(image, unheld, signal))
+    const reader = undo.adopt(this.#options.reader(), (opened) => opened?.close())
+    const mirror = await MirrorClient.open(mirrorAccess(config()))
+    undo.defer(() => mirror.close())
+    undo.use(addAbortListener(signal, () => mirror.close()))
+    const pieces = { sizeBytes: pieceBytes, before }
+    const peers: PeerContent = {
+      read: peerContent(mirror, image, { nextId: () => keepRequestId, pieces, signal }).read,
+      has: async (_kind, digest) => !unheld.includes(digest) || isOnPeer(image.registry, digest),
     }
-    await this.#reported(() => isDeepStrictEqual(local.copy(name), copy))
+    return {
+      own: reader ? [storeContent(reader)] : [],
+      peers,
+      registry: client ? [registryContent(client, image, { signal, before })] : [],
+    }
   }
 
   /** The labels of all namespaces count together, and one on a local build would look like its push. */
@@ -92,6 +173,10 @@ export class CopyWriter {
   async release(copies: readonly KeptCopy[]): Promise<void> {
     await (await this.#open()).release(copies)
     await this.#reported(() => copies.every((copy) => !this.#options.local.copy(keptName(copy))))
+  }
+
+  async discard(digest: Digest): Promise<void> {
+    await (await this.#open()).discard(digest)
   }
 
   async sweep(): Promise<void> {

@@ -1,14 +1,19 @@
-import { type DiskUsage, spareBytes } from '../copies/plan/disk-space.ts'
+import { isDeepStrictEqual } from 'node:util'
+import { type DiskUsage, diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
+import { backoffMs } from '../core/backoff.ts'
 import { describeError } from '../core/errors.ts'
 import type { StoredBlob } from '../core/image-writer.ts'
-import { type KeptCopy, type KeptImage, keptName, mergeKept } from '../core/kept-image.ts'
+import { type KeptCopy, type KeptImage, keptName, type LossCause, mergeKept } from '../core/kept-image.ts'
 import { createLru } from '../core/lru.ts'
+import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
 import type { LocalImages } from './plan/local-images.ts'
 import type { KeepResponse } from './plan/placement.ts'
-import { type KeepPolicy, resolutionMs, termsOf } from './plan/policy.ts'
-import { admit, diskPercent, distinctBytes, excess, type SizedCopy, type Space } from './plan/space.ts'
+import { type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
+import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
+import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
+import { ReleaseConsent, type ReleaseOptions } from './releases.ts'
 
 /** The limit for each queue. */
 const maxJobs = 32
@@ -17,6 +22,9 @@ const maxRefusals = 4096
 const failureMs = 12_000
 /** `remove` reaches the nodes one after another, and the later ones must not restore the copy. */
 const removalMs = 600_000
+/** A last copy moves for this long after the last request for its space. */
+const displacementMs = 30_000
+const rewriteBackoff = { firstMs: failureMs, maxMs: 900_000 }
 
 export interface KeeperOptions {
   readonly local: LocalImages
@@ -27,25 +35,37 @@ export interface KeeperOptions {
   /** Downloads the missing blobs, and then calls `tags`. Like `release`, it resolves once `local` shows the result. */
   readonly save: (copy: KeptCopy, tags: () => readonly string[], signal: AbortSignal) => Promise<void>
   readonly release: (copies: readonly KeptCopy[]) => Promise<void>
+  readonly isDamaged: (image: KeptImage) => boolean
+  /** Reports the release of a last copy. */
+  readonly onLoss?: (copy: KeptCopy, cause: LossCause) => void
   readonly clock: Clock
   readonly log: Logger
 }
 
-interface Planner {
+interface Planner extends ReleaseOptions {
   onChange(): void
   /** The tags that a new copy may have now. */
   tagsOf(image: KeptImage): readonly string[]
 }
 
+/** `isStranded`: the copy has tried to move, and no node has space for it. */
+type Planned = Standing & { readonly isStranded?: boolean }
+
 interface Job extends SizedCopy {
   readonly controller: AbortController
   readonly isDownload: boolean
+  /** Set once the job has left its queue. */
+  saving?: Promise<void>
 }
 
 /** Adds, renews and releases this node's copies, within its budget and disk space. */
 export class Keeper {
-  /** The copies that the cluster can spare, by `keptName`. */
-  readonly surplus = new Set<string>()
+  /** These three are by `keptName`. */
+  readonly #standings = new Map<string, Planned>()
+  readonly #displacedUntilMs = new Map<string, number>()
+  readonly #failures = new Map<string, number>()
+  #excess: ReadonlySet<string> = new Set()
+  readonly #consent: ReleaseConsent
   readonly #options: KeeperOptions
   readonly #planner: Planner
   readonly #jobs = new Map<string, Job>()
@@ -57,12 +77,38 @@ export class Keeper {
   readonly #queues = { decisions: new SerialQueue(), writes: new SerialQueue(), downloads: new SerialQueue() }
   #deciding = 0
   #disk: DiskUsage | undefined
+  /** A failed pull frees its space before its retry, and a full disk can fail a release, so that is repeated with the same measurement. */
+  #peak: DiskUsage | undefined
   #checked = ''
   #isStopped = false
 
   constructor(options: KeeperOptions, planner: Planner) {
     this.#options = options
     this.#planner = planner
+    this.#consent = new ReleaseConsent(planner)
+  }
+
+  planned(name: string, standing: Planned): void {
+    if (this.#excess.size > 0 && !isDeepStrictEqual(this.#standings.get(name), standing)) this.#checked = ''
+    this.#standings.set(name, standing)
+  }
+
+  /** Whether this node needs the space of a copy. */
+  isMoving(name: string): boolean {
+    return (
+      this.#excess.has(name) ||
+      this.#options.clock.monotonicMs() < (this.#displacedUntilMs.get(name) ?? -Infinity)
+    )
+  }
+
+  /** See `ReleaseConsent.promise`. */
+  promise(copy: KeptCopy, peerId: PeerId, ownId: PeerId): boolean {
+    const name = keptName(copy)
+    return (
+      !this.#releasing.has(name) &&
+      !this.#options.isDamaged(copy) &&
+      this.#consent.promise(name, peerId, ownId)
+    )
   }
 
   isChanging(name: string): boolean {
@@ -71,6 +117,7 @@ export class Keeper {
 
   /** Call when a copy has left the store. Returns whether that was not this node's own doing. */
   noteGone(name: string): boolean {
+    for (const known of [this.#standings, this.#displacedUntilMs, this.#failures]) known.delete(name)
     if (this.#releasing.has(name)) return false
     this.#refuse(name, 'declined', removalMs)
     return true
@@ -88,7 +135,7 @@ export class Keeper {
   }
 
   /** Decides on a request for a copy, and starts it. Never rejects. */
-  async take(image: KeptImage, mayDisplace: boolean): Promise<KeepResponse> {
+  async take(image: KeptImage, standing: Standing, mayDisplace: boolean): Promise<KeepResponse> {
     const { local, policy, clock, blobsOf } = this.#options
     const name = keptName(image)
     const isTaken = () => this.#jobs.has(name) || local.copy(name) !== undefined
@@ -103,8 +150,8 @@ export class Keeper {
       const blobs = await blobsOf(image)
       if (blobs === undefined) return 'failed'
       const copy = { ...mergeKept(image), reason: terms.reason, untilMs: terms.untilMs }
-      return await this.#queues.decisions.run(async () =>
-        isTaken() ? 'accepted' : this.#admit({ copy, blobs, isSurplus: false }, mayDisplace),
+      return await this.#decide(async () =>
+        isTaken() ? 'accepted' : this.#admit({ copy, blobs, ...standing }, mayDisplace),
       )
     } catch (error) {
       this.#options.log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
@@ -118,27 +165,65 @@ export class Keeper {
     return [...this.#jobs.values()].filter((job) => job.isDownload === isDownload).length >= maxJobs
   }
 
+  #decide<T>(decision: () => Promise<T>): Promise<T> {
+    return this.#queues.decisions.run(() => decision().finally(() => this.#consent.end()))
+  }
+
+  /** Returns whether other keepers have confirmed every copy that is not the last. The others become last copies in `holdings`. */
+  async #areConfirmed(chosen: readonly SizedCopy[], holdings: SizedCopy[]): Promise<boolean> {
+    const denied = new Set(
+      await this.#consent.ask(chosen.flatMap(({ copy, role }) => (role === 'last' ? [] : copy))),
+    )
+    for (const [index, holding] of holdings.entries())
+      if (denied.has(holding.copy)) holdings[index] = { ...holding, role: 'last', isUnsure: true }
+    return denied.size === 0
+  }
+
+  /** A last copy first tries to move. */
+  #mayGo({ copy, role, isUnsure }: SizedCopy): boolean {
+    return role !== 'last' || (!isUnsure && this.#standings.get(keptName(copy))?.isStranded === true)
+  }
+
   async #admit(added: SizedCopy, mayDisplace: boolean): Promise<KeepResponse> {
-    const { local, disk } = this.#options
-    this.#disk = await disk()
+    const { local, disk, clock } = this.#options
+    this.#disk = (await disk()) ?? this.#disk
     if (this.#budgetBytes(0)[added.copy.reason] === 0) return 'full'
     const arriving = [...this.#jobs].flatMap(([name, job]) => (local.copy(name) ? [] : job))
-    const displaced = admit(added, [...this.#holdings(), ...arriving], this.#space())
-    if (displaced === undefined) return 'full'
-    if (!mayDisplace && !displaced.every(({ isSurplus }) => isSurplus)) return 'crowded'
-    if (displaced.some(({ copy }) => this.#jobs.has(keptName(copy)))) return 'busy'
-    await this.#release(displaced, 'displaced')
-    this.#start(added, () => this.#planner.tagsOf(added.copy))
-    return 'accepted'
+    const [holdings, space] = [[...this.#holdings(), ...arriving], this.#space()]
+    for (;;) {
+      const displaced = admit(added, holdings, space)
+      if (displaced === undefined) return 'full'
+      if (!mayDisplace && displaced.some(({ role }) => role !== 'surplus')) return 'crowded'
+      if (displaced.some(({ copy }) => this.#jobs.has(keptName(copy)))) return 'busy'
+      if (!displaced.every((one) => this.#mayGo(one))) {
+        for (const { copy } of displaced)
+          this.#displacedUntilMs.set(keptName(copy), clock.monotonicMs() + displacementMs)
+        this.#planner.onChange()
+        return 'busy'
+      }
+      if (!(await this.#areConfirmed(displaced, holdings))) continue
+      await this.#releaseForSpace(displaced, 'displaced')
+      const isDownload = !local.contentOf(added.copy).isComplete
+      this.#start({ isDownload, ...added }, () => this.#planner.tagsOf(added.copy))
+      return 'accepted'
+    }
   }
 
-  /** Rewrites the record and the tags of a copy. */
-  update(copy: KeptCopy, tags: readonly string[]): void {
-    if (this.#isBusy(false) || this.#refusalOf(copy) !== undefined) return
-    this.#start({ copy, blobs: [], isSurplus: false }, () => tags)
+  /**
+   * Rewrites the record and the tags of a copy, and its damaged blobs.
+   * @param extraBytes the space that it needs meanwhile
+   */
+  update(copy: KeptCopy, tags: readonly string[], extraBytes: number): void {
+    const isDownload = this.#options.isDamaged(copy)
+    const { write, critical } = this.#limits()
+    const fits = isDownload
+      ? spareBytes(this.#disk, write) > 0
+      : spareBytes(this.#disk, critical) >= extraBytes
+    if (!fits || this.#isBusy(isDownload) || this.#refusalOf(copy) !== undefined) return
+    this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
   }
 
-  #start(holding: SizedCopy, tags: () => readonly string[]): void {
+  #start(holding: Omit<Job, 'controller'>, tags: () => readonly string[]): void {
     if (this.#isStopped) return
     const { local, save, log } = this.#options
     const { copy, blobs } = holding
@@ -146,15 +231,20 @@ export class Keeper {
     const isNew = local.copy(name) === undefined
     const downloadBytes = distinctBytes(blobs.filter(({ digest }) => local.blob(digest) === undefined))
     const controller = new AbortController()
-    this.#jobs.set(name, { ...holding, controller, isDownload: downloadBytes > 0 })
-    void this.#queues[downloadBytes > 0 ? 'downloads' : 'writes'].run(async () => {
+    const job: Job = { ...holding, controller }
+    this.#jobs.set(name, job)
+    void this.#queues[holding.isDownload ? 'downloads' : 'writes'].run(async () => {
       try {
         controller.signal.throwIfAborted()
-        if (isNew || local.copy(name) !== undefined) await save(copy, tags, controller.signal)
+        if (isNew || local.copy(name) !== undefined) job.saving = save(copy, tags, controller.signal)
+        await job.saving
+        this.#failures.delete(name)
         if (isNew) log.info({ image: name, reason: copy.reason, downloadBytes }, 'kept a copy of an image')
       } catch (error) {
         const { aborted } = controller.signal
-        this.#refuse(name, aborted ? 'full' : 'failed', failureMs)
+        const failures = this.#failures.get(name) ?? 0
+        if (local.copy(name) !== undefined) this.#failures.set(name, failures + 1)
+        this.#refuse(name, aborted ? 'full' : 'failed', backoffMs(failures, rewriteBackoff))
         if (!aborted) log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
       }
       this.#jobs.delete(name)
@@ -162,19 +252,38 @@ export class Keeper {
     })
   }
 
-  /** @throws StarlingError STORE_UNAVAILABLE */
-  release(copies: readonly KeptCopy[]): Promise<void> {
-    const holdings = copies.map((copy) => ({ copy }))
-    return this.#queues.decisions.run(() => this.#release(holdings, 'not-needed'))
+  /**
+   * @param surplus these go only if another keeper confirms its copy
+   * @throws StarlingError STORE_UNAVAILABLE
+   */
+  release(unwanted: readonly KeptCopy[], surplus: readonly KeptCopy[]): Promise<void> {
+    return this.#decide(async () => {
+      const denied = await this.#consent.ask(surplus)
+      await this.#release([...unwanted, ...surplus.filter((copy) => !denied.includes(copy))], 'not-needed')
+    })
   }
 
-  async #release(holdings: readonly Pick<SizedCopy, 'copy'>[], cause: string): Promise<void> {
-    if (holdings.length === 0) return
-    const copies = holdings.map(({ copy }) => copy)
+  async #releaseForSpace(holdings: readonly SizedCopy[], cause: LossCause): Promise<void> {
+    const { local, onLoss } = this.#options
+    try {
+      await this.#release(
+        holdings.map(({ copy }) => copy),
+        cause,
+      )
+    } finally {
+      for (const { copy, role } of holdings)
+        if (role === 'last' && !local.copy(keptName(copy))) onLoss?.(copy, cause)
+    }
+  }
+
+  async #release(copies: readonly KeptCopy[], cause: string): Promise<void> {
+    if (copies.length === 0) return
     const names = copies.map(keptName)
     for (const name of names) this.#releasing.add(name)
     try {
-      if (names.some((name) => this.#jobs.has(name))) await this.#queues.writes.settled()
+      const jobs = names.flatMap((name) => this.#jobs.get(name) ?? [])
+      for (const { controller } of jobs) controller.abort()
+      await Promise.all(jobs.map(({ saving }) => saving?.catch(() => {})))
       await this.#options.release(copies)
       for (const image of names) this.#options.log.info({ image, cause }, 'released a kept copy')
     } finally {
@@ -189,22 +298,58 @@ export class Keeper {
    * @throws StarlingError STORE_UNAVAILABLE
    */
   checkSpace(revision: number): Promise<void> {
-    return this.#queues.decisions.run(async () => {
+    return this.#decide(async () => {
       const { policy, clock } = this.#options
-      const disk = await this.#options.disk()
+      const [disk, limits] = [this.#peak ?? (await this.#options.disk()), this.#limits()]
       // A failed measurement must not look like a budget of zero.
       if (disk === undefined && this.#disk !== undefined) return
       this.#disk = disk
-      const isFull = spareBytes(disk, diskPercent.write) === 0
+      const isFull = spareBytes(disk, limits.write) === 0
       for (const { copy, controller, isDownload } of this.#jobs.values())
-        if (isDownload && (isFull || !termsOf(policy(), copy, clock.wallMs()))) controller.abort()
-      const isTight = disk !== undefined && spareBytes(disk, diskPercent.release) === 0
+        if (isDownload && (isFull || !lastTermsOf(policy(), copy, clock.wallMs()))) controller.abort()
+      const isTight = disk !== undefined && spareBytes(disk, limits.release) === 0
       const level = isTight && [revision, Math.round((1000 * disk.freeBytes) / disk.sizeBytes)]
-      const state = JSON.stringify([this.#budgetBytes(Infinity), level])
+      const state = JSON.stringify([this.#budgetBytes(Infinity), level, this.#isUseKnown()])
       if (state === this.#checked) return
-      await this.#release(excess(this.#holdings(), this.#space()), 'no-space')
+      const isRetry = this.#peak !== undefined
+      this.#peak = !isRetry && isCritical(disk, limits) ? disk : undefined
       this.#checked = state
+      await this.#releaseExcess().catch((error) => {
+        this.#checked = ''
+        throw error
+      })
+      this.#peak = undefined
     })
+  }
+
+  async #releaseExcess(): Promise<void> {
+    const [holdings, space] = [this.#holdings(), this.#space()]
+    for (;;) {
+      const { urgent, overBudget, pressed } = excess(holdings, space)
+      const all = [...urgent, ...overBudget, ...pressed]
+      if (!(await this.#areConfirmed(all, holdings))) {
+        this.#checked = ''
+        continue
+      }
+      const going = [
+        ...urgent,
+        ...overBudget.filter((one) => this.#mayGo(one)),
+        ...pressed.filter(({ role }) => role !== 'last'),
+      ]
+      const staying = new Set(all).difference(new Set(going))
+      const names = new Set(staying.values().map(({ copy }) => keptName(copy)))
+      if (!isDeepStrictEqual(names, this.#excess)) this.#planner.onChange()
+      this.#excess = names
+      return this.#releaseForSpace(going, 'no-space')
+    }
+  }
+
+  #limits() {
+    return diskLimits(this.#options.policy().used?.evictionPercent)
+  }
+
+  #isUseKnown(): boolean {
+    return this.#options.local.isUseKnown && this.#standings.size > 0 && this.#planner.cluster() !== undefined
   }
 
   /** @param unknownBytes stands in for a budget that is unset, or is a share of a disk that the node cannot measure */
@@ -225,7 +370,9 @@ export class Keeper {
       ...local.owners(clock.wallMs()),
       disk: this.#disk,
       budgetBytes: this.#budgetBytes(Infinity),
-      marginMs: 3 * resolutionMs(policy()),
+      limits: this.#limits(),
+      isUseKnown: this.#isUseKnown(),
+      marginMs: marginMs(policy()),
     }
   }
 
@@ -234,7 +381,7 @@ export class Keeper {
     return local.copies().map((copy) => ({
       copy,
       blobs: local.contentOf(copy).blobs,
-      isSurplus: this.surplus.has(keptName(copy)),
+      ...(this.#standings.get(keptName(copy)) ?? unknownStanding),
     }))
   }
 

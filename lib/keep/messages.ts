@@ -8,7 +8,18 @@ import { type KeepResponse, keepResponses } from './plan/placement.ts'
 const maxRules = 256
 const maxRuleCopies = 1000
 
-export interface KeepRequest {
+/**
+ * Version 0.9.0 sets none of these, and ignores them.
+ *
+ * - `isRunning`: a container of the image is running.
+ * - `isLast`: the cluster has no other copy, or only one that is moving.
+ * - `isSure`: the copy replaces no keeper that may return, so it may displace last copies.
+ * - `isLeaving`: with `update`, the sender releases its copy if the response is `accepted`.
+ * - `isMetered`: the sender has `transfer.metered`.
+ */
+const flags = ['isRunning', 'isLast', 'isSure', 'isLeaving', 'isMetered'] as const
+
+export interface KeepRequest extends Readonly<Partial<Record<(typeof flags)[number], boolean>>> {
   /** `keep` requests a copy, `displace` even in place of less valuable ones, and `update` only amends an existing record. */
   readonly type: 'keep' | 'displace' | 'update'
   readonly image: KeptImage
@@ -25,7 +36,8 @@ export function parseRequest(value: unknown): KeepRequest | typeof rulesRequest 
   if (type === 'rules') return rulesRequest
   const image = parseKeptImage(value.image)
   if (image === undefined || (type !== 'keep' && type !== 'displace' && type !== 'update')) return undefined
-  return { type, image, isPulling: value.isPulling === true }
+  const set = flags.filter((flag) => value[flag] === true).map((flag) => [flag, true])
+  return { type, image, isPulling: value.isPulling === true, ...Object.fromEntries(set) }
 }
 
 export function parseResponse(value: unknown): KeepResponse {

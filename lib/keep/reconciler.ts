@@ -1,24 +1,31 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import type { CatalogMark } from '../core/cluster.ts'
 import type { StoreChange } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
 import { describeError } from '../core/errors.ts'
 import { type KeptImage, keptName, mergeKept, type UseReport } from '../core/kept-image.ts'
+import type { PeerId } from '../core/peer-id.ts'
 import { withoutKept } from '../core/store-view.ts'
+import { expiryCheck } from './expiry.ts'
 import { Keeper, type KeeperOptions } from './keeper.ts'
 import type { KeepRequest } from './messages.ts'
-import { type KeepCluster, type KeepNode, marksOf, unkeptMark } from './plan/cluster.ts'
 import {
-  type ImagePlan,
-  type ImageTimers,
-  type KeepFacts,
-  planImage,
-  restartMs,
-  shownTags,
-} from './plan/image-plan.ts'
+  type KeepCluster,
+  type KeepNode,
+  marksOf,
+  reportersOf,
+  reportingMark,
+  runningMark,
+  unkeptMark,
+} from './plan/cluster.ts'
+import { type ImagePlan, type KeepFacts, planImage, shownTags } from './plan/image-plan.ts'
 import type { LocalBuild } from './plan/local-images.ts'
-import { KeeperSearch, type KeepResponse } from './plan/placement.ts'
+import { type MaskRule, maskRule, masksOf } from './plan/masks.ts'
+import { firstMemory, type ImageMemory } from './plan/memory.ts'
+import type { KeepResponse } from './plan/placement.ts'
 import { expiryOf, resolutionMs, ruleFor } from './plan/policy.ts'
 import { distinctBytes } from './plan/space.ts'
+import { type ImageRequests, KeepRequests } from './requests.ts'
 import type { KeepState, ShortImage } from './status.ts'
 
 const sliceMs = 10
@@ -26,31 +33,36 @@ const sliceMs = 10
 const idleIntervalMs = 600_000
 /** The changes of a busy cluster may take this share of the time, but wait no longer than the limit. */
 const pace = { maxShare: 0.005, maxWaitMs: 10_000 }
-/** The limit applies to each purpose, so that waiting downloads delay neither a first copy nor an update. */
-const maxRequestsPerPlan = 32
 
 export interface KeepReconcilerOptions extends KeeperOptions {
   /** Undefined while the store is unavailable, or the catalog cannot carry marks. */
   readonly cluster: () => KeepCluster | undefined
   /** Selects a build's platform. Undefined if this node may not serve the build under that name. */
   readonly describe: (build: LocalBuild) => Promise<KeptImage | undefined>
-  readonly isDamaged: (image: KeptImage) => boolean
+  /** Whether a copy must be kept from the pods of its keeper. */
+  readonly isPrivate: (image: KeptImage) => boolean
+  /** False if the registry is down, or if that is unknown. */
+  readonly isRegistryUp: (image: KeptImage) => Promise<boolean>
   readonly announce: (marks: readonly CatalogMark[]) => void
-  /** Announces the images in use that have no copy. */
+  /** Announces the running images, and those in use that have no copy. */
   readonly announceUse?: (marks: readonly CatalogMark[]) => void
   readonly send: (node: KeepNode, request: Omit<KeepRequest, 'isPulling'>) => Promise<KeepResponse>
   /** See `KeptStore.sweep`. */
   readonly sweep: () => Promise<void>
 }
 
-interface Tracked {
-  timers: ImageTimers
+interface Tracked extends ImageRequests {
+  memory: ImageMemory
   /** Requests of peers that the copy does not reflect yet. */
   heard?: KeptImage | undefined
-  search?: KeeperSearch | undefined
-  isSending?: boolean
-  /** Identifies the last update that all outdated keepers have received. */
-  sent?: string
+  isMoving?: boolean
+}
+
+/** The inputs and the results of one plan. */
+interface Round extends KeepFacts {
+  readonly masked: MaskRule
+  readonly requests: KeepRequests
+  readonly found: { short: ShortImage[]; release: string[]; spare: string[]; unkept: KeptImage[] }
 }
 
 /** Maintains the copies that `keepUsed` and `keep` require of this node's images. It has no timer: its owner calls `step`. */
@@ -69,7 +81,9 @@ export class KeepReconciler {
   #marked = ''
   #dueMs = -Infinity
   #pacedMs = -Infinity
-  #requests = { first: 0, further: 0, update: 0 }
+  /** Undefined while the containers are unknown. */
+  #running: ReadonlySet<Digest> | undefined
+  readonly #mayExpire: KeepFacts['mayExpire']
   #needsSweep = true
   #stepping: Promise<void> | undefined
   #checking: Promise<void> | undefined
@@ -77,14 +91,23 @@ export class KeepReconciler {
 
   constructor(options: KeepReconcilerOptions) {
     this.#options = options
+    this.#mayExpire = expiryCheck(options.isRegistryUp, options.clock, () => this.#planAt(-Infinity))
     this.#keeper = new Keeper(options, {
+      cluster: options.cluster,
+      confirm: (node, copy) =>
+        options.send(node, { type: 'update', image: mergeKept(copy), isLeaving: true }),
       onChange: () => this.#planAt(-Infinity),
       tagsOf(image) {
         const cluster = options.cluster()
         return cluster === undefined ? [] : shownTags(image, cluster)
       },
     })
-    this.#started = { nowMs: options.clock.monotonicMs(), wallMs: options.clock.wallMs() }
+    this.#started = this.#now()
+  }
+
+  #now() {
+    const { clock } = this.#options
+    return { nowMs: clock.monotonicMs(), wallMs: Math.floor(clock.wallMs()) }
   }
 
   #planAt(dueMs: number): void {
@@ -101,8 +124,10 @@ export class KeepReconciler {
     this.clusterChanged()
   }
 
-  used(report: UseReport): void {
-    this.#options.local.used(report)
+  /** @param report undefined after a failed listing */
+  used(report: UseReport | undefined): void {
+    if (report === undefined) this.#options.local.useUnknown()
+    else this.#options.local.used(report)
     this.#revision += 1
     this.clusterChanged()
   }
@@ -118,51 +143,71 @@ export class KeepReconciler {
   }
 
   /** Responds to a peer, or to this node itself. Never rejects. */
-  async receive({ type, image: given }: Omit<KeepRequest, 'isPulling'>): Promise<KeepResponse> {
-    const { cluster, clock, local } = this.#options
-    if (!cluster()?.nodes(given.registry).length) return 'declined'
+  async receive(
+    { type, image: given, ...flags }: Omit<KeepRequest, 'isPulling'>,
+    sender?: PeerId,
+  ): Promise<KeepResponse> {
+    const { clock, local } = this.#options
+    const cluster = this.#options.cluster()
+    if (!cluster?.nodes(given.registry).length) return 'declined'
     // A peer's wrong clock must not keep a copy for longer than the period.
     const image = { ...given, lastUsedMs: Math.min(given.lastUsedMs, Math.floor(clock.wallMs())) }
-    if (local.copy(keptName(image)) === undefined)
-      return type === 'update' ? 'declined' : this.#keeper.take(image, type === 'displace')
+    const copy = local.copy(keptName(image))
+    if (copy === undefined) {
+      const standing = {
+        role: flags.isLast ? 'last' : 'second',
+        isRunning: flags.isRunning === true,
+        isUnsure: !flags.isSure,
+      } as const
+      return type === 'update' ? 'declined' : this.#keeper.take(image, standing, type === 'displace')
+    }
+    if (flags.isLeaving && !(sender && this.#keeper.promise(copy, sender, cluster.self.peerId)))
+      return 'declined'
+    if (type !== 'update' && this.#options.isDamaged(copy)) return 'failed'
     const tracked = this.#track(keptName(image), image)
     tracked.heard = mergeKept(image, tracked.heard)
     this.clusterChanged()
     return 'accepted'
   }
 
-  #track(name: string, { sinceMs }: KeptImage): Tracked {
-    // The keepers of an image from before this node's start may be restarting too.
-    const waitsUntilMs = sinceMs < this.#started.wallMs ? this.#started.nowMs + restartMs : -Infinity
-    const tracked = this.#tracked.get(name) ?? { timers: { keepers: 0, waitsUntilMs, releaseAtMs: Infinity } }
+  #track(name: string, image: KeptImage): Tracked {
+    const tracked = this.#tracked.get(name) ?? { memory: firstMemory(image, this.#started, this.#now()) }
     this.#tracked.set(name, tracked)
     return tracked
   }
 
   /** Checks the disk, and plans if that is due. It does not wait for downloads or peers. Never rejects. */
   async step(): Promise<void> {
-    const { policy, clock, log } = this.#options
+    const { policy, clock } = this.#options
     const { used, rules } = policy()
     const isUnused = used === undefined && rules === undefined && this.#marked === ''
     if (this.#isStopped || (isUnused && this.#tracked.size === 0)) return
-    const failed = (error: unknown) => {
-      this.#planAt(clock.monotonicMs() + pace.maxWaitMs)
-      log.debug({ error: describeError(error) }, 'cannot update the kept copies')
-    }
-    this.#checking ??= this.#keeper
-      .checkSpace(this.#revision)
-      .catch(failed)
-      .finally(() => {
-        this.#checking = undefined
-      })
+    const checking = this.checkSpace()
     if (clock.monotonicMs() >= this.#dueMs) {
       this.#stepping ??= this.#plan()
-        .catch(failed)
+        .catch((error) => this.#failed(error))
         .finally(() => {
           this.#stepping = undefined
         })
     }
-    await Promise.all([this.#checking, this.#stepping])
+    await Promise.all([checking, this.#stepping])
+  }
+
+  /** Never rejects. */
+  checkSpace(): Promise<void> {
+    this.#checking ??= this.#keeper
+      .checkSpace(this.#revision)
+      .catch((error) => this.#failed(error))
+      .finally(() => {
+        this.#checking = undefined
+      })
+    return this.#checking
+  }
+
+  #failed(error: unknown): void {
+    const { clock, log } = this.#options
+    this.#planAt(clock.monotonicMs() + pace.maxWaitMs)
+    log.debug({ error: describeError(error) }, 'cannot update the kept copies')
   }
 
   /** Yields to the event loop between slices, so that many images do not delay heartbeats. */
@@ -183,32 +228,50 @@ export class KeepReconciler {
     const cluster = this.#options.cluster()
     if (cluster === undefined) return
     const policy = this.#options.policy()
-    const facts = { policy, cluster, nowMs: clock.monotonicMs(), wallMs: Math.floor(clock.wallMs()) }
+    const { isPrivate, send, announceUse } = this.#options
+    const found: Round['found'] = { short: [], release: [], spare: [], unkept: [] }
+    const facts: Round = {
+      policy,
+      cluster,
+      found,
+      reporters: reportersOf(cluster),
+      mayExpire: (image) => this.#running !== undefined && this.#mayExpire(image),
+      masked: maskRule(local, isPrivate),
+      requests: new KeepRequests({
+        send: (node, request) =>
+          node.peerId === cluster.self.peerId ? this.receive(request) : send(node, request),
+        replan: (when) => this.#planAt(when === 'next' ? -Infinity : clock.monotonicMs() + pace.maxWaitMs),
+      }),
+      ...this.#now(),
+    }
     this.#dueMs = facts.nowMs + Math.min(idleIntervalMs, resolutionMs(policy))
-    this.#requests = { first: 0, further: 0, update: 0 }
     if (this.#listedRevision !== this.#revision) await this.#listWanted(facts)
     this.#announce()
     const names = new Set([...local.copies().map(keptName), ...this.#wanted.keys()])
-    const found = { short: [] as ShortImage[], released: [] as string[], unkept: [] as KeptImage[] }
-    await this.#each(names, (name) => void this.#planImage(name, facts, found))
-    for (const name of this.#tracked.keys()) if (!names.has(name) && !local.copy(name)) this.#forget(name)
+    await this.#each(names, (name) => void this.#planImage(name, facts))
+    for (const name of this.#tracked.keys())
+      if (!names.has(name) && !local.copy(name)) this.#tracked.delete(name)
     this.#short = found.short
-    this.#options.announceUse?.(found.unkept.map(unkeptMark))
+    announceUse?.([
+      ...found.unkept.map(unkeptMark),
+      ...this.#wanted
+        .values()
+        .filter(({ digest }) => this.#running?.has(digest))
+        .map(runningMark),
+      ...(this.#running ? cluster.registries().map(reportingMark) : []),
+    ])
     const nowMs = clock.monotonicMs()
     this.#pacedMs = nowMs + Math.min(pace.maxWaitMs, (nowMs - facts.nowMs) / pace.maxShare)
-    await this.#keeper.release(found.released.flatMap((name) => local.copy(name) ?? []))
+    const copiesOf = (some: readonly string[]) => some.flatMap((name) => local.copy(name) ?? [])
+    await this.#keeper.release(copiesOf(found.release), copiesOf(found.spare))
     if (this.#needsSweep) await this.#options.sweep()
     this.#needsSweep = false
-  }
-
-  #forget(name: string): void {
-    this.#tracked.delete(name)
-    this.#keeper.surplus.delete(name)
   }
 
   async #listWanted({ policy, cluster, wallMs }: KeepFacts): Promise<void> {
     const { local, describe } = this.#options
     const revision = this.#revision
+    const running = local.isUseKnown ? local.running() : undefined
     const wanted = new Map<string, KeptImage>()
     await this.#each(local.builds(policy.rules ? 'all' : 'used', wallMs), async (build) => {
       const isCovered = (policy.used && build.lastUsedMs > 0) || ruleFor(policy, build)
@@ -218,6 +281,7 @@ export class KeepReconciler {
       wanted.set(keptName(image), mergeKept({ ...image, tags }))
     })
     this.#wanted = wanted
+    this.#running = running
     this.#listedRevision = revision
   }
 
@@ -232,93 +296,67 @@ export class KeepReconciler {
     announce(intact.flatMap(marksOf))
   }
 
-  #planImage(
-    name: string,
-    facts: KeepFacts,
-    found: { short: ShortImage[]; released: string[]; unkept: KeptImage[] },
-  ): void {
+  #planImage(name: string, round: Round): void {
     const { local, isDamaged } = this.#options
+    const { found, nowMs } = round
     const [copy, wanted] = [local.copy(name), this.#wanted.get(name)]
     const known = copy ?? wanted
     if (known === undefined || this.#keeper.isChanging(name)) return
     const tracked = this.#track(name, known)
     const image = [wanted, tracked.heard].reduce<KeptImage>((a, b) => (b ? mergeKept(a, b) : a), known)
-    const held = copy && { copy, ...local.tagsOf(copy), isIntact: !isDamaged(copy) }
-    const plan = planImage({ image, held, wanted }, facts, tracked.timers)
-    const { change, terms, keepers, timers } = plan
-    if (!plan.isShort || timers.keepers !== tracked.timers.keepers) tracked.search = undefined
-    tracked.timers = timers
-    const { used } = facts.policy
-    if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > facts.wallMs)
+    const masked = copy ? round.masked(copy, local.contentOf(copy).blobs) : []
+    const held = copy && { copy, ...local.tagsOf(copy), isIntact: !isDamaged(copy), masks: masksOf(masked) }
+    const [isMoving, runsHere] = [this.#keeper.isMoving(name), this.#running?.has(image.digest) === true]
+    const plan = planImage({ image, held, wanted, isMoving, runsHere }, round, tracked.memory)
+    const { change, keepers, memory } = plan
+    if (!plan.isShort || keepers.length !== tracked.memory.keepers.length || isMoving !== tracked.isMoving)
+      tracked.search = undefined
+    Object.assign(tracked, { memory, isMoving })
+    const { used } = round.policy
+    if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > round.wallMs)
       found.unkept.push(image)
-    this.#planAt(timers.releaseAtMs)
-    this.#keeper.surplus[plan.isSurplus ? 'add' : 'delete'](name)
-    if (change === 'release') found.released.push(name)
-    else if (change === undefined) tracked.heard = undefined
+    for (const dueMs of [memory.releaseAtMs, memory.unsureUntilMs, memory.mayRunUntilMs])
+      if (dueMs > nowMs) this.#planAt(dueMs)
+    if (change === undefined) tracked.heard = undefined
+    else if (typeof change === 'string') found[change].push(name)
     else {
-      this.#keeper.update(change.copy, change.tags)
-      this.#planAt(facts.nowMs + pace.maxWaitMs)
+      const rewritten = masked
+        .flatMap((digest) => local.blob(digest) ?? [])
+        .filter(({ isMasked }) => !isMasked)
+      this.#keeper.update(
+        change.copy,
+        change.tags,
+        Math.max(0, ...rewritten.map(({ sizeBytes }) => sizeBytes)),
+      )
     }
-    if (wanted !== undefined && plan.outdated.length > 0) this.#report(tracked, wanted, plan.outdated)
-    if (!plan.isShort || terms === undefined) return
-    if (facts.nowMs < timers.waitsUntilMs) this.#planAt(timers.waitsUntilMs)
-    else this.#search(tracked, image, plan, facts)
-    found.short.push({ image, terms, copies: keepers.length, shortage: tracked.search?.shortage })
+    if (change !== undefined) this.#planAt(nowMs + pace.maxWaitMs)
+    if (wanted !== undefined && plan.outdated.length > 0)
+      round.requests.report(tracked, wanted, plan.outdated)
+    if (plan.isShort) this.#search(tracked, image, plan, round)
+    const isStranded = isMoving && tracked.search?.shortage !== undefined
+    if (copy !== undefined) this.#keeper.planned(name, { isStranded, ...plan.standing })
   }
 
-  #search(tracked: Tracked, image: KeptImage, { terms, keepers }: ImagePlan, facts: KeepFacts): void {
-    const { local, isDamaged } = this.#options
-    const { cluster, nowMs, wallMs } = facts
-    tracked.search ??= new KeeperSearch()
-    const { search } = tracked
-    const purpose = keepers.length === 0 ? 'first' : 'further'
-    if (
-      terms &&
-      !search.isPaused(nowMs, cluster.nodes(image.registry).length) &&
-      this.#maySend(tracked, purpose)
-    ) {
+  #search(tracked: Tracked, image: KeptImage, plan: ImagePlan, round: Round): void {
+    const { local, isDamaged, isPrivate } = this.#options
+    const { terms, keepers, memory, standing, isRunning } = plan
+    const { cluster, nowMs, wallMs, requests, found } = round
+    if (terms === undefined) return
+    const isMove = tracked.isMoving === true && standing.role === 'last'
+    if (nowMs < memory.waitsUntilMs && !isMove) this.#planAt(memory.waitsUntilMs)
+    else {
       const blobs = isDamaged(image) ? undefined : local.contentOf(image).blobs
-      const next = search.next({ image, terms, keepers, blobs, cluster, wallMs }, nowMs)
-      if (next !== undefined) {
-        const request = { type: next.mayDisplace ? 'displace' : 'keep', image: mergeKept(image) } as const
-        const isOwn = next.node.peerId === cluster.self.peerId
-        const sending = isOwn ? this.receive(request) : this.#options.send(next.node, request)
-        const responded = sending.catch(() => 'failed' as const).then((one) => search.responded(next, one))
-        void this.#whileSending(tracked, responded)
+      const facts = { image, terms, keepers, blobs, isPrivate: isPrivate(image), cluster, wallMs }
+      // A move that displaced a last copy could wait for the move of that one.
+      const flags = {
+        isRunning,
+        isLast: isMove || keepers.length === 0,
+        isSure: !isMove && !standing.isUnsure,
       }
+      this.#planAt(requests.search(tracked, facts, flags, nowMs))
     }
-    this.#planAt(search.pausedUntilMs)
-  }
-
-  /** A keeper may have no use for an update, so each is sent only once. */
-  #report(tracked: Tracked, image: KeptImage, keepers: readonly KeepNode[]): void {
-    const update = JSON.stringify([
-      image.lastUsedMs,
-      image.tags,
-      image.users,
-      keepers.map(({ peerId }) => peerId),
-    ])
-    if (tracked.sent === update || !this.#maySend(tracked, 'update')) return
-    const sending = keepers.map((node) => this.#options.send(node, { type: 'update', image }))
-    const responded = Promise.allSettled(sending).then((results) => {
-      if (results.every((one) => one.status === 'fulfilled' && one.value === 'accepted'))
-        tracked.sent = update
-      else this.#planAt(this.#options.clock.monotonicMs() + pace.maxWaitMs)
-    })
-    void this.#whileSending(tracked, responded)
-  }
-
-  /** A running request takes up one of the plan's requests too. */
-  #maySend({ isSending }: Tracked, purpose: 'first' | 'further' | 'update'): boolean {
-    const maySend = this.#requests[purpose]++ < maxRequestsPerPlan && !isSending
-    if (!maySend) this.#planAt(-Infinity)
-    return maySend
-  }
-
-  async #whileSending(tracked: Tracked, responded: Promise<void>): Promise<void> {
-    tracked.isSending = true
-    await responded
-    tracked.isSending = false
+    if (keepers.length < terms.copies)
+      found.short.push({ image, terms, copies: keepers.length, shortage: tracked.search?.shortage })
   }
 
   /** Undefined while neither setting is on. */

@@ -3,7 +3,7 @@ import type { CatalogMark } from '../core/cluster.ts'
 import type { KeepConfig } from '../core/config.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
-import { restartMs } from './plan/image-plan.ts'
+import { restartMs } from './plan/memory.ts'
 
 /** A server announces this mark while it has rules. Its value is `revisionOf` them. */
 export const rulesMark = (registry: string): CatalogMark => ({

@@ -1,11 +1,12 @@
 // Presents the state of kept images in `status` and the metrics.
 
 import { nameOfImage } from '../core/cluster.ts'
-import { type KeptImage, type Shortage, shortages } from '../core/kept-image.ts'
+import { type KeptImage, type LossCause, type Shortage, shortages } from '../core/kept-image.ts'
 import type { KeepView } from '../core/ops-view.ts'
 import type { Metrics } from '../core/ports.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { someOf } from '../core/some-of.ts'
+import type { Loss } from './losses.ts'
 import type { KeepTerms } from './plan/policy.ts'
 
 const maxListed = 100
@@ -24,33 +25,64 @@ export interface KeepState {
   readonly usedBytes: number
   readonly budgetBytes: number
   readonly short: readonly ShortImage[]
+  readonly lost?: readonly Loss[]
 }
 
 const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
 
 const causes: Readonly<Record<Shortage, string>> = {
   'no-space': 'no further node has space; raise keepUsed.budget or keepBudget, or free disk space',
-  incomplete: 'no node served all layers; pull the image on another node, and run starling check',
+  incomplete:
+    'no node has all layers; run ctr -n k8s.io content fetch --user USER IMAGE on a node that uses it',
   'other-zones': 'the remaining nodes are in other zones; set keepUsed.crossZones, or lower keepUsed.copies',
   'no-node': 'no further node accepts a copy; add nodes, or lower the copies in keep',
+}
+
+const lossTexts: Readonly<Record<LossCause, string>> = {
+  displaced: 'other images needed the space; raise keepUsed.budget or keepBudget',
+  'no-space': 'the disk or the budget was full; free disk space, or raise the budget',
+  'nodes-gone': 'every keeper is down; restart them, or raise keepUsed.copies',
 }
 
 const nameOf = ({ image }: ShortImage) => nameOfImage({ ...image, tag: image.tags[0]?.tag ?? '' })
 
 export function keepView(node: string, state: KeepState | undefined): KeepView | undefined {
   if (state === undefined) return undefined
-  const { short, ...usage } = state
+  const { short, lost = [], ...usage } = state
   const missing = short.flatMap((one) =>
     one.shortage === undefined
       ? []
       : { reference: nameOf(one), copies: one.copies, wanted: one.terms.copies, reason: one.shortage },
   )
-  return { by: node, short: short.length, ...usage, missing: missing.slice(0, maxListed) }
+  return {
+    by: node,
+    short: short.length,
+    ...usage,
+    missing: missing.slice(0, maxListed),
+    lost: lost.map((one) => ({
+      reference: nameOfImage(one),
+      digest: one.digest,
+      reason: one.cause,
+      at: new Date(one.atMs).toISOString(),
+    })),
+  }
 }
 
-/** A cluster with fewer nodes than the default number of copies has no problem. */
-export function keepProblems({ short }: KeepState = off): Problem[] {
-  const reported = short.filter(({ shortage, terms }) => shortage !== 'no-node' || terms.reason === 'rule')
+export function keepProblems({ short, lost = [] }: KeepState = off): Problem[] {
+  const losses = [...Map.groupBy(lost, ({ cause }) => cause)].map(([cause, images]) => {
+    // The tag may name a newer build, which still has its copies.
+    const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
+    return problem('LAST_COPY_LOST', `no kept copy is left of ${someOf(names, 3)}: ${lossTexts[cause]}`)
+  })
+  return [...losses, ...shortageProblems(short)]
+}
+
+/** A cluster or a zone with fewer nodes than the default number of copies has no problem. */
+function shortageProblems(short: readonly ShortImage[]): Problem[] {
+  const reported = short.filter(
+    ({ shortage, terms }) =>
+      (shortage !== 'no-node' && shortage !== 'other-zones') || terms.reason === 'rule',
+  )
   return [...Map.groupBy(reported, ({ shortage }) => shortage)].flatMap(([shortage, images]) =>
     shortage === undefined
       ? []

@@ -61,6 +61,7 @@ export class OwnRecord {
         memberFeatures.grants |
         memberFeatures.imports |
         memberFeatures.keptCopies |
+        memberFeatures.maskedCopies |
         memberFeatures.tagNotes |
         (getFips() ? 0 : memberFeatures.pairedDatagrams),
       registriesCount: this.#registries.length,

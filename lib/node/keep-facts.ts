@@ -48,6 +48,7 @@ export function keepCluster(
     self || membership.registriesOf(record.peerId)?.includes(registry) !== false
   return {
     self: membership.self().record,
+    registries: () => catalog.registries(),
     nodes: (registry) =>
       cached(nodes, registry, () =>
         (catalog.registries().includes(registry) ? membership.members() : []).flatMap((member) =>

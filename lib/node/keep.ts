@@ -1,19 +1,19 @@
 import { parseJson } from '../archive/documents.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import type { StoreChange } from '../core/content-store.ts'
-import type { Digest } from '../core/digest.ts'
 import type { UseReport } from '../core/kept-image.ts'
-import { manifestOf } from '../core/kept-image.ts'
+import { keptName, manifestOf } from '../core/kept-image.ts'
+import type { RequestReport } from '../core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { ListPods } from '../core/pods.ts'
 import type { Clock, Logger, Service, Subscribable } from '../core/ports.ts'
 import { withoutKept } from '../core/store-view.ts'
 import type { Entry } from '../import/desired/entries.ts'
-import { CopyWriter } from '../keep/copy-writer.ts'
-import { parseRequest, parseResponse, parseRules, rulesRequest } from '../keep/messages.ts'
+import { Losses, lossesFile } from '../keep/losses.ts'
+import { type KeepRequest, parseRequest, parseResponse, parseRules, rulesRequest } from '../keep/messages.ts'
 import { LocalImages } from '../keep/plan/local-images.ts'
-import { type KeepPolicy, resolutionMs } from '../keep/plan/policy.ts'
+import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from '../keep/plan/policy.ts'
 import { PodUsers } from '../keep/pod-users.ts'
 import { keepRequestId, PullPriority } from '../keep/pull-priority.ts'
 import { KeepReconciler } from '../keep/reconciler.ts'
@@ -22,11 +22,18 @@ import type { KeepState } from '../keep/status.ts'
 import type { ImageUseWatch } from '../stores/containerd/image-use.ts'
 import { Poll } from '../system/poll.ts'
 import { every } from '../system/ticker.ts'
+import type { RegistryClient } from '../upstream/registry-client.ts'
 import { contentDisk } from './disk-watch.ts'
 import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
+import { keepStore } from './keep-store.ts'
 import type { NetworkObserver, PeerNetwork } from './peer-network-parts.ts'
 
 const intervalMs = 2000
+/** A pull can fill the rest of a disk within a second. Unpacking continues after its last request. */
+const duringPull = { intervalMs: 100, forMs: 30_000 }
+const lossesIntervalMs = 10_000
+/** A release may be urgent, so it waits only briefly for another keeper. */
+const confirmTimeoutMs = 2000
 const rulesIntervalMs = 5000
 const maxListingIntervalMs = 600_000
 /** The peer reads the image's manifests before it responds. */
@@ -41,6 +48,7 @@ export interface KeptImagesOptions {
   /** Undefined in a cluster without servers. */
   readonly role: 'server' | 'agent' | undefined
   readonly listPods?: ListPods | undefined
+  readonly registryClient: RegistryClient
   readonly clock: Clock
   readonly log: Logger
 }
@@ -58,8 +66,9 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
   let stopTimer: (() => void) | undefined
   let isStopped = false
   const rules = new Poll(rulesIntervalMs, async () => current?.shareRules())
+  const losses = new Poll(lossesIntervalMs, async () => current?.watchLosses())
   return {
-    state: () => current?.reconciler.state(),
+    state: () => current?.state(),
     around: (inner) => ({
       ...inner,
       stored(change) {
@@ -68,8 +77,9 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
         if (shown !== undefined) inner.stored(shown)
       },
       requested(report) {
-        current?.priority.requested(report)
-        if (report.id !== keepRequestId) inner.requested(report)
+        if (report.id === keepRequestId) return
+        current?.requested(report)
+        inner.requested(report)
       },
       answering(thread, reports) {
         for (const report of reports) current?.priority.requested(report)
@@ -87,6 +97,7 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
     async start() {
       current?.tick()
       stopTimer = every(intervalMs, () => current?.tick())
+      losses.start()
       if (options.role !== undefined) rules.start()
     },
     async stop() {
@@ -94,14 +105,14 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
       stopTimer?.()
       // A request to an unresponsive server is not worth a slower shutdown.
       void rules.stop()
-      await Promise.all([stopping, current?.stop()])
+      await Promise.all([stopping, current?.stop(), losses.stop()])
     },
   }
 }
 
 /** Connects a reconciler to one peer network, whose store and catalog start empty. */
 function keepOnNetwork(
-  { settings, network, imports, role, listPods, clock, ...rest }: KeptImagesOptions,
+  { settings, network, imports, role, listPods, registryClient, clock, ...rest }: KeptImagesOptions,
   rpc: PeerRpc,
 ) {
   const log = rest.log.child({ part: 'keep' })
@@ -112,9 +123,18 @@ function keepOnNetwork(
   let applied: KeepPolicy | undefined
   let watched: PeerNetwork | undefined
   let uses: Promise<ImageUseWatch> | undefined
+  let hasClusterChanged = true
+  let pulling: { untilMs: number; readonly stop: () => void } | undefined
 
-  async function request(peerId: PeerId, message: object): Promise<unknown> {
-    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encode(message), rpcOptions)
+  async function request(
+    peerId: PeerId,
+    message: object,
+    timeoutMs = rpcOptions.timeoutMs,
+  ): Promise<unknown> {
+    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encode(message), {
+      ...rpcOptions,
+      timeoutMs,
+    })
     return frame && parseJson(frame)
   }
 
@@ -135,26 +155,27 @@ function keepOnNetwork(
     return known.policy
   }
 
-  const writer = new CopyWriter({
-    config,
-    local,
-    priority,
-    readManifest: async ({ registry, repository }, digest) =>
-      network()?.manifests.read({ registry, repository, digest }),
-    isOffered: (registry, digest) => network()?.catalog.hasLocal(registry, digest) === true,
+  function cluster() {
+    const current = network()
+    const isReady = current?.hasInventory() && current.store.status().state === 'connected'
+    if (!isReady || !current?.catalog.carriesGrants()) return undefined
+    return keepCluster(current, (name) => settings.current().tagRules?.(name).resolve === 'current')
+  }
+
+  const common = { local, cluster, clock, log }
+  const { writer, check, ...facts } = keepStore({ ...common, config, network, priority, registryClient })
+  const losses = new Losses({
+    ...common,
+    images: () => network()?.catalog.eachTag() ?? [],
+    file: lossesFile(config().dataDir, log),
   })
+  const isMetered = () => config().transfer?.metered === true
 
   const reconciler = new KeepReconciler({
-    local,
+    ...common,
+    ...facts,
     policy,
-    clock,
-    log,
-    cluster() {
-      const current = network()
-      const isReady = current?.hasInventory() && current.store.status().state === 'connected'
-      if (!isReady || !current?.catalog.carriesGrants()) return undefined
-      return keepCluster(current, (name) => settings.current().tagRules?.(name).resolve === 'current')
-    },
+    onLoss: (copy, cause) => losses.released(copy, cause),
     describe: buildDescriber(local, network),
     disk: () => contentDisk(config(), network()?.store.source()),
     isDamaged: (image) =>
@@ -163,24 +184,39 @@ function keepOnNetwork(
     announceUse: (marks) => network()?.catalog.setMarks(marks, 'use'),
     async send({ peerId }, message) {
       if (message.type !== 'update') priority.placing(local.contentOf(message.image).blobs)
-      return parseResponse(await request(peerId, { ...message, isPulling: priority.isPulling() }))
+      const own = { isPulling: priority.isPulling(), isMetered: isMetered() }
+      return parseResponse(
+        await request(peerId, { ...message, ...own }, message.isLeaving ? confirmTimeoutMs : undefined),
+      )
     },
-    async blobsOf(image) {
-      const blobs = (await writer.contentOf(image))?.blobs
-      // A hopeless download would displace copies, and delay the other downloads.
-      const isHeld = (digest: Digest) => network()?.catalog.findHolders(image.registry, digest, 1).holders
-      return blobs?.every(({ digest }) => local.blob(digest) ?? isHeld(digest)) ? blobs : undefined
-    },
+    blobsOf: (image) => writer.blobsOf(image),
     save: (copy, tags, signal) => writer.save(copy, tags, signal),
     release: (copies) => writer.release(copies),
     sweep: () => writer.sweep(),
   })
 
-  rpc.handle(rpcProtocols.keep, async function* (_, frame) {
+  /** The node's own rules are its operator's consent. */
+  function mayTake({ image, ...flags }: KeepRequest, sender: PeerId): boolean {
+    if (local.copy(keptName(image)) || local.contentOf(image).isComplete || ruleFor(policy(), image))
+      return true
+    const members = network()?.membership
+    return acceptsDownload(
+      {
+        isMetered: isMetered(),
+        acceptsOrders: config().spread !== false,
+        zone: members?.self().record.zone ?? '',
+      },
+      { isMetered: flags.isMetered === true, zone: members?.get(sender)?.record.zone },
+    )
+  }
+
+  rpc.handle(rpcProtocols.keep, async function* (sender, frame) {
     const message = parseRequest(parseJson(frame))
     if (message?.type === 'rules') return yield encode(config().keep ?? {})
     if (message?.isPulling && message.type !== 'update') priority.sourceIsPulling()
-    yield encode({ response: message && (await reconciler.receive(message)) })
+    yield encode({
+      response: message && mayTake(message, sender) ? await reconciler.receive(message, sender) : 'declined',
+    })
   })
 
   const podUsers = listPods && new PodUsers(listPods, log)
@@ -194,6 +230,7 @@ function keepOnNetwork(
   function watchUses(isOn: boolean): void {
     const { store } = config()
     void uses?.then((watch) => (isOn ? watch.listIn(0) : watch.close()))
+    if (store.type !== 'containerd') reconciler.used({ current: [], started: [], collected: undefined })
     if (!isOn || store.type !== 'containerd') uses = undefined
     else {
       uses ??= import('../stores/containerd/image-use.ts').then(
@@ -202,6 +239,7 @@ function keepOnNetwork(
             ...store,
             intervalMs: () => Math.min(maxListingIntervalMs, resolutionMs(policy()) / 2),
             onReport,
+            onFailure: () => reconciler.used(undefined),
             clock,
             log,
           }),
@@ -209,10 +247,44 @@ function keepOnNetwork(
     }
   }
 
+  function watchPull(): void {
+    void check.run()
+    void reconciler.checkSpace()
+    if (pulling === undefined) return
+    if (priority.isPulling()) pulling.untilMs = clock.monotonicMs() + duringPull.forMs
+    if (clock.monotonicMs() < pulling.untilMs) return
+    pulling.stop()
+    pulling = undefined
+  }
+
+  function clusterChanged(): void {
+    hasClusterChanged = true
+    reconciler.clusterChanged()
+  }
+
   return {
-    reconciler,
     priority,
+    state(): KeepState | undefined {
+      const state = reconciler.state()
+      return state && { ...state, lost: losses.list() }
+    },
+    requested(report: RequestReport): void {
+      priority.requested(report)
+      if (!check.requested(report)) return
+      const stop = pulling?.stop ?? every(duringPull.intervalMs, watchPull)
+      pulling = { untilMs: clock.monotonicMs() + duringPull.forMs, stop }
+      void check.run()
+    },
+    async watchLosses(): Promise<void> {
+      const { used, rules } = policy()
+      if (!hasClusterChanged || (used ?? rules) === undefined) return
+      hasClusterChanged = false
+      const copies = [used, ...(rules?.rules ?? [])].map((terms) => terms?.copies ?? 0)
+      if (await losses.watch(Math.max(...copies))) hasClusterChanged = true
+    },
     stored(change: StoreChange): void {
+      if (change.type === 'image-deleted' && withoutKept(change))
+        check.suspect(local.blobsUnder(change.namespace, change.name))
       reconciler.storeChanged(change)
       // Containerd may have restarted, and the first containers follow soon.
       if (change.type === 'snapshot') void uses?.then((watch) => watch.listIn(0))
@@ -220,15 +292,15 @@ function keepOnNetwork(
     tick(): void {
       if (watched !== network()) {
         watched = network()
-        watched?.catalog.onChanged(() => reconciler.clusterChanged())
-        watched?.membership.onChange(() => reconciler.clusterChanged())
+        watched?.catalog.onChanged(clusterChanged)
+        watched?.membership.onChange(clusterChanged)
       }
       if (applied !== policy()) {
         applied = policy()
         watchUses(applied.used !== undefined || applied.rules !== undefined)
         reconciler.settingsChanged()
       }
-      if (watched !== undefined) void reconciler.step()
+      if (watched !== undefined) void Promise.all([reconciler.step(), check.run()])
     },
     async shareRules(): Promise<void> {
       const { keep } = config()
@@ -241,6 +313,8 @@ function keepOnNetwork(
     },
     async stop(): Promise<void> {
       watchUses(false)
+      pulling?.stop()
+      check.stop()
       await Promise.all([reconciler.stop(), writer.close()])
     },
   }

@@ -190,6 +190,7 @@ export async function startNode(
       imports: () => clusterImports.reconciler.entries(),
       role: agent && role,
       listPods,
+      registryClient,
     })
     const lazyCopies = new LazyCopies({
       ...common,

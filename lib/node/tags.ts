@@ -18,6 +18,7 @@ import { notesFile } from '../tags/notes-file.ts'
 import { TagNotes } from '../tags/tag-notes.ts'
 import { type RequestedPart, TagPulls } from '../tags/tag-pulls.ts'
 import { TagResolver } from '../tags/tag-resolver.ts'
+import { WithdrawnTags } from '../tags/withdrawn-tags.ts'
 import { type TagCheckOptions, tagCheckMs } from '../upstream/tag-check.ts'
 import type { NodeTags, PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 
@@ -95,7 +96,9 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     return imported
   }
 
+  const withdrawn = new WithdrawnTags((name) => builds.held(name), clock)
   const resolver = new TagResolver({
+    onDecision: (...facts) => withdrawn.decided(...facts),
     builds,
     notes,
     pulls,
@@ -126,7 +129,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       notes.storeChanged(change)
       failures.storeChanged(change)
     },
-    problems: () => [...failures.problems(), ...hiding.problems()],
+    problems: () => [...failures.problems(), ...hiding.problems(), ...withdrawn.problems()],
     usedRegistries: () =>
       [...new Set([...catalog.registries(), ...pulls.registries()])]
         .filter(isCurrent)

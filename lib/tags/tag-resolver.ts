@@ -37,6 +37,8 @@ export interface TagResolverOptions {
   readonly isUnrestricted: (name: TagName) => boolean
   /** Whether another mirror may respond to containerd in place of the registry. */
   readonly hasOtherMirror: (registry: string) => boolean
+  /** Observes each decision on a build that is no import. */
+  readonly onDecision?: (name: TagName, decision: ResolvedTag, wasPublic: boolean) => void
   readonly clock: Clock
   readonly metrics: Metrics
 }
@@ -99,6 +101,13 @@ export class TagResolver {
     const { notes, pulls, hasOtherMirror, isUnrestricted, clock, metrics } = this.#options
     if (decision !== undefined) metrics.count('starling_tag_decisions_total', { basis: decision.basis })
     const first = entry === 'second' ? pulls.last(name) : undefined
+    const publicBy = this.#publicBy(name, decision?.build?.digest)
+    if (decision !== undefined && publicBy !== 'import')
+      this.#options.onDecision?.(
+        name,
+        { ...decision, check: decision.check ?? first?.check },
+        publicBy === 'served',
+      )
     if (
       first !== undefined &&
       isUnreachable(first.check) &&

@@ -1,7 +1,10 @@
-import type { Readable } from 'node:stream'
+import type { IncomingMessage } from 'node:http'
+import { addAbortSignal, type Readable } from 'node:stream'
+import { finished } from 'node:stream/promises'
 import type { Digest } from '../core/digest.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
 import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
+import type { BodyConsumer } from './connections.ts'
 import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
 
 const request = {
@@ -65,5 +68,24 @@ export function measureBody(body: Readable, { maxBytes, maxMs }: SampleLimits): 
       // A host may ignore the range.
       if (bytes > maxBytes) finish()
     })
+  })
+}
+
+const idleTimeoutMs = 60_000
+
+/** Returns the first body that `send` receives, and keeps its request open until the body ends, stalls or is destroyed. */
+export function lendBody(
+  send: (consume: BodyConsumer) => Promise<unknown>,
+  signal: AbortSignal | undefined,
+): Promise<IncomingMessage | undefined> {
+  return new Promise((resolve) => {
+    let isLent = false
+    void send(async (body) => {
+      if (isLent) return void body.destroy()
+      isLent = true
+      body.setTimeout(idleTimeoutMs, () => body.destroy())
+      resolve(signal ? addAbortSignal(signal, body) : body)
+      await finished(body).catch(() => {})
+    }).then(() => resolve(undefined))
   })
 }

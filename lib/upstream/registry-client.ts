@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
 import type { TagName } from '../core/cluster.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
 import type { BlobName } from '../core/lookup.ts'
@@ -7,8 +8,9 @@ import type { TagCheck } from '../core/tag-check.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
 import { within } from '../system/within.ts'
 import { AnonymousSession } from './anonymous-session.ts'
-import { type BlobSample, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
+import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
 import { classify, type OutageCause, outcomeOf } from './classify.ts'
+import type { BodyConsumer } from './connections.ts'
 import {
   type HostResponse,
   isFromRegistry,
@@ -332,17 +334,23 @@ export class RegistryClient implements Disposable {
 
   /** Measures a download of the start of a blob. Returns undefined if no host serves it anonymously. Never rejects. */
   async sampleBlob(blob: BlobName, limits: SampleLimits): Promise<BlobSample | undefined> {
-    const hosts = await this.hostsOf(blob.registry, blob.digest).catch(() => undefined)
     let sample: BlobSample | undefined
+    const isServed = await this.#readBlob(blob, `0-${limits.maxBytes - 1}`, async (body) => {
+      sample = await measureBody(body, limits)
+    })
+    return isServed ? sample : undefined
+  }
+
+  /** Starts a download, whose body the caller must read or destroy. Undefined if no host serves it anonymously. Never rejects. */
+  openBlob(blob: BlobName, fromByte: number, signal?: AbortSignal): Promise<IncomingMessage | undefined> {
+    return lendBody((consume) => this.#readBlob(blob, `${fromByte}-`, consume), signal)
+  }
+
+  async #readBlob(blob: BlobName, range: string, consume: BodyConsumer): Promise<boolean> {
+    const hosts = await this.hostsOf(blob.registry, blob.digest).catch(() => undefined)
     const request = (host: UpstreamHost) =>
-      requestBlob(this.#session, host, blob, {
-        headers: { range: `bytes=0-${limits.maxBytes - 1}` },
-        async consume(body) {
-          sample = await measureBody(body, limits)
-        },
-      })
-    const last = (await tryInOrder(hosts ?? [], request, isServedOrRefused).catch(() => [])).at(-1)
-    return last?.status === 200 ? sample : undefined
+      requestBlob(this.#session, host, blob, { headers: { range: `bytes=${range}` }, consume })
+    return (await tryInOrder(hosts ?? [], request, isServedOrRefused).catch(() => [])).at(-1)?.status === 200
   }
 
   /** Requests the manifest, or the API root if there is no image or the host lacks it, until a host serves it anonymously. */

@@ -244,7 +244,7 @@ export async function startLab(
   }
 }
 
-const blobFile = (containerd: TestContainerd, digest: Digest) =>
+export const blobFile = (containerd: TestContainerd, digest: Digest) =>
   join(containerd.contentPath, 'blobs', 'sha256', digestHex(digest))
 
 /**

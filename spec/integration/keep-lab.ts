@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import { rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { initialKeepValues } from '../../lib/cluster-installer/plan/keep-values.ts'
 import { keptNamespace } from '../../lib/core/kept-image.ts'
@@ -8,6 +9,8 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import type { TestImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
+import { starlingBin } from '../support/starling-program.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { type LabNode, startLab } from './containerd-lab.ts'
 
@@ -64,3 +67,18 @@ export async function waitKept(
   }
   return eventually(keepers, { ...waiting, what: `${node.name} sees ${copies} kept copies` })
 }
+
+/** Fills a disk from `startKeepLab` up to a percentage, until the result is disposed. */
+export async function fillTo(disk: string, percent: number): Promise<AsyncDisposable> {
+  const filler = join(disk, 'filler')
+  const { bavail, blocks, bsize } = await statfs(disk)
+  await runOrFail('fallocate', [
+    '--length',
+    String(Math.floor((bavail - blocks * (1 - percent / 100)) * bsize)),
+    filler,
+  ])
+  return { [Symbol.asyncDispose]: () => rm(filler) }
+}
+
+export const starlingOn = ({ starling }: LabNode, ...args: string[]) =>
+  runOrFail(process.execPath, [starlingBin, ...args, '--config', starling.configFile])

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
@@ -10,11 +9,18 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage, buildIndex, type TestImage } from '../support/oci-image.ts'
-import { runOrFail } from '../support/processes.ts'
-import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type LabNode, registry, skipLab, wrongBlobs } from './containerd-lab.ts'
-import { collectImages, keptObjects, runBriefly, startKeepLab, waiting, waitKept } from './keep-lab.ts'
+import {
+  collectImages,
+  fillTo,
+  keptObjects,
+  runBriefly,
+  starlingOn,
+  startKeepLab,
+  waiting,
+  waitKept,
+} from './keep-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
 describe('the images that have run', { skip: skipLab }, () => {
@@ -41,8 +47,6 @@ describe('the images that have run', { skip: skipLab }, () => {
   after(() => undo.disposeAsync())
 
   const listed = ({ starling }: LabNode) => starling.ops<ImageView[]>('images')
-  const starlingOn = ({ starling }: LabNode, ...args: string[]) =>
-    runOrFail(process.execPath, [starlingBin, ...args, '--config', starling.configFile])
   const keepersOf = async (image: TestImage, copies = 2) => {
     const names = await waitKept(lab.node(0).starling, image, copies)
     return lab.nodes.filter(({ starling }) => names.includes(starling.name))
@@ -62,7 +66,14 @@ describe('the images that have run', { skip: skipLab }, () => {
     for (const image of [images.old, images.secret]) {
       const keepers = await keepersOf(image)
       assert.ok(keepers.includes(lab.node(0)))
-      for (const { containerd } of keepers) assert.deepEqual(await wrongBlobs(containerd, image), [])
+      for (const node of keepers) {
+        // The private image shares only its public base with the pulls of a node that has not pulled it.
+        const isMasked = image === images.secret && node !== lab.node(0)
+        const hidden = [...image.blobs.keys()].filter((digest) => isMasked && !images.old.blobs.has(digest))
+        const absent = async () =>
+          (await wrongBlobs(node.containerd, image)).filter((one) => !isMasked || !images.old.blobs.has(one))
+        await eventually(async () => (await absent()).join() === hidden.join(), waiting)
+      }
     }
     measure('time to the second copy (s)', (performance.now() - startedMs) / 1000, { atMost: 60 })
     await keepersOf(images.unused, 0)
@@ -134,11 +145,13 @@ describe('the images that have run', { skip: skipLab }, () => {
     )
   })
 
-  it('are reported while no node has one of their layers, and completed from a peer that gets it', async () => {
+  it('are reported while no node has one of their layers, and completed from a peer that gets it', async (test) => {
     const name = `${registry}/open/partial:1`
     const image = await buildImage({ seed: 'partial', layers: [{ sizeBytes: 1000 }] })
     const { starling, containerd } = lab.node(0)
     await provide(name, image)
+    await lab.answerWith(lab.node(0), 503)
+    test.after(() => lab.proxy.redirect(starling.name, front.host))
     await containerd.ctr('content', 'rm', ...image.layers.map(({ digest }) => digest))
     await containerd.ctr('leases', 'create', '--id', 'collect')
     await containerd.ctr('leases', 'rm', '--sync', 'collect')
@@ -176,11 +189,8 @@ describe('the images that have run', { skip: skipLab }, () => {
     }
   })
 
-  it('are released before the disk reaches the threshold of eviction', async (test) => {
-    const filler = join(lab.diskOf(0), 'filler')
-    const { bavail, bsize } = await statfs(lab.diskOf(0))
-    await runOrFail('fallocate', ['--length', String(Math.floor(bavail * bsize - 0.16 * 2 ** 30)), filler])
-    test.after(() => rm(filler))
+  it('are released before the disk reaches the threshold of eviction', async () => {
+    await using _ = await fillTo(lab.diskOf(0), 84)
     await eventually(async () => (await keptObjects(lab.node(0))).length === 0, waiting)
   })
 

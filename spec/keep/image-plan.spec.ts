@@ -2,8 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type KeptCopy, keptName } from '../../lib/core/kept-image.ts'
 import { keptStoreImage, layoutNamespace as namespace } from '../../lib/core/store-view.ts'
+import { reportersOf } from '../../lib/keep/plan/cluster.ts'
 import { planImage } from '../../lib/keep/plan/image-plan.ts'
 import { LocalImages } from '../../lib/keep/plan/local-images.ts'
+import { firstMemory } from '../../lib/keep/plan/memory.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
 import { dayMs, SimulatedCluster } from './histories/simulated-cluster.ts'
 
@@ -27,8 +29,15 @@ describe('in an image layout, which has neither namespaces nor times', () => {
     function changeWith(builds: (typeof digest)[]) {
       const cluster = { ...simulated.viewOf(simulated.add()), builds: () => builds }
       const facts = { image: copy, wanted: undefined, held: { copy, ...local.tagsOf(copy), isIntact: true } }
-      const timers = { keepers: 1, waitsUntilMs: 0, releaseAtMs: Infinity }
-      return planImage(facts, { policy: simulated.policy, cluster, nowMs: 0, wallMs: 0 }, timers).change
+      const now = { nowMs: 0, wallMs: 0 }
+      const node = {
+        policy: simulated.policy,
+        cluster,
+        reporters: reportersOf(cluster),
+        mayExpire: () => true,
+        ...now,
+      }
+      return planImage(facts, node, firstMemory(copy, now, now)).change
     }
     assert.deepEqual([changeWith([digest]), changeWith([digest, other])], [undefined, undefined])
     local.apply({ type: 'image-deleted', namespace, name })

@@ -27,10 +27,17 @@ it('a new copy downloads a stored layer that the node does not offer, so that a 
     priority: new PullPriority(quietPorts().clock, () => false),
     readManifest: (_, digest) => expectedBytes(image, digest),
     isOffered: (registry, digest) => registry !== copy.registry || digest !== hidden,
+    isOnPeer: () => true,
+    isPrivate: () => false,
+    reader: () => undefined,
+    registryOf: () => undefined,
+    claim: () => assert.fail('a peer has every blob'),
+    verify: async () => {},
   })
   // The store requests the tags just before it publishes the copy.
   const reportCopy = () => {
     t.mock.method(local, 'copy', () => copy)
+    t.mock.method(local, 'contentOf', () => ({ blobs, isComplete: true }))
     return []
   }
   await writer.save(copy, reportCopy, t.signal)

@@ -1,13 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keepProblems, keepView } from '../../lib/keep/status.ts'
-import {
-  dayMs,
-  minuteMs,
-  SimulatedCluster,
-  type SimulatedImage,
-  type SimulatedNode,
-} from './histories/simulated-cluster.ts'
+import { dayMs, minuteMs, type SimulatedCluster } from './histories/simulated-cluster.ts'
+import type { SimulatedNode } from './histories/simulated-node.ts'
+import { start } from './histories/start.ts'
 
 const hourMs = 60 * minuteMs
 const namesOf = (nodes: readonly SimulatedNode[]) => nodes.map(({ record }) => record.name)
@@ -15,22 +11,6 @@ const shortages = ({ nodes }: SimulatedCluster) =>
   nodes
     .flatMap(({ reconciler }) => keepView('', reconciler?.state())?.missing ?? [])
     .map(({ reason }) => reason)
-
-function start(count: number, settings?: string) {
-  const cluster = new SimulatedCluster(settings)
-  const first = cluster.add()
-  while (cluster.nodes.length < count) cluster.add()
-  /** Runs a job, whose image the kubelet then collects. */
-  async function job(image: SimulatedImage): Promise<SimulatedImage> {
-    first.run(image)
-    first.drain()
-    await cluster.pass(minuteMs)
-    first.collect()
-    return image
-  }
-  const copiesOf = (...images: SimulatedImage[]) => images.map((image) => cluster.keepers(image).length)
-  return { cluster, first, job, copiesOf }
-}
 
 describe('the placement of kept copies', () => {
   it('needs no transfer for an image that runs on many nodes', async () => {
@@ -58,6 +38,7 @@ describe('the placement of kept copies', () => {
     cluster.add({ zone: 'far', ageMs: dayMs })
     const image = await job(cluster.build('app:1'))
     assert.deepEqual([copiesOf(image), shortages(cluster)], [[1], ['other-zones']])
+    assert.deepEqual(keepProblems(cluster.nodes[0]?.reconciler?.state()), [])
     cluster.configure('keepUsed: {enabled: true, crossZones: true}')
     await cluster.pass(minuteMs)
     assert.deepEqual([copiesOf(image), shortages(cluster)], [[2], []])
@@ -184,7 +165,7 @@ describe('a kept copy', () => {
 
 describe('the space for kept copies', () => {
   it("comes from a repository's older builds first, and then from the least recently used", async () => {
-    const { cluster, job, copiesOf } = start(2)
+    const { cluster, job, copiesOf } = start(1)
     const images = ['idle:1', 'app:1', 'app:2', 'web:1', 'api:1'].map((name) => cluster.build(name, 30))
     const seen = []
     for (const image of images) {
@@ -192,7 +173,7 @@ describe('the space for kept copies', () => {
       await cluster.pass(dayMs, dayMs)
       seen.push(copiesOf(...images).join(''))
     }
-    assert.deepEqual(seen, ['20000', '22000', '22200', '20220', '00222'])
+    assert.deepEqual(seen, ['10000', '11000', '11100', '10110', '00111'])
   })
 
   it('is taken from no other copy while any node has some left', async () => {
@@ -227,8 +208,9 @@ describe('the space for kept copies', () => {
   it('is released as the disk fills, except where that frees nothing', async () => {
     const { cluster, first, job, copiesOf } = start(1)
     const running = cluster.build('running:1', 20)
-    first.run(running)
     const images = [running, await job(cluster.build('a:1', 30)), await job(cluster.build('b:1', 30))]
+    first.run(running)
+    await cluster.pass(minuteMs)
     const seen = new Set()
     for (first.otherBytes = 650; first.otherBytes < 800; first.otherBytes += 5) {
       await cluster.pass(2000)

@@ -100,3 +100,6 @@ async function hasSameDependencies(source: string): Promise<boolean> {
     return existsSync(file) && wanted.endsWith(JSON.parse(readFileSync(file, 'utf8')).version)
   })
 }
+
+/** Version 0.9.0, the first one with kept copies. */
+export const release090 = '79ecf6ef'

@@ -63,6 +63,12 @@ export function addPluginCommands(program: Command, context: CliContext): void {
       .option('--node <name>', 'remove only the copy on this node')
       .option('--all-tags', 'remove all imported tags of the specified repositories')
       .addOption(
+        new Option(
+          '--all-builds',
+          'remove every build of the tag, or of a repository without a tag',
+        ).conflicts(['allTags', 'keepImage']),
+      )
+      .addOption(
         new Option('--keep-image', 'end the import and unpin its image, but do not delete it').conflicts(
           'node',
         ),

@@ -4,6 +4,7 @@ import { formatTable, type OutputFormat, outputOption, print, printable } from '
 
 interface Options {
   readonly config: string
+  readonly allBuilds?: true
   readonly dryRun?: true
   readonly output: OutputFormat
 }
@@ -15,6 +16,7 @@ export function addRemoveCommand(program: Command, context: CliContext): void {
     .description("Delete an image's names, pins and unused layers on this node.")
     .argument('<image...>', 'reference with a tag or digest')
     .option('--config <file>', 'configuration file', defaultConfigFile)
+    .option('--all-builds', 'remove every build of the tag, or of a repository without a tag')
     .option('--dry-run', 'only list the names')
     .addOption(outputOption())
     .addHelpText('after', examples(['starling remove app:dev', 'Remove an import']))
@@ -22,13 +24,18 @@ export function addRemoveCommand(program: Command, context: CliContext): void {
 }
 
 async function removeImages(given: readonly string[], options: Options, context: CliContext): Promise<void> {
-  const { readImageName } = await import('../image-arguments.ts')
+  const { readBuildsArgument, readImageName } = await import('../image-arguments.ts')
   const { readConfig } = await import('../../config/config-files.ts')
   const { withImportLock } = await import('../../copies/lock.ts')
   const { planRemoval } = await import('../../import/name-plan.ts')
-  const { findHoldings, removeImage } = await import('../../import/remove.ts')
+  const { findBuilds, findHoldings, removeImage } = await import('../../import/remove.ts')
   const images = new Set(given.map(readImageName))
   const config = await readConfig(options.config)
+  for (const selection of options.allBuilds ? given.map(readBuildsArgument) : []) {
+    const builds = await findBuilds(config, selection)
+    if (builds.length > 0) images.delete(selection.image)
+    for (const build of builds) images.add(build)
+  }
   const onWait = () => context.note('waiting for an import to finish')
   const results: { image: string; names: string[]; files: string[] }[] = []
   for (const image of images) {

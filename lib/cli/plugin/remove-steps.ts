@@ -10,9 +10,9 @@ import { formatMessage, StepInput } from '../../import/cluster/messages.ts'
 import { type Entry, isBuild, mergeEntries } from '../../import/desired/entries.ts'
 import { nextRevision } from '../../import/desired/placement.ts'
 import { digestsOf, isInRepository, planRemoval, selectedBy } from '../../import/name-plan.ts'
-import { findHoldings, removeImage } from '../../import/remove.ts'
+import { findBuilds, findHoldings, removeImage } from '../../import/remove.ts'
 import { exitCodes } from '../context.ts'
-import { readImageName } from '../image-arguments.ts'
+import { namesRepository, readBuildsArgument, readImageName } from '../image-arguments.ts'
 import { formatTable, listSome, print, printable } from '../output.ts'
 import { entriesIn, patchMessages } from './config-map.ts'
 import type { StepCall } from './step.ts'
@@ -28,10 +28,12 @@ function isSelected(
   { args, options }: StepCall,
   { name, digest }: { name: string; digest?: string },
 ): boolean {
-  return args.map(readImageName).some((image) => {
+  return args.some((text) => {
+    const image = readImageName(text)
+    const hasAllTags = options.allTags || (options.allBuilds && namesRepository(text))
     const reference = parseReference(image)
     const hasDigest = reference.digest !== undefined && (digest ?? reference.digest) === reference.digest
-    return image === name || (isInRepository(name, reference) && (options.allTags || hasDigest))
+    return image === name || (isInRepository(name, reference) && (hasAllTags || hasDigest))
   })
 }
 
@@ -39,9 +41,16 @@ const importsOf = (call: StepCall, input: StepInput) =>
   input.all('selected').filter((name) => isSelected(call, { name }))
 
 function imagesOf(call: StepCall, input: StepInput): string[] {
-  return [
-    ...new Set([...(call.options.allTags ? [] : call.args.map(readImageName)), ...importsOf(call, input)]),
-  ]
+  const { args, options } = call
+  const found = options.allBuilds
+    ? [...input.all('holding'), ...input.all('removal')].map(({ image }) => image)
+    : []
+  const named = (options.allTags ? [] : args.map(readImageName)).flatMap((image) => {
+    // A node's report must not select an image of another repository.
+    const builds = found.filter((one) => one.includes('@') && isInRepository(one, parseReference(image)))
+    return builds.length > 0 ? builds : image
+  })
+  return [...new Set([...named, ...importsOf(call, input)])]
 }
 
 /** The result is not merged, so that a repeated removal reaches a node or a ConfigMap that missed the first one. */
@@ -54,7 +63,8 @@ async function knownEntries({ config }: StepCall, input: StepInput): Promise<Ent
 async function prepare(call: StepCall): Promise<void> {
   const { args, options, context } = call
   const images = args.map(readImageName)
-  const tagged = args.find((text) => /[:@][^/]*$/.test(text))
+  if (options.allBuilds) args.forEach(readBuildsArgument)
+  const tagged = args.find((text) => !namesRepository(text))
   if (options.allTags && tagged !== undefined)
     throw new StarlingError('USAGE', `--all-tags requires a repository, but got ${tagged}`, {
       hint: 'omit the tag or digest',
@@ -84,7 +94,10 @@ async function prepare(call: StepCall): Promise<void> {
 
 /** On every node: reports its names of the images. */
 async function survey(call: StepCall): Promise<void> {
-  for (const image of imagesOf(call, await StepInput.read(call.stdin)))
+  const images = imagesOf(call, await StepInput.read(call.stdin))
+  for (const text of call.options.allBuilds ? call.args : [])
+    images.push(...(await findBuilds(call.config, readBuildsArgument(text))))
+  for (const image of images)
     for (const holding of await findHoldings(call.config, image))
       call.context.write(formatMessage('holding', holding))
 }

@@ -20,6 +20,7 @@ export interface StepOptions {
   readonly copies?: string
   readonly maxDisk?: number
   readonly allTags?: true
+  readonly allBuilds?: true
   readonly keepImage?: true
   /** True without an image. */
   readonly repair?: string | true

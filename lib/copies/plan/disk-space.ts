@@ -2,7 +2,29 @@
 
 /** The kubelet starts to delete images and to evict pods at this disk usage. */
 export const kubeletDiskPercent = 85
-export const defaultMaxDiskPercent = 80
+
+/** Limits on disk usage in percent. */
+export interface DiskLimits {
+  /** New copies stay below it, apart from the images that the kubelet can collect. */
+  readonly admit: number
+  /** Copies leave above it. The gap to `admit` prevents a cycle. */
+  readonly release: number
+  /** Nothing is written above it, because the kubelet reports disk pressure before it collects images. */
+  readonly write: number
+  /** Above it, a pull may fill the disk before the kubelet collects images. */
+  readonly critical: number
+}
+
+export function diskLimits(evictionPercent = kubeletDiskPercent): DiskLimits {
+  return {
+    admit: evictionPercent - 5,
+    release: evictionPercent - 3,
+    write: evictionPercent - 0.5,
+    critical: evictionPercent + (100 - evictionPercent) / 3,
+  }
+}
+
+export const defaultMaxDiskPercent = diskLimits().admit
 /** A compressed layer unpacks to about twice its size. */
 const snapshotFactor = 2
 

@@ -1,6 +1,6 @@
 import { checkLineSchema } from '../check-line.ts'
 import type { ResolveTags } from '../config.ts'
-import { shortages } from '../kept-image.ts'
+import { lossCauses, shortages } from '../kept-image.ts'
 import { privateProblemSchema } from '../private-problem.ts'
 import { problemSchema } from '../problems.ts'
 import {
@@ -152,6 +152,8 @@ export const keep = object({
   missing: optional(
     list(object({ reference: text, copies: number, wanted: number, reason: choice(...shortages) })),
   ),
+  /** Up to 100 images that have lost their last copy in the past week, as far as this node has noticed. Absent up to 0.9.0. */
+  lost: optional(list(object({ reference: text, digest: text, reason: choice(...lossCauses), at: time }))),
 })
 
 export const status = object(

@@ -7,10 +7,12 @@ import type { BlobName } from '../../core/lookup.ts'
 import type { MemberRecord } from '../../core/peer.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 
-export type KeepNode = Pick<MemberRecord, 'peerId' | 'name' | 'zone' | 'createdMs'>
+export type KeepNode = Pick<MemberRecord, 'peerId' | 'name' | 'zone' | 'createdMs' | 'features'>
 
 export interface KeepCluster {
   readonly self: KeepNode
+  /** The registries that this node mirrors. */
+  registries(): readonly string[]
   /** The live nodes that can keep images of a registry, including this one. Empty if this node does not mirror it. */
   nodes(registry: string): readonly KeepNode[]
   /** The live nodes that announce a mark, including this one. */
@@ -33,13 +35,45 @@ const mark = ({ registry, repository, digest }: BlobName, detail: string): Catal
 /** Stands for any platform of a build. Its value is the last use. */
 export const buildMark = (build: BlobName) => mark(build, build.digest)
 /** Its value is the last use. */
-export const copyMark = (image: KeptImage) => mark(image, manifestOf(image))
+export const copyMark = (image: BlobName & Pick<KeptImage, 'path'>) => mark(image, manifestOf(image))
 /** Its value is `KeptTag.atMs`. */
 export const tagMark = (build: BlobName, tag: string) => mark(build, `tag ${tag}`)
 /** Its value is the last use by that user, or by any. */
 export const userMark = (build: BlobName, id = '*') => mark(build, `user ${id}`)
 /** A container has used the build, but no node keeps it. */
 export const unkeptMark = (build: BlobName): CatalogMark => ({ value: 1, ...mark(build, 'used') })
+
+/** A container of the build is running. */
+export const runningMark = (image: KeptImage): CatalogMark => ({
+  value: 1,
+  ...mark(image, `runs ${manifestOf(image)}`),
+})
+/** The node's other marks are complete, so a missing one is a fact. Version 0.9.0 never announces it. */
+export const reportingMark = (registry: string): CatalogMark => ({
+  registry,
+  repository: 'starling/keep/nodes',
+  text: 'reports its use',
+  value: 1,
+})
+/** The node is downloading a blob that no node has from the registry. */
+export const claimMark = (registry: string, digest: Digest): CatalogMark => ({
+  value: 1,
+  ...mark({ registry, repository: '*', digest }, 'claimed'),
+})
+
+/** Returns the nodes that announce `reportingMark` for a registry, and whether those are all. It caches its results. */
+export function reportersOf(cluster: KeepCluster) {
+  const known = new Map<string, { readonly peers: ReadonlySet<PeerId>; readonly areAll: boolean }>()
+  return (registry: string) => {
+    let found = known.get(registry)
+    if (found === undefined) {
+      const peers = new Set(cluster.marked(reportingMark(registry)).map(({ node }) => node.peerId))
+      found = { peers, areAll: cluster.nodes(registry).every(({ peerId }) => peers.has(peerId)) }
+      known.set(registry, found)
+    }
+    return found
+  }
+}
 
 export function marksOf(copy: KeptImage): CatalogMark[] {
   const marks = copy.path.length === 0 ? [copyMark(copy)] : [copyMark(copy), buildMark(copy)]

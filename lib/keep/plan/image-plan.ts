@@ -2,47 +2,69 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { absenceMs } from '../../copies/plan/long-lived.ts'
-import { type KeptCopy, type KeptImage, mergeKept } from '../../core/kept-image.ts'
-import { copyMark, isNewestBuild, type KeepCluster, type KeepNode, tagMark, userMark } from './cluster.ts'
+import { type KeptCopy, type KeptImage, manifestOf, mergeKept } from '../../core/kept-image.ts'
+import {
+  copyMark,
+  isNewestBuild,
+  type KeepCluster,
+  type KeepNode,
+  type reportersOf,
+  runningMark,
+  tagMark,
+  userMark,
+} from './cluster.ts'
+import { type ImageMemory, nextMemory, restartMs } from './memory.ts'
 import { keeperOrder } from './placement.ts'
-import { type KeepPolicy, type KeepTerms, resolutionMs, termsOf } from './policy.ts'
+import { type KeepPolicy, type KeepTerms, lastTermsOf, marginMs, resolutionMs, termsOf } from './policy.ts'
+import type { Standing } from './value.ts'
 
-/** A keeper that restarts within 30 s announces its copies within this time, which still leaves time to replace one in a minute. */
-export const restartMs = 40_000
+/** A lease that is about to end gets at least this much time, even with a short period. */
+const minExtensionMs = 60_000
 
 export interface KeptImageFacts {
   /** The merge of `copy`, `wanted` and the requests of peers. */
   readonly image: KeptImage
-  /** This node's copy, with the result of `LocalImages.tagsOf`. */
+  /** This node's copy, with the result of `LocalImages.tagsOf`, and the masks that it should have. */
   readonly held:
-    | { copy: KeptCopy; tags: readonly string[]; taken: readonly string[]; isIntact: boolean }
+    | {
+        copy: KeptCopy
+        tags: readonly string[]
+        taken: readonly string[]
+        isIntact: boolean
+        masks?: string | undefined
+      }
     | undefined
   /** The image as this node's containers and names show it. */
   readonly wanted: KeptImage | undefined
+  /** A container of this node runs it. */
+  readonly runsHere?: boolean
+  /** This node needs the space of its copy. */
+  readonly isMoving?: boolean
 }
 
 export interface KeepFacts {
   readonly policy: KeepPolicy
   readonly cluster: KeepCluster
+  readonly reporters: ReturnType<typeof reportersOf>
+  /** False while the image's registry is down, or while that is unknown. */
+  readonly mayExpire: (image: KeptImage) => boolean
   readonly nowMs: number
   readonly wallMs: number
 }
 
-/** The state between two plans. Its times are monotonic. */
-export interface ImageTimers {
-  readonly keepers: number
-  /** A missing keeper may return until then. */
-  readonly waitsUntilMs: number
-  /** The time at which a surplus or damaged copy goes. */
-  readonly releaseAtMs: number
-}
-
 export interface ImagePlan {
-  readonly timers: ImageTimers
+  readonly memory: ImageMemory
   readonly terms: KeepTerms | undefined
   readonly keepers: readonly KeepNode[]
-  readonly isSurplus: boolean
-  readonly change: 'release' | { readonly copy: KeptCopy; readonly tags: readonly string[] } | undefined
+  readonly standing: Standing
+  /** Unlike `standing`, it is false if the fact is unknown. */
+  readonly isRunning: boolean
+  /** `release` ends a copy that the cluster does not want, and `spare` one that another keeper must confirm to have. */
+  readonly change:
+    | 'release'
+    | 'spare'
+    | { readonly copy: KeptCopy; readonly tags: readonly string[] }
+    | undefined
   /** The image lacks a copy, and this node has to find its keeper. */
   readonly isShort: boolean
   /** The keepers that lack this node's last use or tags. */
@@ -52,35 +74,50 @@ export interface ImagePlan {
 export const shownTags = (image: KeptImage, cluster: KeepCluster): string[] =>
   image.tags.flatMap((one) => (isNewestBuild(image, one, cluster) ? one.tag : [])).sort()
 
-export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageTimers): ImagePlan {
+export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageMemory): ImagePlan {
   const { image, held, wanted } = facts
   const { policy, cluster, nowMs, wallMs } = node
   const { self } = cluster
-  const terms = termsOf(policy, image, wallMs)
-  if (terms === undefined) {
-    const mayHaveRule = policy.awaitsRules && held?.copy.reason === 'rule' && held.copy.untilMs > wallMs
-    const change = held === undefined || mayHaveRule ? undefined : 'release'
-    return { timers: before, terms, keepers: [], isSurplus: false, change, isShort: false, outdated: [] }
-  }
   const peers = cluster.marked(copyMark(image)).filter((one) => one.node.peerId !== self.peerId)
   const others = [...new Set(peers.map((one) => one.node))]
   const keepers = keeperOrder(held?.isIntact ? [self, ...others] : others)
-  const isSurplus = keepers.indexOf(self) >= terms.copies
-  // A damaged copy would keep its corrupt blob from being pulled again.
-  const lifeMs = held?.isIntact === false ? restartMs : isSurplus ? absenceMs : Infinity
-  const timers = {
-    keepers: keepers.length,
-    waitsUntilMs: keepers.length < before.keepers ? nowMs + restartMs : before.waitsUntilMs,
-    releaseAtMs: lifeMs === Infinity ? lifeMs : Math.min(before.releaseAtMs, nowMs + lifeMs),
+  const runners = cluster.marked(runningMark(image)).map((one) => one.node.peerId)
+  const seen = {
+    keepers: keepers.map(({ peerId }) => peerId),
+    runners,
+    reporters: node.reporters(image.registry).peers,
   }
-  const isResponsible = keepers.length === 0 ? held === undefined : keepers[0] === self
+  const memory = nextMemory(before, seen, nowMs)
+  const isRunning = facts.runsHere === true || runners.length > 0
+  const mayRun = isRunning || nowMs < memory.mayRunUntilMs || mayRunUnreported(image, node)
+  const current = termsOf(policy, image, wallMs)
+  const overdue =
+    current === undefined && held?.copy.reason === 'use' ? lastTermsOf(policy, image, wallMs) : undefined
+  const terms = current ?? (overdue && (mayRun || !node.mayExpire(image)) ? overdue : undefined)
+  const isSurplus =
+    terms !== undefined && (held?.isIntact ? keepers.indexOf(self) : keepers.length) >= terms.copies
+  const role = isSurplus ? 'surplus' : others.length > 0 ? 'second' : 'last'
+  const standing = { role, isRunning: mayRun, isUnsure: nowMs < memory.unsureUntilMs } as const
+  const common = { terms, keepers, standing, isRunning }
+  if (terms === undefined) {
+    const mayHaveRule = policy.awaitsRules && held?.copy.reason === 'rule' && held.copy.untilMs > wallMs
+    const change = held === undefined || mayHaveRule ? undefined : 'release'
+    return { ...common, memory, change, isShort: false, outdated: [] }
+  }
+  const releaseAtMs =
+    held && isSurplus
+      ? Math.min(before.releaseAtMs, nowMs + (held.isIntact ? absenceMs : restartMs))
+      : Infinity
+  const isResponsible = keepers.length === 0 || keepers[0] === self
+  const lacksCopy = keepers.length < terms.copies && current !== undefined
   return {
-    timers,
-    terms,
-    keepers,
-    isSurplus,
-    change: nowMs >= timers.releaseAtMs ? 'release' : updateOf(facts, terms, node),
-    isShort: isResponsible && keepers.length < terms.copies && cluster.nodes(image.registry).length > 0,
+    ...common,
+    memory: { ...memory, releaseAtMs },
+    change: nowMs >= releaseAtMs ? 'spare' : updateOf(facts, terms, node),
+    isShort:
+      isResponsible &&
+      (lacksCopy || (facts.isMoving === true && role === 'last')) &&
+      cluster.nodes(image.registry).length > 0,
     outdated: peers.flatMap(({ node: keeper, value }) => {
       const tagTime = (tag: string) =>
         cluster.marked(tagMark(image, tag)).find((one) => one.node.peerId === keeper.peerId)?.value
@@ -92,6 +129,21 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageT
         : []
     }),
   }
+}
+
+/** A node of 0.9.0, or one that cannot list its containers, may be running any recently used image that it has. */
+function mayRunUnreported(image: KeptImage, { policy, cluster, reporters, wallMs }: KeepFacts): boolean {
+  const { peers, areAll } = reporters(image.registry)
+  if (areAll || image.lastUsedMs + marginMs(policy) < wallMs) return false
+  return cluster.holders(image, [manifestOf(image)]).some((peerId) => !peers.has(peerId))
+}
+
+/** The store must not end a copy before this node has checked its registry, so the lease always has some time left. */
+function leaseEnd(copy: KeptCopy, { untilMs }: KeepTerms, { policy, wallMs }: KeepFacts): number {
+  const extensionMs = Math.max(minExtensionMs, 4 * resolutionMs(policy))
+  const isFarOff = (endMs: number) => endMs - wallMs > extensionMs / 2
+  if (isFarOff(untilMs)) return untilMs
+  return isFarOff(copy.untilMs) ? copy.untilMs : wallMs + extensionMs
 }
 
 /** Every pull can raise the time of a tag, so that counts only while another build competes for the tag. */
@@ -124,9 +176,11 @@ function hasNewUser(
 }
 
 function updateOf({ image, held }: KeptImageFacts, terms: KeepTerms, node: KeepFacts): ImagePlan['change'] {
-  if (!held?.isIntact) return undefined
+  if (held === undefined) return undefined
   const { copy } = held
-  const { reason, untilMs } = terms
+  if (!held.isIntact || held.masks !== copy.masks) return { copy, tags: held.tags }
+  const { reason } = terms
+  const untilMs = leaseEnd(copy, terms, node)
   const tags = shownTags(image, node.cluster).filter((tag) => !held.taken.includes(tag))
   const tagTime = (tag: string) => copy.tags.find((one) => one.tag === tag)?.atMs
   const isDue =

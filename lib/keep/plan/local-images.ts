@@ -40,12 +40,16 @@ export class LocalImages {
   readonly #users = new Map<Digest, Map<string, Pick<KeptImage, 'users'>>>()
   /** An image layout records no times, so the first sighting of each target stands in. */
   readonly #sightedMs = new Map<Digest, number>()
-  #report: UseReport = { current: [], started: [], collected: undefined }
+  #report: UseReport = { current: [], started: [], collected: undefined, isPartial: true }
+  /** Caches that last until the next change of the store. */
+  #own: ReadonlySet<Digest> | undefined
+  #byBlob: ReadonlyMap<Digest, readonly KeptCopy[]> | undefined
   #unresolved: readonly ImageUse[] = []
 
   /** Returns the names of the copies that have left the store. */
   apply(change: StoreChange): string[] {
     this.#view.apply(change)
+    this.#own = this.#byBlob = undefined
     if (change.type === 'image-put') this.#index(change.image)
     if (change.type === 'image-deleted' && this.#copies.delete(change.name)) {
       this.copiesRevision += 1
@@ -67,6 +71,43 @@ export class LocalImages {
   used(report: UseReport): void {
     this.#report = report
     this.#resolve([...this.#unresolved, ...report.started, ...report.current])
+  }
+
+  /** Call when the last report may be outdated. */
+  useUnknown(): void {
+    this.#report = { ...this.#report, isPartial: true }
+  }
+
+  get isUseKnown(): boolean {
+    return this.#report.isPartial !== true
+  }
+
+  /** The builds whose containers or pods are running. */
+  running(): Set<Digest> {
+    return new Set(this.#report.current.filter(({ isEnded }) => !isEnded).flatMap(this.#resolver()))
+  }
+
+  /** Whether an image other than a kept copy has the blob. */
+  isOwn(digest: Digest): boolean {
+    this.#own ??= new Set(this.#tree(this.#names().map(({ target }) => target)).keys())
+    return this.#own.has(digest)
+  }
+
+  /** The copies that need a blob. */
+  copiesWith(digest: Digest): readonly KeptCopy[] {
+    if (this.#byBlob === undefined) {
+      const byBlob = new Map<Digest, KeptCopy[]>()
+      for (const copy of this.copies())
+        for (const part of this.partsOf(copy)) if (!byBlob.get(part)?.push(copy)) byBlob.set(part, [copy])
+      this.#byBlob = byBlob
+    }
+    return this.#byBlob.get(digest) ?? []
+  }
+
+  /** The blobs of the image that a name refers to. */
+  blobsUnder(namespace: string, name: string): Digest[] {
+    const target = this.#view.images.get(imageKey(namespace, name))?.target
+    return target === undefined ? [] : [...this.#tree([target]).keys()]
   }
 
   #resolve(uses: readonly ImageUse[]): void {
@@ -156,12 +197,21 @@ export class LocalImages {
     return found
   }
 
-  /** The stored blobs of an image, and whether those are all. */
+  /** The blobs that an image needs, as far as its stored manifest shows them. */
+  partsOf(image: KeptImage): Digest[] {
+    return [...new Set([image.digest, ...image.path, ...(this.blob(manifestOf(image))?.children ?? [])])]
+  }
+
+  /** The stored blobs of an image, and whether those are all. A masked blob counts only for the copies that have it. */
   contentOf(image: KeptImage): { blobs: StoredBlob[]; isComplete: boolean } {
-    const children = this.blob(manifestOf(image))?.children
-    const digests = new Set([image.digest, ...image.path, ...(children ?? [])])
-    const blobs = [...digests].flatMap((digest) => this.blob(digest) ?? [])
-    return { blobs, isComplete: children !== undefined && blobs.length === digests.size }
+    const [parts, isKept] = [this.partsOf(image), this.#copies.has(keptName(image))]
+    const blobs = parts
+      .flatMap((digest) => this.blob(digest) ?? [])
+      .filter(({ isMasked }) => isKept || !isMasked)
+    return {
+      blobs,
+      isComplete: this.blob(manifestOf(image))?.children !== undefined && blobs.length === parts.length,
+    }
   }
 
   /** Lists the builds that containers have used, or all. It is lazy, so that the caller can yield during a long list. */
@@ -199,7 +249,7 @@ export class LocalImages {
     const found = new Set(targets)
     for (const digest of found) for (const child of this.blob(digest)?.children ?? []) found.add(child)
     const blobs = [...found].flatMap((digest) => this.blob(digest) ?? [])
-    return new Map(blobs.map((blob) => [blob.digest, blob]))
+    return new Map(blobs.filter(({ isMasked }) => !isMasked).map((blob) => [blob.digest, blob]))
   }
 
   owners(wallMs: number): BlobOwners {
@@ -215,6 +265,11 @@ export class LocalImages {
     const collectable = new Map<Digest, number>()
     for (const [digest, { sizeBytes }] of blobsOf(unused))
       if (!fixed.has(digest)) collectable.set(digest, young.has(digest) ? 0 : sizeBytes)
-    return { fixed, collectable, isStored: (digest) => this.#view.blobs.has(digest) }
+    return {
+      fixed,
+      collectable,
+      hasKubelet: collected !== undefined,
+      isStored: (digest) => this.#view.blobs.has(digest),
+    }
   }
 }

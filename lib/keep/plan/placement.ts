@@ -2,18 +2,20 @@
  * Places the copies of one image. A node that has used the image finds its first keeper, and the oldest keeper finds the others. Each
  * candidate decides by its own settings and space. So no node plans an image that it does not have, and none leads the cluster.
  */
+
 import { hash } from 'node:crypto'
 import { longLivedAmong } from '../../copies/plan/long-lived.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import type { StoredBlob } from '../../core/image-writer.ts'
 import type { KeptImage, Shortage } from '../../core/kept-image.ts'
+import { memberFeatures } from '../../core/peer.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { KeepCluster, KeepNode } from './cluster.ts'
 import type { KeepTerms } from './policy.ts'
 
 /**
  * - `accepted`: the node has the copy, or is getting it.
- * - `busy`: its queue is full.
+ * - `busy`: its queue is full, or it is moving other copies away.
  * - `crowded`: the copy fits only in place of others.
  * - `declined`: its settings do not cover the image, or an operator has just removed it there.
  */
@@ -30,6 +32,7 @@ export interface PlacementFacts {
   readonly keepers: readonly KeepNode[]
   /** Undefined if this node lacks one of them. */
   readonly blobs: readonly StoredBlob[] | undefined
+  readonly isPrivate: boolean
   readonly cluster: KeepCluster
   readonly wallMs: number
 }
@@ -50,7 +53,15 @@ export function keeperOrder(keepers: readonly KeepNode[]): KeepNode[] {
 }
 
 /** The nodes that could take the next copy, the best first. */
-export function candidatesFor({ image, terms, keepers, blobs, cluster, wallMs }: PlacementFacts): KeepNode[] {
+export function candidatesFor({
+  image,
+  terms,
+  keepers,
+  blobs,
+  isPrivate,
+  cluster,
+  wallMs,
+}: PlacementFacts): KeepNode[] {
   // A peer uses its own data for any blob that the manifest lists, so only a node that has them all may send the image.
   if (blobs === undefined) return [cluster.self]
   const holdersOf = (some: readonly StoredBlob[]) =>
@@ -64,7 +75,10 @@ export function candidatesFor({ image, terms, keepers, blobs, cluster, wallMs }:
   const partial = holdersOf([blobs.reduce((a, b) => (b.sizeBytes > a.sizeBytes ? b : a))])
   const all = cluster.nodes(image.registry)
   const holderZones = new Set(all.flatMap(({ peerId, zone }) => (complete.has(peerId) ? zone : [])))
-  const eligible = all.filter(({ zone }) => terms.crossZones || holderZones.has(zone))
+  // Version 0.9.0 would expose a private copy to its pods.
+  const mayKeep = ({ peerId, features = 0 }: KeepNode) =>
+    !isPrivate || complete.has(peerId) || (features & memberFeatures.maskedCopies) !== 0
+  const eligible = all.filter((node) => mayKeep(node) && (terms.crossZones || holderZones.has(node.zone)))
   const isLongLived = longLivedAmong(eligible, wallMs)
   const needsLongLived = !keepers.some(isLongLived)
   const isLast = keepers.length + 1 >= terms.copies
@@ -126,7 +140,10 @@ export class KeeperSearch {
     const responses = new Set(this.#refusals.values())
     if (responses.has('full')) this.shortage = 'no-space'
     else if (responses.has('failed') || facts.blobs === undefined) this.shortage = 'incomplete'
-    else this.shortage = candidates.length + facts.keepers.length < nodes.length ? 'other-zones' : 'no-node'
+    else {
+      const anywhere = candidatesFor({ ...facts, terms: { ...facts.terms, crossZones: true } })
+      this.shortage = candidates.length < anywhere.length ? 'other-zones' : 'no-node'
+    }
     if (untried === undefined) this.#refusals.clear()
     this.#left = refusalsPerRound
     this.#paused = { untilMs: nowMs + backoffMs(this.#pauses++, pause), nodes: nodes.length }

@@ -31,6 +31,9 @@ export function resolutionMs({ used }: Pick<KeepPolicy, 'used'>): number {
   return Math.ceil(Math.min(maxResolutionMs, (used?.periodMs ?? Infinity) / 32))
 }
 
+/** Two last uses within this time may both stand for an image that is running now. */
+export const marginMs = (policy: Pick<KeepPolicy, 'used'>) => 3 * resolutionMs(policy)
+
 /** When a use stops counting, for the copy and for the record of its user. */
 export function expiryOf(used: KeepUsedConfig, lastUsedMs: number): number {
   return Math.ceil(lastUsedMs + used.periodMs + 2 * resolutionMs({ used }))
@@ -42,6 +45,12 @@ export function ruleFor({ rules }: KeepPolicy, name: Pick<KeptImage, 'registry' 
 
 /** Returns undefined if the image needs no copy. */
 export function termsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): KeepTerms | undefined {
+  const terms = lastTermsOf(policy, image, wallMs)
+  return terms !== undefined && terms.untilMs > wallMs ? terms : undefined
+}
+
+/** Like `termsOf`, but also returns terms whose period has ended. */
+export function lastTermsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): KeepTerms | undefined {
   if (policy.isExcluded(image)) return undefined
   const { used } = policy
   const rule = ruleFor(policy, image)
@@ -51,6 +60,20 @@ export function termsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): K
   // Only its import opens such an image, and use must not prolong that.
   if (image.isImport && !policy.isOpen(image)) return undefined
   const untilMs = expiryOf(used, image.lastUsedMs)
-  if (image.lastUsedMs === 0 || untilMs <= wallMs) return undefined
+  if (image.lastUsedMs === 0) return undefined
   return { reason: 'use', copies: used.copies, crossZones: used.crossZones, untilMs }
+}
+
+/**
+ * Whether a node downloads a copy at a peer's request. Nodes without zones that differ in `transfer.metered` have different uplinks, so
+ * the copy would cross the metered one.
+ */
+export function acceptsDownload(
+  own: { readonly isMetered: boolean; readonly acceptsOrders: boolean; readonly zone: string },
+  sender: { readonly isMetered: boolean; readonly zone: string | undefined },
+): boolean {
+  return (
+    own.acceptsOrders &&
+    (!own.isMetered || (own.zone === sender.zone && (sender.isMetered || own.zone !== '')))
+  )
 }

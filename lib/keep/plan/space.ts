@@ -1,33 +1,13 @@
 // Decides which copies fit on a node, and which go first.
 
-import {
-  type DiskUsage,
-  defaultMaxDiskPercent,
-  kubeletDiskPercent,
-  spareBytes,
-} from '../../copies/plan/disk-space.ts'
+import { type DiskLimits, type DiskUsage, spareBytes } from '../../copies/plan/disk-space.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { StoredBlob } from '../../core/image-writer.ts'
-import type { KeepReason, KeptCopy } from '../../core/kept-image.ts'
+import type { KeepReason } from '../../core/kept-image.ts'
+import { lesserThan, releaseOrder, type SizedCopy } from './value.ts'
 
-/**
- * Limits on disk usage in percent. `admit` and `release` exclude the images that the kubelet can collect, and the gap between them
- * prevents a cycle. `write` includes those images, because the kubelet reports disk pressure before it collects them.
- */
-export const diskPercent = {
-  admit: defaultMaxDiskPercent,
-  release: defaultMaxDiskPercent + 2,
-  write: kubeletDiskPercent - 0.5,
-} as const
 /** Limits a node's memory, and the time of one decision. */
 export const maxCopies = 2000
-
-export interface SizedCopy {
-  readonly copy: KeptCopy
-  readonly blobs: readonly StoredBlob[]
-  /** The cluster has enough copies without this one. */
-  readonly isSurplus: boolean
-}
 
 /** The owners of a store's blobs, apart from kept copies. */
 export interface BlobOwners {
@@ -35,11 +15,16 @@ export interface BlobOwners {
   readonly fixed: ReadonlySet<Digest>
   /** The other images' blobs, each with the size that a collection would free now. */
   readonly collectable: ReadonlyMap<Digest, number>
+  /** The node has pods, which a kubelet could evict. */
+  readonly hasKubelet: boolean
   isStored(digest: Digest): boolean
 }
 
 export interface Space extends BlobOwners {
   readonly disk: DiskUsage | undefined
+  readonly limits: DiskLimits
+  /** False before the first listing of the containers, and after a failed one. */
+  readonly isUseKnown: boolean
   readonly budgetBytes: Readonly<Record<KeepReason, number>>
   /** Two last uses within this time may both stand for an image that is running now. */
   readonly marginMs: number
@@ -96,21 +81,18 @@ class Ledger {
     }
   }
 
-  /** The bytes that copies may take below a limit. */
-  limitBytes(limit: keyof typeof diskPercent): number {
-    const { disk } = this.#space
-    const otherBytes = this.#otherBytes[limit === 'write' ? 'now' : 'collected']
-    return spareBytes(disk && { ...disk, freeBytes: disk.sizeBytes - otherBytes }, diskPercent[limit])
+  /** The bytes that copies may take below a limit, before or after a collection. */
+  limitBytes(limit: keyof DiskLimits, when: 'now' | 'collected'): number {
+    const { disk, limits } = this.#space
+    return spareBytes(disk && { ...disk, freeBytes: disk.sizeBytes - this.#otherBytes[when] }, limits[limit])
+  }
+
+  isWithinBudget(reason: KeepReason): boolean {
+    return this.#count <= maxCopies && this.#budgeted[reason].bytes <= this.#space.budgetBytes[reason]
   }
 
   /** Removes the first of `order` until the rest fits, and then restores those that made no difference. Undefined if it never fits. */
-  shrink(order: readonly SizedCopy[], maxLastingBytes: number): SizedCopy[] | undefined {
-    const { budgetBytes } = this.#space
-    const fits = () =>
-      this.#count <= maxCopies &&
-      this.lasting.bytes <= maxLastingBytes &&
-      this.#budgeted.use.bytes <= budgetBytes.use &&
-      this.#budgeted.rule.bytes <= budgetBytes.rule
+  shrink(order: readonly SizedCopy[], fits: () => boolean): SizedCopy[] | undefined {
     const removed: SizedCopy[] = []
     for (const holding of order) {
       if (fits()) break
@@ -127,30 +109,13 @@ class Ledger {
   }
 }
 
-const ranks = { surplus: 0, olderBuild: 1, newestBuild: 2, rule: 3 } as const
-
-/** Sorts copies in the order of their release. A repository's newest build is the last to appear among those used most recently. */
-function releaseOrder(holdings: readonly SizedCopy[], marginMs: number) {
-  const repositories = Map.groupBy(holdings, ({ copy }) => `${copy.registry}/${copy.repository}`)
-  return [...repositories.values()]
-    .flatMap((builds) => {
-      const lastMs = Math.max(...builds.map(({ copy }) => copy.lastUsedMs))
-      const newest = builds
-        .filter(({ copy }) => copy.lastUsedMs + marginMs >= lastMs)
-        .reduce((a, b) => (b.copy.sinceMs > a.copy.sinceMs ? b : a))
-      return builds.map((holding) => {
-        const { digest, reason, lastUsedMs } = holding.copy
-        const build = digest === newest.copy.digest ? 'newestBuild' : 'olderBuild'
-        const rank = ranks[holding.isSurplus ? 'surplus' : reason === 'rule' ? reason : build]
-        return { holding, rank, lastUsedMs }
-      })
-    })
-    .sort((a, b) => a.rank - b.rank || a.lastUsedMs - b.lastUsedMs)
-}
+/** Whether a disk is too full to wait for the kubelet's collection, or for any unknown fact. */
+export const isCritical = (disk: DiskUsage | undefined, { critical }: DiskLimits) =>
+  spareBytes(disk, critical) === 0
 
 /**
- * Returns the copies that must go to make space for another, or undefined if it does not fit. Only a clearly more valuable copy
- * displaces one, so the displaced copy cannot return the favour.
+ * Returns the copies that must go to make space for another, or undefined if it does not fit. A copy whose own standing is unsure may
+ * only replace a keeper that returns, so it displaces no last copy.
  */
 export function admit(
   added: SizedCopy,
@@ -158,22 +123,45 @@ export function admit(
   space: Space,
 ): SizedCopy[] | undefined {
   const ledger = new Ledger(holdings, space)
-  const maxLastingBytes = Math.max(ledger.lasting.bytes, ledger.limitBytes('admit'))
-  const maxExclusiveBytes = Math.max(ledger.exclusive.bytes, ledger.limitBytes('write'))
-  const order = releaseOrder([...holdings, added], space.marginMs)
-  const own = order.find(({ holding }) => holding === added)?.rank ?? ranks.surplus
-  const lesser = order.flatMap(({ holding, rank, lastUsedMs }) =>
-    rank < own || (rank === own && lastUsedMs + space.marginMs < added.copy.lastUsedMs) ? holding : [],
+  const maxLastingBytes = Math.max(ledger.lasting.bytes, ledger.limitBytes('admit', 'collected'))
+  const maxExclusiveBytes = Math.max(ledger.exclusive.bytes, ledger.limitBytes('write', 'now'))
+  const lesser = lesserThan(added, space.isUseKnown ? holdings : [], space.marginMs).filter(
+    ({ role, isUnsure }) => role !== 'last' || !(isUnsure || added.isUnsure),
   )
   ledger.add(added, 1)
-  const displaced = ledger.shrink(lesser, maxLastingBytes)
+  const displaced = ledger.shrink(
+    lesser,
+    () => ledger.isWithinBudget(added.copy.reason) && ledger.lasting.bytes <= maxLastingBytes,
+  )
   return ledger.exclusive.bytes <= maxExclusiveBytes ? displaced : undefined
 }
 
-/** Returns the copies that exceed a budget, or that would soon make the kubelet evict pods. */
-export function excess(holdings: readonly SizedCopy[], space: Space): SizedCopy[] {
+/**
+ * The copies that a node should not have, by the treatment of a last copy among them:
+ *
+ * - `urgent`: it goes immediately, because a pull could fail or the kubelet is about to evict pods.
+ * - `overBudget`: it moves to another node, and goes if none has space.
+ * - `pressed`: it moves to another node, and stays if none has space.
+ */
+export function excess(
+  holdings: readonly SizedCopy[],
+  space: Space,
+): Record<'urgent' | 'overBudget' | 'pressed', SizedCopy[]> {
   const ledger = new Ledger(holdings, space)
-  const isPressed = ledger.lasting.bytes > ledger.limitBytes('release')
-  const order = releaseOrder(holdings, space.marginMs).map(({ holding }) => holding)
-  return ledger.shrink(order, isPressed ? ledger.limitBytes('admit') : Infinity) ?? order
+  const { lasting, exclusive } = ledger
+  const left = new Set(releaseOrder(holdings, space.marginMs))
+  const take = (fits: () => boolean) =>
+    (ledger.shrink([...left], fits) ?? []).filter((one) => left.delete(one))
+  const isBelow = (limit: keyof DiskLimits) => lasting.bytes <= ledger.limitBytes(limit, 'collected')
+  const isPressed = !isBelow('release')
+  // The size of a running pull is unknown, so it gets more than the least that ends the condition.
+  const urgent = isCritical(space.disk, space.limits)
+    ? take(() => exclusive.bytes <= ledger.limitBytes('admit', 'now'))
+    : []
+  if (!space.isUseKnown) return { urgent, overBudget: [], pressed: [] }
+  return {
+    urgent: [...urgent, ...take(() => !space.hasKubelet || isBelow('write'))],
+    overBudget: take(() => ledger.isWithinBudget('use') && ledger.isWithinBudget('rule')),
+    pressed: take(() => !isPressed || isBelow('admit')),
+  }
 }

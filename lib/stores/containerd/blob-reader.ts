@@ -13,6 +13,7 @@ import { closedError, trackHandles, unreadable } from '../tracked-reader.ts'
 import { blobPath, folderProblem } from './content-folder.ts'
 import type { GrpcBlobs } from './grpc-blobs.ts'
 import { IngestFolder } from './ingest-folder.ts'
+import { maskBytes, storedDigest } from './masked-blobs.ts'
 
 /** `O_NONBLOCK` prevents a hang if the path is a FIFO. */
 const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
@@ -37,7 +38,13 @@ class ContainerdReader implements BlobReader {
   }
 
   async open(digest: Digest): Promise<BlobHandle | undefined> {
-    parseDigest(digest)
+    const plain = await this.#openStored(parseDigest(digest))
+    const storedAs = plain === undefined ? storedDigest(this.#source.masks, digest) : undefined
+    const masked = storedAs && (await this.#openStored(storedAs))
+    return masked ? withoutMask(masked) : plain
+  }
+
+  async #openStored(digest: Digest): Promise<BlobHandle | undefined> {
     const local = await this.#openFile(digest)
     return local === 'no-folder' ? (await this.#grpc()).open(digest) : local
   }
@@ -83,6 +90,18 @@ class ContainerdReader implements BlobReader {
     if (this.#isClosed) throw closedError()
     this.#remote ??= import('./grpc-blobs.ts').then(({ GrpcBlobs: Blobs }) => new Blobs(this.#source))
     return this.#remote
+  }
+}
+
+function withoutMask(file: BlobHandle): BlobHandle {
+  const sizeBytes = Math.max(0, file.sizeBytes - maskBytes)
+  return {
+    ...file,
+    sizeBytes,
+    // The file was not necessarily written by a download.
+    writtenInMs: undefined,
+    read: (target, offset) => file.read(target.subarray(0, Math.max(0, sizeBytes - offset)), offset),
+    close: () => file.close(),
   }
 }
 

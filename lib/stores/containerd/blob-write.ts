@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import type { ClientDuplexStream } from '@grpc/grpc-js'
 import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
-import type { StoredBlob } from '../../core/image-writer.ts'
+import type { Labels, StoredBlob } from '../../core/image-writer.ts'
 import { TimeoutError, within } from '../../system/within.ts'
 import { type ContainerdClient, isAlreadyStored, toUnavailable } from './client.ts'
 import type { WriteMessage } from './protocol.ts'
@@ -21,6 +21,7 @@ export async function writeBlob(
   client: ContainerdClient,
   place: { readonly namespace: string; readonly lease: string; readonly ref: string },
   source: AsyncIterable<Uint8Array>,
+  labels: Labels = {},
 ): Promise<StoredBlob> {
   const { ref } = place
   const hash = createHash('sha256')
@@ -54,7 +55,7 @@ export async function writeBlob(
     const resource = { id: digest, type: 'content' } as const
     await client.change('leaseAdd', { id: place.lease, resource }, place.namespace)
     try {
-      await step(stream, answers, { action: 2, ref, offset, total: offset, expected: digest })
+      await step(stream, answers, { action: 2, ref, offset, total: offset, expected: digest, labels })
     } catch (error) {
       if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
     }

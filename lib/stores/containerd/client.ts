@@ -46,6 +46,8 @@ export type ChangeName =
   | 'imageDelete'
   | 'contentUpdate'
   | 'contentAbort'
+  | 'contentDelete'
+  | 'leaseDrop'
   | 'leaseCreate'
   | 'leaseDelete'
   | 'leaseAdd'
@@ -368,6 +370,10 @@ export function ignoring(isExpected: (error: unknown) => boolean): (error: unkno
 
 export function isNotFound(error: unknown): boolean {
   return (error as Partial<ServiceError> | null)?.code === status.NOT_FOUND
+}
+
+export function isUnimplemented(error: unknown): boolean {
+  return (error as Partial<ServiceError> | null)?.code === status.UNIMPLEMENTED
 }
 
 /** Wraps a gRPC error in a one-line StarlingError. */

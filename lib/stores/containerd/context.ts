@@ -1,10 +1,11 @@
-import type { StoreChange } from '../../core/content-store.ts'
+import type { StoreBlob, StoreChange } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import type { Logger, Metrics } from '../../core/ports.ts'
 import type { OfferFilter } from '../../core/reference.ts'
 import type { StoreView } from '../../core/store-view.ts'
 import type { ContainerdClient } from './client.ts'
 import type { ManifestCache } from './manifest-cache.ts'
+import type { MaskedBlobs } from './masked-blobs.ts'
 
 export interface StoreTiming {
   /** Initial reconnect delay. It doubles up to `maxRetryMs`. */
@@ -59,6 +60,7 @@ export interface SessionContext {
   /** The state that has been reported to the listener. */
   readonly view: StoreView
   readonly manifests: ManifestCache
+  readonly masks: MaskedBlobs
   /** Manifests that are referenced but not yet stored. When one arrives, it is parsed for its children. */
   readonly awaited: Set<Digest>
   /** If undefined, no repository is excluded. */
@@ -79,3 +81,8 @@ export function awaitManifests(context: SessionContext, digests: readonly Digest
 
 /** Reports a change to the listener and applies it to the view. */
 export type EmitChange = (change: StoreChange) => Promise<void>
+
+/** The digest under which containerd has a blob. */
+export function fileDigestOf({ masks }: SessionContext, { digest, isMasked }: StoreBlob): Digest {
+  return (isMasked && masks.storedAs(digest)) || digest
+}

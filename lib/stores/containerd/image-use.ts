@@ -2,7 +2,7 @@ import { describeError } from '../../core/errors.ts'
 import { imageLabels } from '../../core/image-labels.ts'
 import type { ImageUse, UseReport } from '../../core/kept-image.ts'
 import type { Clock, Logger } from '../../core/ports.ts'
-import { ContainerdClient } from './client.ts'
+import { ContainerdClient, isUnimplemented } from './client.ts'
 import type { EnvelopeMessage } from './protocol.ts'
 import { criNamespace } from './timed-pins.ts'
 
@@ -21,6 +21,8 @@ export interface ImageUseOptions {
   readonly intervalMs: () => number
   /** If it resolves to false, the report is soon repeated. */
   readonly onReport: (report: UseReport) => unknown
+  /** The last report may be outdated. */
+  readonly onFailure?: () => void
   readonly clock: Clock
   readonly log: Logger
 }
@@ -60,8 +62,8 @@ export class ImageUseWatch {
     this.#isListing = true
     const client = this.#client ?? this.#connect()
     try {
-      const isHandled = await onReport({ ...(await this.#list(client)), started: this.#started.splice(0) })
-      this.listIn(isHandled === false ? retryMs : intervalMs())
+      const report = { ...(await this.#list(client)), started: this.#started.splice(0) }
+      this.listIn((await onReport(report)) === false || report.isPartial ? retryMs : intervalMs())
     } catch (error) {
       log.debug({ error: describeError(error) }, 'cannot list the containers')
       this.#disconnect(client)
@@ -89,16 +91,23 @@ export class ImageUseWatch {
   }
 
   #disconnect(client: ContainerdClient): void {
-    if (this.#client === client) this.#client = undefined
+    if (this.#client === client) {
+      this.#client = undefined
+      this.#options.onFailure?.()
+    }
     client.close()
     this.listIn(retryMs)
   }
 
   async #list(client: ContainerdClient): Promise<Omit<UseReport, 'started'>> {
     const { namespaces, clock } = this.#options
+    let isPartial = false
     // CRI may be disabled or still starting. Containerd then lists its containers too.
     const pods = namespaces.includes(criNamespace)
-      ? await this.#listCri(client).catch(() => undefined)
+      ? await this.#listCri(client).catch((error) => {
+          isPartial = !isUnimplemented(error.cause)
+          return undefined
+        })
       : undefined
     const current = [...(pods ?? [])]
     const builds = new Map<string, string>()
@@ -113,7 +122,7 @@ export class ImageUseWatch {
       }
     }
     this.#builds = builds
-    if (!pods?.length) return { current, collected: undefined }
+    if (!pods?.length) return { current, collected: undefined, isPartial }
     const pins = await client.images(criNamespace, `labels."${imageLabels.pinned}"==pinned`)
     const pinned = pins.flatMap(({ target }) => target?.digest ?? [])
     return { current, collected: { namespace: criNamespace, pinned } }
@@ -129,13 +138,14 @@ export class ImageUseWatch {
     this.#volumes = volumes
     return containers.flatMap(({ id, podSandboxId, imageRef, createdAt, labels }) => {
       const sinceMs = createdAt / 1e6
-      const lastUsedMs = running.has(podSandboxId) ? this.#options.clock.wallMs() : sinceMs
+      const isEnded = !running.has(podSandboxId)
+      const lastUsedMs = isEnded ? sinceMs : this.#options.clock.wallMs()
       const [namespace, name, uid] = ['namespace', 'name', 'uid'].map(
         (key) => labels[`io.kubernetes.pod.${key}`],
       )
       const pod = namespace && name && uid ? { pod: { namespace, name, uid } } : {}
       const images = [imageRef, ...(volumes.get(id) ?? [])]
-      return images.map((image) => ({ namespace: criNamespace, image, sinceMs, lastUsedMs, ...pod }))
+      return images.map((image) => ({ namespace: criNamespace, image, sinceMs, lastUsedMs, isEnded, ...pod }))
     })
   }
 

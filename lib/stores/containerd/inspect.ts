@@ -2,11 +2,13 @@ import { forEachBounded } from '../../core/bounded.ts'
 import type { StoreBlob } from '../../core/content-store.ts'
 import type { Digest } from '../../core/digest.ts'
 import { type FindNode, treeBounds } from '../../core/image-tree.ts'
+import { keptNamespace } from '../../core/kept-image.ts'
 import type { ContentInfo } from './client.ts'
 import { fileSize } from './content-folder.ts'
 import type { SessionContext } from './context.ts'
 import { type BlobLabels, originOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
+import { findMasked, maskBytes, unmask } from './masked-blobs.ts'
 
 /**
  * A blob's current state, or undefined if it is absent. `unknown` means that the file exists without a record in a
@@ -14,7 +16,7 @@ import { manifestNode } from './manifests.ts'
  */
 export type Inspected = StoreBlob | 'unknown' | undefined
 
-type BlobRecord = ContentInfo & { readonly namespace: string }
+type BlobRecord = ContentInfo & { readonly namespace: string; readonly storedAs?: Digest }
 
 /** A filtered listing makes containerd scan the namespace. Scanning this many blobs costs about as much as one call. */
 const scannedPerCall = 200
@@ -37,7 +39,7 @@ export async function inspectBlobs(
 
 /** Returns each blob's records, one for each namespace that has it. */
 async function readRecords(
-  { client, namespaces, unused, view }: SessionContext,
+  { client, namespaces, unused, view, masks }: SessionContext,
   digests: readonly Digest[],
 ): Promise<Map<Digest, BlobRecord[]>> {
   const records = new Map<Digest, BlobRecord[]>(digests.map((digest) => [digest, []]))
@@ -46,10 +48,18 @@ async function readRecords(
   for (const namespace of namespaces) {
     if (unused.has(namespace)) continue
     const add = (info: ContentInfo | undefined): void =>
-      void (info && records.get(info.digest)?.push({ ...info, namespace }))
+      void (info && !unmask(namespace, info) && records.get(info.digest)?.push({ ...info, namespace }))
     if (isListingCheaper) for await (const info of client.contents(namespace, filters)) add(info)
     else await forEachBounded(digests, concurrency, (one) => client.contentInfo(namespace, one).then(add))
   }
+  if (unused.has(keptNamespace)) return records
+  const absent = new Set(digests.filter((digest) => records.get(digest)?.length === 0))
+  for (const info of await findMasked(client, [...absent])) {
+    masks.add(info)
+    absent.delete(info.digest)
+    records.set(info.digest, [{ namespace: keptNamespace, ...info }])
+  }
+  for (const digest of absent) masks.delete(digest)
   return records
 }
 
@@ -61,11 +71,12 @@ async function compareWithFile(
   let found: (BlobLabels & Pick<StoreBlob, 'sizeBytes'>) | undefined
   for (const { namespace, sizeBytes, labels } of records)
     found = { sizeBytes, ...originOf(namespace, labels, found, context.filter) }
+  const storedAs = records[0]?.storedAs
   if (context.contentPath !== undefined) {
-    const size = await fileSize(context.contentPath, digest)
+    const size = await fileSize(context.contentPath, storedAs ?? digest)
     if (size === undefined) return undefined
     if (found === undefined) return 'unknown'
-    if (size !== found.sizeBytes) {
+    if (size !== found.sizeBytes + (storedAs ? maskBytes : 0)) {
       context.metrics.count('starling_store_skipped_total', { reason: 'wrong-size' })
       return undefined
     }
@@ -75,6 +86,7 @@ async function compareWithFile(
   return {
     digest,
     ...found,
+    ...(storedAs && { isMasked: true }),
     children: parsed === undefined || parsed === 'other' ? undefined : parsed.children,
   }
 }

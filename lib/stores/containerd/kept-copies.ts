@@ -2,21 +2,23 @@
  * Kept copies in a namespace of their own. Only an expiring lease holds a copy's layers, so containerd deletes them by itself if
  * Starling is gone. The names expire too from containerd 2.0. Before that, they stay with one manifest each.
  */
+
+import type { Digest } from '../../core/digest.ts'
 import { StarlingError } from '../../core/errors.ts'
 import {
-  type KeptBlob,
   type KeptCopy,
   type KeptImage,
   type KeptStore,
+  keptCopyOf,
   keptId,
   keptLabels,
   keptName,
   keptNamespace as namespace,
   tagNameOf,
 } from '../../core/kept-image.ts'
-import { shareBlob, writeBlob } from './blob-write.ts'
 import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
-import { collectGarbage, labelBlob } from './image-writer.ts'
+import { collectGarbage } from './image-writer.ts'
+import { discardBlob, holdBlobs } from './kept-blobs.ts'
 import type { ImageMessage } from './protocol.ts'
 
 /** The `keptId` on each name and lease of a copy. */
@@ -57,13 +59,24 @@ export class ContainerdCopies implements KeptStore {
     this.#saving.add(id)
     return this.#connected(async (client) => {
       const before = await client.images(namespace, `labels."${idLabel}"=="${id}"`)
-      const heldUntil = before.find(({ name }) => name === keptName(copy))?.labels[expiryLabel]
-      const isHeld = heldUntil === common[expiryLabel]
-      if (!isHeld) await hold(client, { id: lease, labels: common }, blobs)
+      const held = keptCopyOf(before.find(({ name }) => name === keptName(copy))?.labels ?? {})
+      const isHeld = held?.untilMs === copy.untilMs
+      const isRewritten = held?.masks !== copy.masks || blobs.some(({ isLocal }) => !isLocal)
+      if (!isHeld || isRewritten) {
+        await client
+          .change('leaseCreate', { id: lease, labels: common }, namespace)
+          .catch(ignoring(isAlreadyStored))
+        await holdBlobs(client, lease, blobs, target.digest).catch(async (error) => {
+          // The new lease of a converted copy may be the only one that has its manifest.
+          if (held === undefined || !(isHeld || isRewritten))
+            await client.change('leaseDelete', { id: lease, sync: true }, namespace).catch(() => {})
+          throw error
+        })
+      }
       const names = [...tags().map((tag) => tagNameOf(copy, tag)), keptName(copy)]
       for (const { name } of before) if (!names.includes(name)) await deleteName(client, name)
       for (const name of names) await putName(client, { name, labels, target: descriptor })
-      for (const other of isHeld ? [] : await client.leases(namespace, idLabel, id))
+      for (const other of isHeld && !isRewritten ? [] : await client.leases(namespace, idLabel, id))
         if (other !== lease) await deleteLease(client, other)
     }).finally(() => this.#saving.delete(id))
   }
@@ -71,6 +84,10 @@ export class ContainerdCopies implements KeptStore {
   release(images: readonly KeptImage[]): Promise<void> {
     const ids = new Set(images.map(keptId))
     return this.#connected((client) => deleteCopies(client, (id) => ids.has(id)))
+  }
+
+  discard(digest: Digest): Promise<void> {
+    return this.#connected((client) => discardBlob(client, digest))
   }
 
   sweep(): Promise<void> {
@@ -100,27 +117,6 @@ export async function deleteAllCopies(client: ContainerdClient): Promise<void> {
   await deleteCopies(client, () => true)
   // Containerd refuses this while a collection is pending, and an empty namespace does no harm.
   await client.change('namespaceDelete', { name: namespace }, namespace).catch(() => {})
-}
-
-/** Puts the blobs under a new lease, or leaves no lease. */
-async function hold(
-  client: ContainerdClient,
-  lease: { readonly id: string; readonly labels: ImageMessage['labels'] },
-  blobs: readonly KeptBlob[],
-): Promise<void> {
-  await client.change('leaseCreate', lease, namespace).catch(ignoring(isAlreadyStored))
-  try {
-    // Local blobs come first, because the kubelet may collect them during a download.
-    for (const [index, blob] of blobs.toSorted((a, b) => Number(b.isLocal) - Number(a.isLocal)).entries()) {
-      const place = { namespace, lease: lease.id, ref: `starling-keep-${lease.id}-${index}` }
-      if (!blob.isLocal || !(await shareBlob(client, place, blob)))
-        await writeBlob(client, place, blob.read())
-      if (Object.keys(blob.labels).length > 0) await labelBlob(client, namespace, blob.digest, blob.labels)
-    }
-  } catch (error) {
-    await client.change('leaseDelete', { id: lease.id, sync: true }, namespace).catch(() => {})
-    throw error
-  }
 }
 
 async function deleteCopies(client: ContainerdClient, isSelected: (id: string) => boolean): Promise<void> {

@@ -7,9 +7,10 @@ import { treeBounds, walkImage } from '../../core/image-tree.ts'
 import { keptCopyOf, keptNamespace } from '../../core/kept-image.ts'
 import { keptStoreImage } from '../../core/store-view.ts'
 import { isNotCreatedYet, listFolder } from './content-folder.ts'
-import { awaitManifests, type SessionContext } from './context.ts'
+import { awaitManifests, fileDigestOf, type SessionContext } from './context.ts'
 import { originOf, provenanceOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
+import { type MaskedInfo, unmask } from './masked-blobs.ts'
 import type { ImageMessage } from './protocol.ts'
 
 /** Content beyond these limits is not advertised. */
@@ -49,6 +50,7 @@ export function toStoreImage(namespace: string, image: ImageMessage): StoreImage
 export async function listStore(context: SessionContext): Promise<Listing> {
   const images: StoreImage[] = []
   const blobs = new Map<Digest, StoreBlob>()
+  const masked: MaskedInfo[] = []
   let complete = true
   for (const namespace of context.namespaces) {
     for (const message of await context.client.images(namespace)) {
@@ -58,7 +60,14 @@ export async function listStore(context: SessionContext): Promise<Listing> {
       else if (images.length < listingBounds.maxImages) images.push(image)
       else complete = false
     }
-    if (!context.unused.has(namespace)) complete = (await listContents(context, namespace, blobs)) && complete
+    if (!context.unused.has(namespace))
+      complete = (await listContents(context, namespace, blobs, masked)) && complete
+  }
+  context.masks.replace(masked)
+  for (const { digest, sizeBytes, labels } of masked) {
+    const origin = originOf(keptNamespace, labels, undefined, context.filter)
+    if (!blobs.has(digest))
+      blobs.set(digest, { digest, sizeBytes, isMasked: true, children: undefined, ...origin })
   }
   if (!complete) {
     context.log.warn(
@@ -75,10 +84,17 @@ async function listContents(
   context: SessionContext,
   namespace: string,
   blobs: Map<Digest, StoreBlob>,
+  masked: MaskedInfo[],
 ): Promise<boolean> {
-  for await (const { digest, sizeBytes, labels } of context.client.contents(namespace)) {
+  for await (const info of context.client.contents(namespace)) {
+    const { digest, sizeBytes, labels } = info
     const known = blobs.get(digest)
-    if (known === undefined && blobs.size >= listingBounds.maxBlobs) return false
+    if (known === undefined && blobs.size + masked.length >= listingBounds.maxBlobs) return false
+    const real = unmask(namespace, info)
+    if (real !== undefined) {
+      masked.push(real)
+      continue
+    }
     blobs.set(digest, {
       digest,
       sizeBytes,
@@ -99,8 +115,8 @@ async function dropAbsent(context: SessionContext, blobs: Map<Digest, StoreBlob>
       `containerd has blobs, but ${context.contentPath} does not exist`,
     )
   const files = await listFolder(context.contentPath)
-  for (const digest of blobs.keys()) {
-    if (files.has(digest)) continue
+  for (const [digest, blob] of blobs) {
+    if (files.has(fileDigestOf(context, blob))) continue
     blobs.delete(digest)
     context.metrics.count('starling_store_skipped_total', { reason: 'no-file' })
   }

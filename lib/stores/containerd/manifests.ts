@@ -6,7 +6,7 @@ import { maxManifestSizeBytes } from '../../core/media-types.ts'
 import type { ContainerdClient } from './client.ts'
 import { isNotFound, toUnavailable } from './client.ts'
 import { matchesDigest, readSmallFile } from './content-folder.ts'
-import type { SessionContext } from './context.ts'
+import { fileDigestOf, type SessionContext } from './context.ts'
 
 /**
  * Parses a manifest or index into a tree node. Returns undefined if the blob is missing or corrupt, and so must not be
@@ -15,7 +15,8 @@ import type { SessionContext } from './context.ts'
 export async function manifestNode(context: SessionContext, blob: StoreBlob): Promise<TreeNode | undefined> {
   let parsed = context.manifests.get(blob.digest)
   if (parsed === undefined && blob.sizeBytes <= maxManifestSizeBytes) {
-    const bytes = await readManifest(context, blob.digest)
+    const file = await readManifest(context, fileDigestOf(context, blob))
+    const bytes = blob.isMasked ? file?.subarray(0, blob.sizeBytes) : file
     if (bytes === undefined) return undefined
     if (!matchesDigest(bytes, blob.digest)) {
       context.log.warn({ digest: blob.digest }, 'a manifest does not match its digest and is not shared')

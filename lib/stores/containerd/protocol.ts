@@ -30,6 +30,7 @@ export interface WriteMessage {
   readonly expected?: string
   readonly offset?: number
   readonly data?: Uint8Array
+  readonly labels?: Readonly<Record<string, string>>
 }
 
 interface Masked {
@@ -99,6 +100,8 @@ export interface Protocol {
   readonly leaseCreate: Method<{ id: string; labels: Readonly<Record<string, string>> }, object>
   readonly leaseDelete: Method<{ id: string; sync: boolean }, object>
   readonly leaseAdd: Method<{ id: string; resource: { id: string; type: 'content' } }, object>
+  readonly leaseDrop: Protocol['leaseAdd']
+  readonly contentDelete: Method<{ digest: string }, object>
   readonly leaseList: Method<{ filters: readonly string[] }, { leases: readonly { id: string }[] }>
   readonly contentInfo: Method<{ digest: string }, { info: ContentInfoMessage | null }>
   readonly contentList: Method<object, { info: readonly ContentInfoMessage[] }>
@@ -161,6 +164,8 @@ function createProtocol(): Protocol {
     leaseCreate: methodOf('containerd.services.leases.v1.Leases', 'Create'),
     leaseDelete: methodOf('containerd.services.leases.v1.Leases', 'Delete'),
     leaseAdd: methodOf('containerd.services.leases.v1.Leases', 'AddResource'),
+    leaseDrop: methodOf('containerd.services.leases.v1.Leases', 'DeleteResource'),
+    contentDelete: methodOf('containerd.services.content.v1.Content', 'Delete'),
     leaseList: methodOf('containerd.services.leases.v1.Leases', 'List'),
     contentInfo: methodOf('containerd.services.content.v1.Content', 'Info'),
     contentList: methodOf('containerd.services.content.v1.Content', 'List'),

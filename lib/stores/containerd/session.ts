@@ -177,8 +177,9 @@ export class Session {
     })
   }
 
-  #blobChanged(digest: Digest): void {
-    const { view, timing } = this.#context
+  #blobChanged(stored: Digest): void {
+    const { view, timing, masks } = this.#context
+    const digest = masks.realDigest(stored) ?? stored
     if (
       view.blobs.has(digest) ||
       this.#newBlobs.size >= queueBounds.maxDigests ||

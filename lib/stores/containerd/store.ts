@@ -16,6 +16,7 @@ import { reportNamespaces, resolveContentPath } from './content-path.ts'
 import { defaultTiming, type SessionContext, type StoreTiming } from './context.ts'
 import { ManifestCache } from './manifest-cache.ts'
 import { manifestParents } from './manifest-parents.ts'
+import { MaskedBlobs } from './masked-blobs.ts'
 import { probeSocket, probeVersion } from './probe.ts'
 import { Session } from './session.ts'
 
@@ -56,6 +57,7 @@ export function createContainerdStore(options: ContainerdStoreOptions): ContentS
 class ContainerdStore extends FollowedStore implements ContentStore {
   readonly #options: ContainerdStoreOptions
   readonly #manifests = new ManifestCache()
+  readonly #masks = new MaskedBlobs()
   readonly #awaited = new Set<Digest>()
   readonly #timing: StoreTiming
   #session: Session | undefined
@@ -121,7 +123,14 @@ class ContainerdStore extends FollowedStore implements ContentStore {
 
   source(): BlobSource & { kind: 'containerd' } {
     const { socket, namespaces } = this.#options
-    return { kind: 'containerd', contentPath: this.#contentPath, socket, namespaces: [...namespaces] }
+    const masks = namespaces.includes(keptNamespace) && { masks: this.#masks.table }
+    return {
+      kind: 'containerd',
+      contentPath: this.#contentPath,
+      socket,
+      namespaces: [...namespaces],
+      ...masks,
+    }
   }
 
   protected async follow(signal: AbortSignal): Promise<void> {
@@ -146,6 +155,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
         contentPath,
         view: this.view,
         manifests: this.#manifests,
+        masks: this.#masks,
         awaited: this.#awaited,
         filter: this.#options.filter,
         timing: this.#timing,

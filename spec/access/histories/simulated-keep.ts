@@ -53,7 +53,8 @@ export function simulatedKeep({
     disk: async () => ({ sizeBytes: diskBytes, freeBytes: store.isFull ? 0 : diskBytes }),
     isDamaged: (image) => !local.contentOf(image).isComplete,
     announce: (marks) => network.catalog.setMarks(marks, 'keep'),
-    send: async ({ peerId }, request) => peer(peerId)?.receive(request) ?? 'failed',
+    send: async ({ peerId }, request) =>
+      peer(peerId)?.receive(request, network.membership.self().record.peerId) ?? 'failed',
     async save(copy, tags) {
       for (const { digest, sizeBytes: size, kind } of (await blobsOf(copy)) ?? []) {
         const data = await readerOf(copy)(digest)
@@ -70,6 +71,8 @@ export function simulatedKeep({
       for (const copy of copies) store.release(copy)
       store.collectGarbage()
     },
+    isPrivate: () => false,
+    isRegistryUp: async () => true,
     sweep: async () => {},
   })
   network.catalog.onChanged(() => reconciler.clusterChanged())

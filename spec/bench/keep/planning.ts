@@ -94,6 +94,8 @@ async function measure(ownCount: number) {
     blobsOf: async () => turn(added.blobs),
     save: async () => {},
     release: async () => {},
+    isPrivate: () => false,
+    isRegistryUp: async () => true,
     sweep: async () => {},
   })
   const images = own.flatMap(({ copy, name }) => [

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { seededRng, simulationSeed } from '../../sim/random.ts'
-import { dayMs, diskBytes, minuteMs, SimulatedCluster, type SimulatedImage } from './simulated-cluster.ts'
+import { dayMs, minuteMs, SimulatedCluster } from './simulated-cluster.ts'
+import { diskBytes, type SimulatedImage } from './simulated-node.ts'
 
 const runs = Number(process.env.STARLING_SIM_RUNS ?? 6)
 const steps = 30

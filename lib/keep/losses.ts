@@ -1,0 +1,168 @@
+import { join } from 'node:path'
+import { setImmediate as turn } from 'node:timers/promises'
+import { evictOldest } from '../core/bounded.ts'
+import type { CatalogTag } from '../core/cluster.ts'
+import { isDigest } from '../core/digest.ts'
+import { isObject } from '../core/is-object.ts'
+import { type KeptCopy, type LossCause, lossCauses, manifestOf } from '../core/kept-image.ts'
+import type { PeerId } from '../core/peer-id.ts'
+import type { Clock, Logger } from '../core/ports.ts'
+import { StateFile } from '../system/state-file.ts'
+import { buildMark, copyMark, type KeepCluster, reportersOf } from './plan/cluster.ts'
+import { restartMs } from './plan/memory.ts'
+import { keeperOrder } from './plan/placement.ts'
+
+const maxLosses = 100
+const reportMs = 7 * 86_400_000
+const imagesPerSlice = 200
+
+type Build = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
+
+export interface Loss extends Build {
+  /** The platform's manifest, or the build's digest if every platform is lost. */
+  readonly manifest: Build['digest']
+  readonly cause: LossCause
+  readonly atMs: number
+}
+
+export interface LossesOptions {
+  readonly cluster: () => KeepCluster | undefined
+  readonly images: () => Iterable<Build>
+  readonly file: Pick<StateFile<readonly Loss[]>, 'load' | 'save'>
+  readonly clock: Clock
+  readonly log: Logger
+}
+
+const keyOf = ({ registry, repository, digest }: Build) => `${registry}/${repository}@${digest}`
+
+/** The images that have lost their last copy. A keeper records its own releases, and the oldest nodes notice keepers that vanish. */
+export class Losses {
+  readonly #options: LossesOptions
+  readonly #losses = new Map<string, Loss>()
+  readonly #watched = new Map<string, { build: Build; keepers: readonly PeerId[]; missedMs?: number }>()
+  readonly #loading: Promise<void>
+
+  constructor(options: LossesOptions) {
+    this.#options = options
+    this.#loading = options.file.load().then((saved = []) => {
+      for (const loss of saved) if (!this.#losses.has(keyOf(loss))) this.#losses.set(keyOf(loss), loss)
+    })
+  }
+
+  released(copy: KeptCopy, cause: LossCause): void {
+    this.#add({ tag: copy.tags[0]?.tag ?? '', ...copy }, manifestOf(copy), cause)
+  }
+
+  #add({ registry, repository, tag, digest }: Build, manifest: Build['digest'], cause: LossCause): void {
+    const loss = {
+      registry,
+      repository,
+      tag,
+      digest,
+      manifest,
+      cause,
+      atMs: Math.floor(this.#options.clock.wallMs()),
+    }
+    this.#options.log.warn({ image: keyOf(loss), tag, cause }, 'an image has lost its last kept copy')
+    this.#losses.delete(keyOf(loss))
+    this.#losses.set(keyOf(loss), loss)
+    evictOldest(this.#losses, maxLosses)
+    this.#save()
+  }
+
+  #save(): void {
+    void this.#loading.then(() => this.#options.file.save(() => [...this.#losses.values()]))
+  }
+
+  /** The losses of the last week that no new copy has ended, the latest first. */
+  list(): Loss[] {
+    const cluster = this.#losses.size > 0 ? this.#options.cluster() : undefined
+    const isKept = (loss: Loss) => cluster?.marked(copyMark({ path: [loss.manifest], ...loss })).length
+    return [...this.#losses.values()]
+      .filter((loss) => this.#ageMs(loss) < reportMs && !isKept(loss))
+      .reverse()
+  }
+
+  #ageMs({ atMs }: Loss): number {
+    return this.#options.clock.wallMs() - atMs
+  }
+
+  /**
+   * Compares the cluster's copies with those of the last call. Returns whether it must be repeated even if nothing changes.
+   * @param copies with one more watcher than this, an image's keepers cannot take all of them along
+   */
+  async watch(copies: number): Promise<boolean> {
+    const { images, clock } = this.#options
+    const cluster = this.#options.cluster()
+    if (cluster === undefined) return true
+    const open = new Set(this.list())
+    // The marks of a released copy remain for a moment.
+    const ended = [...this.#losses.values()].filter(
+      (loss) => !open.has(loss) && this.#ageMs(loss) > restartMs,
+    )
+    for (const loss of ended) this.#losses.delete(keyOf(loss))
+    if (ended.length > 0) this.#save()
+
+    const reporters = reportersOf(cluster)
+    const registries = cluster.registries().filter((registry) =>
+      keeperOrder(cluster.nodes(registry).filter(({ peerId }) => reporters(registry).peers.has(peerId)))
+        .slice(0, copies + 1)
+        .some(({ peerId }) => peerId === cluster.self.peerId),
+    )
+    let count = 0
+    for (const { registry, repository, tag, digest } of registries.length > 0 ? images() : []) {
+      const build = { registry, repository, tag, digest }
+      if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, keepers: [] })
+      if (++count % imagesPerSlice === 0) await turn()
+    }
+    for (const [key, entry] of this.#watched) {
+      const { build } = entry
+      const keepers = cluster.marked(buildMark(build)).map(({ node }) => node.peerId)
+      const isLive = (peerId: PeerId) => cluster.nodes(build.registry).some((node) => node.peerId === peerId)
+      if (keepers.length > 0 && registries.includes(build.registry))
+        this.#watched.set(key, { build, keepers })
+      // A live keeper has released its copy on purpose, or has recorded the loss itself.
+      else if (
+        keepers.length > 0 ||
+        entry.keepers.every(isLive) ||
+        !cluster.registries().includes(build.registry)
+      )
+        this.#watched.delete(key)
+      else {
+        entry.missedMs ??= clock.monotonicMs()
+        if (clock.monotonicMs() - entry.missedMs < restartMs) continue
+        this.#watched.delete(key)
+        this.#add(build, build.digest, 'nodes-gone')
+      }
+      if (++count % imagesPerSlice === 0) await turn()
+    }
+    return this.#watched.values().some(({ missedMs }) => missedMs !== undefined)
+  }
+}
+
+export function lossesFile(dataDir: string, log: Logger): StateFile<readonly Loss[]> {
+  const format = {
+    what: 'lost images',
+    maxSizeBytes: maxLosses * 2048,
+    encode: (losses: readonly Loss[]) => `${JSON.stringify({ version: 1, losses })}\n`,
+    decode(bytes: Buffer): readonly Loss[] {
+      const { version, losses } = JSON.parse(bytes.toString('utf8'))
+      if (version !== 1 || !Array.isArray(losses) || !losses.every(isLoss))
+        throw new Error('the file is malformed or has an unknown version')
+      return losses
+    },
+  }
+  return new StateFile(join(dataDir, 'lost-images'), format, log)
+}
+
+function isLoss(value: unknown): value is Loss {
+  if (!isObject(value)) return false
+  const { registry, repository, tag, digest, manifest, cause, atMs } = value
+  return (
+    [registry, repository, tag].every((text) => typeof text === 'string') &&
+    [digest, manifest].every((text) => typeof text === 'string' && isDigest(text)) &&
+    lossCauses.some((known) => known === cause) &&
+    typeof atMs === 'number' &&
+    !Number.isNaN(new Date(atMs).getTime())
+  )
+}

@@ -1,0 +1,32 @@
+// The only rule for "may a pull on this node reuse this blob of a kept copy?". A blob for which it may not is masked.
+
+import { hash } from 'node:crypto'
+import type { Digest } from '../../core/digest.ts'
+import type { KeptImage } from '../../core/kept-image.ts'
+import type { LocalImages } from './local-images.ts'
+
+export type MaskRule = (image: KeptImage, blobs: readonly { readonly digest: Digest }[]) => Digest[]
+
+/**
+ * Returns the rule for the node's present images. A private copy shares a blob only while a pulled image or a public copy exposes
+ * that blob anyway.
+ */
+export function maskRule(local: LocalImages, isPrivate: (image: KeptImage) => boolean): MaskRule {
+  const isPublic = new Map<KeptImage, boolean>()
+  const isInPublicCopy = (digest: Digest) =>
+    local.copiesWith(digest).some((copy) => {
+      if (!isPublic.has(copy)) isPublic.set(copy, !isPrivate(copy))
+      return isPublic.get(copy)
+    })
+  const isExposed = (digest: Digest) => {
+    const stored = local.blob(digest)
+    return stored !== undefined && !stored.isMasked && (local.isOwn(digest) || isInPublicCopy(digest))
+  }
+  return (image, blobs) =>
+    isPrivate(image) ? blobs.flatMap(({ digest }) => (isExposed(digest) ? [] : digest)) : []
+}
+
+/** See `KeptCopy.masks`. */
+export function masksOf(masked: readonly Digest[]): string | undefined {
+  return masked.length === 0 ? undefined : hash('sha256', masked.toSorted().join()).slice(0, 16)
+}

@@ -1,0 +1,196 @@
+import assert from 'node:assert/strict'
+import { open, truncate } from 'node:fs/promises'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import type { StatusView } from '../../lib/core/ops-view.ts'
+import { hostPlatform } from '../../lib/system/host-platform.ts'
+import { eventually } from '../support/eventually.ts'
+import { buildImage, buildIndex, type PlatformImage, type TestImage } from '../support/oci-image.ts'
+import { release090, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { starlingBin } from '../support/starling-program.ts'
+import { pullSecret } from '../support/upstream-registry.ts'
+import { blobFile, type LabNode, registry, skipLab, wrongBlobs } from './containerd-lab.ts'
+import {
+  collectImages,
+  fillTo,
+  keptObjects,
+  runBriefly,
+  starlingOn,
+  startKeepLab,
+  waiting,
+  waitKept,
+} from './keep-lab.ts'
+import { type PasswordRegistry, pull, startTokenRegistry } from './private-lab.ts'
+
+describe('kept copies after an upgrade from 0.9.0', {
+  skip: skipLab || skipWithoutReleased(release090),
+}, () => {
+  const undo = new AsyncDisposableStack()
+  let lab: Awaited<ReturnType<typeof startKeepLab>>
+  let front: PasswordRegistry
+  let first: LabNode
+  let second: LabNode
+  let status: number | undefined
+  let old: PlatformImage
+
+  const nameOf = (target: string) => `${registry}/${target}`
+  const build = (seed: string, sizeBytes = 100_000) =>
+    buildImage({ seed, layers: [{ sizeBytes, gzip: 'stored' }] })
+  const downloads = () => front.requests().filter((request) => request.startsWith('GET blobs'))
+  const hasProblem = async ({ starling }: LabNode, wanted: string) =>
+    (await starling.ops<StatusView>('status')).problemDetails?.some(({ code }) => code === wanted)
+  const untilAbsent = (node: LabNode, image: TestImage, count = image.blobs.size) =>
+    eventually(async () => (await wrongBlobs(node.containerd, image)).length === count, waiting)
+
+  async function keep(target: string, image: PlatformImage): Promise<PlatformImage> {
+    await lab.push(target, image)
+    await pull(first, nameOf(target), pullSecret)
+    await runBriefly(first, nameOf(target))
+    for (const { starling } of lab.nodes) await waitKept(starling, image, 2)
+    return image
+  }
+  async function pullWithoutLayers(node: LabNode, target: string, { layers }: PlatformImage): Promise<void> {
+    await pull(node, nameOf(target), pullSecret)
+    await node.containerd.ctr('content', 'rm', ...layers.map(({ digest }) => digest))
+    await node.containerd.ctr('leases', 'create', '--id', 'collect')
+    await node.containerd.ctr('leases', 'rm', '--sync', 'collect')
+  }
+  /** Pulls a public index that lists the image's manifest, although its repository lacks it. */
+  async function pullThroughIndex(node: LabNode, image: PlatformImage): Promise<void> {
+    const { root, blobs } = await buildIndex([{ image, platform: hostPlatform() }])
+    await lab.push('open/index:1', {
+      root,
+      blobs: new Map([...blobs].filter(([digest]) => digest === root.digest)),
+    })
+    await pull(node, nameOf('open/index:1'))
+  }
+
+  before(async () => {
+    lab = await startKeepLab(undo, { nodes: 2, bin: await releasedBin(release090) })
+    first = lab.node(0)
+    second = lab.node(1)
+    front = undo.use(await startTokenRegistry(lab, { intercept: async () => status }))
+    for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
+    old = await keep('team/old:1', await build('old'))
+    await pullThroughIndex(second, old)
+    await collectImages(second)
+    for (const { starling } of [second, first]) {
+      await starling.stop()
+      starling.bin = starlingBin
+      await starling.start()
+    }
+  })
+  after(() => undo.disposeAsync())
+
+  it('give no pull a private image that the keeper has not pulled, and serve it to an authorized one', async () => {
+    await untilAbsent(second, old)
+    const secret = await keep('team/secret:1', await build('secret', 5_000_000))
+    assert.equal((await wrongBlobs(second.containerd, secret)).length, secret.blobs.size)
+    await collectImages(first)
+    for (const [target, image] of [
+      ['team/old:1', old],
+      ['team/secret:1', secret],
+    ] as const) {
+      await untilAbsent(first, image)
+      for (const node of lab.nodes) await assert.rejects(pullThroughIndex(node, image))
+      await waitKept(first.starling, image, 2)
+      front.forget()
+      await pull(second, nameOf(target), pullSecret)
+      assert.deepEqual(downloads(), [])
+      // The copy then shares the pulled blobs, and takes no further space.
+      await eventually(async () => (await keptObjects(second)).includes(image.config.digest), waiting)
+    }
+  })
+
+  it('replace a damaged layer after the removal of its image, or when a pull reuses it', async () => {
+    const image = await keep('open/damaged:1', await build('damaged'))
+    const { digest } = image.layers[0] ?? assert.fail()
+    for (const node of lab.nodes) await untilAbsent(node, image, 0)
+    const damage = async ({ containerd }: LabNode) => {
+      await using file = await open(blobFile(containerd, digest), 'r+')
+      await file.write('damage', 5000)
+    }
+    await damage(first)
+    await collectImages(first)
+    await untilAbsent(first, image, 0)
+    for (const spoil of [damage, ({ containerd }: LabNode) => truncate(blobFile(containerd, digest), 10)]) {
+      await collectImages(second)
+      await spoil(second)
+      await pull(second, nameOf('open/damaged:1')).catch(() => untilAbsent(second, image, 0))
+      await pull(second, nameOf('open/damaged:1'))
+      await eventually(async () => (await keptObjects(second)).includes(digest), waiting)
+    }
+  })
+
+  it('complete a public image from its registry once, and a private one after the advised command', async () => {
+    const [open, secret] = [await build('discarded'), await build('private discarded')]
+    await lab.push('open/discarded:1', open)
+    await lab.push('team/discarded:1', secret)
+    for (const node of lab.nodes) await pullWithoutLayers(node, 'open/discarded:1', open)
+    await pullWithoutLayers(first, 'team/discarded:1', secret)
+    lab.upstream.forget()
+    await Promise.all([
+      ...lab.nodes.map((node) => runBriefly(node, nameOf('open/discarded:1'))),
+      runBriefly(first, nameOf('team/discarded:1')),
+    ])
+    await waitKept(first.starling, open, 2)
+    const served = lab.upstream.requests().filter(({ path, bytes }) => path.includes('/blobs/') && bytes > 1)
+    assert.deepEqual(
+      served.map(({ bytes }) => bytes),
+      open.layers.map(({ size }) => size),
+    )
+
+    assert.ok(await hasProblem(first, 'COPIES_MISSING'))
+    const options = [
+      '--hosts-dir',
+      join(first.starling.dir, 'certs.d'),
+      '--user',
+      `${pullSecret.username}:${pullSecret.password}`,
+    ]
+    await first.containerd.ctr('content', 'fetch', ...options, nameOf('team/discarded:1'))
+    await waitKept(first.starling, secret, 2)
+  })
+
+  it('report a tag that the registry has withdrawn, until all its builds are removed', async (test) => {
+    const name = nameOf('open/withdrawn:1')
+    const builds = [
+      await keep('open/withdrawn:1', await build('w1')),
+      await keep('open/withdrawn:1', await build('w2')),
+    ]
+    const other = await keep('open/withdrawn:2', await build('w3'))
+    await collectImages(first)
+    test.after(() => {
+      status = undefined
+    })
+    for (const [node, response] of [
+      [first, 404],
+      [second, 403],
+    ] as const) {
+      status = response
+      await pull(node, name)
+      assert.ok(await hasProblem(node, 'IMAGE_WITHDRAWN'), `after ${response}`)
+    }
+    await Promise.all(lab.nodes.map((node) => starlingOn(node, 'remove', '--all-builds', name)))
+    for (const node of lab.nodes) for (const image of builds) await untilAbsent(node, image)
+    await eventually(async () => !(await hasProblem(first, 'IMAGE_WITHDRAWN')), waiting)
+    await waitKept(first.starling, other, 2)
+    await Promise.all(
+      lab.nodes.map((node) => starlingOn(node, 'remove', '--all-builds', nameOf('open/withdrawn'))),
+    )
+    await waitKept(first.starling, other, 0)
+    assert.ok(!(await hasProblem(first, 'LAST_COPY_LOST')))
+  })
+
+  it('keep a last copy while both disks are at 83 %, and report its loss above 90 %', async () => {
+    for (const node of lab.nodes) await collectImages(node)
+    for (const percent of [83, 91]) {
+      await using fillers = new AsyncDisposableStack()
+      await Promise.all([0, 1].map(async (index) => fillers.use(await fillTo(lab.diskOf(index), percent))))
+      await waitKept(first.starling, old, percent === 83 ? 1 : 0)
+      const isReported = async () =>
+        (await Promise.all(lab.nodes.map((node) => hasProblem(node, 'LAST_COPY_LOST')))).includes(true)
+      if (percent === 83) assert.ok(!(await isReported()))
+      else await eventually(isReported, waiting)
+    }
+  })
+})
