@@ -12,6 +12,7 @@ import { runCli } from '../cli/run-cli.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { type Lab, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 
@@ -186,7 +187,7 @@ describe('cluster health with containerd', { skip: skipLab }, () => {
   })
 
   it('shows an older node as unknown, and exchanges traffic counts with it', {
-    skip: skipWithoutReleased(oldRelease),
+    skip: beyondGate || skipWithoutReleased(oldRelease),
   }, async () => {
     const { starling } = lab.node(2)
     starling.bin = await releasedBin(oldRelease)

@@ -8,14 +8,15 @@ import { setConfigPath } from '../../lib/containerd-config/registry-change.ts'
 import { parseContainerdVersion } from '../../lib/containerd-config/running-containerd.ts'
 import { initTrust } from '../../lib/trust/init.ts'
 import { containerdAvailable, startContainerd } from '../support/containerd.ts'
-import { type ContainerdRelease, containerdReleases } from '../support/containerd-release.ts'
+import type { ContainerdRelease } from '../support/containerd-release.ts'
 import { runToEnd } from '../support/processes.ts'
+import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { effectOf } from './containerd-effect.ts'
 
 const skip = containerdAvailable() ?? false
-const releases = skip === false ? await containerdReleases() : []
+const releases = skip === false ? await testedReleases() : []
 const old = '[plugins."io.containerd.grpc.v1.cri".registry'
 const images = '[plugins."io.containerd.cri.v1.images".registry'
 const folder = 'config_path = "CERTS"\n'

@@ -8,6 +8,7 @@ import { eventually } from '../support/eventually.ts'
 import { installed } from '../support/installed.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
@@ -170,7 +171,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
   }
 
   it('uses the latest and the imports of a node of 0.7.0, which shows no notes', {
-    skip: skipWithoutReleased(release070),
+    skip: beyondGate || skipWithoutReleased(release070),
   }, async () => {
     const old = lab.node(0)
     for (const { starling } of lab.nodes) await setPrivate(starling, 'credentials')

@@ -6,12 +6,12 @@ import { digestHex } from '../../lib/core/digest.ts'
 import type { ImageView } from '../../lib/core/ops-view.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startContainerd } from '../support/containerd.ts'
-import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { fakeKubectl } from '../support/fake-kubectl.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
+import { testedReleases } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, madeUp, registry, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
@@ -83,7 +83,7 @@ describe('starling export, while a registry that requires credentials is down', 
     assert.equal(code, 0, stderr)
     assert.equal((await stat(file)).mode & 0o777, 0o600)
     assert.deepEqual(stderr.match(/(?<=^warning: )\S+/gm), [names.secret, names.own])
-    for (const [at, release] of (await containerdReleases()).entries()) {
+    for (const [at, release] of (await testedReleases()).entries()) {
       const containerd = await startContainerd({ dir: join(dir, `cd${at}`), release, cri: {} })
       await using _stop = { [Symbol.asyncDispose]: () => containerd.kill() }
       await containerd.ctr(

@@ -4,11 +4,11 @@ import { after, before, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ExplainView } from '../../lib/core/activity-view.ts'
 import { probeValidMs } from '../../lib/upstream/upstream-reach.ts'
-import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
+import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import {
   type Lab,
@@ -21,7 +21,7 @@ import {
 } from './containerd-lab.ts'
 import { startFailingRegistry } from './private-lab.ts'
 
-const releases = skipLab === false ? await containerdReleases() : []
+const releases = skipLab === false ? await testedReleases() : []
 const there = releases.filter(({ skip }) => skip === false)
 const layerBytes = 3_000_000
 

@@ -13,13 +13,13 @@ import type { Digest } from '../../lib/core/digest.ts'
 import { initTrust } from '../../lib/trust/init.ts'
 import { type ConnectProxy, startConnectProxy } from '../support/connect-proxy.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
-import { containerdReleases } from '../support/containerd-release.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
+import { testedReleases } from '../support/scope.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
 import { skipLab } from './containerd-lab.ts'
 
-const releases = skipLab === false ? await containerdReleases() : []
+const releases = skipLab === false ? await testedReleases() : []
 
 /*
  * The registry requires a private CA and a client certificate, and the cache in front of it requires a header. Any pull

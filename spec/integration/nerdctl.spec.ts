@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
-import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { skipWithout } from '../support/requirements.ts'
+import { testedReleases } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { waitHolders } from './containerd-lab.ts'
 import { type HostsLab, registries, startHostsLab } from './docker-lab.ts'
@@ -12,7 +12,7 @@ import { type HostsLab, registries, startHostsLab } from './docker-lab.ts'
 // Neither Debian nor conda-forge has nerdctl, so these tests run only where it is installed.
 const skip = skipWithout('nerdctl', 'docker-registry') || skipWithoutNamespaces()
 const { company, plain, selfSigned } = registries
-const releases = skip ? [undefined] : (await containerdReleases()).slice(1)
+const releases = skip ? [undefined] : (await testedReleases()).filter(({ series }) => series !== '1.6')
 
 for (const release of releases) {
   describe(`nerdctl with containerd ${release?.series ?? ''}, beside a control without Starling`, {

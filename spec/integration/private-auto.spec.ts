@@ -6,6 +6,7 @@ import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, wrongBlobs } from './containerd-lab.ts'
 import {
@@ -208,7 +209,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
   })
 
   it('shares evidence with version 0.4.0 in both directions, and migrates it', {
-    skip: skipWithoutReleased(release040),
+    skip: beyondGate || skipWithoutReleased(release040),
   }, async () => {
     const [old, current] = [lab.node(0), lab.node(1)]
     const { bin } = old.starling

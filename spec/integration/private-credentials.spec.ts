@@ -16,6 +16,7 @@ import { codeBlocks } from '../support/manual.ts'
 import { buildImage, buildIndex, hostPlatform, manifestBlob, type TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { digestOnDisk, ingestedBytes, type LabNode, madeUp, registry, skipLab } from './containerd-lab.ts'
 import { imageOf, outlook, reports, sees } from './private-auto-nodes.ts'
@@ -317,7 +318,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
   })
 
   it('shares public and imported images with the previous release, and migrates its evidence', {
-    skip: skipWithoutReleased(release),
+    skip: beyondGate || skipWithoutReleased(release),
   }, async () => {
     const { bin } = third.starling
     await setPrivate(third.starling, 'auto', { public: { imports: true }, resolveTags: true })

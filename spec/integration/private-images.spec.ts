@@ -3,11 +3,11 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
-import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
+import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret as secret } from '../support/upstream-registry.ts'
 import {
@@ -31,7 +31,7 @@ import {
   startTokenRegistry,
 } from './private-lab.ts'
 
-const releases = skipLab === false ? await containerdReleases() : []
+const releases = skipLab === false ? await testedReleases() : []
 const there = releases.filter(({ skip }) => skip === false)
 const wrong: PullSecret = { ...secret, password: 'wrong' }
 const largeBytes = 16_000_000

@@ -10,6 +10,7 @@ import { simulationSeed } from '../sim/random.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { skipLab } from './containerd-lab.ts'
 
 /** Version 0.7.0, the last one whose grants have no basis. */
@@ -39,7 +40,7 @@ describe('pulls with real containerd, compared with a node without Starling', { 
   it('keep the contract through a generated history', () => run(simulationSeed(1), 16))
 
   it("check the previous release's grants again once the registry responds, and explain their basis", {
-    skip: skipWithoutReleased(release),
+    skip: beyondGate || skipWithoutReleased(release),
   }, async () => {
     const { upstreams, lab, registry } = world
     const holder = lab.node(0).starling

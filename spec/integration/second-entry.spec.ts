@@ -10,6 +10,7 @@ import { eventually } from '../support/eventually.ts'
 import { installed } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { imageOf, outlook, sees } from './private-auto-nodes.ts'
@@ -189,7 +190,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
   })
 
   it('breaks no pull after a crash, or a rollback that keeps the files', {
-    skip: skipWithoutReleased(release),
+    skip: beyondGate || skipWithoutReleased(release),
   }, async () => {
     const old = await held('open/rollback')
     await setPrivate(third.starling, installed.private, { manageHosts: false })

@@ -17,6 +17,7 @@ import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { withoutAes } from '../support/without-aes.ts'
 import { skipLab, waitHolders } from './containerd-lab.ts'
 
@@ -97,7 +98,7 @@ describe('nodes with and without AES instructions', { skip: !hasHardwareAes && '
   })
 
   it('reuse stored checksums after a rollback and an upgrade', {
-    skip: skipWithoutReleased(release040),
+    skip: beyondGate || skipWithoutReleased(release040),
   }, async () => {
     for (const [bin, sums] of [
       [await releasedBin(release040), 'crc32'],

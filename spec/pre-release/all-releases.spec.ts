@@ -19,6 +19,7 @@ const releases = [
   'ad914ed2',
   '7e43d5e8',
   '578d074b',
+  '79ecf6ef',
 ]
 
 for (const commit of releases) {

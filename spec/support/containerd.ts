@@ -4,6 +4,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { probeSocket } from '../../lib/stores/containerd/probe.ts'
 import { type ContainerdRelease, newestContainerd, releasePath } from './containerd-release.ts'
 import { type CriOptions, containerdSettings } from './containerd-settings.ts'
 import { eventually } from './eventually.ts'
@@ -150,6 +151,8 @@ export async function startContainerd(options: {
       await eventually(
         async () => {
           if (child === undefined) throw new Error('containerd ended at once')
+          // Each start of ctr takes CPU time from containerd's own.
+          await probeSocket(socket)
           await ctr('version')
           return true
         },

@@ -2,10 +2,12 @@
  * `npm test` runs lint, type checks, the unit and simulation specs, and one integration test per main feature.
  * `npm run test:all` runs every spec of the gate. Both exit with 1 if something failed or no test ran.
  */
-import { join } from 'node:path'
+import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { builtBin } from './built.ts'
 import { runToEnd } from './processes.ts'
 import { projectDir } from './project.ts'
+import { gateVariable } from './scope.ts'
 import { builtVariable } from './starling-program.ts'
 import { forbidFetching } from './test-cache.ts'
 import { changedSince, specsOf, splitAffected } from './test-run/changed.ts'
@@ -14,6 +16,7 @@ import {
   findSpecs,
   folderOf,
   groupsOf,
+  hasRepetitions,
   isPreRelease,
   nameFilterOf,
   nodeFlagsOf,
@@ -29,6 +32,9 @@ import { describeFailures, type Part, printSummary, skipAnnotations } from './te
 
 /** Which tests run in each spec file. */
 type Selected = ReadonlyMap<string, Selection>
+
+/** One `FileResult` per line, with the duration of each test. `--rest` continues the file of the quick run. */
+const resultsFile = join(projectDir, '.tmp', 'test-results.ndjson')
 
 const print = (text: string) => process.stdout.write(`${text}\n`)
 const seconds = (durationMs: number) => `${(durationMs / 1000).toFixed(1)} s`
@@ -62,6 +68,7 @@ async function runAndTell(file: string, group: TestGroup, selection: Selection):
     isBackground,
     nodeFlags: nodeFlagsOf(file),
   })
+  appendFileSync(resultsFile, `${JSON.stringify(result)}\n`)
   const failures = describeFailures(result)
   const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}, ${seconds(result.cpuMs)} of CPU time`
   print(`${failures === '' ? '✓' : '✗'} ${file} (${outcome})`)
@@ -102,7 +109,9 @@ function select({ words, all, rest, release = false, changed: revision }: Runner
   const selection = rest ? 'rest' : all || release || words.length > 0 ? 'all' : 'quick'
   const isNamed = (file: string) => words.length === 0 || words.some((word) => file.includes(word))
   const isOfRun = (file: string) =>
-    isPreRelease(file) === release || (!release && words.length > 0 && folderOf(file) !== 'pre-release')
+    release
+      ? isPreRelease(file) || hasRepetitions(file)
+      : !isPreRelease(file) || (words.length > 0 && folderOf(file) !== 'pre-release')
   const specs = findSpecs(selection).filter(isNamed).filter(isOfRun)
   const unknown = words.find((word) => !specs.some((file) => file.includes(word)))
   if (unknown !== undefined)
@@ -137,6 +146,7 @@ async function main(): Promise<void> {
     return printDeferred(deferred)
   }
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
+  if (options.words.length === 0 && !options.release) process.env[gateVariable] = '1'
   if (!options.install) forbidFetching()
   const [parts] = await Promise.all([
     hasChecks ? runChecks() : ([] as Part[]),
@@ -144,6 +154,8 @@ async function main(): Promise<void> {
   ])
   if (hasChecks) parts.push(await runCheck('shell scripts', 'node', ['spec/support/test-run/shell-lint.ts']))
   if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
+  mkdirSync(dirname(resultsFile), { recursive: true })
+  if (!options.rest) writeFileSync(resultsFile, '')
   const running: Promise<Part[]>[] = []
   for (const group of groupsOf(specs)) {
     const result = runGroup(group, selected)

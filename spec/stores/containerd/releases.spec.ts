@@ -5,15 +5,15 @@ import { importArchive } from '../../../lib/archive/import-archive.ts'
 import { createContainerdImageWriter } from '../../../lib/stores/containerd/image-writer.ts'
 import { pinProblem } from '../../../lib/stores/containerd/pins.ts'
 import { containerdAvailable, startContainerd } from '../../support/containerd.ts'
-import { containerdReleases } from '../../support/containerd-release.ts'
 import { openCri } from '../../support/cri/client.ts'
 import { eventually } from '../../support/eventually.ts'
 import { writeDockerArchive, writeOciArchive } from '../../support/oci-files.ts'
 import { buildImage, hostPlatform } from '../../support/oci-image.ts'
+import { testedReleases } from '../../support/scope.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const skip = containerdAvailable() ?? false
-const releases = skip === false ? await containerdReleases() : []
+const releases = skip === false ? await testedReleases() : []
 
 describe('images imported into', { skip }, () => {
   for (const release of releases) {

@@ -5,7 +5,7 @@ import type { TestEvent } from 'node:test/reporters'
 export interface TestResult {
   /** Names from the outermost suite to the test. */
   readonly path: readonly string[]
-  readonly outcome: 'passed' | 'failed' | 'skipped'
+  readonly outcome: 'passed' | 'failed' | 'skipped' | 'deferred'
   readonly durationMs: number
   /** Reason of a skip, or error of a failure. */
   readonly detail: string

@@ -1,5 +1,6 @@
 import { globSync } from 'node:fs'
 import { projectDir } from '../project.ts'
+import { dependencyReader, readSource } from './dependencies.ts'
 import { longSpecs } from './long-specs.ts'
 import type { NameFilter } from './run-file.ts'
 import type { Concurrency } from './schedule.ts'
@@ -118,6 +119,13 @@ const deploymentSpecs: ReadonlySet<string> = new Set([
 /** These specs are too slow for the gate, and run only with `--release` or by name. */
 export const isPreRelease = (file: string): boolean =>
   folderOf(file) === 'pre-release' || deploymentSpecs.has(file)
+
+const readHelpers = dependencyReader((path) =>
+  /^spec\/(?!support\/)/.test(path) ? readSource(path) : undefined,
+)
+
+/** Whether the gate runs only a part of the file, so that `--release` runs all of it. */
+export const hasRepetitions = (file: string): boolean => readHelpers([file]).has('spec/support/scope.ts')
 
 const runsAlone = (file: string) => aloneSpecs.has(file) || folderOf(file) === 'pre-release'
 

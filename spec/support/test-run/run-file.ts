@@ -6,6 +6,7 @@ import { constants, setPriority, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onEarlyExit } from '../processes.ts'
 import { projectDir } from '../project.ts'
+import { deferral } from '../scope.ts'
 import type { FileUsage, TestResult } from './event-reporter.ts'
 
 export interface FileResult {
@@ -67,7 +68,7 @@ function parseReport(text: string): { results: TestResult[]; cpuMs: number } {
     try {
       const entry = JSON.parse(line) as TestResult | FileUsage
       if ('cpuMs' in entry) cpuMs = entry.cpuMs
-      else results.push(entry)
+      else results.push(entry.detail === deferral ? { ...entry, outcome: 'deferred' } : entry)
     } catch {
       // The last line from a killed process may be truncated.
     }

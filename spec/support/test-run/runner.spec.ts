@@ -37,10 +37,11 @@ it('finds shell scripts without an extension, and no other programs', () => {
   assert.ok(!scripts.includes('bin/starling.ts'))
 })
 
-it('lists the slowest files first', () => {
-  const files = [2, 30, 4].map((durationMs) => ({
-    file: `${durationMs}.spec`,
-    durationMs,
+it('lists the files with the most CPU time first', () => {
+  const files = [2, 30, 4].map((cpuMs) => ({
+    file: `${cpuMs}.spec`,
+    durationMs: 1,
+    cpuMs,
     results: [],
     problem: undefined,
     output: '',

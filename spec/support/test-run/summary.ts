@@ -92,6 +92,12 @@ export function printSummary(parts: readonly Part[], print: (text: string) => vo
     ),
   )
   if (skipped.length > 0) print(`Skipped:\n${skipped.join('\n')}\n`)
+  const deferred = count(
+    parts.flatMap(({ files }) => files).flatMap(({ results }) => results),
+    'deferred',
+  )
+  if (deferred > 0)
+    print(`${deferred} further tests or suites run only with --release, or by the name of their file.\n`)
   const totals = parts.map(totalsOf).reduce(
     (sum, part) => ({
       passed: sum.passed + part.passed,
