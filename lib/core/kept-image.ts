@@ -58,7 +58,7 @@ export interface KeptCopy extends KeptImage {
   readonly reason: KeepReason
   /** The store deletes the copy at this time, even without Starling. */
   readonly untilMs: number
-  /** Identifies the set of its masked blobs. Absent if there is none. */
+  /** Identifies the set of its masked blobs. Absent if there is none. Any other value makes the node rewrite the copy. */
   readonly masks?: string
 }
 
@@ -92,8 +92,8 @@ export interface KeptStore {
   ): Promise<void>
   /** Deletes copies, and frees their disk space before it resolves. */
   release(images: readonly KeptImage[]): Promise<void>
-  /** Deletes a damaged blob from every copy, so that a pull or `save` downloads it again. */
-  discard(digest: Digest): Promise<void>
+  /** Deletes a damaged blob from its copies, so that a pull or `save` downloads it again. */
+  discard(digest: Digest, copies: readonly KeptCopy[]): Promise<void>
   /** Deletes the remains of interrupted copies, and of those whose name another tool has deleted. */
   sweep(): Promise<void>
   close(): void

@@ -176,7 +176,7 @@ export class CopyWriter {
   }
 
   async discard(digest: Digest): Promise<void> {
-    await (await this.#open()).discard(digest)
+    await (await this.#open()).discard(digest, this.#options.local.copiesWith(digest))
   }
 
   async sweep(): Promise<void> {

@@ -69,7 +69,7 @@ describe('kept copies after an upgrade from 0.9.0', {
     lab = await startKeepLab(undo, { nodes: 2, bin: await releasedBin(release090) })
     first = lab.node(0)
     second = lab.node(1)
-    front = undo.use(await startTokenRegistry(lab, { intercept: async () => status }))
+    front = undo.use(await startTokenRegistry(lab, { intercept: async (path) => (path.includes('/manifests/') ? status : undefined) }))
     for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
     old = await keep('team/old:1', await build('old'))
     await pullThroughIndex(second, old)

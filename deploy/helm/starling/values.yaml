@@ -37,7 +37,7 @@ public: {repositories: [], duringOutage: false}
 # If unset, it is true, and status warns about that.
 resolveTags: ""
 # Keep copies of the images that have run, so that they can start again without their registry. The budget is a share of each node's
-# image disk, or a size. `kubectl starling install` enables it for a new release.
+# image disk, or a size. `kubectl starling install` enables it for a new release. Add evictionPercent if the kubelet does not evict at 85 %.
 keepUsed: {enabled: false, period: 35d, copies: 2, budget: 10%, exclude: [], crossZones: false}
 # Let a lazy snapshotter (SOCI or stargz) mount layers from peers. Its running containers then depend on Starling.
 lazyPulls: false

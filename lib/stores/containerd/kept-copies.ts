@@ -86,8 +86,16 @@ export class ContainerdCopies implements KeptStore {
     return this.#connected((client) => deleteCopies(client, (id) => ids.has(id)))
   }
 
-  discard(digest: Digest): Promise<void> {
-    return this.#connected((client) => discardBlob(client, digest))
+  discard(digest: Digest, copies: readonly KeptCopy[]): Promise<void> {
+    return this.#connected(async (client) => {
+      await discardBlob(client, digest)
+      // Once a pull has downloaded the blob, the copies would look complete without holding it.
+      for (const copy of copies) {
+        const image = await client.image(namespace, keptName(copy))
+        const labels = { ...image?.labels, ...keptLabels({ ...copy, masks: 'outdated' }) }
+        if (image !== undefined) await putName(client, { name: image.name, target: image.target, labels })
+      }
+    })
   }
 
   sweep(): Promise<void> {
