@@ -19,6 +19,7 @@ it('a new copy downloads a stored layer that the node does not offer, so that a 
     digest,
     sizeBytes: blob.descriptor.size,
     sources: [],
+    children: undefined,
   }))
   local.apply({ type: 'snapshot', images: [], blobs })
   const writer = new CopyWriter({

@@ -90,6 +90,7 @@ describe('a local build', async () => {
   const image = await buildImage({ seed: 'app', layers: [{ sizeBytes: 10 }] })
   const index = await buildIndex([{ image, platform: hostPlatform() }])
   const [root, manifest] = [index.root.digest, image.root.digest]
+  const emulated = await buildIndex([{ image, platform: { os: 'linux', architecture: 's390x' } }])
   const local = new LocalImages()
   const blob = (digest: Digest, child: Digest) => ({ digest, sizeBytes: 1, sources: [], children: [child] })
   local.apply({
@@ -98,11 +99,20 @@ describe('a local build', async () => {
     blobs: [blob(root, manifest), blob(manifest, image.config.digest)],
   })
 
-  function described({ isOffered = true, refused = otherDigest, grants = {}, isImport = false }) {
+  function described({
+    isOffered = true,
+    refused = otherDigest,
+    grants = {},
+    isImport = false,
+    content = index,
+  }) {
     const canServe = (name: BlobName) => !isDeepStrictEqual(name, { registry, repository, digest: refused })
     const network = networkWith({
       catalog: { hasLocal: () => isOffered },
-      manifests: { read: ({ digest }: BlobName) => expectedBytes(index, digest) },
+      manifests: {
+        read: ({ digest }: BlobName) =>
+          expectedBytes(content, digest === root ? content.root.digest : digest),
+      },
       imageAccess: { requests: { canServe }, grantsOf: () => grants },
     })
     return buildDescriber(local, () => network)({ ...app, digest: root, isImport })
@@ -116,6 +126,10 @@ describe('a local build', async () => {
     ['the node does not offer it', { isOffered: false }],
     ['its repository has no right to the index', { refused: root }],
     ['its repository has no right to the manifest that the index lists', { refused: manifest }],
+    [
+      'its repository has no right to the manifest of an emulated platform',
+      { refused: manifest, content: emulated },
+    ],
   ] as const)
     it(`is not kept if ${title}`, async () => assert.equal(await described(facts), undefined))
 
@@ -181,7 +195,8 @@ describe('the view of the cluster', () => {
   const network = networkWith({
     membership: {
       ...fakeMembership(members),
-      registriesOf: (peerId: string) => (peerId === server.record.peerId ? [registry] : []),
+      registriesOf: (peerId: string) =>
+        peerId === self.record.peerId || peerId === elsewhere.record.peerId ? [] : [registry],
     },
     catalog: {
       registries: () => [registry],
