@@ -15,6 +15,16 @@ for (const [title, steps] of Object.entries({ ...samples, ...tagSamples }))
     assert.equal(await runContractHistory(world, { seed: 0, steps, checksPerStep: 3 }), undefined)
   })
 
+// The oracle expects copies of every image that has run, but `keepUsed` skips archives.
+for (const [title, steps] of Object.entries({ ...samples, ...tagSamples }))
+  if (!steps.some(({ type }) => type === 'load'))
+    test(`a cluster with containers keeps the contract ${title}`, async (t) => {
+      t.mock.timers.enable({ apis: ['setInterval'] })
+      await using world = await startSimulatedContract()
+      const plan = { seed: 0, steps, checksPerStep: 1, runsContainers: true }
+      assert.equal(await runContractHistory(world, plan), undefined)
+    })
+
 test('a cluster pulls what a node without Starling pulls, and otherwise only public or imported images', async (t) => {
   // The world runs the periodic work itself, on its virtual clock.
   t.mock.timers.enable({ apis: ['setInterval'] })

@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { initialKeepValues } from '../../lib/cluster-installer/plan/keep-values.ts'
-import { initialOutageValues } from '../../lib/cluster-installer/plan/outage-values.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { runContractHistory } from './histories/contract/run.ts'
 import { startSimulatedContract } from './histories/contract/simulated-world.ts'
@@ -10,30 +8,27 @@ import { describeFinding } from './histories/run.ts'
 
 const firstSeed = simulationSeed(1)
 
-for (const [title, plan, seeds, settings] of [
+for (const [title, plan, seeds] of [
   [
     "a tag gets the registry's build, and the newest one only if containerd fails there",
     { steps: 24, generate: randomTagSteps },
     40,
-    {},
   ],
   [
     'kept copies outlast garbage collection and a full disk, and change neither access nor tags',
-    { steps: 30, generate: randomKeepSteps },
+    { steps: 30, generate: randomKeepSteps, runsContainers: true },
     10,
-    initialKeepValues,
   ],
   [
     'an outage opens a private build to the namespaces that have run it, and to no others',
-    { steps: 40, generate: randomNamespaceSteps },
+    { steps: 40, generate: randomNamespaceSteps, runsContainers: true },
     10,
-    { ...initialKeepValues, ...initialOutageValues },
   ],
 ] as const)
   test(title, async (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] })
     for (let seed = firstSeed; seed < firstSeed + Number(process.env.STARLING_SIM_RUNS ?? seeds); seed++) {
-      await using world = await startSimulatedContract(true, settings)
+      await using world = await startSimulatedContract()
       const finding = await runContractHistory(world, { seed, checksPerStep: 1, ...plan })
       if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))
     }

@@ -4,8 +4,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { ExplainView } from '../../lib/core/activity-view.ts'
 import type { ImageView } from '../../lib/core/ops-view.ts'
 import { tagCheckMs } from '../../lib/upstream/tag-check.ts'
+import { createContainer } from '../support/containers.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed } from '../support/installed.ts'
+import { installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
@@ -22,7 +23,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
   before(async () => {
     lab = await startLab({
       cri: true,
-      configure: (config) => ({ ...config, ...installed }),
+      configure: (config) => ({ ...config, ...installedSettings, ...managedHosts }),
     })
     front = await startTokenRegistry(lab, { intercept: async (path) => intercept?.(path) })
     for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
@@ -68,6 +69,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
   async function held(target: string): Promise<TestImage> {
     const image = await push(target, 'old')
     await gets(lab.node(0), target, image)
+    await createContainer(lab.node(0).containerd, `${registry}/${target}`)
     for (const node of lab.nodes) await readyForOutage(node, target, image)
     return image
   }
@@ -144,8 +146,9 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
   for (const setting of ['credentials', 'auto', [`${registry}/closed`], []] as const) {
     const label = typeof setting === 'string' ? setting : `list${setting.length}`
     it(`with private: ${JSON.stringify(setting)}, the registry resolves a private tag, and peers a public one that it does not`, async (t) => {
+      const others = setting === installedSettings.private ? {} : { public: undefined }
       for (const { starling } of lab.nodes)
-        await setPrivate(starling, typeof setting === 'string' ? setting : [...setting])
+        await setPrivate(starling, typeof setting === 'string' ? setting : [...setting], others)
       const target = `closed/${label}:latest`
       const old = await push(target, 'old')
       await gets(lab.node(0), target, old, pullSecret)
@@ -173,8 +176,8 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     skip: skipWithoutReleased(release070),
   }, async () => {
     const old = lab.node(0)
-    for (const { starling } of lab.nodes) await setPrivate(starling, 'credentials')
-    await setPrivate(old.starling, 'credentials', { resolveTags: true })
+    for (const { starling } of lab.nodes) await setPrivate(starling, 'credentials', installedSettings)
+    await setPrivate(old.starling, 'credentials', { ...withoutInstalled, resolveTags: true })
     await old.starling.stop()
     old.starling.bin = await releasedBin(release070)
     await old.starling.start()
@@ -197,7 +200,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
 
   it('without a check, holders that have vanished delay only the request for the tag', async (t) => {
     const [puller, holders] = [lab.node(2), [lab.node(0), lab.node(1)]]
-    await setPrivate(puller.starling, ['other.test'], { resolveTags: true })
+    await setPrivate(puller.starling, ['other.test'], { public: undefined, resolveTags: true })
     const target = 'open/vanished:1'
     const image = await push(target, 'only')
     for (const holder of holders) await gets(holder, target, image)

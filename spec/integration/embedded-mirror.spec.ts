@@ -11,8 +11,9 @@ import { parse } from 'smol-toml'
 import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
 import type { ImageView, StatusView } from '../../lib/core/ops-view.ts'
 import { contactedHosts, embeddedTable, headerOf, startK3s } from '../config/hosts/k3s-model.ts'
+import { createContainer } from '../support/containers.ts'
 import { eventually } from '../support/eventually.ts'
-import { suiteSettings } from '../support/installed.ts'
+import { managedHosts, suiteSettings } from '../support/installed.ts'
 import { writeDockerArchive } from '../support/oci-files.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { runToEnd } from '../support/processes.ts'
@@ -95,8 +96,7 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
   before(async () => {
     const settings = {
       ...suiteSettings,
-      manageHosts: true,
-      removeHostsAtStop: true,
+      ...managedHosts,
       'disable-default-registry-endpoint': true,
     }
     lab = cleanup.use(
@@ -140,6 +140,7 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
     upstream.forget()
     await pull(second, name, pullSecret)
     assert.ok(!upstream.requests().includes('GET blobs 200'))
+    await createContainer(second.containerd, name)
   }
 
   it('lets the explicit endpoint authorize private images, and never queries the embedded mirror', async () => {
@@ -240,6 +241,7 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
         await eventually(async () => (await hostsOf(node)).includes(node.starling.registryUrl), waits)
       }
       await pull(first, name)
+      await createContainer(first.containerd, name)
       await shows(second, name, 'public')
     }
     failing = [/^/, 503]

@@ -10,8 +10,9 @@ import { modes } from '../access/histories/model.ts'
 import { startRealWorld } from '../access/histories/real-world.ts'
 import { describeFinding, runHistory } from '../access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
+import { createContainer, waitAllKept } from '../support/containers.ts'
 import { eventually } from '../support/eventually.ts'
-import { suiteSettings } from '../support/installed.ts'
+import { suiteSettings, withoutInstalled } from '../support/installed.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { buildImage, buildIndex, hostPlatform, manifestBlob, type TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -26,6 +27,7 @@ import {
   startFailingRegistry,
   startTokenRegistry,
 } from './private-lab.ts'
+import { shows, startDownload } from './private-steps.ts'
 
 /** Version 0.5.0, the last one without grants. */
 const release = '93ab2a9d'
@@ -46,31 +48,10 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
   const route = ({ host }: { host: string }, nodes = world.lab.nodes) => {
     for (const { starling } of nodes) world.lab.proxy.redirect(starling.name, host)
   }
-  const shows = (node: LabNode, name: string, reason: string) =>
-    eventually(async () => (await outlook(node, name)) === reason, {
-      timeoutMs: 60_000,
-      what: `${name} is ${reason}`,
-    })
 
   async function push(repository: string, image?: TestImage, tag = '1'): Promise<string> {
     await world.lab.upstream.store(repository, tag, image ?? (await imageOf(repository + tag)))
     return `${registry}/${repository}:${tag}`
-  }
-
-  /** Starts a private pull whose base layer stays in flight until `finish`. */
-  async function startDownload(repository: string) {
-    const base = await buildImage({ seed: repository, layers: [{ sizeBytes: 24_000_000 }] })
-    const layer = base.layers[0]?.digest ?? assert.fail()
-    const name = await push(repository, base)
-    world.lab.upstream.forget()
-    world.lab.proxy.setRate(1_000_000)
-    const pulling = pull(first, name, pullSecret)
-    await eventually(async () => (await ingestedBytes(first.containerd, layer)) > 0, { timeoutMs: 30_000 })
-    const finish = () => {
-      world.lab.proxy.setRate(Number.POSITIVE_INFINITY)
-      return pulling
-    }
-    return { base, layer, finish }
   }
 
   // A history needs empty nodes, so these run first.
@@ -87,7 +68,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     ['public repositories', 'open/cart', 'open/mail'],
   ] as const)
     it(`shares a layer in flight between ${between}`, async () => {
-      const { base, layer, finish } = await startDownload(from)
+      const { base, layer, finish } = await startDownload(world.lab, from)
       const name = await push(to, await buildImage({ seed: 'mail', base, layers: [{ sizeBytes: 1000 }] }))
       const pulling = pull(second, name, pullSecret)
       await eventually(async () => (await ingestedBytes(second.containerd, layer)) > 0, { timeoutMs: 30_000 })
@@ -196,6 +177,22 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     assert.deepEqual([outcome, faults, fix?.includes('import')], ['fails', ['private', 'unreachable'], false])
   })
 
+  // The containers stay, so the later tests run beside their copies. `explain` reports this outage for up to a minute.
+  it('keeps the images in use, and serves only the public one in an outage', async () => {
+    const [open, closed] = [await push('open/running'), await push('team/running')]
+    for (const name of [open, closed]) {
+      await pull(first, name, pullSecret)
+      await createContainer(first.containerd, name)
+    }
+    await waitAllKept(first.starling, [open, closed])
+    for (const node of [second, third]) await shows(node, open, 'public')
+    world.setRegistry('failing')
+    for (const node of [second, third]) {
+      await pull(node, open)
+      await assert.rejects(pull(node, closed))
+    }
+  })
+
   for (const nested of ['manifest', 'index'])
     it(`shares no layer with a nested ${nested} whose parent the node has already stored`, async () => {
       const base = await buildImage({ seed: `vault ${nested}`, layers: [{ sizeBytes: 1000 }] })
@@ -224,7 +221,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
 
   it('lets no request under a public name take over a private download, with a list', async () => {
     await world.setMode('list')
-    const { base, layer, finish } = await startDownload('team/secret')
+    const { base, layer, finish } = await startDownload(world.lab, 'team/secret')
     const trap = await buildImage({ seed: 'trap', base, layers: [], env: ['TRAP=1'] })
     const name = await push('open/trap', {
       ...trap,
@@ -320,7 +317,11 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     skip: skipWithoutReleased(release),
   }, async () => {
     const { bin } = third.starling
-    await setPrivate(third.starling, 'auto', { public: { imports: true }, resolveTags: true })
+    await setPrivate(third.starling, 'auto', {
+      ...withoutInstalled,
+      public: { imports: true },
+      resolveTags: true,
+    })
     third.starling.bin = await releasedBin(release)
     await world.restart(2)
     const [old, kept, closed] = [await push('open/old'), await push('open/kept'), await push('team/old')]

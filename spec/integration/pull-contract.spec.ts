@@ -22,18 +22,33 @@ describe('pulls with real containerd, compared with a node without Starling', { 
   })
   after(() => world?.[Symbol.asyncDispose]())
 
-  async function run(seed: number, steps: number | readonly Step[]): Promise<void> {
-    const finding = await runContractHistory(world, { seed, steps, checksPerStep: 1 })
+  async function run(seed: number, steps: number | readonly Step[], runsContainers = false): Promise<void> {
+    const finding = await runContractHistory(world, { seed, steps, checksPerStep: 1, runsContainers })
     if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))
   }
 
+  // Each kept build takes seconds, so only the outages run containers. The next test repeats them without.
   for (const [index, [title, steps]] of Object.entries({ ...samples, ...tagSamples }).entries())
-    it(`keep the contract ${title}`, () => run(1_000_000 + index, steps))
+    it(`keep the contract ${title}`, () => run(1_000_000 + index, steps, title in outageSamples))
 
   it('keep the contract in outages without a second entry in hosts.toml', async (t) => {
     world.layout.hasSecondEntry = false
     t.after(() => Object.assign(world.layout, { hasSecondEntry: true }))
     for (const [index, steps] of Object.values(outageSamples).entries()) await run(2_000_000 + index, steps)
+  })
+
+  it('keep the contract when only kept copies remain in an outage', () => {
+    const names = (['open/web', 'team/shop'] as const).map((repository) => ({ repository, tag: 'latest' }))
+    const steps: Step[] = [
+      ...names.flatMap((name): Step[] => [
+        { type: 'push', ...name, build: 0 },
+        { type: 'pull', ...name, node: 0, hasCredentials: true },
+        { type: 'evict', repository: name.repository, build: 0, node: 0 },
+      ]),
+      { type: 'registry', state: 'failing' },
+      ...names.map((name): Step => ({ type: 'pull', ...name, node: 1, hasCredentials: false })),
+    ]
+    return run(3_000_000, steps, true)
   })
 
   it('keep the contract through a generated history', () => run(simulationSeed(1), 16))

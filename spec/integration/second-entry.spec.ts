@@ -5,9 +5,10 @@ import { after, afterEach, before, describe, it } from 'node:test'
 import { secondEntryHeader } from '../../lib/core/mirror-header.ts'
 import type { StatusView } from '../../lib/core/ops-view.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
+import { createContainer } from '../support/containers.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed } from '../support/installed.ts'
+import { installed, installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
@@ -35,7 +36,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
         mirrors: ['*'],
         starlingProxyUser: 'starling',
         releaseOf: (index) => releases.at(index - 1),
-        configure: (config) => ({ ...config, ...installed, manageHosts: true }),
+        configure: (config) => ({ ...config, ...installedSettings, ...managedHosts }),
       }),
     )
     ;[first, second, third] = [lab.node(0), lab.node(1), lab.node(2)]
@@ -72,6 +73,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
   async function held(repository: string): Promise<string> {
     const id = await push(repository, 'old')
     assert.equal(await pull(first, repository), id)
+    await createContainer(first.containerd, nameOf(repository))
     for (const node of lab.nodes)
       await eventually(async () => (await outlook(node, nameOf(repository))) === 'public', waiting)
     return id
@@ -176,8 +178,12 @@ describe('a new installation that mirrors "*", on three versions of containerd',
   })
 
   it('without private, serves only public images when the registry refuses all', async (t) => {
-    for (const { starling } of lab.nodes) await setPrivate(starling, [])
-    t.after(() => Promise.all(lab.nodes.map(({ starling }) => setPrivate(starling, installed.private))))
+    for (const { starling } of lab.nodes) await setPrivate(starling, [], { public: undefined })
+    t.after(() =>
+      Promise.all(
+        lab.nodes.map(({ starling }) => setPrivate(starling, installed.private, installedSettings)),
+      ),
+    )
     const [id] = [await push('open/host', 'only'), await push('team/host', 'only')]
     for (const repository of ['open/host', 'team/host']) await pull(first, repository, pullSecret)
     await sees(second, nameOf('team/host'), first)
@@ -192,7 +198,12 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     skip: skipWithoutReleased(release),
   }, async () => {
     const old = await held('open/rollback')
-    await setPrivate(third.starling, installed.private, { manageHosts: false })
+    await setPrivate(third.starling, installed.private, {
+      ...withoutInstalled,
+      ...installed,
+      manageHosts: false,
+      removeHostsAtStop: undefined,
+    })
     await third.starling.kill()
     assert.equal(await push('team/stopped', 'only'), await pull(third, 'team/stopped', pullSecret))
     third.starling.bin = await releasedBin(release)

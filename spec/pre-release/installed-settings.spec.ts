@@ -1,8 +1,7 @@
 // The gate runs these suites with the chart's default for tags.
 
-import { initialKeepValues } from '../../lib/cluster-installer/plan/keep-values.ts'
-import { addedSettings, installed } from '../support/installed.ts'
+import { addedSettings, installedSettings } from '../support/installed.ts'
 
-Object.assign(addedSettings, installed, initialKeepValues)
+Object.assign(addedSettings, installedSettings)
 await import('../integration/airgap-containerd.spec.ts')
 await import('../integration/cluster-import.spec.ts')

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { initialKeepValues } from '../../lib/cluster-installer/plan/keep-values.ts'
 import { startRealContract } from '../access/histories/contract/real-world.ts'
 import { runContractHistory } from '../access/histories/contract/run.ts'
 import type { Step } from '../access/histories/contract/steps.ts'
@@ -8,6 +7,7 @@ import { describeFinding } from '../access/histories/run.ts'
 import { skipLab } from '../integration/containerd-lab.ts'
 import { runBriefly } from '../integration/keep-lab.ts'
 import { editConfig } from '../support/cluster/joined-nodes.ts'
+import { installed, withoutInstalled } from '../support/installed.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 
 /** Version 0.8.0, the last one without kept copies. */
@@ -20,11 +20,9 @@ it('a node of 0.8.0 gets the newest kept build in an outage, and no private one'
   const { lab } = real
   real.layout.hasSecondEntry = false
   lab.node(2).starling.bin = await releasedBin(release)
-  await real.restart(2)
-  for (const node of [0, 1])
-    await real.restart(node, () =>
-      editConfig(lab.node(node).starling, (config) => ({ ...config, ...initialKeepValues })),
-    )
+  await real.restart(2, () =>
+    editConfig(lab.node(2).starling, (config) => ({ ...config, ...withoutInstalled, ...installed })),
+  )
   const run = async (node: number, name: string) => (node < 2 ? runBriefly(lab.node(node), name) : undefined)
   for (const [seed, repository] of (['open/web', 'team/shop'] as const).entries()) {
     const name = { repository, tag: 'latest' }
@@ -39,7 +37,10 @@ it('a node of 0.8.0 gets the newest kept build in an outage, and no private one'
       { type: 'pull', ...name, node: 2, hasCredentials: false },
       { type: 'pull', repository, build: 0, node: 2, hasCredentials: false },
     ]
-    const finding = await runContractHistory({ ...real, run }, { seed, steps, checksPerStep: 0 })
+    const finding = await runContractHistory(
+      { ...real, run },
+      { seed, steps, checksPerStep: 0, runsContainers: true },
+    )
     if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))
   }
 })

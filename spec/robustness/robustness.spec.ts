@@ -3,6 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { skipLab } from '../integration/containerd-lab.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { waitAllKept } from '../support/containers.ts'
 import { isMeasuring, measure } from '../support/limits.ts'
 import { registryKinds } from '../support/upstream-registry.ts'
 import { planRound, selectScenarios } from './plan.ts'
@@ -79,6 +80,11 @@ for (const registryKind of registryKinds)
         if (report.failure !== undefined) assert.fail(`${report.summary}\n${report.failure}`)
       })
     }
+
+    it('the images in use have their kept copies after all faults', async () => {
+      assert.notEqual(testbed.workloads.length, 0)
+      for (const { starling } of testbed.nodes) await waitAllKept(starling, testbed.workloads)
+    })
 
     it('the pulls did not bypass the mirror', () => {
       assert.ok(total.peerBytes > total.rounds * 8 * 2 ** 20, `only ${total.peerBytes} bytes came from peers`)

@@ -23,6 +23,7 @@ import { unavoidableCopies } from './registry-limit.ts'
 import { linkRate, type Machine, type MirrorNode, type Testbed } from './testbed.ts'
 import { slowUplinkMbit } from './uplink.ts'
 import { type Comparison, hangMs, type Quarantine } from './verdict.ts'
+import { prepareWorkload } from './workload.ts'
 
 export interface RoundResult {
   readonly plan: RoundPlan
@@ -64,12 +65,13 @@ const resultOf = ({ pulls }: Round, machine: Machine) =>
   pulls.get(machine)?.result ?? assert.fail(`${machine.name} has not started a pull`)
 
 /**
- * Pulls a new image on all nodes while one fault is active. The testbed is healthy and empty again afterwards.
+ * Pulls a new image on all nodes while one fault is active. The testbed is healthy again afterwards, and no longer has that image.
  * @param attempt counted from 0. Each further attempt doubles the image, so that its transfer is easier to hit.
  */
 export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: number): Promise<RoundResult> {
   const name = attempt === 0 ? `${plan.round}` : `${plan.round}-${attempt}`
   await prepareHistory(testbed, plan.history, `${plan.seed}-${name}`)
+  const startWorkload = await prepareWorkload(testbed, plan, `${plan.seed}-${name}`)
   const image = await realisticImage({
     seed: `${plan.seed}/${name}`,
     sizeBytes: plan.sizeBytes * 2 ** attempt,
@@ -86,6 +88,7 @@ export async function runRound(testbed: Testbed, plan: RoundPlan, attempt: numbe
   await waitAnnounced(pullers, reference, names)
   if (plan.uplink === 'outage') await waitAvailableOffline(pullers, reference)
 
+  await startWorkload?.()
   const bytesBefore = await testbed.uplink.receivedBytes()
   const { victim, missed, comparisons, injected, repaired } = await pullAndCompare(round)
   const registryBytes = (await testbed.uplink.receivedBytes()) - bytesBefore

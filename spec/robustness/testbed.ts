@@ -7,7 +7,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, createCluster, type NodeConfigFile } from '../support/cluster.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import type { PullSecret } from '../support/cri/client.ts'
-import { installed } from '../support/installed.ts'
+import { installed, installedSettings, managedHosts } from '../support/installed.ts'
 import type { TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -22,7 +22,7 @@ export const workerCount = 2
 /** Slow enough that a fault can hit a layer of a few MiB in mid-transfer. */
 export const linkRate = '200mbit'
 /** The settings of the README's install command. */
-export const readmeSettings = installed
+export const readmeSettings = installedSettings
 /** With those settings, images that need credentials survive an outage only by the operator's choice. */
 export const outageSettings = { public: { duringOutage: true } } as const
 const distantLinkMbit = 20
@@ -73,6 +73,8 @@ export interface Testbed extends AsyncDisposable {
   readonly control: Machine
   /** Pulls directly from the registry and suffers the same machine faults as the victim. */
   readonly faultyControl: Machine
+  /** The images that containers use. They stay for all later rounds. */
+  readonly workloads: string[]
   /** Pushes an image to the registry and returns its reference. */
   push(repository: string, image: TestImage): Promise<string>
 }
@@ -123,7 +125,7 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
       // Other tests shorten the grace period; this suite needs the default.
       configure: ({ shutdownGrace: _, ...config }) => ({
         ...config,
-        ...readmeSettings,
+        ...(options.binOf ? installed : { ...readmeSettings, ...managedHosts }),
         ...Object.fromEntries(
           Object.entries(settings).map(([key, value]) => [key, { ...(config[key] as object), ...value }]),
         ),
@@ -160,6 +162,7 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
     nodes: machines.map((machine) => ({ ...machine, starling: cluster.node(machine.index) })),
     control,
     faultyControl,
+    workloads: [],
     async push(repository, image) {
       await upstream.store(repository, '1', image)
       return `${upstream.host}/${repository}:1`

@@ -7,8 +7,10 @@ import type { StatusView } from '../../../lib/core/ops-view.ts'
 import { ContainerdClient } from '../../../lib/stores/containerd/client.ts'
 import { digestOnDisk, holdersOf, madeUp, registry, startLab } from '../../integration/containerd-lab.ts'
 import { pull, setPrivate, startFailingRegistry, startTokenRegistry } from '../../integration/private-lab.ts'
+import { mountDisk } from '../../robustness/disk.ts'
 import { containerdReleases } from '../../support/containerd-release.ts'
 import { eventually } from '../../support/eventually.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
 import { pullSecret } from '../../support/upstream-registry.ts'
 import type { Mode, Variant } from './model.ts'
 import { byDigest, byTag, rke2Hosts, settingsOf, type World } from './run.ts'
@@ -21,11 +23,15 @@ const registries = [registry, 'second.test'] as const
 export async function startRealWorld(mode: Mode, bin?: string, settings = {}) {
   await using undo = new AsyncDisposableStack()
   const releases = (await containerdReleases()).filter(({ skip }) => skip === false)
+  // Kept copies must not depend on the host's free space.
+  const disk = undo.use(await tempFolder('access')).path
+  await mountDisk(disk, undo)
   const lab = undo.use(
     await startLab({
       cri: true,
+      diskOf: (index) => join(disk, String(index)),
       releaseOf: (index) => releases.at(index - 1),
-      configure: (config) => ({ ...config, ...settings, ...settingsOf(mode, registries) }),
+      configure: (config) => ({ ...config, ...settingsOf(mode, registries, settings) }),
       mirrors: [...registries, madeUp],
       ...(bin !== undefined && { bin }),
     }),
@@ -50,7 +56,7 @@ export async function startRealWorld(mode: Mode, bin?: string, settings = {}) {
     await ctr(node, 'leases', 'rm', '--sync', 'collect')
   }
   async function configure(next: Mode, variant?: Variant): Promise<void> {
-    const { private: setting, ...others } = settingsOf(next, registries, variant)
+    const { private: setting, ...others } = settingsOf(next, registries, settings, variant)
     await Promise.all(
       lab.nodes.map(async ({ starling }) => {
         // Only a change of `private` reveals the reload.

@@ -75,11 +75,19 @@ export interface Finding {
   readonly steps: readonly Step[]
 }
 
-export function settingsOf(mode: Mode, registries: readonly string[], variant = defaultVariant) {
+export function settingsOf(
+  mode: Mode,
+  registries: readonly string[],
+  base: { readonly public?: object },
+  variant = defaultVariant,
+) {
   const listed = registries.flatMap((registry) => privatePrefixes.map((prefix) => `${registry}/${prefix}`))
+  const imports = mode === 'auto' || !variant.sharesImports ? { imports: variant.sharesImports } : undefined
   return {
+    ...base,
     private: mode === 'list' ? listed : mode,
-    public: mode === 'auto' || !variant.sharesImports ? { imports: variant.sharesImports } : undefined,
+    // The other modes stand for clusters that are older than the installer's exceptions.
+    public: mode === 'credentials' && base.public ? { ...base.public, ...imports } : imports,
     'disable-default-registry-endpoint': variant.disablesDefaultEndpoint,
   }
 }

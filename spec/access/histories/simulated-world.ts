@@ -11,6 +11,7 @@ import { accessSettings } from '../../../lib/config/tag-policy.ts'
 import { type Digest, isDigest } from '../../../lib/core/digest.ts'
 import { isManifestMediaType, mediaTypes } from '../../../lib/core/media-types.ts'
 import type { HostsLookup } from '../../../lib/upstream/registry-client.ts'
+import { installedSettings } from '../../support/installed.ts'
 import type { TestBlob, TestImage } from '../../support/oci-image.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { ObservedClient, settled } from '../observed-client.ts'
@@ -66,7 +67,8 @@ export async function startSimulatedWorld(mode: Mode): Promise<World & AsyncDisp
   await writeHosts(certsDir, url)
 
   async function load(variant?: Variant) {
-    const text = JSON.stringify({ ...settingsOf(mode, registries, variant), certsDir })
+    const base = mode === installedSettings.private ? installedSettings : {}
+    const text = JSON.stringify({ ...settingsOf(mode, registries, base, variant), certsDir })
     const config = parseConfig(text, 'config.yaml', { hostname: 'node' })
     const snapshot = await readHostsSnapshot(config)
     const hosts = new Map<string, Awaited<ReturnType<HostsLookup>>>()

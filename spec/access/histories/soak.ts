@@ -1,4 +1,5 @@
 import { builtBin } from '../../support/built.ts'
+import { installedSettings } from '../../support/installed.ts'
 import { releasedBin } from '../../support/released.ts'
 import { startRealContract } from './contract/real-world.ts'
 import { runContractHistory } from './contract/run.ts'
@@ -29,7 +30,11 @@ export async function soakHistories(
 ): Promise<boolean> {
   await using real = isSimulated
     ? undefined
-    : await startRealWorld('auto', await (release ? releasedBin(release) : builtBin()))
+    : await startRealWorld(
+        'auto',
+        await (release ? releasedBin(release) : builtBin()),
+        release ? {} : installedSettings,
+      )
   const endMs = performance.now() + durationMs
   let [seed, failed] = [first, 0]
   print(`The first seed is ${seed}.`)

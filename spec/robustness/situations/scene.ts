@@ -3,6 +3,7 @@ import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Direction } from '../../support/cluster/namespaces.ts'
 import type { LogLine } from '../../support/cluster/node-process.ts'
+import { createContainer } from '../../support/containers.ts'
 import { eventually } from '../../support/eventually.ts'
 import {
   type RealisticImage,
@@ -132,7 +133,7 @@ export class Scene {
     await network.setRate(index, `${rateMbit}mbit`, only)
   }
 
-  /** Plays one round. The testbed is healthy and empty again afterwards. */
+  /** Plays one round. The testbed is healthy again afterwards, and has only kept copies. */
   async run(situation: Situation): Promise<SituationResult> {
     const { testbed } = this
     const started = new Date().toISOString()
@@ -170,8 +171,14 @@ export class Scene {
     return pull
   }
 
+  async #deploy(node: MirrorNode, image: PushedImage): Promise<PullResult> {
+    const result = await this.#start(node, image).result
+    if (result.error === undefined) await createContainer(node.containerd, image.reference)
+    return result
+  }
+
   async #compare(nodes: readonly MirrorNode[], image: PushedImage, direct: Machine): Promise<Comparison[]> {
-    const pulls = Promise.all(nodes.map((node) => this.#start(node, image).result))
+    const pulls = Promise.all(nodes.map((node) => this.#deploy(node, image)))
     const control = await this.#start(direct, image).result
     assert.equal(control.error, undefined, 'the control failed, so the testbed is broken')
     return (await pulls).map((pull) => ({ pull, control }))

@@ -9,9 +9,10 @@ import { registry } from '../../../integration/containerd-lab.ts'
 import { nameOf, startImportLab } from '../../../integration/import-lab.ts'
 import { setPrivate } from '../../../integration/private-lab.ts'
 import { startContainerd } from '../../../support/containerd.ts'
+import { createContainer } from '../../../support/containers.ts'
 import { openCri } from '../../../support/cri/client.ts'
 import { eventually } from '../../../support/eventually.ts'
-import { installed } from '../../../support/installed.ts'
+import { installedSettings, withoutInstalled } from '../../../support/installed.ts'
 import { writeOciArchive } from '../../../support/oci-files.ts'
 import { runOrFail } from '../../../support/processes.ts'
 import { pullSecret } from '../../../support/upstream-registry.ts'
@@ -25,14 +26,16 @@ import { startUpstreams } from './upstreams.ts'
 export async function startRealContract(bin?: string, checksTags = true) {
   await using undo = new AsyncDisposableStack()
   const upstreams = undo.use(await startUpstreams(3 * tagCheckMs))
-  const { lab, dir, kubectl, succeed } = await startImportLab(undo, bin === undefined ? {} : { bin })
+  // Kept copies must not depend on the host's free space.
+  const options = { smallNodes: [0, 1, 2], ...(bin !== undefined && { bin }) }
+  const { lab, dir, kubectl, succeed } = await startImportLab(undo, options)
   const hostsFile = (root: string) => join(root, 'certs.d', registry, 'hosts.toml')
   await mkdir(join(dir, 'certs.d', registry), { recursive: true })
   const control = await startContainerd({ dir: join(dir, 'cd'), cri: { certsDir: join(dir, 'certs.d') } })
   undo.defer(() => control.kill())
   const mirrors = await Promise.all(
     lab.nodes.map(async ({ starling }) => {
-      await setPrivate(starling, installed.private, checksTags ? installed : {})
+      await setPrivate(starling, installedSettings.private, checksTags ? installedSettings : {})
       return (await readConfiguredHosts(join(starling.dir, 'certs.d'), registry)).hosts[0]
     }),
   )
@@ -63,6 +66,7 @@ export async function startRealContract(bin?: string, checksTags = true) {
       if (node === 'control' && id !== undefined) await cri.removeImage(id)
       return id
     },
+    run: (node, name) => createContainer(lab.node(node).containerd, name),
     async evict(node, { config }) {
       using cri = openCri(lab.node(node).containerd.socket)
       await cri.removeImage(config.digest)
@@ -119,10 +123,13 @@ export async function startRealContract(bin?: string, checksTags = true) {
   async function replace(node: number, released?: string): Promise<void> {
     const { starling } = lab.node(node)
     await starling.stop()
-    const resolveTags = released === undefined ? installed.resolveTags : true
+    const settings =
+      released === undefined
+        ? installedSettings
+        : { ...withoutInstalled, private: 'credentials', resolveTags: true }
     await writeFile(
       starling.configFile,
-      stringify({ ...parse(await readFile(starling.configFile, 'utf8')), resolveTags }),
+      stringify({ ...parse(await readFile(starling.configFile, 'utf8')), ...settings }),
     )
     starling.bin = released ?? ownBin
     await starling.start()

@@ -31,8 +31,8 @@ export interface ContractWorld {
     hasCredentials: boolean,
     namespace?: string,
   ): Promise<string | undefined>
-  /** Runs a short job. A world that keeps images does so after every pull. */
-  run?(node: number, name: string): Promise<void>
+  /** Creates a container, so that the cluster keeps its image. */
+  run(node: number, name: string): Promise<void>
   fillDisk?(node: number): Promise<void>
   evict(node: number, image: PlatformImage): Promise<void>
   import(node: number, name: string, image: PlatformImage, outcome: Import['outcome']): Promise<void>
@@ -72,11 +72,17 @@ class ContractHistory {
   readonly #suffix: string
   readonly #contents: ReadonlyMap<string, readonly PlatformImage[]>
   readonly #oracle: Oracle
+  readonly #runsContainers: boolean
   #endpoints: Endpoints = 'registry'
 
-  constructor(world: ContractWorld, suffix: string, contents: ReadonlyMap<string, readonly PlatformImage[]>) {
+  constructor(
+    world: ContractWorld,
+    plan: ContractPlan,
+    contents: ReadonlyMap<string, readonly PlatformImage[]>,
+  ) {
     this.#world = world
-    this.#suffix = suffix
+    this.#suffix = `${plan.seed}`
+    this.#runsContainers = plan.runsContainers ?? false
     this.#contents = contents
     this.#oracle = new Oracle((build) =>
       world.upstreams.wasRefused(this.#pathOf(build), this.#imageOf(build)),
@@ -193,7 +199,7 @@ class ContractHistory {
       'tag' in pull ? pull.tag : undefined,
       this.#imageOf({ repository, build }),
     )
-    if (world.run !== undefined) {
+    if (this.#runsContainers) {
       await world.run(pull.node, this.#nameOf(pull))
       this.#oracle.ran(pull, build)
     }
@@ -265,6 +271,8 @@ export interface ContractPlan {
   readonly generate?: typeof randomSteps
   /** How many of the names that the history has used are pulled after each step, the latest first. */
   readonly checksPerStep: number
+  /** A container follows every pull. Otherwise an image leaves the cluster when its last holder evicts it. */
+  readonly runsContainers?: boolean
 }
 
 /**
@@ -281,7 +289,7 @@ export async function runContractHistory(
       buildImage({ seed: `${plan.seed} ${repository} ${index}`, layers: [{ sizeBytes: 500 }] })
     contents.set(repository, await Promise.all(Array.from({ length: buildCount }, build)))
   }
-  const history = new ContractHistory(world, `${plan.seed}`, contents)
+  const history = new ContractHistory(world, plan, contents)
   world.upstreams.state.registry = 'up'
   await world.setEndpoints('registry')
   const rng = seededRng(plan.seed)

@@ -16,7 +16,7 @@ import { secondEntryHeader, secondEntryPath } from '../../../../lib/core/mirror-
 import { userIdOf } from '../../../../lib/core/pods.ts'
 import { parseReference } from '../../../../lib/core/reference.ts'
 import { toStoreImage } from '../../../../lib/stores/containerd/listing.ts'
-import { installed } from '../../../support/installed.ts'
+import { installedSettings } from '../../../support/installed.ts'
 import type { PlatformImage, TestBlob } from '../../../support/oci-image.ts'
 import { tempFolder } from '../../../support/temp-folder.ts'
 import { ObservedClient, settled } from '../../observed-client.ts'
@@ -36,14 +36,13 @@ const pathOf = (name: string) => `${registry}/${parseReference(name).repository}
 /** Nodes in this process. Containerd and the import plugin are simulated by the names and labels that they write. */
 export async function startSimulatedContract(
   hasSecondEntry = true,
-  more: object = {},
 ): Promise<ContractWorld & AsyncDisposable> {
   const cleanup = new AsyncDisposableStack()
   const upstreams = cleanup.use(await startUpstreams())
   const dir = cleanup.use(await tempFolder('contract')).path
   const certsDir = join(dir, 'certs.d')
   await mkdir(join(certsDir, registry), { recursive: true })
-  const config = parseConfig(JSON.stringify({ ...installed, ...more, certsDir }), 'config.yaml', {
+  const config = parseConfig(JSON.stringify({ ...installedSettings, certsDir }), 'config.yaml', {
     hostname: 'node',
   })
 
@@ -176,21 +175,19 @@ export async function startSimulatedContract(
         if (node !== 'control') nodes.node(node).store.collectGarbage()
         return settled(client.probes)
       }),
-    ...(config.keepUsed && {
-      async run(node, image) {
-        const atMs = nodes.clock.wallMs()
-        const [user] = nodes
-          .node(node)
-          .store.pods.map((pod) => ({ id: userIdOf(pod), repositories: [pathOf(image)] }))
-        const started = [{ namespace: 'k8s.io', image, user, sinceMs: atMs, lastUsedMs: atMs }]
-        nodes.node(node).keep?.used({ current: [], started, collected: { namespace: 'k8s.io', pinned: [] } })
-        await nodes.until(async () => false, announcedMs)
-      },
-      async fillDisk(node) {
-        for (const [index, { store }] of nodes.running.entries()) store.isFull = index === node
-        await nodes.until(async () => false, announcedMs)
-      },
-    }),
+    async run(node, image) {
+      const atMs = nodes.clock.wallMs()
+      const [user] = nodes
+        .node(node)
+        .store.pods.map((pod) => ({ id: userIdOf(pod), repositories: [pathOf(image)] }))
+      const started = [{ namespace: 'k8s.io', image, user, sinceMs: atMs, lastUsedMs: atMs }]
+      nodes.node(node).keep?.used({ current: [], started, collected: { namespace: 'k8s.io', pinned: [] } })
+      await nodes.until(async () => false, announcedMs)
+    },
+    async fillDisk(node) {
+      for (const [index, { store }] of nodes.running.entries()) store.isFull = index === node
+      await nodes.until(async () => false, announcedMs)
+    },
     async evict(node, { root }) {
       const { store } = nodes.node(node)
       for (const { name, target } of [...store.images.values()])
