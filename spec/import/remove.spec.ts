@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { it, type TestContext } from 'node:test'
+import { withWriter } from '../../lib/copies/writer.ts'
 import { imageLabels, pinnedLabels } from '../../lib/core/image-labels.ts'
 import type { Labels } from '../../lib/core/image-writer.ts'
 import { importEndedLabel } from '../../lib/core/import-record.ts'
 import { keptCopyOf, keptLabels, keptName } from '../../lib/core/kept-image.ts'
 import { findHoldings, removeImage } from '../../lib/import/remove.ts'
 import { findKept, removeKept } from '../../lib/import/remove-kept.ts'
-import { withWriter } from '../../lib/import/writer.ts'
 import { keptCopy, layoutConfig } from '../support/fixtures.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 

@@ -28,10 +28,16 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
   const install = `install --node-image ${registryName}/mirror/node:1 --set 'private={${registryName}/team/secret}'`
   const kubectl = (...args: readonly string[]) => cluster.control.kubectl(...args)
   const nodes = () => cluster.machines as [KubeMachine, KubeMachine]
-  const list = (node: KubeMachine, namespace: string, kind = 'images') => node.type('ctr', '-n', namespace, kind, 'ls', '-q')
+  const list = (node: KubeMachine, namespace: string, kind = 'images') =>
+    node.type('ctr', '-n', namespace, kind, 'ls', '-q')
 
   async function run(name: string, { name: nodeName }: KubeMachine): Promise<void> {
-    const spec = { nodeName, hostNetwork: true, terminationGracePeriodSeconds: 0, containers: [{ name, image: nameOf(name) }] }
+    const spec = {
+      nodeName,
+      hostNetwork: true,
+      terminationGracePeriodSeconds: 0,
+      containers: [{ name, image: nameOf(name) }],
+    }
     await cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name }, spec }))
     await kubectl('wait', `pod/${name}`, '--for=condition=Ready', '--timeout=100s')
   }
@@ -39,14 +45,24 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
   async function fill(node: KubeMachine, percent: number): Promise<void> {
     const output = await node.type('df', '--output=size,avail', '-B1', root)
     const [size = 0, free = 0] = output.match(/\d{4,}/g)?.map(Number) ?? []
-    await node.type('fallocate', '--length', String(Math.floor(free - size * (1 - percent / 100))), `${root}/${Date.now()}`)
+    await node.type(
+      'fallocate',
+      '--length',
+      String(Math.floor(free - size * (1 - percent / 100))),
+      `${root}/${Date.now()}`,
+    )
   }
 
   const untilKept = (copies: number) =>
     eventually(async () => {
       const images = await starlingOn<ImageView[]>(cluster, nodes()[0], 'images')
-      const kept = images.filter((one) => (one.kept?.by.length ?? 0) >= copies).map(({ reference }) => reference)
-      assert.deepEqual(used.filter((name) => !kept.includes(nameOf(name))), [])
+      const kept = images
+        .filter((one) => (one.kept?.by.length ?? 0) >= copies)
+        .map(({ reference }) => reference)
+      assert.deepEqual(
+        used.filter((name) => !kept.includes(nameOf(name))),
+        [],
+      )
       return true
     }, waiting)
 
@@ -61,12 +77,13 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
   before(async () => {
     if ('missing' in programs) return
     // Unlike a tmpfs, this disk outlasts a reboot. The kubelet collects images from 80 %, and evicts pods at its default of 85 %.
-    const start = `mkdir -p ${root}; [ -e ${root}.img ] || mkfs.ext4 -q -m 0 ${root}.img 1G; mount -o loop ${root}.img ${root}
+    const start = `mkdir -p ${root}; [ -e ${root}.img ] || mkfs.ext4 -q -m 0 ${root}.img 1G >&2; mount -o loop ${root}.img ${root}
       sed -i -e 's/imagefs.available: 1%/imagefs.available: 15%/' -e '/^image\\(GC\\|Minimum\\)/d' /etc/kubernetes/kubelet.yaml
       printf 'imageGCHighThresholdPercent: 80\\nimageGCLowThresholdPercent: 70\\nimageMinimumGCAge: 1ms\\n' >>/etc/kubernetes/kubelet.yaml
       keep containerd env PATH='${releasePath(await newestContainerd())}' containerd &`
     cluster = await startKubernetes(programs, 2, { ...standardLayout, start })
-    for (const node of nodes()) await node.type('cp', join(cluster.dir, 'ca.crt'), '/etc/ssl/certs/ca-certificates.crt')
+    for (const node of nodes())
+      await node.type('cp', join(cluster.dir, 'ca.crt'), '/etc/ssl/certs/ca-certificates.crt')
     shell = await openWorkstation(cluster, programs)
     await cluster.registry.store('mirror/node', '1', await nodeImage())
     for (const name of ['later', ...used]) {
@@ -85,7 +102,10 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
   it('outlast the upgrade, which hides the private one from its keeper', async () => {
     assert.ok((await list(nodes()[1], keptNamespace, 'content')).includes(secretDigest))
     await shell(`kubectl starling ${install}`)
-    await eventually(async () => !(await list(nodes()[1], keptNamespace, 'content')).includes(secretDigest), waiting)
+    await eventually(
+      async () => !(await list(nodes()[1], keptNamespace, 'content')).includes(secretDigest),
+      waiting,
+    )
     await untilKept(2)
     await assertNoHarm()
   })
@@ -102,14 +122,20 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
     await first.halt()
     await first.boot()
     // The kubelet collects every five minutes.
-    await eventually(async () => !(await list(first, 'k8s.io')).includes(nameOf('idle')), { ...waiting, timeoutMs: 420_000 })
+    await eventually(async () => !(await list(first, 'k8s.io')).includes(nameOf('idle')), {
+      ...waiting,
+      timeoutMs: 420_000,
+    })
     await assertNoHarm()
   })
 
   it('start without a download from the registry, and go with remove --all-builds', async () => {
     cluster.registry.forget()
     for (const name of ['idle', 'secret']) await run(name, nodes()[0])
-    assert.deepEqual(cluster.registry.requests().filter(({ path, bytes }) => path.includes('/blobs/') && bytes > 1), [])
+    assert.deepEqual(
+      cluster.registry.requests().filter(({ path, bytes }) => path.includes('/blobs/') && bytes > 1),
+      [],
+    )
     await shell(`kubectl starling remove --all-builds ${nameOf('idle')} ${registryName}/team/secret`)
     for (const node of nodes()) assert.doesNotMatch(await list(node, keptNamespace), /team\/(idle|secret)/)
   })
