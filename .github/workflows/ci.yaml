@@ -20,7 +20,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 180
     # The tests download containerd from the machine's Debian mirror, which Ubuntu does not have. They also need root to
     # install packages, run containerd and create network namespaces.
     container:

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { simulationSeed } from '../sim/random.ts'
+import { isGate } from '../support/scope.ts'
 import { runContractHistory } from './histories/contract/run.ts'
 import { outageSamples, samples, tagSamples } from './histories/contract/samples.ts'
 import { startSimulatedContract } from './histories/contract/simulated-world.ts'
@@ -28,7 +29,7 @@ for (const [title, steps] of Object.entries({ ...samples, ...tagSamples }))
 test('a cluster pulls what a node without Starling pulls, and otherwise only public or imported images', async (t) => {
   // The world runs the periodic work itself, on its virtual clock.
   t.mock.timers.enable({ apis: ['setInterval'] })
-  for (let seed = firstSeed; seed < firstSeed + 40; seed++) {
+  for (let seed = firstSeed; seed < firstSeed + (isGate ? 15 : 40); seed++) {
     await using world = await startSimulatedContract()
     const finding = await runContractHistory(world, { seed, steps: 24, checksPerStep: 3 })
     if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { simulationSeed } from '../sim/random.ts'
+import { isGate } from '../support/scope.ts'
 import { runContractHistory } from './histories/contract/run.ts'
 import { startSimulatedContract } from './histories/contract/simulated-world.ts'
 import { randomKeepSteps, randomNamespaceSteps, randomTagSteps } from './histories/contract/steps.ts'
@@ -27,7 +28,11 @@ for (const [title, plan, seeds] of [
 ] as const)
   test(title, async (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] })
-    for (let seed = firstSeed; seed < firstSeed + Number(process.env.STARLING_SIM_RUNS ?? seeds); seed++) {
+    for (
+      let seed = firstSeed;
+      seed < firstSeed + Number(process.env.STARLING_SIM_RUNS ?? (isGate ? seeds / 2 : seeds));
+      seed++
+    ) {
       await using world = await startSimulatedContract()
       const finding = await runContractHistory(world, { seed, checksPerStep: 1, ...plan })
       if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))

@@ -6,6 +6,7 @@ import type { PeerView } from '../../lib/core/ops-view.ts'
 import { createContainerdReader } from '../../lib/stores/containerd/blob-reader.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { eventually } from '../support/eventually.ts'
+import { beyondGate } from '../support/scope.ts'
 import { type BadHoldersLab, startBadHoldersLab } from './bad-holders-lab.ts'
 import { holdersOf, ingestedBytes, registry, skipLab } from './containerd-lab.ts'
 import { flipBit, makeLiar } from './lying/tamper.ts'
@@ -115,7 +116,9 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
     )
   })
 
-  it('succeeds on the first retry after corruption that the holder could not detect', async () => {
+  it('succeeds on the first retry after corruption that the holder could not detect', {
+    skip: beyondGate,
+  }, async () => {
     const { name, largestLayer } = await lab.provide({ seed: 'undetected', sizeBytes: 16 * mib })
     await makeLiar(lab.node(0).starling, largestLayer.digest, lab.fileOf(largestLayer.digest), mib)
     await assert.rejects(lab.pull(2, name))
@@ -125,7 +128,9 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
     await lab.pull(2, name)
   })
 
-  it('succeeds when containerd is paused and the link of the holder then goes down', async () => {
+  it('succeeds when containerd is paused and the link of the holder then goes down', {
+    skip: beyondGate,
+  }, async () => {
     await restart(1)
     const { name, largestLayer } = await lab.provide({ seed: 'paused', layerCount: 1, sizeBytes: 40 * mib })
     const { containerd } = lab.node(1)

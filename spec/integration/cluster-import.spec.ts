@@ -14,6 +14,7 @@ import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { problemText } from '../support/problems.ts'
 import { startOwned } from '../support/processes.ts'
+import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { drop } from './airgap-lab.ts'
 import { type Lab, type LabNode, registry, skipLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
@@ -76,7 +77,9 @@ describe('kubectl starling import and remove, with a registry that requires cred
     current = image
   })
 
-  it('restores the copy of a wiped node without waiting for an absent one, and fails drain-check for the other holder until then', async () => {
+  it('restores the copy of a wiped node without waiting for an absent one, and fails drain-check for the other holder until then', {
+    skip: beyondGate,
+  }, async () => {
     const last = lab.node(1)
     const verdict = async () => (await last.starling.ops<DrainView>(`drain-check/${nameOf(last)}`)).code
     await setRunning(lab.node(0), false)
@@ -89,7 +92,9 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await eventually(async () => (await listImports(lab.node(0)))[0]?.copies === 2, waiting)
   })
 
-  it('changes nothing after a truncated archive, a registry that is not mirrored, a foreign platform or a full disk', async () => {
+  it('changes nothing after a truncated archive, a registry that is not mirrored, a foreign platform or a full disk', {
+    skip: beyondGate,
+  }, async () => {
     const before = await stores()
     const { file: cut } = await archive('cut')
     await truncate(cut, 1_000_000)
@@ -109,7 +114,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     }
   })
 
-  it('changes nothing after Ctrl-C, with and without the plugin', async () => {
+  it('changes nothing after Ctrl-C, with and without the plugin', { skip: beyondGate }, async () => {
     const before = await stores()
     const bytes = await readFile((await archive('interrupted')).file)
     const { containerd, starling } = lab.node(0)
@@ -130,7 +135,9 @@ describe('kubectl starling import and remove, with a registry that requires cred
     }
   })
 
-  it('serves latest without access to the ConfigMap, and removes all tags of a repository from a returning node', async () => {
+  it('serves latest without access to the ConfigMap, and removes all tags of a repository from a returning node', {
+    skip: beyondGate,
+  }, async () => {
     const repository = `${registry}/team/other`
     const [latest, tagged] = [
       await archive('latest', `${repository}:latest`),
@@ -152,7 +159,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await eventually(async () => !String(await listings('images')).includes(repository), waiting)
   })
 
-  it('needs space for the base of a bundle only once', async () => {
+  it('needs space for the base of a bundle only once', { skip: beyondGate }, async () => {
     const base = await buildImage({ seed: 'large base', layers: [{ sizeBytes: 5_000_000 }] })
     const bundle = await Array.fromAsync([1, 2, 3, 4, 5, 6, 7, 8], async (tag) => ({
       name: `${registry}/team/bundle:${tag}`,
@@ -164,7 +171,9 @@ describe('kubectl starling import and remove, with a registry that requires cred
     assert.doesNotMatch(String(await listings('images')), /bundle/)
   })
 
-  it('updates a tag on a node above the disk limit, and fails while a full node keeps the old build', async () => {
+  it('updates a tag on a node above the disk limit, and fails while a full node keeps the old build', {
+    skip: beyondGate,
+  }, async () => {
     const [tight, tag] = [lab.node(2), `${registry}/team/tight:1`]
     const build = (seed: string, sizeBytes: number) => archive(seed, tag, { layers: [{ sizeBytes }] })
     await succeed('import', (await build('tight 1', 30_000)).file, '--copies=1')
@@ -183,7 +192,9 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await succeed('remove', tag, '--yes')
   })
 
-  it('leaves an image that another tool has pinned, and can end an import without deleting its image', async () => {
+  it('leaves an image that another tool has pinned, and can end an import without deleting its image', {
+    skip: beyondGate,
+  }, async () => {
     const [pause, kept] = [`${registry}/team/pause:1`, `${registry}/team/ended:1`]
     const small = { layers: [{ sizeBytes: 1000 }] }
     const [original, imported] = [
@@ -230,7 +241,9 @@ describe('kubectl starling import and remove, with a registry that requires cred
     )
   })
 
-  it('reports a deleted ConfigMap and a new node with another build, and restores every entry with one command', async () => {
+  it('reports a deleted ConfigMap and a new node with another build, and restores every entry with one command', {
+    skip: beyondGate,
+  }, async () => {
     const [holder, joining] = [lab.node(1), lab.node(2)]
     const configMap = join(dir, 'bin', 'config-map')
     const keys = await readdir(configMap)
@@ -245,7 +258,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await eventually(async () => (await problem(holder, 'IMPORT_UNRECORDED')) === '', waiting)
   })
 
-  it('reports an import as lost when its only copy lacks a layer', async () => {
+  it('reports an import as lost when its only copy lacks a layer', { skip: beyondGate }, async () => {
     const [tag, holder] = [`${registry}/team/damaged:1`, lab.node(0)]
     const { file, image } = await archive('damaged', tag)
     await succeed('import', file, '--copies=1', '--node', nameOf(holder))

@@ -4,16 +4,16 @@ import { after, before, describe, it } from 'node:test'
 import type { SpreadView } from '../../lib/core/spread.ts'
 import { createOpsClient } from '../../lib/ops/client.ts'
 import { pinProblem } from '../../lib/stores/containerd/pins.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import type { TestImage } from '../support/oci-image.ts'
-import { testedReleases } from '../support/scope.ts'
 import { type Lab, skipLab, startLab, wrongBlobs } from './containerd-lab.ts'
 import { assertRoles, leaderOf, mib, newImage, sharedCopies, sizeOf } from './flights-lab.ts'
 
 /** End-to-end CRI pulls, once per containerd version. All nodes run the same version. */
-for (const release of skipLab === false ? await testedReleases() : []) {
+for (const release of skipLab === false ? await containerdReleases() : []) {
   describe(`three nodes with containerd ${release.series}`, { skip: release.skip }, () => {
     let lab: Lab
     before(async () => {

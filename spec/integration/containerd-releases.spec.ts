@@ -6,6 +6,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { realisticImage } from '../support/realistic-image.ts'
+import { beyondGate } from '../support/scope.ts'
 import { type Lab, madeUp, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
 
 const releases = skipLab === false ? await containerdReleases() : []
@@ -50,7 +51,7 @@ describe('supported containerd versions', { skip: skipLab }, () => {
 
   for (const release of releases) {
     it(`${release.series} gets the rest of a large layer from another peer when its holder is stopped`, {
-      skip: release.skip || (there.length < 3 && 'this takes three nodes'),
+      skip: beyondGate || release.skip || (there.length < 3 && 'this takes three nodes'),
     }, async () => {
       const index = there.indexOf(release)
       const { containerd, starling } = lab.node(index)

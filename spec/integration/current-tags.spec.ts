@@ -146,7 +146,9 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
 
   for (const setting of ['credentials', 'auto', [`${registry}/closed`], []] as const) {
     const label = typeof setting === 'string' ? setting : `list${setting.length}`
-    it(`with private: ${JSON.stringify(setting)}, the registry resolves a private tag, and peers a public one that it does not`, async (t) => {
+    it(`with private: ${JSON.stringify(setting)}, the registry resolves a private tag, and peers a public one that it does not`, {
+      skip: setting !== 'credentials' && beyondGate,
+    }, async (t) => {
       const others = setting === installedSettings.private ? {} : { public: undefined }
       for (const { starling } of lab.nodes)
         await setPrivate(starling, typeof setting === 'string' ? setting : [...setting], others)

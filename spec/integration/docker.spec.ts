@@ -9,6 +9,7 @@ import { eventually } from '../support/eventually.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { projectDir } from '../support/project.ts'
 import { skipWithout } from '../support/requirements.ts'
+import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { waitHolders } from './containerd-lab.ts'
@@ -99,7 +100,9 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
   })
 
   for (const [index, registry] of [plain, selfSigned, company].entries()) {
-    it(`pull, share, build on and push the images of ${registry}`, async () => {
+    it(`pull, share, build on and push the images of ${registry}`, {
+      skip: registry !== company && beyondGate,
+    }, async () => {
       await assertShared(registry, `team/app-${index}`)
       await assertPushes(`${registry}/team/app-${index}:1`)
     })
@@ -153,14 +156,14 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     await assert.rejects(docker(1, 'pull', name))
   })
 
-  it("follow the daemon's flags, and drop a setting that was removed", async () => {
+  it("follow the daemon's flags, and drop a setting that was removed", { skip: beyondGate }, async () => {
     await restartDocker({}, '--insecure-registry', byFlag)
     await waitForFile(byFlag)
     await waitForFile(plain, false)
     await assertShared(byFlag, 'team/flag')
   })
 
-  it('leave the registries of an insecure range alone, and report that', async () => {
+  it('leave the registries of an insecure range alone, and report that', { skip: beyondGate }, async () => {
     await restartDocker({ 'insecure-registries': [`${lab.network.hostAddress}/24`] })
     await waitForFile('_default', false)
     await lab.publish('team/range')

@@ -7,6 +7,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
+import { beyondGate } from '../support/scope.ts'
 import {
   discardDownload,
   holdersOf,
@@ -91,7 +92,9 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     measure('copies with a rollout through CRI', sharedCopies(lab, size), { atMost: 1.3 })
   })
 
-  it('is shared although a reload restarts the peer network of the leader', async () => {
+  it('is shared although a reload restarts the peer network of the leader', {
+    skip: beyondGate,
+  }, async () => {
     const { name, image, big } = await newImage(lab, 48 * mib)
     const pulls = lab.nodes.map(({ containerd }) => outcome(containerd.pull(name)))
     const { starling } = await leaderOf(big, lab.nodes)
@@ -119,7 +122,9 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     measure('copies with a killed leader', sharedCopies(lab, sizeOf(image)), { atMost: 2.3 })
   })
 
-  it("is given up by a leader whose containerd dies, before the download's own timeout", async () => {
+  it("is given up by a leader whose containerd dies, before the download's own timeout", {
+    skip: beyondGate,
+  }, async () => {
     const { name, image, big } = await newImage(lab, 16 * mib)
     const pulls = new Map(lab.nodes.map((node) => [node, outcome(node.containerd.pull(name))]))
     const leader = await leaderOf(big, lab.nodes)
@@ -141,7 +146,7 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     }
   })
 
-  it('is given up by a leader whose containerd stops responding', async () => {
+  it('is given up by a leader whose containerd stops responding', { skip: beyondGate }, async () => {
     const { name, image, big } = await newImage(lab, 16 * mib)
     const pulls = lab.nodes.map(({ containerd }) => outcome(containerd.pull(name)))
     const leader = await leaderOf(big, lab.nodes)
@@ -158,7 +163,7 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
   })
 
   for (const status of [429, 401]) {
-    it(`completes when upstream responds ${status} to the leader only`, async () => {
+    it(`completes when upstream responds ${status} to the leader only`, { skip: beyondGate }, async () => {
       const { name, image, big } = await newImage(lab, 12 * mib)
       const pulls = new Map(lab.nodes.map((node) => [node, outcome(node.containerd.pull(name))]))
       const leader = await leaderOf(big, lab.nodes)
@@ -172,7 +177,7 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     })
   }
 
-  it('completes on every node when Starling is killed on the steward', async () => {
+  it('completes on every node when Starling is killed on the steward', { skip: beyondGate }, async () => {
     const { name, image, big } = await newImage(lab, 16 * mib)
     const pulls = lab.nodes.map(({ containerd }) => outcome(containerd.pull(name)))
     await leaderOf(big, lab.nodes)
@@ -194,7 +199,9 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     measure('copies with a killed steward', sentByUpstream(lab) / sizeOf(image), { atMost: 3.3 })
   })
 
-  it('completes when a follower cancels its pull of a layer that two images share', async () => {
+  it('completes when a follower cancels its pull of a layer that two images share', {
+    skip: beyondGate,
+  }, async () => {
     const layers = [{ sizeBytes: 12 * mib }]
     const images = [2 * mib, 2 * mib + 1000].map((sizeBytes) =>
       buildImage({ seed: 'two at once', layers: [...layers, { sizeBytes }] }),
@@ -268,7 +275,9 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     measure('copies with two platforms', sharedCopies(lab, size), { atMost: 1.5 })
   })
 
-  it("does not wait for another platform's leader, although ctr --local reads every manifest", async (t) => {
+  it("does not wait for another platform's leader, although ctr --local reads every manifest", {
+    skip: beyondGate,
+  }, async (t) => {
     const skip = (await containerdReleases()).at(-1)?.skip
     if (skip) return t.skip(skip)
     const platforms = ['amd64', 'arm64'].map((architecture) => ({ os: 'linux', architecture }))

@@ -8,7 +8,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
-import { testedReleases } from '../support/scope.ts'
+import { beyondGate, testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import {
   type Lab,
@@ -157,7 +157,9 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
     })
   }
 
-  it('moved tags and registry outages are also handled with the "*" mirror', async () => {
+  it('moved tags and registry outages are also handled with the "*" mirror', {
+    skip: beyondGate,
+  }, async () => {
     for (const { starling } of lab.nodes) {
       const reloads = (await starling.metric('starling_reloads_total')) ?? 0
       await writeFile(starling.registriesFile, 'mirrors: {"*": }\n')

@@ -10,6 +10,7 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { programFiles } from '../support/program-files.ts'
+import { beyondGate } from '../support/scope.ts'
 import { digestOnDisk, madeUp, registry, waitHolders, wrongBlobs } from './containerd-lab.ts'
 import { type LazyLab, plainMirror, skipLazyLab, startLazyLab } from './lazy-lab.ts'
 
@@ -134,13 +135,13 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     await readNextFile()
   })
 
-  it('keeps reading from a slow holder', async () => {
+  it('keeps reading from a slow holder', { skip: beyondGate }, async () => {
     await scene.network.setRate(0, '4mbit')
     await readNextFile()
     await scene.network.setRate(0, '10gbit')
   })
 
-  it('waits for its only holder to return', async () => {
+  it('waits for its only holder to return', { skip: beyondGate }, async () => {
     await scene.holder.starling.kill()
     const failures = () => scene.reader.starling.metric('starling_transfers_total', '{outcome="unreachable"}')
     const before = (await failures()) ?? 0

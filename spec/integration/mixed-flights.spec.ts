@@ -5,7 +5,6 @@ import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { beyondGate } from '../support/scope.ts'
 import { ingestedBytes, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 import { assertRoles, mib, sharedCopies } from './flights-lab.ts'
@@ -24,7 +23,7 @@ const startTimeoutMs = 90_000
 const [sizeBytes, bytesPerSecond] = [24 * mib, 8 * mib]
 
 describe('nodes of this version and of earlier releases', {
-  skip: skipLab || beyondGate || skipWithoutReleased(release040),
+  skip: skipLab || skipWithoutReleased(release040),
 }, () => {
   let lab: Lab
   before(async () => {

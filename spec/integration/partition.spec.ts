@@ -13,6 +13,7 @@ import { type Cluster, createCluster, type NodeConfigFile } from '../support/clu
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { beyondGate } from '../support/scope.ts'
 
 const nameOf = (repository: string) => `registry.test/${repository}:1`
 const imageOf = (seed: string, sizeBytes = 50_000) => buildImage({ seed, layers: [{ sizeBytes }] })
@@ -107,7 +108,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     },
   }
   for (const [index, [what, change]] of Object.entries(changes).entries())
-    it(`recovers two nodes when one ${what}`, async (t) => {
+    it(`recovers two nodes when one ${what}`, { skip: beyondGate }, async (t) => {
       const [all, changed, [other]] = [pick(0, 1, 2, 3), pick(2, 3), pick(0)]
       assert.ok(other)
       const put = async (holder: ClusterNode, when: string) => {

@@ -232,7 +232,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await assert.rejects(pull(current, closed))
   })
 
-  describe('with public.imports', () => {
+  describe('with public.imports', { skip: beyondGate }, () => {
     before(() => setPublic(lab, { imports: true }))
     after(() => setPublic(lab, {}))
 
@@ -265,7 +265,9 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
       for (const name of [...built, ...archived]) await pull(lab.node(2), name)
     })
 
-    it('tells an image that K3s has imported from one that it has pulled and pinned', async () => {
+    it('tells an image that K3s has imported from one that it has pulled and pinned', {
+      skip: beyondGate,
+    }, async () => {
       for (const [index, holder] of lab.nodes.entries()) {
         const { starling, containerd } = holder
         const other = lab.node((index + 1) % 3)

@@ -57,7 +57,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
 
   // A history needs empty nodes, so these run first.
   for (const [index, mode] of modes.entries())
-    it(`follows the manual's rules through a generated history in the mode ${mode}`, async () => {
+    it(`follows the manual's rules through a generated history in the mode ${mode}`, {
+      skip: mode !== 'credentials' && beyondGate,
+    }, async () => {
       const seed = simulationSeed(1) + index
       await world.setMode(mode)
       const finding = await runHistory(world, seed, 16)
@@ -282,7 +284,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     assert.ok(!(await reports(first, 'PRIVATE_UNVERIFIED', madeUp)))
   })
 
-  it('provokes fewer than five refusals when a node starts with many private tags', async () => {
+  it('provokes fewer than five refusals when a node starts with many private tags', {
+    skip: beyondGate,
+  }, async () => {
     const names = await Promise.all(
       Array.from({ length: 15 }, (_, tag) => push('team/many', undefined, `${tag}`)),
     )

@@ -32,7 +32,7 @@ describe('pulls with real containerd, compared with a node without Starling', { 
   for (const [index, [title, steps]] of Object.entries({ ...samples, ...tagSamples }).entries())
     it(`keep the contract ${title}`, () => run(1_000_000 + index, steps, title in outageSamples))
 
-  it('keep the contract in outages without a second entry in hosts.toml', async (t) => {
+  it('keep the contract in outages without a second entry in hosts.toml', { skip: beyondGate }, async (t) => {
     world.layout.hasSecondEntry = false
     t.after(() => Object.assign(world.layout, { hasSecondEntry: true }))
     for (const [index, steps] of Object.values(outageSamples).entries()) await run(2_000_000 + index, steps)
@@ -52,7 +52,7 @@ describe('pulls with real containerd, compared with a node without Starling', { 
     return run(3_000_000, steps, true)
   })
 
-  it('keep the contract through a generated history', () => run(simulationSeed(1), 16))
+  it('keep the contract through a generated history', { skip: beyondGate }, () => run(simulationSeed(1), 16))
 
   it("check the previous release's grants again once the registry responds, and explain their basis", {
     skip: beyondGate || skipWithoutReleased(release),

@@ -9,7 +9,6 @@ import { withCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { beyondGate } from '../support/scope.ts'
 
 const withinMs = 30_000
 
@@ -23,7 +22,7 @@ async function refusals(node: ClusterNode): Promise<number> {
   return counts.reduce<number>((sum, count) => sum + (count ?? 0), 0)
 }
 
-describe('a cluster of the released version', { skip: beyondGate || skipWithoutReleased() }, () => {
+describe('a cluster of the released version', { skip: skipWithoutReleased() }, () => {
   it('is upgraded node by node and partly rolled back, while membership and sharing keep working', async (t) => {
     const [released, current] = [await releasedBin(), await builtBin()]
     await withCluster({ nodes: 6, bin: released }, async ({ nodes, node, trustDir }) => {

@@ -12,7 +12,6 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitAllAlive } from '../support/cluster/views.ts'
 import { eventually } from '../support/eventually.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { beyondGate } from '../support/scope.ts'
 
 const waits = { timeoutMs: 60_000, intervalMs: 100 }
 
@@ -39,7 +38,7 @@ async function assertShare(one: ClusterNode, other: ClusterNode): Promise<void> 
   }
 }
 
-describe('servers of the released version', { skip: beyondGate || skipWithoutReleased() }, () => {
+describe('servers of the released version', { skip: skipWithoutReleased() }, () => {
   it('replicate their state with upgraded servers, which block the names of revoked nodes', async () => {
     const [released, current] = [await releasedBin(), await builtBin()]
     await using nodes = await createJoinedNodes({ bin: released })

@@ -14,7 +14,6 @@ import { runOrFail } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 
 const waits = { timeoutMs: 60_000, intervalMs: 100 }
 const newVersion = '99.0.0'
@@ -78,9 +77,7 @@ async function pack(program: string, name: string, version?: string): Promise<vo
 const versionsOf = async (node: ClusterNode) =>
   (await node.ops<PeerView[]>('peers')).filter(({ state }) => state === 'alive').map(({ version }) => version)
 
-describe('docs/upgrading.md', {
-  skip: skipWithout('npm', 'tar') || beyondGate || skipWithoutReleased(),
-}, () => {
+describe('docs/upgrading.md', { skip: skipWithout('npm', 'tar') || skipWithoutReleased() }, () => {
   before(async () => {
     nodes = await createJoinedNodes()
     await pack(await releasedBin(), 'OLD')

@@ -8,6 +8,7 @@ import { containerdAvailable } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { endOwned, runToEnd, startOwned } from '../support/processes.ts'
 import { projectDir, readPackageFile } from '../support/project.ts'
+import { beyondGate } from '../support/scope.ts'
 
 const main = join(projectDir, 'scripts', 'demo', 'main.ts')
 /** Few nodes and a fast link keep the test short. */
@@ -81,7 +82,9 @@ describe('the demo', () => {
     )
   })
 
-  it('works with real containerd instances', { skip: containerdAvailable() ?? false }, async () => {
+  it('works with real containerd instances', {
+    skip: (beyondGate || containerdAvailable()) ?? false,
+  }, async () => {
     const args = [main, '--containerd', ...short]
     const { code, stdout, stderr } = await runToEnd(process.execPath, args, { timeoutMs: 120_000 })
     assert.equal(code, 0, `${stdout}\n${stderr}`)

@@ -5,6 +5,7 @@ import { simulationSeed } from '../sim/random.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { waitAllKept } from '../support/containers.ts'
 import { isMeasuring, measure } from '../support/limits.ts'
+import { beyondGate } from '../support/scope.ts'
 import { registryKinds } from '../support/upstream-registry.ts'
 import { planRound, selectScenarios } from './plan.ts'
 import { checkRound, limitOf } from './report.ts'
@@ -43,7 +44,7 @@ const rounds = [
   ['hung-download:first:healthy:warm', 'token'],
 ] as const
 
-/** The gate plays the first round of each fault and of each uplink state. The benchmark plays all. */
+/** The tests play the first round of each fault and of each uplink state, and the gate those with credentials. The benchmark plays all. */
 const isPlayed = (index: number) => {
   const isFirst = (field: number) => {
     const values = rounds.map(([selector]) => selector.split(':')[field])
@@ -61,7 +62,9 @@ function judge(name: string, result: RoundResult): string[] {
 const skip = skipLab || skipWithoutNamespaces()
 
 for (const registryKind of registryKinds)
-  describe(`pulls during faults, ${registryKind} registry, seed ${seed}`, { skip }, () => {
+  describe(`pulls during faults, ${registryKind} registry, seed ${seed}`, {
+    skip: (registryKind === 'open' && beyondGate) || skip,
+  }, () => {
     let testbed: Testbed
     const total = { rounds: 0, peerBytes: 0 }
     before(async () => {

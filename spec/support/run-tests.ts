@@ -18,20 +18,15 @@ import {
   groupsOf,
   hasRepetitions,
   isPreRelease,
-  nameFilterOf,
   nodeFlagsOf,
-  type Selection,
   startsNodes,
   type TestGroup,
 } from './test-run/groups.ts'
 import { type RunnerOptions, readOptions } from './test-run/options.ts'
 import { installMissingPackages, packagesOf } from './test-run/packages.ts'
-import { type FileResult, runFile } from './test-run/run-file.ts'
+import { type FileResult, type NameFilter, runFile } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
-
-/** Which tests run in each spec file. */
-type Selected = ReadonlyMap<string, Selection>
 
 /** One `FileResult` per line, with the duration of each test. `--rest` continues the file of the quick run. */
 const resultsFile = join(projectDir, '.tmp', 'test-results.ndjson')
@@ -61,10 +56,10 @@ async function runChecks(): Promise<Part[]> {
   ]
 }
 
-async function runAndTell(file: string, group: TestGroup, selection: Selection): Promise<FileResult> {
+async function runAndTell(file: string, group: TestGroup, filter: NameFilter): Promise<FileResult> {
   const { timeoutMs, isBackground } = group
   const result = await runFile(file, timeoutMs, {
-    ...nameFilterOf(file, selection),
+    ...filter,
     isBackground,
     nodeFlags: nodeFlagsOf(file),
   })
@@ -77,8 +72,8 @@ async function runAndTell(file: string, group: TestGroup, selection: Selection):
 }
 
 /** @returns one part per directory, with the total duration of its files */
-async function runGroup(group: TestGroup, selected: Selected): Promise<Part[]> {
-  const run = (file: string) => runAndTell(file, group, selected.get(file) ?? 'all')
+async function runGroup(group: TestGroup, filter: NameFilter): Promise<Part[]> {
+  const run = (file: string) => runAndTell(file, group, filter)
   const files = await runConcurrently(group.files, group.concurrency, run)
   return [...Map.groupBy(files, ({ file }) => folderOf(file))]
     .map(([name, members]) => {
@@ -103,7 +98,7 @@ function changedFiles(revision: string): string[] {
 
 /** `deferred` lists the files that a change affects, but whose slow tests do not run. */
 function select({ words, all, rest, release = false, changed: revision }: RunnerOptions): {
-  selected: Selected
+  specs: readonly string[]
   deferred: readonly string[]
 } {
   const selection = rest ? 'rest' : all || release || words.length > 0 ? 'all' : 'quick'
@@ -116,15 +111,12 @@ function select({ words, all, rest, release = false, changed: revision }: Runner
   const unknown = words.find((word) => !specs.some((file) => file.includes(word)))
   if (unknown !== undefined)
     fail(`no selected spec file has ${unknown} in its path; spec/pre-release needs --release`)
-  if (revision === undefined)
-    return { selected: new Map(specs.map((file) => [file, selection])), deferred: [] }
+  if (revision === undefined) return { specs, deferred: [] }
   const changed = changedFiles(revision)
   const affected = specsOf(changed, findSpecs(rest ? 'rest' : 'all').filter(isNamed), readSource)
   print(`${changed.length} files changed, which affects ${affected.length} spec files`)
   const { complete, deferred } = splitAffected(affected.filter(isOfRun), changed, selection)
-  const selected = new Map<string, Selection>(complete.map((file) => [file, rest ? 'rest' : 'all']))
-  for (const file of deferred) if (specs.includes(file)) selected.set(file, 'quick')
-  return { selected, deferred: [...deferred, ...affected.filter((file) => !isOfRun(file))] }
+  return { specs: complete, deferred: [...deferred, ...affected.filter((file) => !isOfRun(file))] }
 }
 
 function printDeferred(files: readonly string[]): void {
@@ -137,8 +129,7 @@ function printDeferred(files: readonly string[]): void {
 
 async function main(): Promise<void> {
   const options = readOptions()
-  const { selected, deferred } = select(options)
-  const specs = [...selected.keys()]
+  const { specs, deferred } = select(options)
   const hasChecks = options.words.length === 0 && !options.rest && !options.release && options.checks
   const packages = [...packagesOf(specs), ...(hasChecks ? ['shellcheck'] : [])]
   if (options.list) {
@@ -158,7 +149,7 @@ async function main(): Promise<void> {
   if (!options.rest) writeFileSync(resultsFile, '')
   const running: Promise<Part[]>[] = []
   for (const group of groupsOf(specs)) {
-    const result = runGroup(group, selected)
+    const result = runGroup(group, options)
     running.push(result)
     if (!group.isBackground) await result
   }

@@ -2,12 +2,13 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { Build } from '../../../lib/import/desired/entries.ts'
 import { seededRng, simulationSeed } from '../../sim/random.ts'
+import { isGate } from '../../support/scope.ts'
 import { runHistory } from './run-history.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 import type { SimulatedNode } from './simulated-node.ts'
 
 const first = simulationSeed(1)
-const count = 20
+const count = isGate ? 8 : 20
 
 for (let seed = first; seed < first + count; seed++)
   it(`imports stay available or are reported, with seed ${seed}`, () => runHistory(seed))

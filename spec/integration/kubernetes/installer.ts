@@ -12,6 +12,7 @@ import { k3sLayout } from '../../support/kube/layouts.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
 import { failingOutput, type Shell } from '../../support/kube/workstation.ts'
 import { endBy, startOwned } from '../../support/processes.ts'
+import { beyondGate } from '../../support/scope.ts'
 import { htpasswd, pullSecret } from '../../support/upstream-registry.ts'
 import { nodeCredential, registryPorts } from './k3s-files.ts'
 
@@ -25,7 +26,9 @@ export function preflightTests(getCluster: () => KubeCluster, shell: Shell): voi
     assert.doesNotMatch(await shell('kubectl get namespaces'), /starling/)
   })
 
-  it('names the nodes with a taken port or a bypassed mirror, and leaves nothing behind', async (test) => {
+  it('names the nodes with a taken port or a bypassed mirror, and leaves nothing behind', {
+    skip: beyondGate,
+  }, async (test) => {
     const [first, second] = getCluster().machines as [KubeMachine, KubeMachine]
     const listen = "require('node:net').createServer().listen(5011)"
     const [enter = '', ...target] = second.entry().slice(0, 3)
@@ -98,7 +101,9 @@ export function installedReleaseTests(getCluster: () => KubeCluster, shell: Shel
     )
   })
 
-  it('upgrades to another program after an interruption, keeps its values, and rolls back, while no pull fails', async () => {
+  it('upgrades to another program after an interruption, keeps its values, and rolls back, while no pull fails', {
+    skip: beyondGate,
+  }, async () => {
     const cluster = getCluster()
     await pushImage(cluster.registry, 'team/steady:1', await sleepingImage('steady'))
     const next = join(cluster.dir, 'next')

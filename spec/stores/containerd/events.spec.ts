@@ -8,6 +8,7 @@ import type { ContentStore, StoreChange } from '../../../lib/core/content-store.
 import type { Digest } from '../../../lib/core/digest.ts'
 import { createContainerdStore } from '../../../lib/stores/containerd/store.ts'
 import { eventually } from '../../support/eventually.ts'
+import { beyondGate } from '../../support/scope.ts'
 import { type ScriptedContainerd, startScripted, stringField } from '../../support/scripted-containerd.ts'
 import { quietPorts, Recording } from '../../support/store-testing.ts'
 
@@ -136,7 +137,9 @@ describe('events from a scripted containerd', () => {
     await eventually(() => told.target('registry.test/gap:1') === target)
   })
 
-  it('handles a burst of 10,000 images with few listings and no backlog for a slow listener', async () => {
+  it('handles a burst of 10,000 images with few listings and no backlog for a slow listener', {
+    skip: beyondGate,
+  }, async () => {
     const sizes: number[] = []
     const told = new Recording()
     await store.start(async (change: StoreChange) => {

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { basename, dirname } from 'node:path/posix'
 import { projectDir } from '../project.ts'
 import { dependencyReader, type ReadText } from './dependencies.ts'
-import { folderOf, isEntirelyQuick, type Selection, startsNodes } from './groups.ts'
+import { folderOf, isQuick, type Selection, startsNodes } from './groups.ts'
 
 /** A change to one of these files can affect every spec. */
 const basics: ReadonlySet<string> = new Set(['package.json', 'package-lock.json', 'tsconfig.json'])
@@ -41,7 +41,7 @@ export function specsOf(changed: readonly string[], specs: readonly string[], re
 export function splitAffected(affected: readonly string[], changed: readonly string[], selection: Selection) {
   const own = new Set(changed.map((path) => path.replace(/^lib\/(.*)\.ts$/, 'spec/$1.spec.ts')))
   const { complete = [], deferred = [] } = Object.groupBy(affected, (spec) =>
-    selection !== 'quick' || own.has(spec) || isEntirelyQuick(spec) ? 'complete' : 'deferred',
+    selection !== 'quick' || own.has(spec) || isQuick(spec) ? 'complete' : 'deferred',
   )
   return { complete, deferred }
 }

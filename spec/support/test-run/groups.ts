@@ -2,7 +2,6 @@ import { globSync } from 'node:fs'
 import { projectDir } from '../project.ts'
 import { dependencyReader, readSource } from './dependencies.ts'
 import { longSpecs } from './long-specs.ts'
-import type { NameFilter } from './run-file.ts'
 import type { Concurrency } from './schedule.ts'
 
 /** Spec files that run together. */
@@ -23,26 +22,20 @@ export function startsNodes(file: string): boolean {
   return heavyFolders.has(folderOf(file))
 }
 
-/**
- * The heavy tests that `npm test` runs, one per main feature. Each value is a prefix of the test names, and `''`
- * selects the whole file. All others run only with `npm run test:all`.
- */
-const quickPaths: Readonly<Record<string, string>> = {
-  'spec/integration/containerd-releases.spec.ts': '',
-  'spec/integration/flights.spec.ts': 'is shared, arrives intact',
-  'spec/integration/gates.spec.ts': 'refuses a node with',
-  'spec/integration/join.spec.ts': 'opens no port by default',
-  'spec/integration/partition.spec.ts': 'keeps working on both sides of a partition',
-  'spec/integration/released-api.spec.ts': '',
-  'spec/integration/reload.spec.ts': '',
-  'spec/integration/transfer-faults.spec.ts': 'arrives intact when a holder is killed',
-  'spec/packaging/chart.spec.ts': '',
-  'spec/packaging/demo.spec.ts': 'shows a pull without and with Starling',
-  'spec/packaging/packed.spec.ts': '',
-}
-
-/** The other tests of these files depend on those of the quick run, so `--rest` repeats them. */
-const repeatedSpecs: ReadonlySet<string> = new Set(['spec/integration/join.spec.ts'])
+/** The heavy files that `npm test` runs, one per main feature. Each runs completely, so that the gate starts its lab only once. */
+const quickSpecs: ReadonlySet<string> = new Set([
+  'spec/integration/containerd-releases.spec.ts',
+  'spec/integration/flights.spec.ts',
+  'spec/integration/gates.spec.ts',
+  'spec/integration/join.spec.ts',
+  'spec/integration/partition.spec.ts',
+  'spec/integration/released-api.spec.ts',
+  'spec/integration/reload.spec.ts',
+  'spec/integration/transfer-faults.spec.ts',
+  'spec/packaging/chart.spec.ts',
+  'spec/packaging/demo.spec.ts',
+  'spec/packaging/packed.spec.ts',
+])
 
 /** The longest files start first, so that none of them is left running alone at the end. */
 const longestSpecs: readonly string[] = [
@@ -50,6 +43,7 @@ const longestSpecs: readonly string[] = [
   'spec/integration/kubernetes-k3s.spec.ts',
   'spec/integration/kubernetes-import.spec.ts',
   'spec/integration/kubernetes-keep.spec.ts',
+  'spec/integration/kubernetes-pressure.spec.ts',
   'spec/integration/kubernetes-restart.spec.ts',
   'spec/integration/install.spec.ts',
   'spec/packaging/dockerfile.spec.ts',
@@ -57,6 +51,10 @@ const longestSpecs: readonly string[] = [
   'spec/packaging/release.spec.ts',
   'spec/packaging/from-git.spec.ts',
   'spec/integration/cluster-import.spec.ts',
+  'spec/integration/pull-contract.spec.ts',
+  'spec/integration/private-credentials.spec.ts',
+  'spec/integration/keep-faults.spec.ts',
+  'spec/integration/keep.spec.ts',
   'spec/integration/transfer-faults.spec.ts',
   'spec/integration/upgrading.spec.ts',
   'spec/integration/ways-back.spec.ts',
@@ -117,9 +115,25 @@ const deploymentSpecs: ReadonlySet<string> = new Set([
   'spec/packaging/release.spec.ts',
 ])
 
+/** These specs repeat a feature of the gate with more load, more nodes, random kills, another store or an older release. */
+const repeatingSpecs: ReadonlySet<string> = new Set([
+  'spec/integration/airgap.spec.ts',
+  'spec/integration/containerd-job.spec.ts',
+  'spec/integration/import-memory.spec.ts',
+  'spec/integration/lying-holders.spec.ts',
+  'spec/integration/many-nodes.spec.ts',
+  'spec/integration/mixed-flights.spec.ts',
+  'spec/integration/rolling-upgrade.spec.ts',
+  'spec/integration/rotation-killed.spec.ts',
+  'spec/integration/server-upgrade.spec.ts',
+  'spec/integration/transfer-clients.spec.ts',
+  'spec/integration/transfer-requests.spec.ts',
+  'spec/integration/upgrading.spec.ts',
+])
+
 /** These specs are too slow for the gate, and run only with `--release` or by name. */
 export const isPreRelease = (file: string): boolean =>
-  folderOf(file) === 'pre-release' || deploymentSpecs.has(file)
+  folderOf(file) === 'pre-release' || deploymentSpecs.has(file) || repeatingSpecs.has(file)
 
 const readHelpers = dependencyReader((path) =>
   /^spec\/(?!support\/)/.test(path) ? readSource(path) : undefined,
@@ -132,30 +146,14 @@ const runsAlone = (file: string) => aloneSpecs.has(file) || folderOf(file) === '
 
 export type Selection = 'quick' | 'rest' | 'all'
 
-/** The name prefix of a file's tests in the quick run: `''` for all, undefined for none. */
-function quickPart(file: string): string | undefined {
-  if (startsNodes(file)) return quickPaths[file]
-  return longSpecs.has(file) ? undefined : ''
-}
-
-export const isEntirelyQuick = (file: string): boolean => quickPart(file) === ''
-
-/** Selects the tests of a file that belong to a selection. */
-export function nameFilterOf(file: string, selection: Selection): NameFilter {
-  const part = quickPart(file)
-  if (selection === 'all' || part === undefined || part === '') return {}
-  if (selection === 'quick') return { only: part }
-  return repeatedSpecs.has(file) ? {} : { except: part }
-}
+export const isQuick = (file: string): boolean =>
+  startsNodes(file) ? quickSpecs.has(file) : !longSpecs.has(file)
 
 /** The spec files of the repository that belong to a selection. */
 export function findSpecs(selection: Selection): string[] {
   const files = globSync('spec/**/*.spec.ts', { cwd: projectDir }).sort()
   if (selection === 'all') return files
-  return files.filter((file) => {
-    const part = quickPart(file)
-    return selection === 'quick' ? part !== undefined : part !== ''
-  })
+  return files.filter((file) => isQuick(file) === (selection === 'quick'))
 }
 
 /**

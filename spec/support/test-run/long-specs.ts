@@ -12,6 +12,7 @@ export const longSpecs: ReadonlySet<string> = new Set([
   'spec/config/config-file.spec.ts',
   'spec/config/hosts/configure-crash.spec.ts',
   'spec/config/settings-watcher.spec.ts',
+  'spec/keep/histories/disturbances.spec.ts',
   'spec/membership/machine/service.spec.ts',
   'spec/network/bus.spec.ts',
   'spec/network/gates.spec.ts',

@@ -1,6 +1,7 @@
 import { Command, Option } from 'commander'
+import type { NameFilter } from './run-file.ts'
 
-export interface RunnerOptions {
+export interface RunnerOptions extends NameFilter {
   readonly words: readonly string[]
   readonly all?: true
   readonly rest?: true
@@ -21,11 +22,13 @@ export function readOptions(): RunnerOptions {
     .option('--rest', 'run only the slow tests')
     .option(
       '--release',
-      'run only the checks before a release: its artifacts, other platforms and all released versions',
+      'run only the checks before a release: its artifacts, other platforms, older versions and further repetitions',
     )
     .addOption(
       new Option('--changed [revision]', 'run the tests affected by changes since a revision').preset('HEAD'),
     )
+    .option('--only <text>', 'run only the tests with this text in their names')
+    .option('--except <text>', 'skip the tests with this text in their names')
     .option('--list', 'print the selected files and their Debian packages, and run nothing')
     .option('--no-install', 'install and download nothing; skip tests whose programs are missing')
     .option('--no-checks', 'skip the linter and the type check')
