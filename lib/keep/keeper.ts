@@ -1,10 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type DiskUsage, diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
-import { backoffMs } from '../core/backoff.ts'
 import { describeError } from '../core/errors.ts'
 import type { StoredBlob } from '../core/image-writer.ts'
 import { type KeptCopy, type KeptImage, keptName, type LossCause, mergeKept } from '../core/kept-image.ts'
-import { createLru } from '../core/lru.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
@@ -13,18 +11,13 @@ import type { KeepResponse } from './plan/placement.ts'
 import { type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
 import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
 import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
+import { KeepRefusals } from './refusals.ts'
 import { ReleaseConsent, type ReleaseOptions } from './releases.ts'
 
 /** The limit for each queue. */
 const maxJobs = 32
-const maxRefusals = 4096
-/** A failure is reported for this long, so that the node that has requested the copy sees it. */
-const failureMs = 12_000
-/** `remove` reaches the nodes one after another, and the later ones must not restore the copy. */
-const removalMs = 600_000
 /** A last copy moves for this long after the last request for its space. */
 const displacementMs = 30_000
-const rewriteBackoff = { firstMs: failureMs, maxMs: 900_000 }
 
 export interface KeeperOptions {
   readonly local: LocalImages
@@ -63,16 +56,13 @@ export class Keeper {
   /** These three are by `keptName`. */
   readonly #standings = new Map<string, Planned>()
   readonly #displacedUntilMs = new Map<string, number>()
-  readonly #failures = new Map<string, number>()
   #excess: ReadonlySet<string> = new Set()
   readonly #consent: ReleaseConsent
   readonly #options: KeeperOptions
   readonly #planner: Planner
   readonly #jobs = new Map<string, Job>()
   readonly #releasing = new Set<string>()
-  readonly #refusals = createLru<string, { response: KeepResponse; atMs: number; untilMs: number }>(
-    maxRefusals,
-  )
+  readonly #refusals: KeepRefusals
   /** A long download must delay neither a release nor a copy of local blobs. */
   readonly #queues = { decisions: new SerialQueue(), writes: new SerialQueue(), downloads: new SerialQueue() }
   #deciding = 0
@@ -85,6 +75,7 @@ export class Keeper {
   constructor(options: KeeperOptions, planner: Planner) {
     this.#options = options
     this.#planner = planner
+    this.#refusals = new KeepRefusals(options.clock)
     this.#consent = new ReleaseConsent(planner)
   }
 
@@ -117,21 +108,10 @@ export class Keeper {
 
   /** Call when a copy has left the store. Returns whether that was not this node's own doing. */
   noteGone(name: string): boolean {
-    for (const known of [this.#standings, this.#displacedUntilMs, this.#failures]) known.delete(name)
+    for (const known of [this.#standings, this.#displacedUntilMs]) known.delete(name)
     if (this.#releasing.has(name)) return false
-    this.#refuse(name, 'declined', removalMs)
+    this.#refusals.removed(name)
     return true
-  }
-
-  #refuse(name: string, response: KeepResponse, forMs: number): void {
-    const { clock } = this.#options
-    this.#refusals.set(name, { response, atMs: clock.wallMs(), untilMs: clock.monotonicMs() + forMs })
-  }
-
-  #refusalOf(image: KeptImage): KeepResponse | undefined {
-    const refusal = this.#refusals.get(keptName(image))
-    if (refusal === undefined || this.#options.clock.monotonicMs() >= refusal.untilMs) return undefined
-    return refusal.response === 'declined' && image.sinceMs > refusal.atMs ? undefined : refusal.response
   }
 
   /** Decides on a request for a copy, and starts it. Never rejects. */
@@ -142,7 +122,7 @@ export class Keeper {
     const terms = termsOf(policy(), image, clock.wallMs())
     if (terms === undefined || this.#isStopped) return 'declined'
     if (isTaken()) return 'accepted'
-    const refusal = this.#refusalOf(image)
+    const refusal = this.#refusals.of(image)
     if (refusal !== undefined) return refusal
     if (this.#deciding >= maxJobs || this.#isBusy(!local.contentOf(image).isComplete)) return 'busy'
     this.#deciding += 1
@@ -219,7 +199,7 @@ export class Keeper {
     const fits = isDownload
       ? spareBytes(this.#disk, write) > 0
       : spareBytes(this.#disk, critical) >= extraBytes
-    if (!fits || this.#isBusy(isDownload) || this.#refusalOf(copy) !== undefined) return
+    if (!fits || this.#isBusy(isDownload) || this.#refusals.of(copy) !== undefined) return
     this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
   }
 
@@ -238,13 +218,11 @@ export class Keeper {
         controller.signal.throwIfAborted()
         if (isNew || local.copy(name) !== undefined) job.saving = save(copy, tags, controller.signal)
         await job.saving
-        this.#failures.delete(name)
+        if (local.copy(name) !== undefined) this.#refusals.saved(name)
         if (isNew) log.info({ image: name, reason: copy.reason, downloadBytes }, 'kept a copy of an image')
       } catch (error) {
         const { aborted } = controller.signal
-        const failures = this.#failures.get(name) ?? 0
-        if (local.copy(name) !== undefined) this.#failures.set(name, failures + 1)
-        this.#refuse(name, aborted ? 'full' : 'failed', backoffMs(failures, rewriteBackoff))
+        this.#refusals.failed(name, aborted ? 'full' : 'failed', !isNew)
         if (!aborted) log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
       }
       this.#jobs.delete(name)

@@ -1,5 +1,4 @@
 import { join } from 'node:path'
-import { setImmediate as turn } from 'node:timers/promises'
 import { evictOldest } from '../core/bounded.ts'
 import type { CatalogTag } from '../core/cluster.ts'
 import { isDigest } from '../core/digest.ts'
@@ -11,10 +10,10 @@ import { StateFile } from '../system/state-file.ts'
 import { buildMark, copyMark, type KeepCluster, reportersOf } from './plan/cluster.ts'
 import { restartMs } from './plan/memory.ts'
 import { keeperOrder } from './plan/placement.ts'
+import { visitInSlices } from './slices.ts'
 
 const maxLosses = 100
 const reportMs = 7 * 86_400_000
-const imagesPerSlice = 200
 
 type Build = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
 
@@ -109,13 +108,15 @@ export class Losses {
         .slice(0, copies + 1)
         .some(({ peerId }) => peerId === cluster.self.peerId),
     )
-    let count = 0
-    for (const { registry, repository, tag, digest } of registries.length > 0 ? images() : []) {
-      const build = { registry, repository, tag, digest }
-      if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, keepers: [] })
-      if (++count % imagesPerSlice === 0) await turn()
-    }
-    for (const [key, entry] of this.#watched) {
+    await visitInSlices(
+      registries.length > 0 ? images() : [],
+      clock,
+      ({ registry, repository, tag, digest }) => {
+        const build = { registry, repository, tag, digest }
+        if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, keepers: [] })
+      },
+    )
+    await visitInSlices(this.#watched, clock, ([key, entry]) => {
       const { build } = entry
       const keepers = cluster.marked(buildMark(build)).map(({ node }) => node.peerId)
       const isLive = (peerId: PeerId) => cluster.nodes(build.registry).some((node) => node.peerId === peerId)
@@ -130,12 +131,11 @@ export class Losses {
         this.#watched.delete(key)
       else {
         entry.missedMs ??= clock.monotonicMs()
-        if (clock.monotonicMs() - entry.missedMs < restartMs) continue
+        if (clock.monotonicMs() - entry.missedMs < restartMs) return
         this.#watched.delete(key)
         this.#add(build, build.digest, 'nodes-gone')
       }
-      if (++count % imagesPerSlice === 0) await turn()
-    }
+    })
     return this.#watched.values().some(({ missedMs }) => missedMs !== undefined)
   }
 }

@@ -1,4 +1,3 @@
-import { setImmediate as turn } from 'node:timers/promises'
 import type { CatalogMark } from '../core/cluster.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import type { Digest } from '../core/digest.ts'
@@ -26,9 +25,9 @@ import type { KeepResponse } from './plan/placement.ts'
 import { expiryOf, resolutionMs, ruleFor } from './plan/policy.ts'
 import { distinctBytes } from './plan/space.ts'
 import { type ImageRequests, KeepRequests } from './requests.ts'
+import { visitInSlices } from './slices.ts'
 import type { KeepState, ShortImage } from './status.ts'
 
-const sliceMs = 10
 /** Without any change, a plan only has to notice expiry. */
 const idleIntervalMs = 600_000
 /** The changes of a busy cluster may take this share of the time, but wait no longer than the limit. */
@@ -210,17 +209,8 @@ export class KeepReconciler {
     log.debug({ error: describeError(error) }, 'cannot update the kept copies')
   }
 
-  /** Yields to the event loop between slices, so that many images do not delay heartbeats. */
-  async #each<T>(items: Iterable<T>, visit: (item: T) => Promise<void> | undefined): Promise<void> {
-    const { clock } = this.#options
-    let sinceMs = clock.monotonicMs()
-    for (const item of items) {
-      if (this.#isStopped) return
-      await visit(item)
-      if (clock.monotonicMs() - sinceMs < sliceMs) continue
-      await turn()
-      sinceMs = clock.monotonicMs()
-    }
+  #each<T>(items: Iterable<T>, visit: (item: T) => Promise<void> | undefined): Promise<void> {
+    return visitInSlices(items, this.#options.clock, (item) => (this.#isStopped ? undefined : visit(item)))
   }
 
   async #plan(): Promise<void> {

@@ -284,9 +284,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     assert.ok(!(await reports(first, 'PRIVATE_UNVERIFIED', madeUp)))
   })
 
-  it('provokes fewer than five refusals when a node starts with many private tags', {
-    skip: beyondGate,
-  }, async () => {
+  it('provokes fewer than five refusals when a node starts with many private tags', async () => {
     const names = await Promise.all(
       Array.from({ length: 15 }, (_, tag) => push('team/many', undefined, `${tag}`)),
     )

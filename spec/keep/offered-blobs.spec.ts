@@ -1,16 +1,19 @@
 import assert from 'node:assert/strict'
-import { it } from 'node:test'
+import { it, type TestContext } from 'node:test'
 import { CopyWriter } from '../../lib/keep/copy-writer.ts'
 import { LocalImages } from '../../lib/keep/plan/local-images.ts'
 import { PullPriority } from '../../lib/keep/pull-priority.ts'
 import { fakeMirror } from '../support/fake-mirror.ts'
 import { keptCopy, layoutConfig } from '../support/fixtures.ts'
-import { buildImage } from '../support/oci-image.ts'
+import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { expectedBytes, quietPorts } from '../support/store-testing.ts'
 
-it('a new copy downloads a stored layer that the node does not offer, so that a peer authorizes it', async (t) => {
-  const image = await buildImage({ seed: 'app', layers: [{ sizeBytes: 10 }, { sizeBytes: 20 }] })
-  const hidden = image.layers[0]?.digest
+/** Saves a copy of an image whose blobs are all stored, and returns the digests that it requests from the mirror. */
+async function downloadsOf(
+  t: TestContext,
+  image: TestImage,
+  { hidden, masked }: Record<string, string | undefined>,
+) {
   const config = await layoutConfig(t, [{ name: 'unshared.test/secret:1', image }])
   const downloaded = fakeMirror(t, image)
   const copy = keptCopy({ digest: image.root.digest })
@@ -19,6 +22,7 @@ it('a new copy downloads a stored layer that the node does not offer, so that a 
     digest,
     sizeBytes: blob.descriptor.size,
     sources: [],
+    ...(digest === masked && { isMasked: true as const }),
     children: undefined,
   }))
   local.apply({ type: 'snapshot', images: [], blobs })
@@ -42,5 +46,17 @@ it('a new copy downloads a stored layer that the node does not offer, so that a 
     return []
   }
   await writer.save(copy, reportCopy, t.signal)
-  assert.deepEqual(downloaded, [copy.digest, hidden])
+  return downloaded
+}
+
+it('a new copy downloads a stored layer that the node does not offer, so that a peer authorizes it', async (t) => {
+  const image = await buildImage({ seed: 'app', layers: [{ sizeBytes: 10 }, { sizeBytes: 20 }] })
+  const hidden = image.layers[0]?.digest
+  assert.deepEqual(await downloadsOf(t, image, { hidden }), [image.root.digest, hidden])
+})
+
+it('a new copy gets a masked layer of another copy only through the mirror', async (t) => {
+  const image = await buildImage({ seed: 'app', layers: [{ sizeBytes: 10 }] })
+  const layer = image.layers[0]?.digest
+  assert.deepEqual(await downloadsOf(t, image, { masked: layer }), [image.root.digest, layer])
 })
