@@ -17,12 +17,30 @@ export interface ContainerdRelease {
   readonly skip: string | false
 }
 
-/** The Debian suite for each series. If a suite has moved to a newer version, that version is tested instead. */
+/** The Debian suite for each series. If a suite has moved to a newer version, that version is tested, with a warning. */
 const suites: readonly (readonly [series: string, suite: string])[] = [
   ['1.6', 'bookworm'],
   ['1.7', 'trixie'],
   ['2.1', 'sid'],
 ]
+
+/** The gate has passed with these. Debian removes superseded packages, so a download cannot require them. */
+const verifiedVersions: readonly string[] = ['1.6.20', '1.7.24', '2.1.9']
+const reportedVersions = new Set<string>()
+
+/** Warns once of a version that is not verified. The runner prints a file's output below its failures. */
+function warnIfUnverified(version: string | undefined): void {
+  if (version === undefined || verifiedVersions.includes(version) || reportedVersions.has(version)) return
+  reportedVersions.add(version)
+  process.emitWarning(
+    `containerd ${version} is not among the verified versions (${verifiedVersions.join(', ')}), so it may cause a failure that is no regression`,
+    {
+      code: 'UNVERIFIED_CONTAINERD',
+      detail:
+        'Repeat a failed test on the last commit that passed. Once the gate passes, add the version to spec/support/containerd-release.ts.',
+    },
+  )
+}
 
 const cacheDir = testCache('containerd')
 
@@ -123,16 +141,20 @@ async function releaseOf(
  */
 export async function containerdReleases(): Promise<readonly ContainerdRelease[]> {
   const installed = await versionIn(undefined)
-  return Promise.all(suites.map(([series, suite]) => releaseOf(series, suite, installed)))
+  const releases = await Promise.all(suites.map(([series, suite]) => releaseOf(series, suite, installed)))
+  for (const { version } of releases) warnIfUnverified(version)
+  return releases
 }
 
 type Programs = Pick<ContainerdRelease, 'binDir' | 'version'>
 let newest: Promise<Programs> | undefined
 
 /** The default for tests: the newest fetched release, unless the containerd on `PATH` is newer. */
-export function newestContainerd(): Promise<Programs> {
+export async function newestContainerd(): Promise<Programs> {
   newest ??= findNewest()
-  return newest
+  const programs = await newest
+  warnIfUnverified(programs.version)
+  return programs
 }
 
 /** The containerd on `PATH`, which needs no download. */
