@@ -54,6 +54,7 @@ jobs:
           fi
 
   # The gate's few seeds miss rare faults. These sweeps use virtual time, so they need no idle machine.
+  # spec/support/known-misses.ts lists the accepted misses, so a failure is a regression.
   sweeps:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04
@@ -61,7 +62,19 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [busy-node, first-rollout, link-bound, slow-nodes, sources]
+        part:
+          - registry/transfer/generated/mixes
+          - sim/busy-node
+          - sim/detection
+          - sim/first-rollout
+          - sim/flight-slots
+          - sim/flights
+          - sim/link-bound
+          - sim/long-waits
+          - sim/membership
+          - sim/rules
+          - sim/slow-nodes
+          - sim/sources
     steps:
       - uses: actions/checkout@v5
         with:
@@ -70,6 +83,6 @@ jobs:
         with:
           node-version: 24
       - run: npm ci
-      - run: npm run bench -- limits --part "sim/$PART"
+      - run: npm run bench -- limits --part "$PART"
         env:
           PART: ${{ matrix.part }}

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { downloadSlots } from '../../lib/core/lookup.ts'
-import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
+import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { type BusyPull, busyPull, shapedImage, starvedShare } from './rollout/busy-node.ts'
+import { verdictOf } from './verdict.ts'
+import './speed-ups.ts'
 
 const shapes = [1, 4, 30, 'uneven'] as const
 
@@ -30,6 +32,13 @@ for (const [sizeMb, busy] of [
       return verdictOf(outcome, { seconds: control.seconds + 10 })
     }))
 }
+
+test('a busy node is at most 10 s late in a pull of three minutes', () =>
+  assertSweep(longPullSeeds, async (seed) => {
+    const pull = pullOf(seed, 14e9)
+    const control = await busyPull({ ...pull, network: { seed, hasMirror: false } })
+    return verdictOf(await busyPull(pull), { seconds: control.seconds + 10 })
+  }))
 
 test('a busy node that sees a favoured containerd is at most 10 s late', () =>
   assertSweep(consecutiveSeeds(4), async (seed) => {

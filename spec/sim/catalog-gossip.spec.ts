@@ -12,6 +12,7 @@ import {
 } from './catalog-truth.ts'
 import { simulationSeed } from './random.ts'
 import type { SimCatalog } from './sim-catalog.ts'
+import './speed-ups.ts'
 
 const seed = simulationSeed(20_301_103)
 const nodes = 40

@@ -2,6 +2,7 @@ import { describe, it } from 'node:test'
 import { CatalogCluster } from './catalog-cluster.ts'
 import { assertConverges, onlyHub, Stores, startAll } from './catalog-truth.ts'
 import { simulationSeed } from './random.ts'
+import './speed-ups.ts'
 
 describe('catalogs that changed on both sides of a partition', () => {
   for (const [nodes, left, seeds] of [

@@ -10,6 +10,7 @@ import {
   startAll,
 } from './catalog-truth.ts'
 import { simulationSeed } from './random.ts'
+import './speed-ups.ts'
 
 type Step =
   | { readonly do: 'put'; readonly node: number; readonly tag: number; readonly content: number }

@@ -12,6 +12,7 @@ import {
   startAll,
 } from './catalog-truth.ts'
 import { simulationSeed } from './random.ts'
+import './speed-ups.ts'
 
 const calm: Omit<ClusterOptions, 'nodes' | 'seed'> = { lossRate: 0, tamperRate: 0, mirrors: onlyHub }
 

@@ -5,12 +5,14 @@ import { quantile } from '../bench/support/statistics.ts'
 import { SimKernel } from './kernel.ts'
 import { type ClusterOptions, SimCluster } from './membership/cluster.ts'
 import { assertQueuesBounded, detectionMs, findDisagreement } from './membership/invariants.ts'
+import { runCount } from './misses.ts'
 import { simulationSeed } from './random.ts'
+import './speed-ups.ts'
 
 const nodes = 50
 const seed = simulationSeed(20_301_103)
 /** For measurements, increase the number of runs with `STARLING_SIM_RUNS=1000`. */
-const runs = Number(process.env.STARLING_SIM_RUNS ?? 10)
+const runs = runCount(3, 10)
 const network = { lossRate: 0.001, duplicateRate: 0.001, minDelayMs: 0.2, maxDelayMs: 2, tailMs: 0.5 }
 
 function settled(options: ClusterOptions, seedOfRun: number, count = nodes): SimCluster {

@@ -2,18 +2,26 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { OwnLink } from '../../lib/routing/capacity/own-link.ts'
-import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
+import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { layersOf, mbit, type Network, network, sizeOf } from './rollout/network.ts'
+import { verdictOf } from './verdict.ts'
+import './speed-ups.ts'
 
 const seeds = consecutiveSeeds(4)
 
 const newCluster = (nodes: number, more: Partial<Network>) =>
   new Cluster(network(nodes, { registry: 'private', ...more }))
 
-for (const sizesMib of [[30], [14, 20, 0.001, 0.001, 0.002, 0.005], [8, 8, 8, 8]]) {
+for (const [sizesMib, sweepSeeds] of [
+  [[30], seeds],
+  [[14, 20, 0.001, 0.001, 0.002, 0.005], seeds],
+  [[8, 8, 8, 8], seeds],
+  // These take four minutes.
+  [[100, 160], longPullSeeds],
+] as const) {
   test(`layers of ${sizesMib.join(', ')} MiB cross a slow uplink once`, async () => {
-    await assertSweep(seeds, async (seed) => {
+    await assertSweep(sweepSeeds, async (seed) => {
       const layers = layersOf(`${seed}`, ...sizesMib)
       const outcome = await newCluster(3, { seed, registryMbit: 9 }).start(layers).finish()
       return verdictOf(outcome, { registryCopies: 1.1, seconds: (1.1 * sizeOf(layers)) / (9 * mbit) })

@@ -5,13 +5,15 @@ import type { PeerId } from '../../lib/core/peer-id.ts'
 import { decodeFlightMessage, encodeFlightMessage } from '../../lib/flights/planner/messages.ts'
 import { defaultFlightSettings } from '../../lib/flights/planner/settings.ts'
 import { fc } from '../support/fast-check.ts'
+import { runCount } from './misses.ts'
 import { simulationSeed } from './random.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, mib, network } from './rollout/network.ts'
 import { finishObserved } from './rollout/waits.ts'
+import './speed-ups.ts'
 
 const seed = simulationSeed(20_301_103)
-const numRuns = Number(process.env.STARLING_SIM_RUNS ?? 30)
+const numRuns = runCount(6, 30)
 
 async function finish(cluster: Cluster) {
   const outcome = await finishObserved(cluster)

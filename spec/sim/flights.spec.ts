@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { fc } from '../support/fast-check.ts'
+import { runCount } from './misses.ts'
 import { simulationSeed } from './random.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, mbit, mib, type Network, network } from './rollout/network.ts'
 import { finishObserved } from './rollout/waits.ts'
+import './speed-ups.ts'
 
 const seed = simulationSeed(20_301_102)
 
@@ -34,13 +36,13 @@ test(`followers keep their parent while a small blob arrives slowly (seed ${seed
 
 // A starved leader can be slow enough for a trial, which repeats the image's only layer.
 test('twenty nodes that are starved of CPU half of the time download at most 1.3 copies on average', async () => {
-  const { meanCopies } = await smallBlob({ pauseMs: 1000 }, 12)
+  const { meanCopies } = await smallBlob({ pauseMs: 1000 }, runCount(4, 12))
   assert.ok(meanCopies <= 1.3, `${meanCopies} copies`)
 })
 
 test('twenty nodes download one copy despite 10% message loss or a round trip of 800 ms', async () => {
   for (const more of [{ lossRate: 0.1 }, { nodeRoundTripMs: 800 }]) {
-    const { copies } = await smallBlob(more, 3)
+    const { copies } = await smallBlob(more, runCount(1, 3))
     assert.ok(copies <= 1.1, `${copies} copies with ${JSON.stringify(more)}`)
   }
 })

@@ -2,12 +2,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { digestOf } from '../flights/planner/support.ts'
-import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
+import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { firstRollout, linkBoundCase } from './rollout/link-bound.ts'
 import { Download } from './rollout/machine.ts'
 import { image, imageName, layersOf, mbit, mib, type Network, network } from './rollout/network.ts'
+import { verdictOf } from './verdict.ts'
+import './speed-ups.ts'
 
 async function rollOut(nodes: number, holders: number, seed: number, more: Partial<Network> = {}) {
   const one = linkBoundCase(nodes, holders, seed)
@@ -22,13 +24,20 @@ for (const [nodes, holders, maxTime, maxCopies] of [
   [30, 0, 1.25, 1.1],
 ] as const) {
   test(`${nodes} nodes with ${holders} holders need at most ${maxTime} times the link time`, () =>
-    assertSweep(consecutiveSeeds(nodes < 10 ? 6 : 1), async (seed) =>
+    assertSweep(consecutiveSeeds(nodes < 10 ? 2 : 1), async (seed) =>
       verdictOf(await rollOut(nodes, holders, seed), { time: maxTime, registryCopies: maxCopies }),
     ))
 }
 
+test('4 nodes keep those limits in a rollout of three minutes', () =>
+  assertSweep(longPullSeeds, async (seed) => {
+    const holders = seed % 2
+    const outcome = await firstRollout({ ...linkBoundCase(4, holders, seed), limitSeconds: 180 })
+    return verdictOf(outcome, { seconds: (holders === 0 ? 1.25 : 1.3) * 180, registryCopies: 1.1 - holders })
+  }))
+
 test('12 nodes on slow links pass on layers of a few MiB in chains too', () =>
-  assertSweep(consecutiveSeeds(6), async (seed) => {
+  assertSweep(consecutiveSeeds(1), async (seed) => {
     const sizeBytes = 60 * mib
     const cluster = new Cluster(network(12, { seed, nodeMbit: 20, registryMbit: 1000, registry: 'private' }))
     const outcome = await cluster.start(unevenImage({ seed, sizeBytes }, 14)).finish()
@@ -42,7 +51,7 @@ test('without a read-ahead, the same rollout leaves links idle', async () => {
 
 test('a chain through three zones runs at the link rate too', () =>
   assertSweep(
-    consecutiveSeeds(2),
+    consecutiveSeeds(1),
     async (seed) => {
       const outcome = await rollOut(9, 0, seed, { zones: [0, 1, 2, 0, 1, 2, 0, 1, 2], zoneMbit: 10_000 })
       return verdictOf(outcome, { time: 1.25 })

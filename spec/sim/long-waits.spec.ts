@@ -1,13 +1,15 @@
 /** Situations in which a pull could wait for minutes, although a faster source exists. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
+import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { type Layer, layersOf, mib, type Network, network } from './rollout/network.ts'
 import { randomCase, runCase } from './rollout/sweep.ts'
+import { verdictOf } from './verdict.ts'
+import './speed-ups.ts'
 
-const seeds = consecutiveSeeds(6)
+const seeds = consecutiveSeeds(2)
 
 for (const sizeMib of [0.03, 5]) {
   test(`a node that lacks only ${sizeMib} MiB does not wait for its leader's other layers`, () =>
@@ -38,6 +40,7 @@ async function slowDown(
     network(links.nodes, { nodeMbit: 200, registryMbit: 2000, registry: 'private', ...links }),
   )
   await cluster.hold(holders, layers).start(layers).run(afterMs)
+  assert.ok(cluster.isRollingOut, 'the rollout has ended before its fault')
   cluster.inject(cluster.nodes.find(({ isLeading }) => isLeading) ?? cluster.node(0), 'slow')
   return cluster.finish()
 }
@@ -53,6 +56,15 @@ for (const holders of [[], [0]]) {
   test(`a trial beside a fast source is repeated when that becomes slow (${holders.length} holders)`, () =>
     assertSweep(seeds, (seed) => slowDownAfterTrial(seed, holders), 0))
 }
+
+test('a source that becomes slow after a minute is left in a rollout of three minutes', () =>
+  assertSweep(longPullSeeds, async (seed) => {
+    const layers = unevenImage({ seed, sizeBytes: 4300 * mib }, 30)
+    const links = { nodes: 3, seed, registryRoundTripMs: 200 }
+    return verdictOf(await slowDown(links, seed % 2 === 0 ? [] : [0], layers, 60_000), {
+      seconds: 1.25 * 180 + 10,
+    })
+  }))
 
 test("a short trial that has missed a high rate does not count as the registry's rate", () =>
   assertSweep([11], (seed) => slowDownAfterTrial(seed, [0]), 0))
@@ -73,7 +85,7 @@ test('a slow holder gets a trial although the transfers from its relay always re
   ))
 
 test('a tiny layer from a distant registry does not keep large layers at a slow source', () =>
-  assertSweep(consecutiveSeeds(24), async (seed) => {
+  assertSweep(consecutiveSeeds(12), async (seed) => {
     const links = { nodes: 2 + (seed % 3), seed, registryRoundTripMs: 100 + 50 * (seed % 5) }
     const layers = layersOf(`${seed}`, 100, 100, 100, 100, 0.3, 0.1)
     const outcome = await slowDown(links, seed % 2 === 0 ? [] : [0], layers, 1000 * (1 + (seed % 7)))

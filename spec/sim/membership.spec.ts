@@ -4,11 +4,13 @@ import { fc } from '../support/fast-check.ts'
 import type { SimCluster } from './membership/cluster.ts'
 import { assertIncarnationsGrow, findDisagreement, findFalseDeath } from './membership/invariants.ts'
 import { play, scenarios, settledCluster } from './membership/scenario.ts'
+import { runCount } from './misses.ts'
 import { simulationSeed } from './random.ts'
+import './speed-ups.ts'
 
 const nodes = 50
 const seed = simulationSeed(20_301_101)
-const runs = Number(process.env.STARLING_SIM_RUNS ?? 25)
+const runs = runCount(8, 25)
 
 /** Advances in one-second steps so that an invariant can be checked throughout. */
 function runOn(

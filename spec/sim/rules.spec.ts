@@ -3,19 +3,21 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type RuleName, rules } from '../../lib/routing/ranking/rules.ts'
 import { idOf, megabyte, pullingNode } from '../routing/ranking/pulling-node.ts'
+import { runCount } from './misses.ts'
 import { busyPull } from './rollout/busy-node.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { image, imageName, layersOf, mbit, mib, type Network, network } from './rollout/network.ts'
 import { randomCase, runCase } from './rollout/sweep.ts'
+import './speed-ups.ts'
 
 type Scenario = () => Promise<{ readonly seconds: number }>
 
-/** The mean of three seeds. */
+/** The mean of the first seeds. */
 const seeded =
-  (run: (seed: number) => ReturnType<Scenario>): Scenario =>
+  (run: (seed: number) => ReturnType<Scenario>, runs = runCount(1, 3)): Scenario =>
   async () => {
     let seconds = 0
-    for (const seed of [1, 2, 3]) seconds += (await run(seed)).seconds / 3
+    for (let seed = 1; seed <= runs; seed++) seconds += (await run(seed)).seconds / runs
     return { seconds }
   }
 
@@ -112,6 +114,7 @@ const scenarios: Record<RuleName, Scenario> = {
   },
   'next-parent': found(64, false),
   'idle-slot': found(55, true),
+  // Only some seeds need this rule.
   'back-to-parent': seeded(async (seed) => {
     const cluster = new Cluster(network(7, { seed, nodeMbit: 1000, registryMbit: 0.5 }))
     const [earlier, layers] = [image('a', 5, 300 * mib), image('b', 5, 60 * mbit)]
@@ -119,7 +122,7 @@ const scenarios: Record<RuleName, Scenario> = {
     await cluster.run(5000)
     cluster.node(0).up.bytesPerSecond = 2 * mbit
     return cluster.hold([0], layers).start(layers).finish()
-  }),
+  }, 3),
   'untried-holder': fromHolders(5, [2, 2, 2, 200], [7], { registry: 'unreachable' }),
   'outdated-load': slowHolder,
   'slow-source': slowHolder,

@@ -8,6 +8,7 @@ import { Measure } from './membership/measure.ts'
 import * as scenarios from './membership/scenarios.ts'
 import { simulationSeed } from './random.ts'
 import { isScenario } from './scenario.ts'
+import './speed-ups.ts'
 
 const seed = simulationSeed(20_301_102)
 const nodes = Number(process.env.STARLING_SIM_NODES ?? 100)

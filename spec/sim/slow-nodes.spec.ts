@@ -1,12 +1,14 @@
 /** A slow or hung node slows only itself. The registry needs credentials, and the odd seeds begin with an earlier pull. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
+import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster, type Outcome } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { configOf, type Layer, mbit, mib, type Network, network } from './rollout/network.ts'
+import { verdictOf } from './verdict.ts'
+import './speed-ups.ts'
 
-const seeds = consecutiveSeeds(6)
+const seeds = consecutiveSeeds(2)
 const lateSeconds = 10
 
 const uneven = (seed: number, sizeBytes: number) => unevenImage({ seed, sizeBytes }, 14)
@@ -66,8 +68,16 @@ for (const [shape, imageOf] of Object.entries(shapes)) {
   })
 }
 
-test('followers bypass a relay with a slow link or disk, without a second copy', async () => {
-  for (const fault of ['slow', 'slow-disk'] as const) {
+test('a pull of three minutes is not delayed by its only holder, which sends 2 Mbit/s', () =>
+  assertSweep(longPullSeeds, async (seed) => {
+    const cluster = await start(3, { seed })
+    const layers = uneven(seed, 180 * 100 * mbit)
+    cluster.node(0).up.bytesPerSecond = 2 * mbit
+    return within(await cluster.hold([0], layers).start(layers).finish(), [180 + lateSeconds, 2])
+  }))
+
+for (const fault of ['slow', 'slow-disk'] as const) {
+  test(`followers bypass a relay that is ${fault}, without a second copy`, async () => {
     await assertSweep(seeds, async (seed) => {
       const cluster = await start(5, { seed, registryMbit: 20 })
       await cluster.start(uneven(seed, 40e6)).run(400)
@@ -77,15 +87,15 @@ test('followers bypass a relay with a slow link or disk, without a second copy',
       cluster.inject(relay ?? assert.fail(), fault)
       return within(await cluster.finish(), [16 + lateSeconds, 1.2])
     })
-  }
-})
+  })
+}
 
-test("measuring a slow registry costs less than a tenth of a zone's first rollout, and nothing later", async () => {
-  for (const [nodes, nodeMbit, registryMbit, sizeMib] of [
-    [8, 200, 100, 200],
-    [6, 10_000, 4, 12],
-    [8, 20, 10, 20],
-  ] as const) {
+for (const [nodes, nodeMbit, registryMbit, sizeMib] of [
+  [8, 200, 100, 200],
+  [6, 10_000, 4, 12],
+  [8, 20, 10, 20],
+] as const) {
+  test(`measuring a registry of ${registryMbit} Mbit/s costs less than a tenth of a zone's first rollout, and nothing later`, async () => {
     await assertSweep(seeds, async (seed) => {
       const cluster = new Cluster(network(nodes, { seed, nodeMbit, registryMbit, registry: 'private' }))
       const verdicts = []
@@ -95,8 +105,8 @@ test("measuring a slow registry costs less than a tenth of a zone's first rollou
       }
       return verdicts
     })
-  }
-})
+  })
+}
 
 test('a single layer is downloaded once in each slow rollout', async () => {
   const cluster = new Cluster(network(6, { registryMbit: 10, registry: 'private' }))

@@ -1,21 +1,27 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { assertSweep, consecutiveSeeds, verdictOf } from './misses.ts'
+import { isMeasuring } from '../support/limits.ts'
+import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster, type Outcome } from './rollout/cluster.ts'
 import { type FaultRound, runFaultRound, slowMbit } from './rollout/fault-round.ts'
 import { image, mbit, mib, type Network, network } from './rollout/network.ts'
 import {
-  describeCase,
+  type Case,
   hasCostlyTrials,
   lateness,
   lateSeconds,
   maxTrialCopies,
   randomCase,
+  roundVerdict,
   runCase,
-  violations,
+  scaled,
+  trialVerdicts,
+  withEffectiveFault,
 } from './rollout/sweep.ts'
+import { verdictOf } from './verdict.ts'
+import './speed-ups.ts'
 
-const seeds = consecutiveSeeds(12)
+const seeds = consecutiveSeeds(3)
 const unlimited = 10_000
 
 type Limits = Partial<Record<Exclude<keyof Outcome, 'errors'>, number>>
@@ -33,59 +39,93 @@ function pullFromHolders(nodes: number, sizeMib: number, more: Partial<Network>,
   return { cluster: cluster.start(layers), layers }
 }
 
-/** The rounds of a random case, each with its exceeded limits and its lateness against the control. */
-async function judge(seed: number, isFaulty: boolean, maxNodes = 12) {
-  const one = randomCase(seed, { maxNodes, isFaulty })
+const caseOf = (seed: number, isFaulty: boolean, maxNodes = 12) => randomCase(seed, { maxNodes, isFaulty })
+
+/** The rounds of a case, each with its exceeded limits and its lateness against the control. */
+async function judge(one: Case) {
   const judged = []
-  for (const round of await runCase(one)) {
-    const misses = violations(one, round).map((text) => `${describeCase(one)}: ${text}`)
-    judged.push({ ...round, misses, late: await lateness(one, round) })
-  }
+  for (const round of await runCase(one))
+    judged.push({ ...round, ...roundVerdict(one, round), late: await lateness(one, round) })
   return judged
 }
 
-// docs/scale.md publishes the measured shares, and lists the usual causes.
-const costlyShare = 0.07
-for (const [isFaulty, missedShare, lateShare] of [
-  [false, 0.1, 0.01],
-  [true, 0.1, 0.04],
-] as const) {
-  const name = `random networks ${isFaulty ? 'with one faulty node' : 'without a fault'}`
-  const maxNodes = seeds.length > 100 ? 200 : 12
-  const judged = new Map<number, ReturnType<typeof judge>>()
-  function roundsOf(seed: number) {
-    const rounds = judged.get(seed) ?? judge(seed, isFaulty, maxNodes)
+type Judged = Awaited<ReturnType<typeof judge>>
+
+const lateVerdicts = (rounds: Judged) => rounds.map((round) => verdictOf(round, { late: lateSeconds }))
+
+/** Runs each seed's case once for all tests. */
+function judgeOnce(of: (seed: number) => Case) {
+  const judged = new Map<number, Judged>()
+  return async (seed: number) => {
+    const rounds = judged.get(seed) ?? (await judge(of(seed)))
     judged.set(seed, rounds)
     return rounds
   }
-  test(`${name} rarely miss their limits`, () => assertSweep(seeds, roundsOf, missedShare))
-  test(`${name} are rarely over 10 s later than without a mirror`, () =>
-    assertSweep(
-      seeds,
-      async (seed) => (await roundsOf(seed)).map((round) => verdictOf(round, { late: lateSeconds })),
-      lateShare,
-    ))
-  if (isFaulty) continue
-  test(`${name} rarely spend over ${maxTrialCopies} copies on trials`, () =>
-    assertSweep(
-      seeds,
-      async (seed) => {
-        const rounds = await hasCostlyTrials(randomCase(seed, { maxNodes, isFaulty }), await roundsOf(seed))
-        return rounds.map((isCostly) => ({ errors: [], misses: isCostly ? ['costly trials'] : [] }))
-      },
-      costlyShare,
-    ))
 }
 
+// docs/scale.md publishes the measured shares, and lists the usual causes.
+const shares = { missed: 0.1, costly: 0.07, late: 0.01, lateIfFaulty: 0.04 }
+
+function testRollouts(
+  name: string,
+  seeds: number[],
+  lateShare: number,
+  roundsOf: (seed: number) => Promise<Judged>,
+): void {
+  if (seeds.length === 0) return
+  test(`${name} rarely miss their limits`, () => assertSweep(seeds, roundsOf, shares.missed))
+  test(`${name} are rarely over 10 s late`, () =>
+    assertSweep(seeds, async (seed) => lateVerdicts(await roundsOf(seed)), lateShare))
+}
+
+for (const [duration, scale, maxNodes, sweepSeeds] of [
+  ['15 to 40 s', 1, seeds.length > 100 ? 200 : 12, seeds],
+  ['2 to 5 minutes', 8, 5, longPullSeeds],
+] as const) {
+  describe(`random rollouts of ${duration} on up to ${maxNodes} nodes`, () => {
+    const healthyCase = (seed: number) => scaled(caseOf(seed, false, maxNodes), scale)
+    const healthy = judgeOnce(healthyCase)
+    testRollouts('without a fault', sweepSeeds, shares.late, healthy)
+    test(`without a fault rarely spend over ${maxTrialCopies} copies on trials`, () =>
+      assertSweep(
+        sweepSeeds,
+        async (seed) => trialVerdicts(healthyCase(seed), await healthy(seed)),
+        shares.costly,
+      ))
+
+    const faulty = judgeOnce((seed) => withEffectiveFault(scaled(caseOf(seed, true, maxNodes), scale)))
+    testRollouts('with a fault', sweepSeeds, shares.lateIfFaulty, async (seed) => {
+      const rounds = (await faulty(seed)).slice(-1)
+      assert.ok(rounds[0]?.isHit, `seed ${seed}: the rollout has ended before its fault`)
+      return rounds
+    })
+    // An odd seed begins with a healthy rollout, which would dilute the share of the faulty ones.
+    const odd = sweepSeeds.filter((seed) => seed % 2 === 1)
+    testRollouts('before a fault', odd, shares.late, async (seed) => (await faulty(seed)).slice(0, -1))
+  })
+}
+
+describe('the known lateness does not grow', () => {
+  const assertLateness = (one: Case) =>
+    assertSweep([one.network.seed], async () => lateVerdicts(await judge(one)))
+  const healthy = caseOf(72_009, false, 5)
+  test('in a healthy rollout of 22 MiB', () => assertLateness(healthy))
+  test('in the same rollout with five times the data', () => assertLateness(scaled(healthy, 5)))
+  // This rollout needs too much CPU time for the gate.
+  if (isMeasuring)
+    test('after a trial has underestimated a distant registry', () => assertLateness(caseOf(60, true, 8)))
+})
+
 test('a slow node that relays for a remote zone is bypassed without a usable registry', async () => {
-  for (const { misses, late } of await judge(144, true))
+  for (const { misses, late } of await judge(caseOf(144, true)))
     assert.deepEqual([misses, late <= lateSeconds], [[], true])
 })
 
 test('peers at a round trip of 646 ms are not left during slow start', async () => {
-  const [first, second] = await judge(46, false)
+  const [first, second] = await judge(caseOf(46, false))
   assert.ok(first && second)
-  // A known miss, which must not grow: the holder's zone has no third node to test a link with, so it spends the only layer on a trial.
+  // A known miss: the holder's zone has no third node to test a link with, so it spends the only layer on a trial.
+  await assertSweep([46], async () => first)
   assert.deepEqual(verdictOf(first, { late: lateSeconds, registryCopies: 1 }), { errors: [], misses: [] })
   assert.deepEqual([second.misses, second.late <= lateSeconds], [[], true])
 })

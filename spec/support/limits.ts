@@ -16,18 +16,33 @@ export interface Measurement {
   readonly value: number
   readonly limit: Limit
   /** The same quantity without Starling or without the fault, in the same run. */
-  readonly control?: number
+  readonly control?: number | undefined
+  /** The worst accepted value of a known miss. See `known-misses.ts`. */
+  readonly ceiling?: number | undefined
 }
 
 /** Whether the benchmark runs this spec. Tests that only measure are defined only then. */
 export const isMeasuring = process.env[measurementsVariable] !== undefined
 
 export function measure(what: string, value: number, limit: Limit, control?: number): void {
-  const file = process.env[measurementsVariable]
-  if (file !== undefined) appendFileSync(file, `${JSON.stringify({ what, value, limit, control })}\n`)
+  record({ what, value, limit, control })
 }
 
-export function isMet({ value, limit }: Measurement): boolean {
+export function record(measurement: Measurement): void {
+  const file = process.env[measurementsVariable]
+  if (file !== undefined) appendFileSync(file, `${JSON.stringify(measurement)}\n`)
+}
+
+/** Only `MISSED` fails a run. */
+export function resultOf({ value, limit, ceiling }: Measurement): 'met' | 'known miss' | 'MISSED' {
+  if (isMet(value, limit)) return 'met'
+  if (ceiling === undefined) return 'MISSED'
+  return isMet(value, 'atLeast' in limit ? { atLeast: ceiling } : { atMost: ceiling })
+    ? 'known miss'
+    : 'MISSED'
+}
+
+function isMet(value: number, limit: Limit): boolean {
   // JSON stores NaN and infinity as null.
   if (!Number.isFinite(value)) return false
   if ('atLeast' in limit) return value >= limit.atLeast

@@ -146,6 +146,12 @@ export class Cluster implements World {
     })
   }
 
+  /** Whether a node has yet to start or to finish its pull. */
+  get isRollingOut(): boolean {
+    const { startedMs, pullers } = this.#rollout
+    return pullers.some(({ containerd }) => containerd.isPulling || containerd.endedMs <= startedMs)
+  }
+
   /** Lets this much time pass. */
   async run(durationMs: number): Promise<void> {
     await this.time.run(this.time.nowMs + durationMs, () => false)

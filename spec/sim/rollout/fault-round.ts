@@ -1,4 +1,5 @@
 /** A round of the robustness suite (spec/robustness) in virtual time, so that hundreds of seeds take seconds. */
+import assert from 'node:assert/strict'
 import { shuffled } from '../../../lib/core/shuffled.ts'
 import { digestOf } from '../../flights/planner/support.ts'
 import { seededRng } from '../random.ts'
@@ -51,6 +52,7 @@ export async function runFaultRound(round: FaultRound, trace?: (line: string) =>
     })
   const isEarly = role === 'holder' && seed % 5 < 2
   for (let step = 0; !isEarly && receiver() === undefined && step < 1000; step++) await cluster.run(20)
+  assert.ok(cluster.isRollingOut, `seed ${seed}: the rollout has ended before its fault`)
   const victim = (role === 'leader' && receiver()) || cluster.node(0)
   cluster.inject(victim, fault)
   if (fault === 'slow') for (const link of [victim.up, victim.down]) link.bytesPerSecond = slowMbit * mbit

@@ -1,5 +1,6 @@
 /** Seeded rollouts on random networks, and the limits that each must meet. */
 import { seededRng } from '../random.ts'
+import { missOf, type Verdict } from '../verdict.ts'
 import { Cluster, type Outcome } from './cluster.ts'
 import { type Fault, faults } from './machine.ts'
 import { image, type Layer, mbit, type Network, network } from './network.ts'
@@ -79,6 +80,28 @@ export function imageBytes(one: Case): number {
   return Math.min(...Object.values(crossedLinks({ ...one, holders }))) * mbit * one.limitSeconds
 }
 
+/** A holder downloads nothing, so these faults of a download need a counterpart. */
+const holderFaults: Partial<Record<Fault, Fault>> = { hung: 'frozen', 'slow-disk': 'slow' }
+
+/** Adjusts a fault that could not affect its node, or that would begin after a fast holder has served the image. */
+export function withEffectiveFault(one: Case): Case {
+  if (one.fault === undefined) return one
+  const { kind, role, share } = one.fault
+  const linkBytes = Math.min(...Object.values(crossedLinks(one))) * mbit * one.limitSeconds
+  const fault = {
+    kind: (role === 'holder' && holderFaults[kind]) || kind,
+    role,
+    share: share * (imageBytes(one) / linkBytes),
+  }
+  return { ...one, fault }
+}
+
+/** The same case with an image that is this many times larger. */
+export const scaled = (one: Case, factor: number): Case => ({
+  ...one,
+  limitSeconds: factor * one.limitSeconds,
+})
+
 /** The node that has the role now, or the closest to it. */
 function victimOf({ nodes }: Cluster, { holders, fault }: Case): SimNode {
   const score = ({ index, isLeading, uploads }: SimNode) => {
@@ -91,11 +114,14 @@ function victimOf({ nodes }: Cluster, { holders, fault }: Case): SimNode {
 export interface Round extends Outcome {
   /** The node that had the fault. */
   readonly victim?: number
+  /** Whether the fault began before the rollout's end. */
+  readonly isHit?: boolean
   readonly layers: readonly Layer[]
 }
 
 /** After a fault, an image may have to cross a link that is far too slow for its size. */
 const maxFaultyMs = 4 * 3_600_000
+const maxHealthyMs = ({ limitSeconds }: Case) => 10_000 * Math.max(40, limitSeconds)
 
 /** Runs a first rollout on new nodes, and a second one on the same nodes. */
 export async function runCase(one: Case, trace?: (line: string) => void): Promise<Round[]> {
@@ -112,13 +138,15 @@ export async function runCase(one: Case, trace?: (line: string) => void): Promis
     if (fault !== undefined && round === 2) {
       await cluster.run(fault.share * one.limitSeconds * 1000)
       const victim = victimOf(cluster, one)
+      const isHit = cluster.isRollingOut
       cluster.inject(victim, fault.kind)
       rounds.push({
         ...(await cluster.finish(undefined, maxFaultyMs)),
         victim: victim.index,
+        isHit,
         layers,
       })
-    } else rounds.push({ ...(await cluster.finish()), layers })
+    } else rounds.push({ ...(await cluster.finish(undefined, maxHealthyMs(one))), layers })
     if (round === 1) await cluster.run(5000)
   }
   return rounds
@@ -138,14 +166,22 @@ export async function lateness(one: Case, { layers, victim, seconds }: Round): P
 /** The registry copies that trials may add to a healthy rollout. */
 export const maxTrialCopies = 0.1
 
-/** Whether trials have added more than that to each round of a healthy case. */
-export async function hasCostlyTrials(one: Case, rounds: readonly Round[]): Promise<boolean[]> {
-  const exceed = (copiesOf: (index: number) => number) =>
-    rounds.map(({ registryCopies }, index) => registryCopies > copiesOf(index) + maxTrialCopies)
-  const exceedMinimum = exceed(() => Number(one.holders.length === 0))
-  if (!exceedMinimum.includes(true)) return exceedMinimum
+/** Compares each round of a healthy case with the same round without trials. */
+export async function trialVerdicts(one: Case, rounds: readonly Round[]): Promise<Verdict[]> {
+  const compareWith = (copiesOf: (index: number) => number) =>
+    rounds.map(({ errors, registryCopies }, index) => ({
+      errors,
+      misses: missOf('trialCopies', registryCopies - copiesOf(index), maxTrialCopies),
+    }))
+  const withMinimum = compareWith(() => Number(one.holders.length === 0))
+  if (withMinimum.every(({ misses }) => misses.length === 0)) return withMinimum
   const control = await runCase({ ...one, network: { ...one.network, hasTrials: false } })
-  return exceed((index) => control[index]?.registryCopies ?? 0)
+  return compareWith((index) => control[index]?.registryCopies ?? 0)
+}
+
+/** Whether trials have added more than `maxTrialCopies` to each round. */
+export async function hasCostlyTrials(one: Case, rounds: readonly Round[]): Promise<boolean[]> {
+  return (await trialVerdicts(one, rounds)).map(({ misses }) => misses.length > 0)
 }
 
 /** The time by which a rollout may end after its control. */
@@ -182,18 +218,25 @@ export function limitsOf(one: Case, { victim }: Pick<Round, 'victim'>) {
   }
 }
 
+/** Compares a round with `limitsOf`. */
+export function roundVerdict(one: Case, round: Round): Verdict {
+  const limits = limitsOf(one, round)
+  const misses = [
+    ...missOf('seconds', round.seconds, limits.seconds),
+    ...missOf('registryCopies', round.registryCopies, limits.registryCopies),
+    ...round.zoneCopies.flatMap((copies, zone) =>
+      missOf(`zoneCopies[${zone}]`, copies, limits.zoneCopies(zone)),
+    ),
+  ]
+  return { errors: round.errors, misses }
+}
+
 /** Describes each limit that a round has exceeded. */
 export function violations(one: Case, round: Round): string[] {
-  const limits = limitsOf(one, round)
-  const check = (what: string, value: number, limit: number) =>
-    value > limit ? [`${what}: ${value.toFixed(2)} > ${limit.toFixed(2)}`] : []
+  const { errors, misses } = roundVerdict(one, round)
   return [
-    ...round.errors,
-    ...check('seconds', round.seconds, limits.seconds),
-    ...check('registry copies', round.registryCopies, limits.registryCopies),
-    ...round.zoneCopies.flatMap((copies, zone) =>
-      check(`copies into zone ${zone}`, copies, limits.zoneCopies(zone)),
-    ),
+    ...errors,
+    ...misses.map(({ figure, value, limit }) => `${figure}: ${value.toFixed(2)} > ${limit.toFixed(2)}`),
   ]
 }
 

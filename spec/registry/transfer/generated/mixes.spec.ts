@@ -9,6 +9,7 @@ import {
 import { maxBufferedSizeBytes } from '../../../../lib/core/spool.ts'
 import { defaultRegistryLimits as limits } from '../../../../lib/registry/limits.ts'
 import { sourcePolicy } from '../../../../lib/routing/ranking/policy.ts'
+import { runCount } from '../../../sim/misses.ts'
 import { fc } from '../../../support/fast-check.ts'
 import { behaviours, copies, type HolderPlan, type TestBlob, testBlob } from './holder.ts'
 import { type Mix, runMix, useVirtualTime } from './run.ts'
@@ -59,7 +60,7 @@ function forEachMix(holders: fc.Arbitrary<HolderPlan[]>, more: (mix: Mix, run: R
     if (run.result?.verified) assert.ok(run.sink.isCorrect, 'corrupt data counts as verified')
     more(mix, run)
   })
-  return fc.assert(property, { numRuns: 100, includeErrorInReport: true })
+  return fc.assert(property, { numRuns: runCount(50, 100), includeErrorInReport: true })
 }
 
 /** Each holder may use up its timeouts, a slow one may send its complete copy, and a busy last source is awaited. */

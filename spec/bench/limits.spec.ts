@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { parse } from 'yaml'
+import { knownMeasuredMisses, knownSweepMisses } from '../support/known-misses.ts'
+import { projectDir } from '../support/project.ts'
+import { limits, simulatedParts, tableOf } from './limits.ts'
+
+const read = (path: string) => readFileSync(join(projectDir, path), 'utf8')
+const known = [
+  ...knownSweepMisses.map((miss) => ({ ...miss, ceiling: Math.max(...Object.values(miss.ceilings)) })),
+  ...knownMeasuredMisses,
+]
+
+test('the manual publishes the highest ceiling of each known miss', () => {
+  const rows = [...Map.groupBy(known, ({ title }) => title).values()].map((misses) => {
+    const { title, limit, ceiling, part } = misses.reduce((a, b) => (b.ceiling > a.ceiling ? b : a))
+    return `| ${title} | ${limit.toLocaleString('en')} | ${ceiling.toLocaleString('en')} | \`${part}\` |`
+  })
+  const section = read('docs/benchmarks.md')
+    .split('\n## ')
+    .find((text) => text.startsWith('Missed limits'))
+  assert.deepEqual(section?.match(/^\|.*/gm)?.slice(2), rows)
+})
+
+test('each known miss belongs to a part', () => {
+  assert.deepEqual(
+    known.filter(({ part }) => !limits.parts?.includes(part)),
+    [],
+  )
+})
+
+test('the nightly job runs every simulated part', () => {
+  assert.deepEqual(parse(read('.github/workflows/ci.yaml')).jobs.sweeps.strategy.matrix.part, simulatedParts)
+})
+
+test('a measured miss passes only within its ceiling, and only in its part', () => {
+  for (const { part, names, limit: bound, ceiling } of knownMeasuredMisses) {
+    const limit = ceiling > bound ? { atMost: bound } : { atLeast: bound }
+    const missesOf = (value: number, of = part) =>
+      tableOf(
+        of,
+        names.map((what) => ({ what, value, limit })),
+      ).misses
+    assert.deepEqual(missesOf(ceiling), [])
+    assert.deepEqual(missesOf(ceiling + (ceiling - bound) / 10), names)
+    assert.deepEqual(missesOf(ceiling, 'other'), names)
+  }
+})
