@@ -107,6 +107,7 @@ export const problemCatalog = {
   IMPORT_OUTDATED: error('Free disk space on that node, or run kubectl starling import --repair'),
   IMPORT_UNRECORDED: warning('Run kubectl starling import --repair'),
   COPIES_MISSING: warning('Add nodes or disk space, or change keepUsed or keep'),
+  PRIVATE_COPY_EXPOSED: error('Free disk space, or remove the image from that node'),
   LAST_COPY_LOST: warning('Restore the nodes or the space, and run the image again if you need it'),
   IMAGE_WITHDRAWN: warning('Restore the image in its registry, or run remove with --all-builds'),
 } as const

@@ -20,7 +20,7 @@ import { type KeptCopy, type KeptImage, type KeptStore, keptName } from '../core
 import { isUnsourced } from '../core/store-view.ts'
 import { type KeptContent, readKeptContent } from './content.ts'
 import type { LocalImages } from './plan/local-images.ts'
-import { maskRule, masksOf } from './plan/masks.ts'
+import { type MaskFacts, maskRule, masksOf } from './plan/masks.ts'
 import { keepRequestId, type PullPriority } from './pull-priority.ts'
 
 /** The time within which the store reports a change. */
@@ -29,7 +29,7 @@ const pollMs = 25
 /** A pull shares its link with at most this much of a copy: about three seconds at 10 Mbit/s. */
 const pieceBytes = 4 * 2 ** 20
 
-export interface CopyWriterOptions {
+export interface CopyWriterOptions extends MaskFacts {
   readonly config: () => NodeConfig
   readonly local: LocalImages
   readonly priority: PullPriority
@@ -37,8 +37,6 @@ export interface CopyWriterOptions {
   /** Whether this node offers a blob to its peers. A copy must not expose any other. */
   readonly isOffered: (registry: string, digest: Digest) => boolean
   readonly isOnPeer: (registry: string, digest: Digest) => boolean
-  /** Whether a copy must be kept from this node's pulls. */
-  readonly isPrivate: (image: KeptImage) => boolean
   readonly reader: () => BlobReader | undefined
   /** Undefined if the image must not be completed from its registry. */
   readonly registryOf: (image: KeptImage) => Parameters<typeof registryContent>[0] | undefined
@@ -91,7 +89,7 @@ export class CopyWriter {
     tags: () => readonly string[],
     signal: AbortSignal,
   ): Promise<void> {
-    const { local, isOffered, isPrivate, verify } = this.#options
+    const { local, isOffered, verify } = this.#options
     const name = keptName(given)
     const isKept = local.copy(name) !== undefined
     const isLocal = (digest: Digest) => isOffered(given.registry, digest)
@@ -114,7 +112,7 @@ export class CopyWriter {
       if (kind === 'manifests') await readAtMost(peers.read(kind, digest, sizeBytes), sizeBytes)
     for (const { kind, digest, sizeBytes } of foreign)
       await readAtMost(peers.read(kind, digest, sizeBytes), 0)
-    const masked = maskRule(local, isPrivate)(given, content.blobs)
+    const masked = maskRule(local, this.#options)(given, content.blobs)
     const blobs = content.blobs.map((blob) => {
       const sources = isLocal(blob.digest) ? [...own, peers] : [peers, ...registry]
       return {

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type DiskUsage, diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
+import type { Digest } from '../core/digest.ts'
 import { describeError } from '../core/errors.ts'
 import type { StoredBlob } from '../core/image-writer.ts'
 import { type KeptCopy, type KeptImage, keptName, type LossCause, mergeKept } from '../core/kept-image.ts'
@@ -7,6 +8,7 @@ import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
 import type { LocalImages } from './plan/local-images.ts'
+import type { MaskFacts } from './plan/masks.ts'
 import type { KeepResponse } from './plan/placement.ts'
 import { type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
 import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
@@ -19,7 +21,7 @@ const maxJobs = 32
 /** A last copy moves for this long after the last request for its space. */
 const displacementMs = 30_000
 
-export interface KeeperOptions {
+export interface KeeperOptions extends MaskFacts {
   readonly local: LocalImages
   readonly policy: () => KeepPolicy
   readonly disk: () => Promise<DiskUsage | undefined>
@@ -191,16 +193,19 @@ export class Keeper {
 
   /**
    * Rewrites the record and the tags of a copy, and its damaged blobs.
-   * @param extraBytes the space that it needs meanwhile
+   * @param masked the blobs that must be masked afterwards
+   * @returns false if the disk has no space for that
    */
-  update(copy: KeptCopy, tags: readonly string[], extraBytes: number): void {
-    const isDownload = this.#options.isDamaged(copy)
-    const { write, critical } = this.#limits()
-    const fits = isDownload
-      ? spareBytes(this.#disk, write) > 0
-      : spareBytes(this.#disk, critical) >= extraBytes
-    if (!fits || this.#isBusy(isDownload) || this.#refusals.of(copy) !== undefined) return
-    this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
+  update(copy: KeptCopy, tags: readonly string[], masked: readonly Digest[]): boolean {
+    const { local, isDamaged } = this.#options
+    const [isDownload, { write, critical }] = [isDamaged(copy), this.#limits()]
+    const plain = masked.flatMap((digest) => local.blob(digest) ?? []).filter(({ isMasked }) => !isMasked)
+    // A leak weighs more than seconds of disk pressure.
+    const canMask = plain.every(({ sizeBytes }) => sizeBytes <= spareBytes(this.#disk, critical))
+    const fits = canMask && (!isDownload || spareBytes(this.#disk, write) > 0)
+    if (fits && !this.#isBusy(isDownload) && this.#refusals.of(copy) === undefined)
+      this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
+    return canMask
   }
 
   #start(holding: Omit<Job, 'controller'>, tags: () => readonly string[]): void {
@@ -359,6 +364,7 @@ export class Keeper {
     return local.copies().map((copy) => ({
       copy,
       blobs: local.contentOf(copy).blobs,
+      isPulled: this.#options.isPulled?.(copy) === true,
       ...(this.#standings.get(keptName(copy)) ?? unknownStanding),
     }))
   }

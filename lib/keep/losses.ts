@@ -65,6 +65,9 @@ export class Losses {
     this.#options.log.warn({ image: keyOf(loss), tag, cause }, 'an image has lost its last kept copy')
     this.#losses.delete(keyOf(loss))
     this.#losses.set(keyOf(loss), loss)
+    // A full budget displaces old builds all the time, which must not hide rarer losses.
+    const routine = this.#losses.values().find((one) => one.cause === 'displaced')
+    if (routine !== undefined && this.#losses.size > maxLosses) this.#losses.delete(keyOf(routine))
     evictOldest(this.#losses, maxLosses)
     this.#save()
   }

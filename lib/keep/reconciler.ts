@@ -38,8 +38,6 @@ export interface KeepReconcilerOptions extends KeeperOptions {
   readonly cluster: () => KeepCluster | undefined
   /** Selects a build's platform. Undefined if this node may not serve the build under that name. */
   readonly describe: (build: LocalBuild) => Promise<KeptImage | undefined>
-  /** Whether a copy must be kept from the pods of its keeper. */
-  readonly isPrivate: (image: KeptImage) => boolean
   /** False if the registry is down, or if that is unknown. */
   readonly isRegistryUp: (image: KeptImage) => Promise<boolean>
   readonly announce: (marks: readonly CatalogMark[]) => void
@@ -61,7 +59,8 @@ interface Tracked extends ImageRequests {
 interface Round extends KeepFacts {
   readonly masked: MaskRule
   readonly requests: KeepRequests
-  readonly found: { short: ShortImage[]; release: string[]; spare: string[]; unkept: KeptImage[] }
+  readonly found: { short: ShortImage[] } & Record<'release' | 'spare', string[]> &
+    Record<'unkept' | 'exposed', KeptImage[]>
 }
 
 /** Maintains the copies that `keepUsed` and `keep` require of this node's images. It has no timer: its owner calls `step`. */
@@ -72,7 +71,7 @@ export class KeepReconciler {
   /** By `keptName`. */
   readonly #tracked = new Map<string, Tracked>()
   #wanted = new Map<string, KeptImage>()
-  #short: readonly ShortImage[] = []
+  #reported: Pick<KeepState, 'short' | 'exposed'> = { short: [] }
   #usedBytes = 0
   /** Counts the changes of local images, of their use and of the settings. */
   #revision = 1
@@ -181,15 +180,15 @@ export class KeepReconciler {
     const { used, rules } = policy()
     const isUnused = used === undefined && rules === undefined && this.#marked === ''
     if (this.#isStopped || (isUnused && this.#tracked.size === 0)) return
-    const checking = this.checkSpace()
-    if (clock.monotonicMs() >= this.#dueMs) {
+    await this.checkSpace()
+    if (!this.#isStopped && clock.monotonicMs() >= this.#dueMs) {
       this.#stepping ??= this.#plan()
         .catch((error) => this.#failed(error))
         .finally(() => {
           this.#stepping = undefined
         })
     }
-    await Promise.all([checking, this.#stepping])
+    await this.#stepping
   }
 
   /** Never rejects. */
@@ -218,15 +217,15 @@ export class KeepReconciler {
     const cluster = this.#options.cluster()
     if (cluster === undefined) return
     const policy = this.#options.policy()
-    const { isPrivate, send, announceUse } = this.#options
-    const found: Round['found'] = { short: [], release: [], spare: [], unkept: [] }
+    const { send, announceUse } = this.#options
+    const found: Round['found'] = { short: [], release: [], spare: [], unkept: [], exposed: [] }
     const facts: Round = {
       policy,
       cluster,
       found,
       reporters: reportersOf(cluster),
       mayExpire: (image) => this.#running !== undefined && this.#mayExpire(image),
-      masked: maskRule(local, isPrivate),
+      masked: maskRule(local, this.#options),
       requests: new KeepRequests({
         send: (node, request) =>
           node.peerId === cluster.self.peerId ? this.receive(request) : send(node, request),
@@ -241,7 +240,7 @@ export class KeepReconciler {
     await this.#each(names, (name) => void this.#planImage(name, facts))
     for (const name of this.#tracked.keys())
       if (!names.has(name) && !local.copy(name)) this.#tracked.delete(name)
-    this.#short = found.short
+    this.#reported = { short: found.short, exposed: found.exposed }
     announceUse?.([
       ...found.unkept.map(unkeptMark),
       ...this.#wanted
@@ -305,25 +304,16 @@ export class KeepReconciler {
     const { used } = round.policy
     if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > round.wallMs)
       found.unkept.push(image)
-    for (const dueMs of [memory.releaseAtMs, memory.unsureUntilMs, memory.mayRunUntilMs])
+    for (const dueMs of [memory.releaseAtMs, memory.absentUntilMs, memory.mayRunUntilMs])
       if (dueMs > nowMs) this.#planAt(dueMs)
     if (change === undefined) tracked.heard = undefined
     else if (typeof change === 'string') found[change].push(name)
-    else {
-      const rewritten = masked
-        .flatMap((digest) => local.blob(digest) ?? [])
-        .filter(({ isMasked }) => !isMasked)
-      this.#keeper.update(
-        change.copy,
-        change.tags,
-        Math.max(0, ...rewritten.map(({ sizeBytes }) => sizeBytes)),
-      )
-    }
+    else if (!this.#keeper.update(change.copy, change.tags, masked)) found.exposed.push(image)
     if (change !== undefined) this.#planAt(nowMs + pace.maxWaitMs)
     if (wanted !== undefined && plan.outdated.length > 0)
       round.requests.report(tracked, wanted, plan.outdated)
     if (plan.isShort) this.#search(tracked, image, plan, round)
-    const isStranded = isMoving && tracked.search?.shortage !== undefined
+    const isStranded = isMoving && tracked.search?.isExhausted === true
     if (copy !== undefined) this.#keeper.planned(name, { isStranded, ...plan.standing })
   }
 
@@ -341,7 +331,7 @@ export class KeepReconciler {
       const flags = {
         isRunning,
         isLast: isMove || keepers.length === 0,
-        isSure: !isMove && !standing.isUnsure,
+        isSure: !isMove && nowMs >= memory.unsureUntilMs,
       }
       this.#planAt(requests.search(tracked, facts, flags, nowMs))
     }
@@ -357,7 +347,7 @@ export class KeepReconciler {
       copies: this.#options.local.copies().length,
       usedBytes: this.#usedBytes,
       budgetBytes: this.#keeper.budgetBytes,
-      short: this.#short,
+      ...this.#reported,
     }
   }
 

@@ -25,6 +25,8 @@ export interface KeepState {
   readonly usedBytes: number
   readonly budgetBytes: number
   readonly short: readonly ShortImage[]
+  /** The private copies that the node has no space to mask. */
+  readonly exposed?: readonly KeptImage[]
   readonly lost?: readonly Loss[]
 }
 
@@ -44,11 +46,12 @@ const lossTexts: Readonly<Record<LossCause, string>> = {
   'nodes-gone': 'every keeper is down; restart them, or raise keepUsed.copies',
 }
 
-const nameOf = ({ image }: ShortImage) => nameOfImage({ ...image, tag: image.tags[0]?.tag ?? '' })
+const nameOf = ({ image }: Pick<ShortImage, 'image'>) =>
+  nameOfImage({ ...image, tag: image.tags[0]?.tag ?? '' })
 
 export function keepView(node: string, state: KeepState | undefined): KeepView | undefined {
   if (state === undefined) return undefined
-  const { short, lost = [], ...usage } = state
+  const { short, lost = [], exposed: _, ...usage } = state
   const missing = short.flatMap((one) =>
     one.shortage === undefined
       ? []
@@ -68,13 +71,22 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
   }
 }
 
-export function keepProblems({ short, lost = [] }: KeepState = off): Problem[] {
+export function keepProblems({ short, lost = [], exposed = [] }: KeepState = off): Problem[] {
   const losses = [...Map.groupBy(lost, ({ cause }) => cause)].map(([cause, images]) => {
     // The tag may name a newer build, which still has its copies.
     const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
     return problem('LAST_COPY_LOST', `no kept copy is left of ${someOf(names, 3)}: ${lossTexts[cause]}`)
   })
-  return [...losses, ...shortageProblems(short)]
+  const names = someOf(
+    exposed.map((image) => nameOf({ image })),
+    3,
+  )
+  const exposure = `pods on this node can read the private copy of ${names}, because hiding it needs disk space for one layer`
+  return [
+    ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
+    ...losses,
+    ...shortageProblems(short),
+  ]
 }
 
 /** A cluster or a zone with fewer nodes than the default number of copies has no problem. */

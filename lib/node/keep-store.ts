@@ -11,7 +11,7 @@ import type { KeepCluster } from '../keep/plan/cluster.ts'
 import type { RegistryClient } from '../upstream/registry-client.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 
-export interface KeepStoreOptions extends Pick<CopyWriterOptions, 'local' | 'priority'> {
+export interface KeepStoreOptions extends Pick<CopyWriterOptions, 'local' | 'priority' | 'isPulled'> {
   readonly config: () => NodeConfig
   readonly network: () => PeerNetwork | undefined
   readonly cluster: () => KeepCluster | undefined

@@ -1,7 +1,7 @@
 import { parseJson } from '../archive/documents.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import type { StoreChange } from '../core/content-store.ts'
-import type { UseReport } from '../core/kept-image.ts'
+import type { KeptImage, UseReport } from '../core/kept-image.ts'
 import { keptName, manifestOf } from '../core/kept-image.ts'
 import type { RequestReport } from '../core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
@@ -11,6 +11,7 @@ import type { Clock, Logger, Service, Subscribable } from '../core/ports.ts'
 import { withoutKept } from '../core/store-view.ts'
 import type { Entry } from '../import/desired/entries.ts'
 import { Losses, lossesFile } from '../keep/losses.ts'
+import { MaskedPulls } from '../keep/masked-pulls.ts'
 import { type KeepRequest, parseRequest, parseResponse, parseRules, rulesRequest } from '../keep/messages.ts'
 import { LocalImages } from '../keep/plan/local-images.ts'
 import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from '../keep/plan/policy.ts'
@@ -82,11 +83,9 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
         inner.requested(report)
       },
       answering(thread, reports) {
-        for (const report of reports) current?.priority.requested(report)
-        inner.answering(
-          thread,
-          reports.filter(({ id }) => id !== keepRequestId),
-        )
+        const pulls = reports.filter(({ id }) => id !== keepRequestId)
+        for (const report of pulls) current?.answering(report)
+        inner.answering(thread, pulls)
       },
       connected(network) {
         stopping = Promise.all([stopping, current?.stop()])
@@ -162,7 +161,8 @@ function keepOnNetwork(
     return keepCluster(current, (name) => settings.current().tagRules?.(name).resolve === 'current')
   }
 
-  const common = { local, cluster, clock, log }
+  const maskedPulls = new MaskedPulls(local, clock)
+  const common = { local, cluster, clock, log, isPulled: (image: KeptImage) => maskedPulls.has(image) }
   const { writer, check, ...facts } = keepStore({ ...common, config, network, priority, registryClient })
   const losses = new Losses({
     ...common,
@@ -255,6 +255,8 @@ function keepOnNetwork(
     if (clock.monotonicMs() < pulling.untilMs) return
     pulling.stop()
     pulling = undefined
+    // The blobs of a failed pull must be masked again.
+    reconciler.clusterChanged()
   }
 
   function clusterChanged(): void {
@@ -262,14 +264,19 @@ function keepOnNetwork(
     reconciler.clusterChanged()
   }
 
+  function answering(report: RequestReport): void {
+    priority.requested(report)
+    maskedPulls.requested(report)
+  }
+
   return {
-    priority,
+    answering,
     state(): KeepState | undefined {
       const state = reconciler.state()
       return state && { ...state, lost: losses.list() }
     },
     requested(report: RequestReport): void {
-      priority.requested(report)
+      answering(report)
       if (!check.requested(report)) return
       const stop = pulling?.stop ?? every(duringPull.intervalMs, watchPull)
       pulling = { untilMs: clock.monotonicMs() + duringPull.forMs, stop }

@@ -4,9 +4,11 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/core/ops-view.ts'
 import { hostPlatform } from '../../lib/system/host-platform.ts'
+import { fastestSnapshotter } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, type PlatformImage, type TestImage } from '../support/oci-image.ts'
 import { release090, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { blobFile, type LabNode, registry, skipLab, wrongBlobs } from './containerd-lab.ts'
@@ -66,10 +68,18 @@ describe('kept copies after an upgrade from 0.9.0', {
   }
 
   before(async () => {
-    lab = await startKeepLab(undo, { nodes: 2, bin: await releasedBin(release090) })
+    lab = await startKeepLab(undo, {
+      nodes: 2,
+      snapshotter: fastestSnapshotter(),
+      bin: await releasedBin(release090),
+    })
     first = lab.node(0)
     second = lab.node(1)
-    front = undo.use(await startTokenRegistry(lab, { intercept: async (path) => (path.includes('/manifests/') ? status : undefined) }))
+    front = undo.use(
+      await startTokenRegistry(lab, {
+        intercept: async (path) => (path.includes('/manifests/') ? status : undefined),
+      }),
+    )
     for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
     old = await keep('team/old:1', await build('old'))
     await pullThroughIndex(second, old)
@@ -192,5 +202,21 @@ describe('kept copies after an upgrade from 0.9.0', {
       if (percent === 83) assert.ok(!(await isReported()))
       else await eventually(isReported, waiting)
     }
+  })
+
+  it("outlast a pull from the keeper's own private copy that takes its disk above 90 %", {
+    skip: beyondGate,
+  }, async () => {
+    const image = await keep(
+      'team/large:1',
+      await buildImage({ seed: 'large', layers: Array(20).fill({ sizeBytes: 4_700_000 }) }),
+    )
+    await first.starling.stop()
+    await using _ = await fillTo(lab.diskOf(1), 84)
+    await waitKept(second.starling, image, 1)
+    front.forget()
+    await pull(second, nameOf('team/large:1'), pullSecret)
+    assert.deepEqual(downloads(), [])
+    await eventually(async () => (await keptObjects(second)).includes(image.config.digest), waiting)
   })
 })

@@ -65,6 +65,16 @@ describe('the order of value', () => {
     assert.deepEqual(copiesOf(running, idle), [2, 0])
   })
 
+  it('applies a minute after a restart', async () => {
+    const { cluster, first, job, copiesOf } = start(1)
+    const [idle, running] = [await job(cluster.build('idle:1', 60)), cluster.build('running:1', 60)]
+    first.stop()
+    first.start()
+    first.run(running)
+    await cluster.pass(2 * minuteMs)
+    assert.deepEqual(copiesOf(idle, running), [0, 1])
+  })
+
   it('counts an image as running while the node that ran it is away', async () => {
     const { cluster, job, copiesOf } = start(1)
     const runner = cluster.add()
@@ -193,4 +203,16 @@ it('another node reports an image whose keepers are down, but neither a restart 
     node.storeChanged()
   })
   assert.deepEqual(seen, [0, 1, 0, 0])
+})
+
+it('a private copy that has no space to be masked stays, and is reported', async () => {
+  const { cluster, first, job, copiesOf } = start(1)
+  const image = await job(cluster.build('app:1', 90))
+  fillTo(first, 81.5)
+  first.stop()
+  cluster.isPrivate = true
+  first.start()
+  await cluster.pass(4000)
+  const codes = keepProblems(first.reconciler?.state()).map(({ code }) => code)
+  assert.deepEqual([copiesOf(image), codes, cluster.counts.renewals], [[1], ['PRIVATE_COPY_EXPOSED'], 0])
 })

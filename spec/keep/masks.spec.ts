@@ -40,7 +40,7 @@ it('a private copy masks a layer unless a pulled image or a public copy already 
   ] as const) {
     const local = new LocalImages()
     local.apply(snapshot(images, isStoredMasked))
-    const masked = maskRule(local, ({ repository }) => repository === 'secret')
+    const masked = maskRule(local, { isPrivate: ({ repository }) => repository === 'secret' })
     assert.deepEqual(
       [secret, other].map((copy) => masked(copy, [{ digest: layer }])),
       [expected, []],

@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { absenceMs } from '../../copies/plan/long-lived.ts'
 import { type KeptCopy, type KeptImage, manifestOf, mergeKept } from '../../core/kept-image.ts'
+import type { PeerId } from '../../core/peer-id.ts'
 import {
   copyMark,
   isNewestBuild,
@@ -84,12 +85,12 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
   const runners = cluster.marked(runningMark(image)).map((one) => one.node.peerId)
   const seen = {
     keepers: keepers.map(({ peerId }) => peerId),
-    runners,
+    runners: [...runners, ...unreportedUsers(image, node)],
     reporters: node.reporters(image.registry).peers,
   }
   const memory = nextMemory(before, seen, nowMs)
   const isRunning = facts.runsHere === true || runners.length > 0
-  const mayRun = isRunning || nowMs < memory.mayRunUntilMs || mayRunUnreported(image, node)
+  const mayRun = isRunning || nowMs < memory.mayRunUntilMs || seen.runners.length > 0
   const current = termsOf(policy, image, wallMs)
   const overdue =
     current === undefined && held?.copy.reason === 'use' ? lastTermsOf(policy, image, wallMs) : undefined
@@ -97,7 +98,7 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
   const isSurplus =
     terms !== undefined && (held?.isIntact ? keepers.indexOf(self) : keepers.length) >= terms.copies
   const role = isSurplus ? 'surplus' : others.length > 0 ? 'second' : 'last'
-  const standing = { role, isRunning: mayRun, isUnsure: nowMs < memory.unsureUntilMs } as const
+  const standing = { role, isRunning: mayRun, isUnsure: nowMs < memory.absentUntilMs } as const
   const common = { terms, keepers, standing, isRunning }
   if (terms === undefined) {
     const mayHaveRule = policy.awaitsRules && held?.copy.reason === 'rule' && held.copy.untilMs > wallMs
@@ -132,10 +133,10 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
 }
 
 /** A node of 0.9.0, or one that cannot list its containers, may be running any recently used image that it has. */
-function mayRunUnreported(image: KeptImage, { policy, cluster, reporters, wallMs }: KeepFacts): boolean {
+function unreportedUsers(image: KeptImage, { policy, cluster, reporters, wallMs }: KeepFacts): PeerId[] {
   const { peers, areAll } = reporters(image.registry)
-  if (areAll || image.lastUsedMs + marginMs(policy) < wallMs) return false
-  return cluster.holders(image, [manifestOf(image)]).some((peerId) => !peers.has(peerId))
+  if (areAll || image.lastUsedMs + marginMs(policy) < wallMs) return []
+  return cluster.holders(image, [manifestOf(image)]).filter((peerId) => !peers.has(peerId))
 }
 
 /** The store must not end a copy before this node has checked its registry, so the lease always has some time left. */

@@ -5,25 +5,36 @@ import type { Digest } from '../../core/digest.ts'
 import type { KeptImage } from '../../core/kept-image.ts'
 import type { LocalImages } from './local-images.ts'
 
+export interface MaskFacts {
+  /** Whether a copy must be kept from this node's pulls. */
+  readonly isPrivate: (image: KeptImage) => boolean
+  /** Whether an authorized pull on this node is reading the masked copy. */
+  readonly isPulled?: (image: KeptImage) => boolean
+}
+
 export type MaskRule = (image: KeptImage, blobs: readonly { readonly digest: Digest }[]) => Digest[]
 
 /**
- * Returns the rule for the node's present images. A private copy shares a blob only while a pulled image or a public copy exposes
+ * Returns the rule for the node's present images. A private copy shares a blob only while a pull, its image or a public copy exposes
  * that blob anyway.
  */
-export function maskRule(local: LocalImages, isPrivate: (image: KeptImage) => boolean): MaskRule {
+export function maskRule(local: LocalImages, { isPrivate, isPulled }: MaskFacts): MaskRule {
   const isPublic = new Map<KeptImage, boolean>()
   const isInPublicCopy = (digest: Digest) =>
     local.copiesWith(digest).some((copy) => {
       if (!isPublic.has(copy)) isPublic.set(copy, !isPrivate(copy))
       return isPublic.get(copy)
     })
-  const isExposed = (digest: Digest) => {
+  const isExposed = (image: KeptImage, digest: Digest) => {
     const stored = local.blob(digest)
-    return stored !== undefined && !stored.isMasked && (local.isOwn(digest) || isInPublicCopy(digest))
+    return (
+      stored !== undefined &&
+      !stored.isMasked &&
+      (local.isOwn(digest) || isPulled?.(image) || isInPublicCopy(digest))
+    )
   }
   return (image, blobs) =>
-    isPrivate(image) ? blobs.flatMap(({ digest }) => (isExposed(digest) ? [] : digest)) : []
+    isPrivate(image) ? blobs.flatMap(({ digest }) => (isExposed(image, digest) ? [] : digest)) : []
 }
 
 /** See `KeptCopy.masks`. */

@@ -12,11 +12,13 @@ const maxRunners = 8
 /** The state between two plans. Its times are monotonic. */
 export interface ImageMemory {
   readonly keepers: readonly PeerId[]
-  /** Some of the nodes on which the image was running. */
+  /** Some of the nodes on which the image was or may have been running. */
   readonly runners: readonly PeerId[]
   /** A missing keeper is not replaced until then. */
   readonly waitsUntilMs: number
-  /** A missing keeper may return until then. */
+  /** A keeper that this node has seen may return until then. */
+  readonly absentUntilMs: number
+  /** The same for any keeper. */
   readonly unsureUntilMs: number
   /** The image may be running on an absent node until then. */
   readonly mayRunUntilMs: number
@@ -37,6 +39,7 @@ export function firstMemory({ sinceMs }: KeptImage, started: Moment, { nowMs, wa
     keepers: [],
     runners: [],
     waitsUntilMs,
+    absentUntilMs: waitsUntilMs,
     unsureUntilMs: isNew ? -Infinity : nowMs + awayMs,
     mayRunUntilMs: waitsUntilMs,
     releaseAtMs: Infinity,
@@ -54,6 +57,7 @@ export function nextMemory(
     keepers: seen.keepers,
     runners: seen.runners.slice(0, maxRunners),
     waitsUntilMs: seen.keepers.length < before.keepers.length ? nowMs + restartMs : before.waitsUntilMs,
+    absentUntilMs: hasAbsent('keepers') ? nowMs + awayMs : before.absentUntilMs,
     unsureUntilMs: hasAbsent('keepers') ? nowMs + awayMs : before.unsureUntilMs,
     mayRunUntilMs: hasAbsent('runners') ? nowMs + awayMs : before.mayRunUntilMs,
     releaseAtMs: before.releaseAtMs,

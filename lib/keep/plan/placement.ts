@@ -24,6 +24,7 @@ export type KeepResponse = (typeof keepResponses)[number]
 
 /** After this many refusals, a search settles for a crowded node, or pauses. */
 const refusalsPerRound = 8
+const roundsAfterFailure = 3
 const pause = { firstMs: 15_000, maxMs: 900_000 }
 
 export interface PlacementFacts {
@@ -108,6 +109,8 @@ export interface NextKeeper {
 export class KeeperSearch {
   /** The reason why the last round found no keeper. */
   shortage: Shortage | undefined
+  /** The nodes have refused the copy. A failed request counts as that only after further rounds. */
+  isExhausted = false
   readonly #refusals = new Map<PeerId, KeepResponse>()
   #current: NextKeeper | undefined
   #left = refusalsPerRound
@@ -138,6 +141,7 @@ export class KeeperSearch {
         : crowded && { node: crowded, mayDisplace: true }
     if (this.#current !== undefined) return this.#current
     const responses = new Set(this.#refusals.values())
+    this.isExhausted = !responses.has('failed') || this.#pauses >= roundsAfterFailure
     if (responses.has('full')) this.shortage = 'no-space'
     else if (responses.has('failed') || facts.blobs === undefined) this.shortage = 'incomplete'
     else {

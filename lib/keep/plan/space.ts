@@ -8,6 +8,7 @@ import { lesserThan, releaseOrder, type SizedCopy } from './value.ts'
 
 /** Limits a node's memory, and the time of one decision. */
 export const maxCopies = 2000
+const fullPercent = 99
 
 /** The owners of a store's blobs, apart from kept copies. */
 export interface BlobOwners {
@@ -126,7 +127,7 @@ export function admit(
   const maxLastingBytes = Math.max(ledger.lasting.bytes, ledger.limitBytes('admit', 'collected'))
   const maxExclusiveBytes = Math.max(ledger.exclusive.bytes, ledger.limitBytes('write', 'now'))
   const lesser = lesserThan(added, space.isUseKnown ? holdings : [], space.marginMs).filter(
-    ({ role, isUnsure }) => role !== 'last' || !(isUnsure || added.isUnsure),
+    ({ role, isUnsure, isPulled }) => role !== 'last' || !(isPulled || isUnsure || added.isUnsure),
   )
   ledger.add(added, 1)
   const displaced = ledger.shrink(
@@ -147,9 +148,12 @@ export function excess(
   holdings: readonly SizedCopy[],
   space: Space,
 ): Record<'urgent' | 'overBudget' | 'pressed', SizedCopy[]> {
-  const ledger = new Ledger(holdings, space)
+  // The release of a pull's only source would fail that pull, unless the full disk does so first.
+  const mayGo = ({ isPulled, role }: SizedCopy) =>
+    !isPulled || role !== 'last' || spareBytes(space.disk, fullPercent) === 0
+  const left = new Set(releaseOrder(holdings, space.marginMs).filter(mayGo))
+  const ledger = new Ledger([...left], space)
   const { lasting, exclusive } = ledger
-  const left = new Set(releaseOrder(holdings, space.marginMs))
   const take = (fits: () => boolean) =>
     (ledger.shrink([...left], fits) ?? []).filter((one) => left.delete(one))
   const isBelow = (limit: keyof DiskLimits) => lasting.bytes <= ledger.limitBytes(limit, 'collected')

@@ -16,6 +16,8 @@ export interface Standing {
 export interface SizedCopy extends Standing {
   readonly copy: KeptCopy
   readonly blobs: readonly StoredBlob[]
+  /** See `MaskFacts.isPulled`. */
+  readonly isPulled?: boolean
 }
 
 /** Applies until a copy's first plan. */
