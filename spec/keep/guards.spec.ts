@@ -115,7 +115,8 @@ it('a missing mark is a fact only if its node reports, and only a new image has 
     [[a], [], -Infinity],
   ] as const) {
     const next = nextMemory(before, { keepers: marked, runners: marked, reporters: new Set(reporters) }, 0)
-    assert.deepEqual([next.unsureUntilMs, next.mayRunUntilMs], [expected, expected])
+    assert.deepEqual([next.absentUntilMs, next.mayRunUntilMs], [expected, expected])
+    assert.equal(next.unsureUntilMs, marked.length === 0 ? awayMs : -Infinity)
   }
 })
 

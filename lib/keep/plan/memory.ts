@@ -18,7 +18,7 @@ export interface ImageMemory {
   readonly waitsUntilMs: number
   /** A keeper that this node has seen may return until then. */
   readonly absentUntilMs: number
-  /** The same for any keeper. */
+  /** A new copy counts as a replacement until then. That includes a displaced one, which may have made way for a replacement. */
   readonly unsureUntilMs: number
   /** The image may be running on an absent node until then. */
   readonly mayRunUntilMs: number
@@ -51,14 +51,15 @@ export function nextMemory(
   seen: Pick<ImageMemory, 'keepers' | 'runners'> & { readonly reporters: ReadonlySet<PeerId> },
   nowMs: number,
 ): ImageMemory {
+  const hasFewer = seen.keepers.length < before.keepers.length
   const hasAbsent = (kind: 'keepers' | 'runners') =>
     before[kind].some((peerId) => !seen.reporters.has(peerId) && !seen[kind].includes(peerId))
   return {
     keepers: seen.keepers,
     runners: seen.runners.slice(0, maxRunners),
-    waitsUntilMs: seen.keepers.length < before.keepers.length ? nowMs + restartMs : before.waitsUntilMs,
+    waitsUntilMs: hasFewer ? nowMs + restartMs : before.waitsUntilMs,
     absentUntilMs: hasAbsent('keepers') ? nowMs + awayMs : before.absentUntilMs,
-    unsureUntilMs: hasAbsent('keepers') ? nowMs + awayMs : before.unsureUntilMs,
+    unsureUntilMs: hasFewer || hasAbsent('keepers') ? nowMs + awayMs : before.unsureUntilMs,
     mayRunUntilMs: hasAbsent('runners') ? nowMs + awayMs : before.mayRunUntilMs,
     releaseAtMs: before.releaseAtMs,
   }
