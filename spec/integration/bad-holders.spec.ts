@@ -46,7 +46,9 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
     )
   })
 
-  it('reads from the other holder if layer files are empty, and their holder withdraws them', async () => {
+  it('reads from the other holder if layer files are empty, and their holder withdraws them', {
+    skip: beyondGate,
+  }, async () => {
     const { name, layers } = await lab.provide({ seed: 'emptied', layerCount: 8, sizeBytes: mib }, [0, 1])
     for (const [index, { digest }] of layers.entries()) await truncate(lab.fileOf(digest, index % 2), 0)
     await lab.pull(2, name)
@@ -77,7 +79,7 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
     await reader.close()
   })
 
-  it('leaves a 2 Mbit/s holder for a fast one', async () => {
+  it('leaves a 2 Mbit/s holder for a fast one', { skip: beyondGate }, async () => {
     const image = await lab.provide({ seed: 'beside', layerCount: 10, sizeBytes: 40 * mib }, [0, 1])
     const sent = async () =>
       (await lab.node(1).starling.metric('starling_request_bytes_total', 'source="local"')) ?? 0

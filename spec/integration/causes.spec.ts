@@ -21,6 +21,7 @@ import { buildImage } from '../support/oci-image.ts'
 import { codedLine } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
+import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { makeTestKeyring } from '../support/test-trust.ts'
 
@@ -147,7 +148,7 @@ describe('status and check', { concurrency: 3 }, () => {
     })
   })
 
-  it('report a running member whose PSK has changed', async () => {
+  it('report a running member whose PSK has changed', { skip: beyondGate }, async () => {
     await withCluster({ nodes: 2 }, async (cluster) => {
       const [first, second] = [cluster.node(0), cluster.node(1)]
       await writeFile(join(second.trustDir, 'psk'), formatKeyring(makeTestKeyring()), { mode: 0o600 })
@@ -185,7 +186,7 @@ describe('status and check', { concurrency: 3 }, () => {
     })
   })
 
-  it('report since when a killed node has not responded', async () => {
+  it('report since when a killed node has not responded', { skip: beyondGate }, async () => {
     await withCluster({ nodes: 2 }, async (cluster) => {
       const [left, killed] = [cluster.node(0), cluster.node(1)]
       await killed.kill()

@@ -10,12 +10,11 @@ import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { endBy, isRunning, runToEnd, startOwned } from '../support/processes.ts'
-import { isGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { wrongBlobs } from './containerd-lab.ts'
 
-const rounds = isGate ? 2 : 6
+const rounds = 6
 
 describe('an import into containerd', { skip: containerdAvailable() ?? false }, () => {
   const undo = new AsyncDisposableStack()

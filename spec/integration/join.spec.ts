@@ -17,7 +17,6 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
 const waits = { timeoutMs: 30_000, intervalMs: 100 }
@@ -177,9 +176,7 @@ describe('a cluster that is joined with one token', () => {
     await pull(fourth, [one], 'second')
   })
 
-  it('keeps sharing while all servers are down, even after every agent restarts', {
-    skip: beyondGate,
-  }, async () => {
+  it('keeps sharing while all servers are down, even after every agent restarts', async () => {
     await Promise.all(servers.map((server) => server.kill()))
     await pull(agents[0] as ClusterNode, [agents[3] as ClusterNode], 'third')
     await Promise.all(agents.map((agent) => agent.stop()))

@@ -8,7 +8,6 @@ import { seededRng, simulationSeed } from '../sim/random.ts'
 import { createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { endBy, runOrFail, startOwned } from '../support/processes.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 
@@ -105,9 +104,7 @@ describe('SIGKILL during', () => {
     assert.ok(kills.includes(true), 'every command finished before it was killed')
   })
 
-  it('a reload leaves complete files, and the restarted node applies the current configuration', {
-    skip: beyondGate,
-  }, async () => {
+  it('a reload leaves complete files, and the restarted node applies the current configuration', async () => {
     const configure = (config: object) => ({ ...config, manageHosts: true })
     await using cluster = await createCluster({ nodes: 1, mirrors: ['first.test'], configure })
     const node = cluster.node(0)

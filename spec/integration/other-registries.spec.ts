@@ -8,6 +8,7 @@ import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { beyondGate, isGate } from '../support/scope.ts'
 import { waitHolders } from './containerd-lab.ts'
 
 /** Only `guarded` has a private repository. */
@@ -18,11 +19,10 @@ describe('content under the name of another registry', { skip: skipWithoutReleas
   let cluster: Cluster
   let holder: ClusterNode
   let client: ClusterNode
-  /** Runs the first release, which has no private images and offers excluded ones by digest. */
+  /** Outside the gate, it runs the first release, which has no private images and offers excluded ones by digest. */
   let released: ClusterNode
 
   before(async () => {
-    const bin = await releasedBin()
     cluster = await createCluster({
       nodes: 3,
       started: 2,
@@ -34,7 +34,7 @@ describe('content under the name of another registry', { skip: skipWithoutReleas
       }),
     })
     ;[holder, client, released] = cluster.nodes as [ClusterNode, ClusterNode, ClusterNode]
-    released.bin = bin
+    if (!isGate) released.bin = await releasedBin()
     await released.start()
     await cluster.waitWhole()
   })
@@ -98,14 +98,18 @@ describe('content under the name of another registry', { skip: skipWithoutReleas
     }
   })
 
-  it('private and excluded content of a released node is refused under the other registry', async () => {
+  it('private and excluded content of a released node is refused under the other registry', {
+    skip: beyondGate,
+  }, async () => {
     const secret = await put(released, `${guarded}/team/app:2`)
     assert.deepEqual(await statuses(client, `${open}/team/app`, secret), [404])
     const excluded = await put(released, `${open}/team/excluded:2`)
     assert.deepEqual(await statuses(client, `${guarded}/other`, excluded), [404])
   })
 
-  it('latest is listed cluster-wide only once no node runs an older version', async () => {
+  it('latest is listed cluster-wide only once no node runs an older version', {
+    skip: beyondGate,
+  }, async () => {
     const tagsOn = async (node: ClusterNode) =>
       (await node.ops<ImageView[]>('images')).flatMap(({ repository, tag }) =>
         repository === 'rolling' ? [tag] : [],

@@ -276,7 +276,9 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     t.diagnostic(`left after ${Math.round(leftMs)} ms, ended after ${Math.round(endedMs)} ms`)
   })
 
-  it('loses no member when all datagrams are dropped, and detects a killed process over TCP', async (t) => {
+  it('loses no member when all datagrams are dropped, and detects a killed process over TCP', {
+    skip: beyondGate,
+  }, async (t) => {
     const [all, others, [killed]] = [pick(0, 1, 2), pick(0, 1), pick(2)]
     assert.ok(killed)
     const deaths = await changesTo(all, 'dead')

@@ -29,8 +29,11 @@ describe('pulls with real containerd, compared with a node without Starling', { 
   }
 
   // Each kept build takes seconds, so only the outages run containers. The next test repeats them without.
+  // The gate plays every sample in simulation, and every other one here.
   for (const [index, [title, steps]] of Object.entries({ ...samples, ...tagSamples }).entries())
-    it(`keep the contract ${title}`, () => run(1_000_000 + index, steps, title in outageSamples))
+    it(`keep the contract ${title}`, { skip: index % 2 === 0 && index > 0 && beyondGate }, () =>
+      run(1_000_000 + index, steps, title in outageSamples),
+    )
 
   it('keep the contract in outages without a second entry in hosts.toml', { skip: beyondGate }, async (t) => {
     world.layout.hasSecondEntry = false

@@ -7,6 +7,7 @@ import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { readReleased, releasesWith } from '../support/released-fixtures.ts'
+import { beyondGate } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 
 /** Lists the fields that have disappeared or changed their type. A field that was null may now have any type. */
@@ -30,7 +31,7 @@ test('every released field of /api/v1 and every released metric still exists', a
 
 /** Every current value must be assignable to its type in the first release. Only error codes may be added. */
 test('strict TypeScript programs that were written for the first release compile', {
-  skip: skipWithoutReleased(),
+  skip: beyondGate || skipWithoutReleased(),
 }, async () => {
   const then = join(dirname(await releasedBin()), '..', 'lib', 'index.d.ts')
   const exported = [...(await readFile(then, 'utf8')).matchAll(/^export (type )?\{([^}]+)\}/gm)]

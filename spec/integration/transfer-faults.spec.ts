@@ -9,7 +9,6 @@ import { waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
-import { beyondGate } from '../support/scope.ts'
 import { faults } from './transfer/faults.ts'
 import { giveBlob, type SharedBlob } from './transfer/shared-blob.ts'
 import { type Front, startFront } from './transfer/start-front.ts'
@@ -122,7 +121,7 @@ describe('a blob of 128 MiB from four holders', { skip: skipWithoutNamespaces() 
     await network?.[Symbol.asyncDispose]()
   })
 
-  it('arrives intact when three holders in turn send faulty responses', { skip: beyondGate }, async () => {
+  it('arrives intact when three holders in turn send faulty responses', async () => {
     const spoil = (index: number) => (holder: Front) => holder.spoil(faults[index] ?? 'none')
     const hit = await pullsWell([0.15, spoil(0)], [0.4, spoil(1)], [0.65, spoil(2)])
     await mend()
@@ -130,9 +129,7 @@ describe('a blob of 128 MiB from four holders', { skip: skipWithoutNamespaces() 
     assert.ok(hit.every(({ spoiled }) => spoiled > 0))
   })
 
-  it('arrives intact when one holder slows down, one is paused, one is cut off, and the first is killed', {
-    skip: beyondGate,
-  }, async () => {
+  it('arrives intact when one holder slows down, one is paused, one is cut off, and the first is killed', async () => {
     const hit: Front[] = []
     const first =
       (disturb: (holder: Front) => unknown) =>

@@ -44,7 +44,7 @@ const rounds = [
   ['hung-download:first:healthy:warm', 'token'],
 ] as const
 
-/** The tests play the first round of each fault and of each uplink state, and the gate those with credentials. The benchmark plays all. */
+/** The tests play the first round of each fault and of each uplink state. The benchmark plays all. */
 const isPlayed = (index: number) => {
   const isFirst = (field: number) => {
     const values = rounds.map(([selector]) => selector.split(':')[field])
@@ -52,6 +52,9 @@ const isPlayed = (index: number) => {
   }
   return isMeasuring || isFirst(0) || isFirst(2)
 }
+
+/** The gate plays one fault each of a blob, containerd, a link, a process and a download, all with credentials. */
+const gateFaults = /^(?:truncate-blob|kill-containerd|slow-link|freeze|hung-download):/
 
 function judge(name: string, result: RoundResult): string[] {
   measure(...latenessOf(name, result.comparisons))
@@ -74,7 +77,9 @@ for (const registryKind of registryKinds)
 
     for (const [index, [selector, kind]] of rounds.entries()) {
       if (kind !== registryKind || !isPlayed(index)) continue
-      it(`no pull fails or hangs, and no healthy peer is quarantined, with ${selector}`, async (context) => {
+      it(`no pull fails or hangs, and no healthy peer is quarantined, with ${selector}`, {
+        skip: !gateFaults.test(selector) && beyondGate,
+      }, async (context) => {
         const plan = planRound(seed, index + 1, selectScenarios([selector]))
         const report = await checkRound(testbed, plan, (result) => judge(selector, result))
         context.diagnostic(report.summary)

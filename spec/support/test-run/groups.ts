@@ -31,7 +31,6 @@ const quickSpecs: ReadonlySet<string> = new Set([
   'spec/integration/partition.spec.ts',
   'spec/integration/released-api.spec.ts',
   'spec/integration/reload.spec.ts',
-  'spec/integration/transfer-faults.spec.ts',
   'spec/packaging/chart.spec.ts',
   'spec/packaging/demo.spec.ts',
   'spec/packaging/packed.spec.ts',
@@ -55,6 +54,9 @@ const longestSpecs: readonly string[] = [
   'spec/integration/private-credentials.spec.ts',
   'spec/integration/keep-faults.spec.ts',
   'spec/integration/keep.spec.ts',
+  'spec/integration/partition.spec.ts',
+  'spec/integration/rotation.spec.ts',
+  'spec/integration/second-entry.spec.ts',
   'spec/integration/transfer-faults.spec.ts',
   'spec/integration/upgrading.spec.ts',
   'spec/integration/ways-back.spec.ts',
@@ -115,11 +117,16 @@ const deploymentSpecs: ReadonlySet<string> = new Set([
   'spec/packaging/release.spec.ts',
 ])
 
-/** These specs repeat a feature of the gate with more load, more nodes, random kills, another store or an older release. */
+/** These specs repeat a feature of the gate with more load, more nodes, random kills, another store or platform, or an older release. */
 const repeatingSpecs: ReadonlySet<string> = new Set([
   'spec/integration/airgap.spec.ts',
   'spec/integration/containerd-job.spec.ts',
+  'spec/integration/containerd-pull.spec.ts',
+  'spec/integration/flood.spec.ts',
+  'spec/integration/import-killed.spec.ts',
   'spec/integration/import-memory.spec.ts',
+  'spec/integration/join-containerd.spec.ts',
+  'spec/integration/kill-hosts.spec.ts',
   'spec/integration/lying-holders.spec.ts',
   'spec/integration/many-nodes.spec.ts',
   'spec/integration/mixed-flights.spec.ts',
@@ -127,8 +134,12 @@ const repeatingSpecs: ReadonlySet<string> = new Set([
   'spec/integration/rotation-killed.spec.ts',
   'spec/integration/server-upgrade.spec.ts',
   'spec/integration/transfer-clients.spec.ts',
+  'spec/integration/transfer-faults.spec.ts',
   'spec/integration/transfer-requests.spec.ts',
   'spec/integration/upgrading.spec.ts',
+  'spec/integration/ways-back.spec.ts',
+  'spec/packaging/preset-check.spec.ts',
+  'spec/sim/scenarios.spec.ts',
 ])
 
 /** These specs are too slow for the gate, and run only with `--release` or by name. */
@@ -175,7 +186,8 @@ export function groupsOf(files: readonly string[]): TestGroup[] {
       timeoutMs: 60 * 60_000,
       isBackground: true,
     },
-    { files: light, concurrency: { min: 4, max: 6 }, timeoutMs: 4 * 60_000 },
+    // The last directory has the specs that wait longest for timeouts.
+    { files: light.toReversed(), concurrency: { min: 4, max: 6 }, timeoutMs: 4 * 60_000 },
     { files: faults, concurrency: { min: 2, max: 2 }, timeoutMs: 25 * 60_000 },
     { files: [...longestFirst], concurrency: { min: 2, max: 4 }, timeoutMs: 25 * 60_000 },
     {

@@ -12,7 +12,7 @@ export type IdleWatch = (onIdle: () => void) => Disposable
 /** Long enough that the short pauses of a busy file do not count. */
 const intervalMs = 2000
 /** The average number of idle cores that leaves room for another file. */
-const minIdleCores = 0.6
+const minIdleCores = 0.45
 
 /** Includes the time of background files, which give way to any other. */
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0)

@@ -104,7 +104,8 @@ export async function startRealContract(bin?: string, checksTags = true) {
       const write = async () => {
         await lab.import(node, name, image)
         if (by === 'k3s') await containerd.ctr('images', 'label', name, 'io.cattle.k3s.pinned=pinned')
-        if (by === 'earlier') await rm(join(starling.dir, 'data', 'tag-notes'), { force: true })
+        const { dataDir } = parse(await readFile(starling.configFile, 'utf8'))
+        if (by === 'earlier') await rm(join(dataDir, 'tag-notes'), { force: true })
       }
       await (by === 'earlier' ? restart(node, write) : write())
     },
