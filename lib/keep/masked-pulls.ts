@@ -31,6 +31,11 @@ export class MaskedPulls {
     }
   }
 
+  get isRunning(): boolean {
+    const [latestMs = -Infinity] = this.#requestedMs.values()
+    return this.#clock.monotonicMs() - latestMs < quietMs
+  }
+
   has(image: KeptImage): boolean {
     return this.#clock.monotonicMs() - (this.#requestedMs.peek(keptName(image)) ?? -Infinity) < quietMs
   }

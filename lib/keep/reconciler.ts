@@ -136,8 +136,8 @@ export class KeepReconciler {
     this.#planAt(-Infinity)
   }
 
-  clusterChanged(): void {
-    this.#planAt(this.#pacedMs)
+  clusterChanged(isUrgent = false): void {
+    this.#planAt(isUrgent ? -Infinity : this.#pacedMs)
   }
 
   /** Responds to a peer, or to this node itself. Never rejects. */

@@ -249,7 +249,7 @@ function keepOnNetwork(
 
   function watchPull(): void {
     void check.run()
-    void reconciler.checkSpace()
+    void (maskedPulls.isRunning ? reconciler.step() : reconciler.checkSpace())
     if (pulling === undefined) return
     if (priority.isPulling()) pulling.untilMs = clock.monotonicMs() + duringPull.forMs
     if (clock.monotonicMs() < pulling.untilMs) return
@@ -293,6 +293,8 @@ function keepOnNetwork(
       if (change.type === 'image-deleted' && withoutKept(change))
         check.suspect(local.blobsUnder(change.namespace, change.name))
       reconciler.storeChanged(change)
+      // The pull may need the space of each masked layer as soon as it has stored its own.
+      if (maskedPulls.isRunning) reconciler.clusterChanged(true)
       // Containerd may have restarted, and the first containers follow soon.
       if (change.type === 'snapshot') void uses?.then((watch) => watch.listIn(0))
     },

@@ -5,7 +5,6 @@ import type { Digest } from '../../lib/core/digest.ts'
 import type { LogLine } from '../support/cluster/node-process.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import {
   digestOnDisk,
   ingestedBytes,
@@ -75,7 +74,7 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
     }
   }
 
-  it('arrives intact without a fault', { skip: beyondGate }, async () => {
+  it('arrives intact without a fault', async () => {
     for (const { starling } of lab.nodes) await waitHolders(starling, layer.digest, ['node-1'])
     lab.upstream.forget()
     await lab.fetch(1, name)
@@ -106,9 +105,7 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
     assert.equal(request?.bytes, layer.size)
   })
 
-  it('ends early with FIN if there is no second holder, and a range request for the rest gets 404', {
-    skip: beyondGate,
-  }, async () => {
+  it('ends early with FIN if there is no second holder, and a range request for the rest gets 404', async () => {
     await onlyFirstHolds()
     const second = lab.node(1).starling
     const path = `/v2/team/large/blobs/${layer.digest}?ns=${registry}`

@@ -38,6 +38,7 @@ describe('kept copies after an upgrade from 0.9.0', {
   const nameOf = (target: string) => `${registry}/${target}`
   const build = (seed: string, sizeBytes = 100_000) =>
     buildImage({ seed, layers: [{ sizeBytes, gzip: 'stored' }] })
+  const run = (node: LabNode, target: string) => runBriefly(node, nameOf(target), fastestSnapshotter())
   const downloads = () => front.requests().filter((request) => request.startsWith('GET blobs'))
   const hasProblem = async ({ starling }: LabNode, wanted: string) =>
     (await starling.ops<StatusView>('status')).problemDetails?.some(({ code }) => code === wanted)
@@ -47,7 +48,7 @@ describe('kept copies after an upgrade from 0.9.0', {
   async function keep(target: string, image: PlatformImage): Promise<PlatformImage> {
     await lab.push(target, image)
     await pull(first, nameOf(target), pullSecret)
-    await runBriefly(first, nameOf(target))
+    await run(first, target)
     for (const { starling } of lab.nodes) await waitKept(starling, image, 2)
     return image
   }
@@ -140,8 +141,8 @@ describe('kept copies after an upgrade from 0.9.0', {
     await pullWithoutLayers(first, 'team/discarded:1', secret)
     lab.upstream.forget()
     await Promise.all([
-      ...lab.nodes.map((node) => runBriefly(node, nameOf('open/discarded:1'))),
-      runBriefly(first, nameOf('team/discarded:1')),
+      ...lab.nodes.map((node) => run(node, 'open/discarded:1')),
+      run(first, 'team/discarded:1'),
     ])
     await waitKept(first.starling, open, 2)
     const served = lab.upstream.requests().filter(({ path, bytes }) => path.includes('/blobs/') && bytes > 1)

@@ -32,9 +32,13 @@ export async function startKeepLab(undo: AsyncDisposableStack, options: Paramete
 }
 
 /** Creates and deletes a container, like the shortest job. */
-export async function runBriefly({ containerd }: LabNode, name: string): Promise<void> {
+export async function runBriefly(
+  { containerd }: LabNode,
+  name: string,
+  snapshotter = 'native',
+): Promise<void> {
   const id = randomUUID()
-  await containerd.ctr('containers', 'create', '--snapshotter=native', name, id, '/none')
+  await containerd.ctr('containers', 'create', `--snapshotter=${snapshotter}`, name, id, '/none')
   await containerd.ctr('containers', 'rm', id)
 }
 

@@ -339,7 +339,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await eventually(async () => (await gauge(lab.node(0), 'peer-differs')) === 0)
   })
 
-  it('reports misspelt entries', async () => {
+  it('reports misspelt entries', { skip: beyondGate }, async () => {
     const node = lab.node(0)
     await setPrivate(node.starling, ['nowhere.test', `${registry}/taem`])
     await eventually(async () => (await gauge(node, 'unmatched-entry')) === 2)

@@ -92,10 +92,10 @@ it('a release is urgent only before an eviction, or on a critical disk', () => {
   }
 })
 
-it("a pull's only source stays until the disk is full, and the other copies go", () => {
+it("a pull's only source stays on a full disk, and the other copies go", () => {
   const [source, other] = [{ ...holding('source'), isPulled: true }, holding('other')]
   const urgentAt = (percent: number) => new Set(excess([source, other], spaceAt(percent)).urgent)
-  assert.deepEqual([urgentAt(95), urgentAt(99.5)], [new Set([other]), new Set([source, other])])
+  assert.deepEqual([urgentAt(95), urgentAt(99.5)], [new Set([other]), new Set([other])])
 })
 
 it('a missing mark is a fact only if its node reports, and only a new image has a known history', () => {

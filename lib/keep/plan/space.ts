@@ -8,7 +8,6 @@ import { lesserThan, releaseOrder, type SizedCopy } from './value.ts'
 
 /** Limits a node's memory, and the time of one decision. */
 export const maxCopies = 2000
-const fullPercent = 99
 
 /** The owners of a store's blobs, apart from kept copies. */
 export interface BlobOwners {
@@ -148,9 +147,8 @@ export function excess(
   holdings: readonly SizedCopy[],
   space: Space,
 ): Record<'urgent' | 'overBudget' | 'pressed', SizedCopy[]> {
-  // The release of a pull's only source would fail that pull, unless the full disk does so first.
-  const mayGo = ({ isPulled, role }: SizedCopy) =>
-    !isPulled || role !== 'last' || spareBytes(space.disk, fullPercent) === 0
+  // The release of a pull's only source would fail that pull, whose layers replace the masked ones anyway.
+  const mayGo = ({ isPulled, role }: SizedCopy) => !isPulled || role !== 'last'
   const left = new Set(releaseOrder(holdings, space.marginMs).filter(mayGo))
   const ledger = new Ledger([...left], space)
   const { lasting, exclusive } = ledger

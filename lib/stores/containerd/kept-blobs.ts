@@ -33,8 +33,9 @@ export async function holdBlobs(
     client,
     blobs.map(({ digest }) => digest),
   )
-  // Local blobs come first, because the kubelet may collect them during a download.
-  for (const [index, blob] of blobs.toSorted((a, b) => Number(b.isLocal) - Number(a.isLocal)).entries()) {
+  // Blobs that need no writing come first, because the kubelet may collect them meanwhile.
+  const costOf = ({ isLocal, isMasked }: KeptBlob) => (isLocal ? Number(isMasked === true) : 2)
+  for (const [index, blob] of blobs.toSorted((a, b) => costOf(a) - costOf(b)).entries()) {
     const place = { namespace, lease, ref: `starling-keep-${lease}-${index}` }
     const maskedAs = masked.find(({ digest }) => digest === blob.digest)?.storedAs
     const held = await (blob.isMasked
