@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { open, truncate } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { StatusView } from '../../lib/core/ops-view.ts'
 import { hostPlatform } from '../../lib/system/host-platform.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'
@@ -207,7 +208,7 @@ describe('kept copies after an upgrade from 0.9.0', {
 
   it("outlast a pull from the keeper's own private copy that takes its disk above 90 %", {
     skip: beyondGate,
-  }, async () => {
+  }, async (test) => {
     const image = await keep(
       'team/large:1',
       await buildImage({ seed: 'large', layers: Array(20).fill({ sizeBytes: 4_700_000 }) }),
@@ -216,7 +217,12 @@ describe('kept copies after an upgrade from 0.9.0', {
     await using _ = await fillTo(lab.diskOf(1), 84)
     await waitKept(second.starling, image, 1)
     front.forget()
-    await pull(second, nameOf('team/large:1'), pullSecret)
+    const attempt = () => pull(second, nameOf('team/large:1'), pullSecret)
+    // Two copies of every layer do not fit, and a fast pull can outrun their exchange. The kubelet retries after ten seconds.
+    await attempt().catch((error) => {
+      test.diagnostic(`the first attempt failed: ${error}`)
+      return delay(10_000).then(attempt)
+    })
     assert.deepEqual(downloads(), [])
     await eventually(async () => (await keptObjects(second)).includes(image.config.digest), waiting)
   })

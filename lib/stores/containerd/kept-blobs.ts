@@ -33,6 +33,7 @@ export async function holdBlobs(
     client,
     blobs.map(({ digest }) => digest),
   )
+  let hasGarbage = false
   // Blobs that need no writing come first, because the kubelet may collect them meanwhile.
   const costOf = ({ isLocal, isMasked }: KeptBlob) => (isLocal ? Number(isMasked === true) : 2)
   for (const [index, blob] of blobs.toSorted((a, b) => costOf(a) - costOf(b)).entries()) {
@@ -47,8 +48,10 @@ export async function holdBlobs(
     await client.change('leaseDrop', resourceOf(place, former), namespace)
     if (former === target) await deleteBlob(client, former)
     // A conversion then needs extra space for only one layer.
-    await collectGarbage(client, namespace)
+    if (blob.isMasked && maskedAs === undefined) await collectGarbage(client, namespace)
+    else hasGarbage = true
   }
+  if (hasGarbage) await collectGarbage(client, namespace)
 }
 
 async function holdPlain(client: ContainerdClient, place: Place, blob: KeptBlob): Promise<Digest> {
