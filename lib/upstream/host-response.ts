@@ -17,6 +17,8 @@ export interface HostResponse extends HostStatus {
   readonly isRenamed?: boolean
   /** See `AnonymousResponse`. It counts as a refusal. */
   readonly downgrade?: string
+  /** See `TagCheck`. It counts as a refusal, because it may be a login page. */
+  readonly page?: Digest
 }
 
 export function errorResponse(host: UpstreamHost, status: number, url: URL): HostResponse {

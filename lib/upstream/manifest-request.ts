@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { isDigest } from '../core/digest.ts'
+import { type Digest, isDigest } from '../core/digest.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../core/media-types.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
@@ -22,6 +22,10 @@ export interface ManifestRequest extends Pick<AnonymousRequest, 'needsNewToken' 
   readonly method?: 'GET' | 'HEAD'
   /** Waits as long as containerd would. */
   readonly isPatient?: boolean | undefined
+  /** Fetches no token, so that a challenge is the response. */
+  readonly stopsAtLogin?: boolean | undefined
+  /** Downloads a web page to report its digest. */
+  readonly readsPages?: boolean
 }
 
 /** Requests a manifest from one host. The status is 200 only for the requested manifest, and 401 for anything else in its place. */
@@ -47,6 +51,7 @@ export async function requestManifest(
     const options = { ...request, repository, method, headers: { accept }, stepTimeoutMs, onRequest }
     const response = await session.request(host, contentUrl(host, path), {
       ...options,
+      ...(request.stopsAtLogin && { repository: undefined }),
       maxBodySizeBytes: maxManifestSizeBytes,
     })
     const { status, headers, body, url: at, downgrade } = response
@@ -57,10 +62,11 @@ export async function requestManifest(
     if (isBareNotFound(response) && (await lacksRegistry(session, host)))
       return unlessLogin({ ...errorResponse(host, status, at), isUnrouted: true })
     if (status >= 400) return unlessLogin(errorResponse(host, status, at))
-    if (status !== 200 || type === 'text/html') return refused
+    if (status !== 200 || (type === 'text/html' && !request.readsPages)) return refused
     if (method === 'HEAD' && !(isManifestMediaType(type) && isDigest(declared))) return await download()
     const digest = method === 'HEAD' ? declared : digestOf(body)
-    if (!isDigest(digest) || (isDigest(reference) && digest !== reference)) return refused
+    if (!isDigest(digest)) return { ...refused, ...(body && request.readsPages && { page: hashOf(body) }) }
+    if (isDigest(reference) && digest !== reference) return refused
     const sizeBytes = Number(headers['content-length'])
     const hasHead = method === 'HEAD' && sizeBytes > 0 && sizeBytes <= maxManifestSizeBytes
     const head = hasHead && !headers['content-encoding'] && { head: { mediaType: type, sizeBytes } }
@@ -75,5 +81,7 @@ function digestOf(body: Buffer | undefined): string {
   if (body === undefined) return ''
   // JSON may start with white space, which `parseManifest` does not expect.
   const isManifest = parseManifest(body.subarray(body.findIndex((byte) => byte > 0x20))) !== undefined
-  return isManifest ? `sha256:${hash('sha256', body, 'hex')}` : ''
+  return isManifest ? hashOf(body) : ''
 }
+
+const hashOf = (body: Buffer) => `sha256:${hash('sha256', body, 'hex')}` as Digest

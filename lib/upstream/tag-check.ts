@@ -5,20 +5,21 @@ import type { TagCheck } from '../core/tag-check.ts'
 import type { UpstreamHost } from '../core/upstream-host.ts'
 import { within } from '../system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
-import { classify } from './classify.ts'
-import { type HostResponse, isFromRegistry, isRefusal, mayServeContainerd } from './host-response.ts'
+import { outcomeOf } from './classify.ts'
+import { HostPace, type Pace } from './host-pace.ts'
+import { type HostResponse, isFromRegistry } from './host-response.ts'
 import { requestManifest } from './manifest-request.ts'
 import { proxyFor } from './proxy-for.ts'
-import { RegistryPace } from './registry-pace.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
+import { isFinal, mayServe, resultOf } from './tag-result.ts'
 
-/** A registry that has shown a sign of life by this time is slow. Any other is silent after twice this time, within a pull's ten seconds. */
+/** A host that has shown a sign of life by this time is slow. Any other is silent after twice this time, within a pull's ten seconds. */
 export const tagCheckMs = 4_000
 /** After this time without a result, the host's API root and the next host are requested too. */
-const headStartMs = 1_000
-/** The wait for a registry that was silent a few seconds ago, and for a DNS response. */
+export const headStartMs = 1_000
+/** The wait for a host that was silent a few seconds ago, and for a DNS response. */
 const briefMs = 400
-const maxRegistries = 1_024
+const maxHosts = 1_024
 const maxRunning = 1_024
 
 export interface TagCheckOptions {
@@ -26,12 +27,19 @@ export interface TagCheckOptions {
   readonly waitMs?: number
   /** Containerd returns to the mirror if it fails at the registry, so the only failure that is worth a wait is silence. */
   readonly hasSecondEntry?: boolean
-  /** The registry has responded to Starling on another node, or before a restart. */
+  /** One of the registry's hosts has responded to Starling on another node, or before a restart. */
   readonly wasReached?: boolean
+  /** No pull depends on the check, and it changes the wait of no later one. */
+  readonly isPassive?: boolean
+  /** Only the silence of all hosts matters, so the check fetches no token and ends at the first challenge. */
+  readonly stopsAtLogin?: boolean
 }
 
 /** The request to one host. */
 interface Attempt {
+  readonly host: UpstreamHost
+  readonly startedMs: number
+  ended?: Promise<unknown>
   response?: HostResponse
   /** The time of the last challenge, redirect or token. */
   respondedMs: number
@@ -39,21 +47,24 @@ interface Attempt {
 }
 
 /** The requests of one check, which continue after the pull has stopped waiting. */
-interface Run {
+interface Run extends TagCheckOptions {
   readonly name: TagName
   readonly startedMs: number
-  readonly attempts: readonly Attempt[]
-  readonly finished: Promise<TagCheck>
+  readonly attempts: Attempt[]
+  /** No pull has started it, but the timer for silent hosts. */
+  readonly isRecheck?: boolean
 }
 
 /** Requests tags without credentials, each with one HEAD. No digest is cached, because a pull may follow a push immediately. */
 export class TagChecks implements Disposable {
   readonly #session: AnonymousSession
   readonly #hostsOf: (registry: string) => Promise<readonly UpstreamHost[] | undefined>
-  readonly #reached = createLru<string, true>(maxRegistries)
-  readonly #pace = new RegistryPace(async (name) => {
-    const hosts = await this.#hostsOf(name.registry)
-    if (hosts !== undefined && this.#running < maxRunning) this.#start(name, hosts, tagCheckMs, false)
+  /** By URL. */
+  readonly #reached = createLru<string, true>(maxHosts)
+  readonly #pace = new HostPace(async ({ name, url }) => {
+    const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
+    const run = { name, startedMs: performance.now(), attempts: [], isRecheck: true }
+    if (host !== undefined && this.#running < maxRunning) await this.#requestAll(run, [host])
   })
   #running = 0
 
@@ -69,105 +80,123 @@ export class TagChecks implements Disposable {
   /** Resolves within `waitMs`, or twice that with a second entry. Never rejects. */
   async check(name: TagName, options: TagCheckOptions): Promise<TagCheck> {
     const { registry } = name
-    const { waitMs = tagCheckMs, hasSecondEntry = false, wasReached = false } = options
     const hosts = await this.#hostsOf(registry)
     if (hosts === undefined) return undecided(`Starling cannot read containerd's hosts for ${registry}`)
     if (hosts.length === 0) return { state: 'no-upstream' }
-    if (this.#running === maxRunning) return undecided(`${maxRunning} other checks of tags are running`)
-    const run = this.#start(name, hosts, waitMs, true)
-    const resultBy = (afterMs: number) =>
-      within(Math.max(0, run.startedMs + afterMs - performance.now()), run.finished).catch(() => undefined)
-    const isStillSilent = () => {
-      const last = this.#pace.of(registry)
-      // A front end may respond while the manifests of one repository hang.
-      return last?.pace === 'silent' && (last.name.repository === name.repository || !hasResponded(run))
-    }
-
-    const early = await resultBy(isStillSilent() ? briefMs : headStartMs)
-    if (early !== undefined) return early
-    // Otherwise the silence may concern only Starling, whose DNS and proxy are not containerd's.
-    const mayBeSilent = (wasReached || this.#reached.has(registry)) && (await namesResolve(hosts))
-    if (hasSecondEntry && !mayBeSilent)
-      return {
-        state: 'undecided',
-        problem: `${registry} has not responded to Starling`,
-        late: 'unresponsive',
-      }
-    if (isStillSilent()) return withoutResponse(run, mayBeSilent)
-    for (const afterMs of hasSecondEntry ? [waitMs, 2 * waitMs] : [waitMs]) {
-      const result = await resultBy(afterMs)
-      if (result !== undefined) return hasTimedOut(run) ? withoutResponse(run, mayBeSilent) : result
-      if (responsesOf(run).some(isFinal)) return resultOf(responsesOf(run))
-      if (this.#isSlow(run, waitMs))
-        return { state: 'undecided', problem: `${registry} responds slowly`, late: 'slow' }
-    }
-    this.#pace.record({ name, startedMs: run.startedMs, pace: 'silent' }, true)
-    return withoutResponse(run, mayBeSilent)
+    if (this.#running >= maxRunning) return undecided(`${maxRunning} other checks of tags are running`)
+    const run: Run = { name, startedMs: performance.now(), attempts: [], ...options }
+    const result = await this.#resultOf(run, hosts)
+    const isPartial = hosts.length > 1 && run.attempts.some(hasResponded)
+    return 'problem' in result && isPartial ? { ...result, isPartial } : result
   }
 
   [Symbol.dispose](): void {
     this.#pace[Symbol.dispose]()
   }
 
-  #start(name: TagName, hosts: readonly UpstreamHost[], waitMs: number, isForPull: boolean): Run {
-    const attempts: Attempt[] = []
-    const startedMs = performance.now()
-    this.#running += 1
-    const finished = this.#requestAll(name, hosts, attempts).then((result) => {
-      this.#running -= 1
-      const isLate = performance.now() - startedMs > waitMs
-      const isSilent = result.state === 'down' && (isLate || hasTimedOut({ attempts }))
-      this.#pace.record(
-        { name, startedMs, pace: isSilent ? 'silent' : isLate ? 'slow' : 'prompt' },
-        isForPull,
-      )
-      return result
+  async #resultOf(run: Run, hosts: readonly UpstreamHost[]): Promise<TagCheck> {
+    const { name, attempts, waitMs = tagCheckMs, hasSecondEntry = false } = run
+    let isComplete = false
+    const requested = this.#requestAll(run, hosts).then(() => {
+      isComplete = true
     })
-    return { name, startedMs, attempts, finished }
+    const pending = () => deciding(run).filter(({ response }) => response === undefined)
+    const awaited = () => pending().filter((attempt) => !this.#isStillSilent(run, attempt))
+    const isSettled = () => isComplete && awaited().length === 0
+    const settle = async () => {
+      await requested
+      while (!isSettled()) await Promise.race(awaited().map(({ ended }) => ended))
+    }
+    const missing = () => deciding(run).filter((one) => one.response === undefined || hasTimedOut(one))
+    const isDecided = (afterMs: number) =>
+      (isComplete && missing().length === 0) ||
+      (responsesOf(run).some(isFinal) && (isSettled() || afterMs >= waitMs)) ||
+      (run.stopsAtLogin === true && responsesOf(run).some(mayServe))
+    let resolves: boolean | undefined
+    let isSilent = false
+
+    for (const afterMs of [Math.min(headStartMs, waitMs), waitMs, ...(hasSecondEntry ? [2 * waitMs] : [])]) {
+      await within(Math.max(0, run.startedMs + afterMs - performance.now()), settle()).catch(() => {})
+      if (!isDecided(afterMs)) resolves ??= await namesResolve(hosts)
+      if (isDecided(afterMs)) return resultOf(responsesOf(run))
+      // Otherwise the silence may concern only Starling, whose DNS and proxy are not containerd's.
+      isSilent = resolves === true && missing().every((attempt) => this.#wasReached(run, attempt))
+      if (hasSecondEntry && !isSilent)
+        return undecided(`${name.registry} has not responded to Starling`, 'unresponsive')
+      if (isSettled()) return withoutResponse(run, isSilent)
+      if (afterMs >= waitMs && pending().some((attempt) => this.#isSlow(run, attempt)))
+        return undecided(`${name.registry} responds slowly`, 'slow')
+    }
+    for (const attempt of attempts) if (attempt.response === undefined) this.#record(run, attempt, 'silent')
+    // A host that has not been requested yet may still serve containerd.
+    return withoutResponse(run, isSilent && attempts.length === hosts.length)
   }
 
-  #isSlow({ name, startedMs, attempts }: Run, waitMs: number): boolean {
-    const isAlive = ({ response, respondedMs, isRootUp }: Attempt) =>
-      response === undefined && (isRootUp || respondedMs - startedMs > waitMs / 2)
-    return this.#pace.of(name.registry)?.pace === 'slow' || attempts.some(isAlive)
+  /** Evidence about the registry as a whole shows no route to this host, if another one can account for it. */
+  #wasReached({ wasReached = false, attempts }: Run, attempt: Attempt): boolean {
+    const isOnlyCandidate = !attempts.some((other) => other !== attempt && hasResponded(other))
+    return this.#reached.has(attempt.host.url) || (wasReached && isOnlyCandidate)
   }
 
-  /** Tries the hosts in order, and waits as long as containerd would. Containerd would pass a stalled host in the end. */
-  async #requestAll(name: TagName, hosts: readonly UpstreamHost[], attempts: Attempt[]): Promise<TagCheck> {
-    const pending: Promise<HostResponse>[] = []
+  #paceOf({ name, isPassive, isRecheck }: Run, { host }: Attempt) {
+    return this.#pace.of(name.registry, host.url, !isPassive && !isRecheck)
+  }
+
+  #record({ name, isPassive, isRecheck }: Run, { host, startedMs }: Attempt, pace: Pace): void {
+    if (!isPassive) this.#pace.record({ name, url: host.url, startedMs, pace }, !isRecheck)
+  }
+
+  /** A front end may respond while the manifests of one repository hang. */
+  #isStillSilent(run: Run, attempt: Attempt): boolean {
+    const last = this.#paceOf(run, attempt)
+    return last?.pace === 'silent' && (last.name.repository === run.name.repository || !hasResponded(attempt))
+  }
+
+  #isSlow(run: Run, attempt: Attempt): boolean {
+    const { waitMs = tagCheckMs, startedMs } = run
+    const isAlive = attempt.isRootUp || attempt.respondedMs - startedMs > waitMs / 2
+    return isAlive || this.#paceOf(run, attempt)?.pace === 'slow'
+  }
+
+  /** Requests the hosts in order, and resolves once each has had its head start. Containerd would pass a stalled host in the end. */
+  async #requestAll(run: Run, hosts: readonly UpstreamHost[]): Promise<void> {
     for (const host of hosts) {
-      const attempt: Attempt = { respondedMs: Number.NEGATIVE_INFINITY, isRootUp: false }
-      const request = this.#request(name, host, attempt)
-      attempts.push(attempt)
-      pending.push(request)
-      await within(headStartMs, request).catch(() => void this.#probeRoot(host, attempt))
-      if (attempts.some(({ response }) => response !== undefined && isFinal(response))) break
+      const attempt: Attempt = { host, startedMs: performance.now(), respondedMs: -Infinity, isRootUp: false }
+      attempt.ended = this.#request(run, attempt)
+      run.attempts.push(attempt)
+      const forMs = this.#isStillSilent(run, attempt) ? briefMs : headStartMs
+      await within(forMs, attempt.ended).catch(() => void this.#probeRoot(attempt))
+      if (responsesOf(run).some(run.stopsAtLogin ? mayServe : isFinal)) return
     }
-    const responses: HostResponse[] = []
-    for (const request of pending) {
-      responses.push(await request)
-      if (responses.some(isFinal)) break
-    }
-    return resultOf(responses)
   }
 
-  async #request(
-    { registry, repository, tag }: TagName,
-    host: UpstreamHost,
-    attempt: Attempt,
-  ): Promise<HostResponse> {
+  /** Waits as long as containerd would. */
+  async #request(run: Run, attempt: Attempt): Promise<void> {
+    const { name, stopsAtLogin, waitMs = tagCheckMs } = run
+    const { host } = attempt
     const onResponse = (status: number) => {
       if (!isFromRegistry(status)) return
       attempt.respondedMs = performance.now()
-      this.#reached.set(registry, true)
+      if (!run.isPassive) this.#reached.set(host.url, true)
     }
     // Containerd requests a new token for each pull, so it fails with the token server.
-    const request = { repository, reference: tag, needsNewToken: true, isPatient: true, onResponse }
-    attempt.response = await requestManifest(this.#session, host, request)
-      .then((response) => (response.failure === 'tls' ? this.#behindCertificate(response) : response))
+    const how = { needsNewToken: true, isPatient: true, readsPages: true, stopsAtLogin, onResponse }
+    this.#running += 1
+    const response = await requestManifest(this.#session, host, {
+      repository: name.repository,
+      reference: name.tag,
+      ...how,
+    })
+      .then((first) => (first.failure === 'tls' ? this.#behindCertificate(first) : first))
       // A CA file that only containerd can read, for example.
       .catch((error: Error) => ({ host, status: 'error', failure: 'tls', problem: error.message }) as const)
-    return attempt.response
+    this.#running -= 1
+    attempt.response = response
+    const isLate = performance.now() - attempt.startedMs > waitMs
+    const hasFailed = outcomeOf(response) === 'outage' && response.failure !== 'tls'
+    const pace = hasFailed && (isLate || hasTimedOut(attempt)) ? 'silent' : isLate ? 'slow' : 'prompt'
+    // A challenge does not show that the manifests behind it respond.
+    if (!stopsAtLogin || hasFailed) this.#record(run, attempt, pace)
   }
 
   /** An ingress without a route or a backend also presents a certificate that fails. */
@@ -179,26 +208,31 @@ export class TagChecks implements Disposable {
     return root.problem === undefined ? response : root
   }
 
-  async #probeRoot(host: UpstreamHost, attempt: Attempt): Promise<void> {
-    const root = await probeRoot(this.#session, host).catch(() => undefined)
+  async #probeRoot(attempt: Attempt): Promise<void> {
+    const root = await probeRoot(this.#session, attempt.host).catch(() => undefined)
     attempt.isRootUp = root !== undefined && root.problem === undefined
   }
 }
 
-const undecided = (problem: string): TagCheck => ({ state: 'undecided', problem })
+function undecided(problem: string, late?: 'slow' | 'unresponsive'): TagCheck {
+  return { state: 'undecided', problem, ...(late && { late }) }
+}
 
-const responsesOf = ({ attempts }: Run) => attempts.flatMap(({ response }) => response ?? [])
-const hasResponded = ({ attempts }: Run) => attempts.some(({ respondedMs }) => respondedMs > 0)
-const hasTimedOut = ({ attempts }: Pick<Run, 'attempts'>) =>
-  attempts.some(({ response, isRootUp }) => response?.status === 'timeout' && !isRootUp)
+/** The attempts up to the host at which containerd would end. */
+function deciding({ attempts }: Run): Attempt[] {
+  const last = attempts.findIndex(({ response }) => response !== undefined && isFinal(response))
+  return last < 0 ? attempts : attempts.slice(0, last + 1)
+}
+
+const responsesOf = (run: Run) => deciding(run).flatMap(({ response }) => response ?? [])
+const hasResponded = ({ respondedMs, response }: Attempt) =>
+  respondedMs > 0 || typeof response?.status === 'number'
+const hasTimedOut = ({ response, isRootUp }: Attempt) => response?.status === 'timeout' && !isRootUp
 
 /** The result if a host is unresponsive. That is no outage while another host may still serve containerd. */
 function withoutResponse(run: Run, isSilent: boolean): TagCheck {
   const responses = responsesOf(run)
-  if (
-    responses.some((response) => isFinal(response) || needsCredentials(response) || response.status === 429)
-  )
-    return resultOf(responses)
+  if (responses.some(mayServe)) return resultOf(responses)
   const problem = `${run.name.registry} does not respond in time`
   return isSilent ? { state: 'down', problem, isSilent } : { state: 'down', problem }
 }
@@ -213,34 +247,4 @@ function namesResolve(hosts: readonly UpstreamHost[]): Promise<boolean> {
     () => true,
     () => false,
   )
-}
-
-/** Containerd would end at this host, or may do so with the node's credentials or its own TLS settings. */
-function isFinal(response: HostResponse): boolean {
-  return (
-    response.status === 200 ||
-    response.failure === 'tls' ||
-    (isRefusal(response) && mayServeContainerd(response))
-  )
-}
-
-/** Containerd sends a pod's credentials only after a challenge. Some caches respond 403 for every image that they lack. */
-const needsCredentials = (response: HostResponse) => isRefusal(response) && response.status !== 403
-
-function resultOf(responses: readonly HostResponse[]): TagCheck {
-  const final = responses.find(isFinal)
-  const hasCredentials = responses.some(mayServeContainerd)
-  if (final?.failure === 'tls') return undecided(final.problem ?? 'the TLS handshake failed')
-  if (final?.digest !== undefined) {
-    if (responses.some(isRefusal)) return { state: 'refused', hasCredentials, isServedLater: true }
-    return { state: 'served', digest: final.digest, head: final.head }
-  }
-  // A cache that lacks the tag is no sign of the registry behind it.
-  const isLast = (response: HostResponse) => response === responses.at(-1)
-  const found = classify(
-    responses.filter((response) => isLast(response) || !isRefusal(response) || needsCredentials(response)),
-    isLast,
-  )
-  if (found.outcome === 'outage') return { state: 'down', problem: found.by?.problem ?? 'no host responds' }
-  return { state: found.outcome === 'missing' ? 'missing' : 'refused', hasCredentials }
 }

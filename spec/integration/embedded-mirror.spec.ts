@@ -221,7 +221,7 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
     const { registryUrl } = second.starling
     assert.deepEqual(await routeTo(hubAlias), [registryUrl])
     const secondEntry = [
-      `https://${hubAlias}#attempt-1`,
+      `https://${hubAlias}`,
       `https://${hubAlias}#attempt-2`,
       `${registryUrl}/after`,
     ]

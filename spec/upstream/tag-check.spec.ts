@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -45,7 +46,7 @@ async function setUp(t: TestContext, responders: readonly Respond[], more: Parti
   }
   const client = new RegistryClient(async () => hosts)
   t.after(() => client[Symbol.dispose]())
-  return { requests, check: (options = {}) => client.checkTag(name, { waitMs, ...options }) }
+  return { requests, check: (options = {}, tag = name.tag) => client.checkTag({ ...name, tag }, { waitMs, ...options }) }
 }
 
 it('sends one HEAD request for each check, only to the first host that serves the tag', async (t) => {
@@ -134,3 +135,55 @@ it('does not wait again for a silent registry, and notices its return without a 
   respond = (...request) => setTimeout(serves, 1_200, ...request)
   assert.equal((await check(options)).state, 'served')
 })
+
+const withSecondEntry = { hasSecondEntry: true, wasReached: true, waitMs: 700 }
+const slowCache: Respond = (response, request) =>
+  setTimeout(request.url?.endsWith('/main') ? serves : status(404), 600, response, request)
+
+it('waits for a slow cache, although the registry behind it is silent', async (t) => {
+  let respond = status(404)
+  const { check } = await setUp(t, [slowCache, (...request) => respond(...request)])
+  assert.equal((await check(withSecondEntry, 'gone')).state, 'missing')
+  respond = hangs
+  assert.partialDeepStrictEqual(await check(withSecondEntry, 'gone'), { state: 'down', isSilent: true })
+  assert.equal((await check(withSecondEntry)).state, 'served')
+  assert.partialDeepStrictEqual(await check({ ...withSecondEntry, waitMs: 3_600_000 }, 'gone'), {
+    isSilent: true,
+  })
+})
+
+it('does not take the responses of a cache for a route to the registry behind it', async (t) => {
+  const { check } = await setUp(t, [slowCache, hangs])
+  assert.partialDeepStrictEqual(await check(withSecondEntry, 'gone'), { state: 'undecided', isPartial: true })
+})
+
+it('does not wait again for a silent cache before a registry that responds', async (t) => {
+  let respond = hangs
+  const { check } = await setUp(t, [hangs, (...request) => respond(...request)])
+  await check(withSecondEntry)
+  respond = serves
+  assert.equal((await check({ ...withSecondEntry, waitMs: 3_600_000 })).state, 'served')
+})
+
+it('learns no silence from a check that only explains a failure', async (t) => {
+  let respond = hangs
+  const { check } = await setUp(t, [(...request) => respond(...request)])
+  assert.equal((await check({ ...withSecondEntry, isPassive: true })).state, 'down')
+  respond = slowCache
+  assert.equal((await check(withSecondEntry)).state, 'served')
+})
+
+it('fetches no token if only a sign of life is needed', async (t) => {
+  const { check, requests } = await setUp(t, [
+    (response, { headers }) =>
+      response.writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }).end(),
+  ])
+  assert.equal((await check({ ...withSecondEntry, stopsAtLogin: true })).state, 'refused')
+  assert.deepEqual(requests, ['0 HEAD /v2/team/web/manifests/main'])
+})
+
+for (const type of ['text/html', 'application/json'])
+  it(`identifies a page of the type ${type} in place of a manifest`, async (t) => {
+    const { check } = await setUp(t, [(response) => response.writeHead(200, { 'content-type': type }).end('{}')])
+    assert.partialDeepStrictEqual(await check(), { state: 'refused', page: `sha256:${hash('sha256', '{}')}` })
+  })

@@ -1,18 +1,17 @@
 // Under `resolveTags: current`, hosts.toml lists the mirror again after the registry. A request to that entry shows that containerd
 // itself has failed, with its own credentials, DNS and proxy. The registry also stays the `server`, which pushes and logins use.
 
-import { secondEntryHeader, secondEntryPath } from '../../core/mirror-header.ts'
+import { mirrorOnlyHeader, secondEntryHeader, secondEntryPath } from '../../core/mirror-header.ts'
 import { isEmbeddedMirror } from './embedded-mirror.ts'
 import type { HostEntry, RegistryHosts } from './host-entry.ts'
 
+/** Containerd ignores these fragments, which keep the keys of one host distinct. */
+const fragments = ['#attempt-1', '#attempt-2'] as const
 /**
- * Containerd repeats a request after a 503 only at its final host, so the registry is listed twice. It ignores the fragments, which keep
- * the keys distinct. The first timeout allows for one unresponsive name server. Together, they keep dropped packets below ten seconds.
+ * Containerd repeats a request after a 503 only at its final host, so the registry is listed twice. The first attempt has the timeout
+ * that it would have without Starling. The second one keeps a failed pull within ten seconds of that.
  */
-const attempts = [
-  { fragment: '#attempt-1', dialTimeout: '6s' },
-  { fragment: '#attempt-2', dialTimeout: '2s' },
-] as const
+const repeatTimeout = '6s'
 
 const capabilities = ['pull', 'resolve'] as const
 
@@ -22,11 +21,13 @@ const resolvesTags = (host: HostEntry) =>
 /**
  * Adds the second entry. The file is unchanged if the mirror or all other hosts resolve no tags, or if the registry has no URL.
  * @param defaultUrl the host that an empty `server` stands for. Undefined for `_default`.
+ * @param keepsEmptyServer nerdctl and Docker choose its scheme and port. It has every capability, so it costs a third attempt.
  */
 export function withSecondEntry(
   file: RegistryHosts,
   mirrorUrl: string,
   defaultUrl: string | undefined,
+  keepsEmptyServer = false,
 ): RegistryHosts {
   const { hosts, server = { url: undefined } } = file
   const own = hosts.find((host) => host.url === mirrorUrl && resolvesTags(host))
@@ -35,15 +36,25 @@ export function withSecondEntry(
   )
   const url = last?.url ?? defaultUrl
   if (own === undefined || last === undefined || url === undefined) return file
-  const marked = { ...own, headers: { ...own.headers, [secondEntryHeader]: '1' } }
-  const registry = attempts.slice(last === server ? 0 : 1).map(({ fragment, dialTimeout }) => ({
-    ...last,
-    url: url + fragment,
-    capabilities,
-    dialTimeout: last.dialTimeout ?? dialTimeout,
-  }))
   const second = { ...own, url: mirrorUrl + secondEntryPath, overridePath: true }
-  return { ...file, hosts: [...hosts.map((host) => (host === own ? marked : host)), ...registry, second] }
+  const attempt = { ...last, url, capabilities }
+  const repeat = { ...attempt, url: url + fragments[1], dialTimeout: last.dialTimeout ?? repeatTimeout }
+  const listing = (first: readonly HostEntry[], ownHeaders = own.headers) => {
+    const marked = { ...own, headers: { ...ownHeaders, [secondEntryHeader]: '1' } }
+    return [...hosts.map((host) => (host === own ? marked : host)), ...first, repeat]
+  }
+  if (last !== server) return { ...file, hosts: [...listing([]), second] }
+  if (server.url === undefined && keepsEmptyServer)
+    return { ...file, hosts: [...listing([{ ...attempt, url: url + fragments[0] }]), second] }
+  // Every version reads an entry without a fragment as an endpoint, so none takes this file for an air gap.
+  const first = hosts.some((host) => host.url === url) ? [] : [attempt]
+  // See `withRegistryLogin` for a named `server` without a port.
+  const { [mirrorOnlyHeader]: _, ...withLogin } = own.headers ?? {}
+  const listed = listing(first, /:\d+$/.test(file.registry) ? own.headers : withLogin)
+  const others = (server.capabilities ?? ['push']).filter((name) => name !== 'pull' && name !== 'resolve')
+  return others.length === 0
+    ? { ...file, hosts: listed, server: second }
+    : { ...file, hosts: [...listed, second], server: { ...server, url, capabilities: others } }
 }
 
 /** Whether containerd returns to the mirror after it has failed at the registry. */
@@ -53,5 +64,5 @@ export function hasSecondEntry(hosts: readonly HostEntry[]): boolean {
 
 /** Whether the entry only repeats another host of its file. */
 export function isRepeatedHost({ url }: HostEntry): boolean {
-  return attempts.some(({ fragment }) => url?.endsWith(fragment))
+  return fragments.some((fragment) => url?.endsWith(fragment))
 }

@@ -13,12 +13,12 @@ import { tempFolder } from '../../support/temp-folder.ts'
 import { embeddedTable, startK3s } from './k3s-model.ts'
 
 const mirror = 'https://127.0.0.1:5002'
-const attempts = (url: string) => [`${url}#attempt-1`, `${url}#attempt-2`, `${mirror}/after`]
+const attempts = (url: string) => [url, `${url}#attempt-2`, `${mirror}/after`]
 
-async function setUp(t: TestContext, yaml: string, settings = {}) {
+async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/etc/containerd/certs.d') {
   const temp = await tempFolder('second-entry')
   t.after(() => temp[Symbol.asyncDispose]())
-  const certsDir = join(temp.path, 'agent/etc/containerd/certs.d')
+  const certsDir = join(temp.path, dir)
   await mkdir(certsDir, { recursive: true })
   await initTrust({ dir: join(temp.path, 'trust'), nodes: [{ name: 'node', addresses: ['127.0.0.1'] }] })
   const document = {
@@ -34,6 +34,7 @@ async function setUp(t: TestContext, yaml: string, settings = {}) {
   const read = async (folder: string) =>
     parse(await readFile(join(certsDir, folder, 'hosts.toml'), 'utf8')) as {
       server: string
+      capabilities?: string[]
       host: Record<string, Record<string, unknown>>
     }
   return {
@@ -125,3 +126,25 @@ for (const settings of [{ resolveTags: true }, { manageHosts: false }, { blocked
     await configure({ usedRegistries: ['a.test'] })
     assert.deepEqual(await readdir(certsDir), ['_default'])
   })
+
+it('sends a failing pull to the registry twice, the first time with the usual timeout', async (t) => {
+  const { configure, read } = await setUp(t, 'mirrors: {a.test: {}}')
+  await configure()
+  const { server, capabilities, host } = await read('a.test')
+  assert.deepEqual([server, capabilities], ['https://a.test', ['push']])
+  assert.deepEqual(
+    attempts('https://a.test').map((url) => host[url]?.dial_timeout === undefined),
+    [true, false, host[mirror]?.dial_timeout === undefined],
+  )
+})
+
+it('keeps an empty server where nerdctl or Docker may choose its scheme', async (t) => {
+  const serverWith = async (namespaces: string[]) => {
+    const settings = { store: { namespaces } }
+    const { configure, read, upstream } = await setUp(t, 'mirrors: {a.test: {}}', settings, 'certs.d')
+    await configure()
+    assert.deepEqual(await upstream('a.test'), ['https://a.test/v2'])
+    return (await read('a.test')).server
+  }
+  assert.deepEqual([await serverWith(['k8s.io']), await serverWith(['default'])], ['https://a.test', ''])
+})
