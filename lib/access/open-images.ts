@@ -7,7 +7,13 @@ import type { ImageProbe, RegistryClient } from '../upstream/registry-client.ts'
 import { AccessProbes, type AccessProbesOptions, isDecisive } from './access-probes.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 import { OutageWitnesses } from './outage-witnesses.ts'
-import { type ImageAccess, imageAccess, modeOf, type RegistryState } from './rules/image-access.ts'
+import {
+  type ImageAccess,
+  type ImageFacts,
+  imageAccess,
+  modeOf,
+  type RegistryState,
+} from './rules/image-access.ts'
 import { type Audience, SharedEvidence, type SharedEvidenceOptions } from './shared-evidence.ts'
 import { UnverifiedRegistries } from './unverified-registries.ts'
 import { byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
@@ -25,6 +31,8 @@ const holdersHeadStartMs = 500
 const importWaitMs = 1_500
 /** If the registry has not responded this long after a decision began, peers are queried concurrently. */
 const registryHeadStartMs = 1_000
+/** If the registry responds within this time, no peer requests it too. */
+const ownHeadStartMs = 500
 /** How long peers may take to contradict evidence that would open an image. */
 const peerEvidenceWaitMs = 2_000
 
@@ -95,12 +103,16 @@ export class OpenImages {
    * Judges an image by this node's present knowledge. Never waits.
    * @param registryState `down` predicts a pull in an outage
    */
-  accessOf(image: HeldImage, registryState?: RegistryState, podRecords?: readonly boolean[]): ImageAccess {
+  accessOf(
+    image: HeldImage,
+    registryState?: RegistryState,
+    pods?: Pick<ImageFacts, 'podRecords' | 'isOutageProven'>,
+  ): ImageAccess {
     const { evidence, grants, settings } = this.#options
     const { registry } = image
     return imageAccess(settings(), image, {
       registryState,
-      podRecords,
+      ...pods,
       verdict: evidence.verdictOfImage(image),
       hosts: this.#hosts.peek(registry),
       hasNeverResponded: !evidence.wasReached(registry),
@@ -153,6 +165,7 @@ export class OpenImages {
 
   /** Whether the registry is down for this node and its peers. Never rejects. */
   async confirmOutage(image: HeldImage): Promise<boolean> {
+    if ((await upTo(ownHeadStartMs, this.#witnesses.check(image))) === 'up') return false
     const [state] = await Promise.all([
       this.#witnesses.confirm(image, decisionMs),
       this.#readHosts(image.registry),

@@ -1,7 +1,6 @@
 import type { CatalogService } from '../core/cluster.ts'
 import type { BlobName, LookupQuery } from '../core/lookup.ts'
 import type { AccessSettings } from '../core/settings.ts'
-import type { NamespaceAccess } from './namespace-access.ts'
 import type { OpenImages } from './open-images.ts'
 import { type ManifestStore, PulledManifests } from './pulled-manifests.ts'
 import { type BlobFacts, blobAccess, mayShareLayers } from './rules/blob-access.ts'
@@ -14,7 +13,6 @@ export interface RequestAccessOptions extends ManifestStore {
   /** The original repositories that a rewritten name may stand for. */
   readonly originalsOf: (registry: string, asked: string) => readonly string[]
   readonly images: Pick<OpenImages, 'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf'>
-  readonly namespaces?: Pick<NamespaceAccess, 'allows'>
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
   readonly isImport: (image: BlobName) => boolean
   /** Adopts the refusals of holders that run 0.7.0 or earlier, which do not announce them. Never rejects. */
@@ -72,19 +70,15 @@ export class RequestAccess {
 
   async #isOpen(
     registry: string,
-    { target, entry, anonymous = false }: LookupQuery,
+    { target, anonymous = false }: LookupQuery,
     builds: ManifestName['builds'],
   ): Promise<boolean> {
-    const { images, namespaces, settings, originalsOf } = this.#options
+    const { images, settings, originalsOf } = this.#options
     const reference = target.kind === 'tag' ? target.tag : target.digest
     const isOpen = async (repository: string) => {
       const name = { registry, repository, reference, ...(builds && { builds }) }
       if (imageAccess(settings(), name).isOpen) return true
-      if (anonymous) return images.isOpenToAnyClient(name)
-      if (await images.isOpen(name)) return true
-      const [digest, other] = target.kind === 'digest' ? [target.digest] : (builds ?? [])
-      if (entry !== 'second' || digest === undefined || other !== undefined) return false
-      return namespaces?.allows({ registry, repository, reference, digest })
+      return anonymous ? images.isOpenToAnyClient(name) : images.isOpen(name)
     }
     const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))
     return results.length > 0 && results.every(Boolean)

@@ -19,7 +19,6 @@ import { Evidence } from './evidence.ts'
 import { type GrantFacts, Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from './messages.ts'
-import { NamespaceAccess, type NamespaceAccessOptions } from './namespace-access.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
 import { checkPull } from './pull-checks.ts'
 import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
@@ -42,7 +41,6 @@ export interface ImageAccessOptions
     Pick<RequestAccessOptions, 'originalsOf' | 'readLocal' | 'parentsOf'> {
   readonly client: OpenImagesOptions['client'] & EndpointsOptions['client']
   readonly upstream: Pick<UpstreamReach, 'responds'>
-  readonly pods?: Pick<NamespaceAccessOptions, 'hasRun' | 'listPods'>
   readonly rpc: PeerRpc
   readonly membership: Pick<MembershipService, 'members'>
   readonly catalog: CatalogService
@@ -54,7 +52,6 @@ export interface ImageAccessOptions
 export interface ImageAccessService extends Service {
   readonly images: OpenImages
   readonly requests: RequestAccess
-  readonly namespaces: NamespaceAccess
   /** The settings as the rules see them, with the cluster's knowledge of each registry. */
   settings(): AccessSettings
   /** Why any pod may pull an image. Never rejects. */
@@ -107,13 +104,6 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
         return frame === undefined ? { wasReached: false } : decodeReport(frame)
       }),
   })
-  const namespaces = new NamespaceAccess({
-    images,
-    log: options.log,
-    hasRun: () => false,
-    listPods: undefined,
-    ...options.pods,
-  })
   const usesEvidence = () => modeOf(settings()) !== 'list' || hasOutageException(settings())
   const save = () => (usesEvidence() ? evidence.save() : evidence.settled())
   const held = new HeldImages({
@@ -146,10 +136,8 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
 
   return {
     images,
-    namespaces,
     requests: new RequestAccess({
       ...options,
-      namespaces,
       images,
       checkPull(manifest) {
         // Each host applies its own rewrites to the original name.

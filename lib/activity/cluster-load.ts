@@ -1,8 +1,10 @@
+import { hash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ClusterActivityView, PullsView } from '../core/activity-view.ts'
 import { forEachBounded } from '../core/bounded.ts'
 import type { MembershipService } from '../core/cluster.ts'
 import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../core/messaging.ts'
+import type { UnlistedImage } from '../core/outage-readiness.ts'
 import { isReachable, type Member } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock } from '../core/ports.ts'
@@ -11,6 +13,7 @@ import {
   encodeLoadMessage,
   type LoadMessage,
   type LoadQuery,
+  maxUnlisted,
   type NodeLoad,
 } from './load.ts'
 import { type ImagePull, maxPullsPerNode, maxPullsSizeBytes } from './pull-codec.ts'
@@ -23,6 +26,8 @@ interface SurveyKind {
   /** Maximum number of peers retried over a stream. Each retry may need a new connection. */
   readonly maxStreams: number
   readonly minCacheMs: number
+  /** Identifies the details that only a stream carries, if the peer has any. One stream is opened for each distinct result. */
+  readonly detailsOf?: (load: NodeLoad, peerId: PeerId) => unknown
 }
 
 const loadSurvey: SurveyKind = {
@@ -42,6 +47,15 @@ const pullSurvey: SurveyKind = {
   maxPeers: 10_000,
   maxStreams: 32,
   minCacheMs: 500,
+  detailsOf: ({ pullCount }, peerId) => (pullCount ? peerId : undefined),
+}
+const idOf = (images: readonly UnlistedImage[]) =>
+  1 + hash('sha256', JSON.stringify(images), 'buffer').readUIntBE(0, 5)
+const emptyId = idOf([])
+const unlistedSurvey: SurveyKind = {
+  ...healthSurvey,
+  query: { withHealth: false, withUnlisted: true },
+  detailsOf: ({ unlistedId }) => (unlistedId === emptyId ? undefined : unlistedId),
 }
 
 /** A larger survey is cached for longer, so that all viewers together query at most 100 peers per second. */
@@ -64,6 +78,7 @@ export interface QueryHandlers {
   rollCall(rollCall: RollCall): void
   checkPort(peerId: PeerId): Promise<void>
   pulls(): Promise<readonly ImagePull[]>
+  unlisted?(): readonly UnlistedImage[]
 }
 
 export interface LoadNetwork {
@@ -156,6 +171,18 @@ export class ClusterLoad {
     }
   }
 
+  /** Returns the images in use that the catalog may lack, and the number of peers whose list is missing. */
+  async unlisted(): Promise<{ images: UnlistedImage[]; unreportedNodes: number }> {
+    const { queried, responses } = await this.#cached(unlistedSurvey)
+    const listed = [...responses.values()].filter(({ unlisted }) => unlisted?.length)
+    const known = new Set([emptyId, ...listed.map(({ unlistedId }) => unlistedId)])
+    return {
+      images: [...(this.#handlers?.unlisted?.() ?? []), ...listed.flatMap(({ unlisted = [] }) => unlisted)],
+      unreportedNodes: queried.filter(({ record }) => !known.has(responses.get(record.peerId)?.unlistedId))
+        .length,
+    }
+  }
+
   /** Sends a roll call to the reachable peers. */
   async announce(rollCall: RollCall): Promise<void> {
     const peers = this.peers().filter(({ state }) => isReachable(state))
@@ -205,12 +232,17 @@ export class ClusterLoad {
       while (responses.size < peers.length && this.#clock.monotonicMs() < untilMs) await delay(batchGapMs)
     }
     // A late datagram must not replace the details that a stream returns.
-    if (kind.query.withPulls) this.#running.delete(id)
-    const isPulling = ({ record }: Member) => (responses.get(record.peerId)?.pullCount ?? 0) > 0
-    const remaining = [...peers.filter(isPulling), ...pending()].slice(0, kind.maxStreams)
+    if (kind.detailsOf) this.#running.delete(id)
+    const byDetails = Map.groupBy(peers, ({ record: { peerId } }) => {
+      const load = responses.get(peerId)
+      return load && kind.detailsOf?.(load, peerId)
+    })
+    byDetails.delete(undefined)
+    const detailed = new Set(byDetails.values().flatMap((same) => same.slice(0, 1)))
+    const remaining = [...detailed, ...pending()].slice(0, kind.maxStreams)
     await forEachBounded(remaining, maxConcurrentStreams, async (peer) => {
       const { peerId } = peer.record
-      if ((responses.has(peerId) && !isPulling(peer)) || this.#clock.monotonicMs() >= deadlineMs) return
+      if ((responses.has(peerId) && !detailed.has(peer)) || this.#clock.monotonicMs() >= deadlineMs) return
       const load = await this.#request(peerId, query, streamTimeoutMs)
       if (load !== undefined) responses.set(peerId, load)
     })
@@ -239,7 +271,9 @@ export class ClusterLoad {
     if (query.rollCall !== undefined) this.#handlers?.rollCall(query.rollCall)
     if (query.checkPort) await this.#handlers?.checkPort(from)
     const pulls = query.withPulls ? await this.#handlers?.pulls() : undefined
+    const unlisted = query.withUnlisted ? this.#handlers?.unlisted?.().slice(0, maxUnlisted) : undefined
     const load = {
+      ...(unlisted && { unlistedId: idOf(unlisted), ...(isStream && { unlisted }) }),
       ...this.#own(query.withHealth),
       ...(pulls && { pullCount: pulls.length }),
       ...(pulls && isStream && { pulls: pulls.slice(0, maxPullsPerNode) }),

@@ -1,6 +1,7 @@
 // The messages with which a node queries the traffic and health of its peers.
 
 import { maxDatagramBodySizeBytes } from '../core/messaging.ts'
+import { type UnlistedImage, unlistedReasons } from '../core/outage-readiness.ts'
 import type { Severity } from '../core/problems.ts'
 import { type Field, FieldWriter, readVersioned } from '../core/wire.ts'
 import { type ImagePull, maxPullsPerNode, readPull, writePull } from './pull-codec.ts'
@@ -38,12 +39,18 @@ export interface NodeLoad {
   readonly pullCount?: number
   /** Their details, which only a stream carries. */
   readonly pulls?: readonly ImagePull[]
+  /** Identifies the list of unlisted images, if it was requested. Nodes with the same list have the same ID, which is never 0. */
+  readonly unlistedId?: number
+  /** The list, which only a stream carries. */
+  readonly unlisted?: readonly UnlistedImage[]
 }
 
 /** Versions up to 0.5.0 ignore the optional fields. */
 export interface LoadQuery {
   readonly withHealth: boolean
   readonly withPulls?: boolean
+  /** Versions up to 0.9.0 ignore it. */
+  readonly withUnlisted?: boolean
   /** Requests a check of the sender's registry port before the response. */
   readonly checkPort?: boolean
   /** The sender's roll call, which the response acknowledges. */
@@ -77,7 +84,13 @@ const field = {
   configRevision: 21,
   keptBytes: 30,
   keptBudgetBytes: 31,
+  withUnlisted: 40,
+  unlistedId: 41,
+  unlisted: 42,
 } as const
+const unlistedField = { reference: 1, reason: 2 } as const
+export const maxUnlisted = 1_000
+const maxReferenceLength = 800
 const rollCallField = { source: 1, expected: 2, unnamed: 3, missing: 4 } as const
 const missingField = { name: 1, forMs: 2 } as const
 const problemField = { code: 1, isError: 2, count: 3, message: 4 } as const
@@ -90,14 +103,14 @@ const maxProblems = 20
 /** The latest time that a `Date` can hold. */
 const maxTimeMs = 8.64e15
 
-/** Encodes a message. Unless it lists pulls, its texts and lists of nodes are truncated until it fits into one datagram. */
+/** Encodes a message. Unless it lists pulls or images, its texts and lists of nodes are truncated until it fits into one datagram. */
 export function encodeLoadMessage(message: LoadMessage): Uint8Array {
   for (let maxLength = maxDatagramBodySizeBytes; ; maxLength = Math.floor(maxLength * 0.8)) {
     const writer = new FieldWriter().uint(field.type, messageType[message.type]).uint(field.id, message.id)
     if (message.type === 'query') writeQuery(writer, message, maxLength)
     else writeLoad(writer, message.load, maxLength)
     const body = writer.finishVersioned(loadVersion)
-    if (message.type === 'response' && message.load.pulls !== undefined) return body
+    if (message.type === 'response' && (message.load.pulls ?? message.load.unlisted)) return body
     if (body.length <= maxDatagramBodySizeBytes || maxLength === 0) return body
   }
 }
@@ -105,6 +118,7 @@ export function encodeLoadMessage(message: LoadMessage): Uint8Array {
 function writeQuery(writer: FieldWriter, query: LoadQuery, maxNames: number): void {
   const { withHealth, withPulls, checkPort, rollCall } = query
   writer.bool(field.withHealth, withHealth).bool(field.withPulls, withPulls).bool(field.checkPort, checkPort)
+  writer.bool(field.withUnlisted, query.withUnlisted)
   writer.messages(
     field.rollCall,
     rollCall === undefined ? [] : [rollCall],
@@ -126,6 +140,11 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
   }
   writer.uint(field.rate, Math.round(uploadBytesPerSecond)).uint(field.sinceMs, health?.totals.sinceMs)
   writer.uint(field.pullCount, load.pullCount).messages(field.pull, load.pulls ?? [], writePull)
+  writer.uint(field.unlistedId, load.unlistedId)
+  writer.messages(field.unlisted, load.unlisted ?? [], (entry, { reference, reason }) => {
+    entry.string(unlistedField.reference, reference.slice(0, maxReferenceLength))
+    entry.uint(unlistedField.reason, unlistedReasons.indexOf(reason))
+  })
   writer.string(field.configRevision, health?.configRevision)
   writer.uint(field.keptBytes, health?.kept?.usedBytes).uint(field.keptBudgetBytes, health?.kept?.budgetBytes)
   const downPeers = health?.downPeers.slice(0, Math.ceil(maxMessageLength / downPeerLength)) ?? []
@@ -151,6 +170,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const problems: ProblemSummary[] = []
   const downPeers: NodeIdentity[] = []
   const pulls: ImagePull[] = []
+  const unlisted: UnlistedImage[] = []
   let rollCall: RollCall | undefined
   const revision: { configRevision?: string } = {}
   readVersioned(
@@ -159,11 +179,15 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       const isNumber =
         part.number < field.problem ||
         (part.number >= field.withPulls && part.number <= field.pullCount) ||
+        part.number === field.withUnlisted ||
+        part.number === field.unlistedId ||
         part.number === field.keptBytes ||
         part.number === field.keptBudgetBytes
       if (isNumber) numbers.set(part.number, part.uint())
       else if (part.number === field.rollCall) rollCall = readRollCall(part)
       else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
+      else if (part.number === field.unlisted && unlisted.length < maxUnlisted)
+        unlisted.push(readUnlisted(part))
       else if (part.number === field.configRevision) revision.configRevision = part.string()
       else if (part.number === field.downPeer) downPeers.push(readIdentity(part))
       else if (part.number === field.problem && problems.length < maxProblems)
@@ -185,6 +209,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       withHealth: read(field.withHealth) !== 0,
       withPulls: read(field.withPulls) !== 0,
       checkPort: read(field.checkPort) !== 0,
+      ...(numbers.has(field.withUnlisted) && { withUnlisted: true }),
       ...(rollCall && { rollCall }),
     }
   if (read(field.type) !== messageType.response) return undefined
@@ -197,6 +222,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
     uploadBytesPerSecond: read(field.rate),
     ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers, ...revision, ...space } }),
     ...(numbers.has(field.pullCount) && { pullCount: read(field.pullCount), pulls }),
+    ...(numbers.has(field.unlistedId) && { unlistedId: read(field.unlistedId), unlisted }),
   }
   return { type: 'response', id, load }
 }
@@ -210,6 +236,15 @@ function readRollCall(entry: Field): RollCall {
     else if (part.number === rollCallField.missing) rollCall.missing.push(readMissing(part))
   })
   return rollCall
+}
+
+function readUnlisted(entry: Field): UnlistedImage {
+  const image = { reference: '', reason: unlistedReasons[0] as UnlistedImage['reason'] }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === unlistedField.reference) image.reference = part.string(maxReferenceLength)
+    else if (part.number === unlistedField.reason) image.reason = unlistedReasons[part.uint()] ?? 'no-holder'
+  })
+  return image
 }
 
 function readMissing(entry: Field): MissingNode {

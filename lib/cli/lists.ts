@@ -1,4 +1,6 @@
+import type { StarlingError } from '../core/errors.ts'
 import type { ImageView, Page, PeerView } from '../core/ops-view.ts'
+import { type OutageReadiness, outageReadiness } from '../core/outage-readiness.ts'
 import type { OpsClient } from '../ops/client.ts'
 
 /** A typical page of this size stays under 1 MiB and blocks the node for only a few milliseconds. */
@@ -39,4 +41,14 @@ export async function fetchImagePages(
 export function truncationNote({ total, items }: Page<unknown>): string {
   const more = total - items.length
   return more > 0 ? `and ${more} more; filter with --search, or use --output json\n` : ''
+}
+
+/** Counts the images in use. A node of 0.9.0 lacks that route, and knows only the listed ones. Undefined after a failure. */
+export function fetchOutageReadiness(node: OpsClient): Promise<OutageReadiness | undefined> {
+  return node
+    .outage()
+    .catch(async (error: StarlingError) =>
+      error.code === 'NOT_FOUND' ? outageReadiness((await fetchImagePages(node)).items) : undefined,
+    )
+    .catch(() => undefined)
 }

@@ -20,6 +20,7 @@ import { addImportsCommand } from './commands/imports.ts'
 import { addInstallCommand } from './commands/install.ts'
 import { addKubeconfigCommand } from './commands/kubeconfig.ts'
 import { addNodeCommands } from './commands/node.ts'
+import { addOutageCommand } from './commands/outage.ts'
 import { addPeersCommand } from './commands/peers.ts'
 import { addPluginCommands } from './commands/plugin.ts'
 import { addPullCommand } from './commands/pull.ts'
@@ -73,6 +74,7 @@ const commandGroups: Readonly<Record<string, readonly CommandEntry[]>> = {
     [addCheckCommand, 'Diagnose configuration and connectivity problems'],
     [addExplainCommand, 'Explain where a pull gets its content'],
     [addPullCommand, 'Test a pull through the mirror'],
+    [addOutageCommand, 'Declare a registry down for a limited time'],
     [addSupportBundleCommand, 'Collect diagnostics for a bug report'],
   ],
   'Manage access:': [

@@ -20,3 +20,8 @@ const manifestTypes: ReadonlySet<string> = new Set([
 export function isManifestMediaType(text: string): boolean {
   return manifestTypes.has(text)
 }
+
+/** Whether a media type, or the first one in a list, is that of a web page or an error document. No image has such a root. */
+export function isPageType(text: string): boolean {
+  return /^(?:text\/\w+|application\/(?:json|xml|xhtml\+xml|problem\+json))\s*(?:[,;]|$)/i.test(text)
+}

@@ -15,6 +15,7 @@ import type { TypeOf } from './api/shape.ts'
 import type * as statusApi from './api/status.ts'
 import type { RegistrySummary } from './cluster.ts'
 import type { WhereCode } from './lookup.ts'
+import type { OutageReadiness } from './outage-readiness.ts'
 import type { MemberState } from './peer.ts'
 import type { SpreadsView } from './spread.ts'
 
@@ -99,6 +100,8 @@ export interface NodeView {
   listPeers(query: PeersQuery): Page<PeerView>
   listRegistries(query: ListQuery): Page<RegistrySummary>
   /** With an empty query, this returns the same list as `images` without blocking the event loop. */
+  /** Counts the cluster's images in use that could start without their registry. */
+  outage?(): Promise<OutageReadiness>
   listImages(query: ListQuery): Promise<Page<ImageView>>
   /** `query` is a digest or an image reference. @throws StarlingError DIGEST_INVALID, REFERENCE_INVALID */
   where(query: string): WhereView

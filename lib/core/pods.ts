@@ -3,6 +3,7 @@ import { hash } from 'node:crypto'
 /** The facts about a Kubernetes pod that decide its access to private images in an outage. */
 export interface PodFacts {
   readonly namespace: string
+  readonly name: string
   /** The kubelet's UID. For a static pod, it differs from that of the mirror pod. */
   readonly uid: string
   /** Only their names. */
@@ -10,13 +11,15 @@ export interface PodFacts {
   readonly isFinished: boolean
   /** The images of all containers and volumes, as written. `isAwaited`: the kubelet may be pulling it. */
   readonly images: readonly { readonly name: string; readonly isAwaited: boolean }[]
+  /** The messages of the containers whose last pull has failed. They contain text that the pod's author controls. */
+  readonly pullErrors: readonly string[]
 }
 
 /** Lists this node's pods, or only the one with this name. Throws if the API server does not respond. */
 export type ListPods = (only?: { readonly namespace: string; readonly name: string }) => Promise<PodFacts[]>
 
 /** Identifies a namespace with one set of pull secrets. It has 96 bits, because a pod's author chooses the names. */
-export function userIdOf({ namespace, pullSecrets }: PodFacts): string {
+export function userIdOf({ namespace, pullSecrets }: Pick<PodFacts, 'namespace' | 'pullSecrets'>): string {
   const text = JSON.stringify(['starling image user 1', namespace, [...new Set(pullSecrets)].sort()])
   return hash('sha256', text, 'base64url').slice(0, 16)
 }

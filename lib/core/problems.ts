@@ -87,7 +87,10 @@ export const problemCatalog = {
   EMBEDDED_MIRROR_NEEDED: warning('Apply the reported fix before you turn off the embedded mirror'),
   PROXY_IGNORED: warning('Upgrade to Node.js 24.5 or later'),
 
-  PULL_FAILING: warning("Check the image's name, the pod's imagePullSecrets and the registry"),
+  PULL_FAILING: warning(
+    "Check the image's name, the pod's imagePullSecrets and the registry; if that is broken, see kubectl starling outage",
+  ),
+  OUTAGE_DECLARED: warning('Run kubectl starling outage with --end once the registry works'),
   REGISTRY_UNREACHABLE: warning("Check the registry, and Starling's DNS and proxy settings"),
   REGISTRY_HOSTS_UNKNOWN: warning("Run starling configure, or list containerd's hosts under endpoint"),
   REGISTRY_BLOCKED: warning("Remove the block from Starling's settings, unless it is intended"),

@@ -7,7 +7,7 @@ import { type KeptCopy, type LossCause, lossCauses, manifestOf } from '../core/k
 import type { PeerId } from '../core/peer-id.ts'
 import type { Clock, Logger } from '../core/ports.ts'
 import { StateFile } from '../system/state-file.ts'
-import { buildMark, copyMark, type KeepCluster, reportersOf } from './plan/cluster.ts'
+import { buildMark, copyMark, type KeepCluster, reportersOf, unkeptMark } from './plan/cluster.ts'
 import { restartMs } from './plan/memory.ts'
 import { keeperOrder } from './plan/placement.ts'
 import { visitInSlices } from './slices.ts'
@@ -15,30 +15,40 @@ import { visitInSlices } from './slices.ts'
 const maxLosses = 100
 const reportMs = 7 * 86_400_000
 
-type Build = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
+export type LostBuild = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
 
-export interface Loss extends Build {
+export interface Loss extends LostBuild {
   /** The platform's manifest, or the build's digest if every platform is lost. */
-  readonly manifest: Build['digest']
+  readonly manifest: LostBuild['digest']
   readonly cause: LossCause
   readonly atMs: number
+  /** It was in use without a copy, so only the count of images in use includes it. */
+  readonly wasUnkept?: true
+}
+
+interface Watched {
+  readonly build: LostBuild
+  /** Its keepers, or else the nodes that use it. */
+  readonly nodes: readonly PeerId[]
+  readonly wasUnkept?: true
+  missedMs?: number
 }
 
 export interface LossesOptions {
   readonly cluster: () => KeepCluster | undefined
-  readonly images: () => Iterable<Build>
+  readonly images: () => Iterable<LostBuild>
   readonly file: Pick<StateFile<readonly Loss[]>, 'load' | 'save'>
   readonly clock: Clock
   readonly log: Logger
 }
 
-const keyOf = ({ registry, repository, digest }: Build) => `${registry}/${repository}@${digest}`
+const keyOf = ({ registry, repository, digest }: LostBuild) => `${registry}/${repository}@${digest}`
 
 /** The images that have lost their last copy. A keeper records its own releases, and the oldest nodes notice keepers that vanish. */
 export class Losses {
   readonly #options: LossesOptions
   readonly #losses = new Map<string, Loss>()
-  readonly #watched = new Map<string, { build: Build; keepers: readonly PeerId[]; missedMs?: number }>()
+  readonly #watched = new Map<string, Watched>()
   readonly #loading: Promise<void>
 
   constructor(options: LossesOptions) {
@@ -52,7 +62,12 @@ export class Losses {
     this.#add({ tag: copy.tags[0]?.tag ?? '', ...copy }, manifestOf(copy), cause)
   }
 
-  #add({ registry, repository, tag, digest }: Build, manifest: Build['digest'], cause: LossCause): void {
+  #add(
+    { registry, repository, tag, digest }: LostBuild,
+    manifest: LostBuild['digest'],
+    cause: LossCause,
+    wasUnkept?: true,
+  ): void {
     const loss = {
       registry,
       repository,
@@ -60,13 +75,15 @@ export class Losses {
       digest,
       manifest,
       cause,
+      ...(wasUnkept && { wasUnkept }),
       atMs: Math.floor(this.#options.clock.wallMs()),
     }
-    this.#options.log.warn({ image: keyOf(loss), tag, cause }, 'an image has lost its last kept copy')
+    if (!wasUnkept)
+      this.#options.log.warn({ image: keyOf(loss), tag, cause }, 'an image has lost its last kept copy')
     this.#losses.delete(keyOf(loss))
     this.#losses.set(keyOf(loss), loss)
     // A full budget displaces old builds all the time, which must not hide rarer losses.
-    const routine = this.#losses.values().find((one) => one.cause === 'displaced')
+    const routine = this.#losses.values().find((one) => one.cause === 'displaced' || one.wasUnkept)
     if (routine !== undefined && this.#losses.size > maxLosses) this.#losses.delete(keyOf(routine))
     evictOldest(this.#losses, maxLosses)
     this.#save()
@@ -78,10 +95,24 @@ export class Losses {
 
   /** The losses of the last week that no new copy has ended, the latest first. */
   list(): Loss[] {
+    return this.#open().filter(({ wasUnkept }) => !wasUnkept)
+  }
+
+  /** The images in use that have left the cluster with their nodes, even if those may still return. */
+  vanished(): LostBuild[] {
+    const missed = this.#watched
+      .values()
+      .flatMap(({ build, missedMs }) => (missedMs === undefined ? [] : [build]))
+    return [...missed, ...this.#open().filter(({ cause }) => cause === 'nodes-gone')]
+  }
+
+  #open(): Loss[] {
     const cluster = this.#losses.size > 0 ? this.#options.cluster() : undefined
-    const isKept = (loss: Loss) => cluster?.marked(copyMark({ path: [loss.manifest], ...loss })).length
+    const isBack = (loss: Loss) =>
+      cluster?.marked(copyMark({ path: [loss.manifest], ...loss })).length ||
+      (loss.wasUnkept && cluster?.marked(unkeptMark(loss)).length)
     return [...this.#losses.values()]
-      .filter((loss) => this.#ageMs(loss) < reportMs && !isKept(loss))
+      .filter((loss) => this.#ageMs(loss) < reportMs && !isBack(loss))
       .reverse()
   }
 
@@ -97,7 +128,7 @@ export class Losses {
     const { images, clock } = this.#options
     const cluster = this.#options.cluster()
     if (cluster === undefined) return true
-    const open = new Set(this.list())
+    const open = new Set(this.#open())
     // The marks of a released copy remain for a moment.
     const ended = [...this.#losses.values()].filter(
       (loss) => !open.has(loss) && this.#ageMs(loss) > restartMs,
@@ -116,19 +147,23 @@ export class Losses {
       clock,
       ({ registry, repository, tag, digest }) => {
         const build = { registry, repository, tag, digest }
-        if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, keepers: [] })
+        if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, nodes: [] })
       },
     )
     await visitInSlices(this.#watched, clock, ([key, entry]) => {
       const { build } = entry
-      const keepers = cluster.marked(buildMark(build)).map(({ node }) => node.peerId)
+      const keepers = cluster.marked(buildMark(build))
+      const isKept = keepers.length > 0
+      const nodes = (isKept ? keepers : cluster.marked(unkeptMark(build))).map(({ node }) => node.peerId)
       const isLive = (peerId: PeerId) => cluster.nodes(build.registry).some((node) => node.peerId === peerId)
-      if (keepers.length > 0 && registries.includes(build.registry))
-        this.#watched.set(key, { build, keepers })
+      // The keepers of a running image may vanish too.
+      const hasLostKeepers = !isKept && !entry.wasUnkept && !entry.nodes.every(isLive)
+      if (nodes.length > 0 && !hasLostKeepers && registries.includes(build.registry))
+        this.#watched.set(key, { build, nodes, ...(!isKept && { wasUnkept: true }) })
       // A live keeper has released its copy on purpose, or has recorded the loss itself.
       else if (
-        keepers.length > 0 ||
-        entry.keepers.every(isLive) ||
+        (nodes.length > 0 && !hasLostKeepers) ||
+        entry.nodes.every(isLive) ||
         !cluster.registries().includes(build.registry)
       )
         this.#watched.delete(key)
@@ -136,7 +171,7 @@ export class Losses {
         entry.missedMs ??= clock.monotonicMs()
         if (clock.monotonicMs() - entry.missedMs < restartMs) return
         this.#watched.delete(key)
-        this.#add(build, build.digest, 'nodes-gone')
+        this.#add(build, build.digest, 'nodes-gone', entry.wasUnkept)
       }
     })
     return this.#watched.values().some(({ missedMs }) => missedMs !== undefined)

@@ -15,7 +15,7 @@ import {
   reportersOf,
   reportingMark,
   runningMark,
-  unkeptMark,
+  unkeptMarks,
 } from './plan/cluster.ts'
 import { type ImagePlan, type KeepFacts, planImage, shownTags } from './plan/image-plan.ts'
 import type { LocalBuild } from './plan/local-images.ts'
@@ -72,6 +72,7 @@ export class KeepReconciler {
   readonly #tracked = new Map<string, Tracked>()
   #wanted = new Map<string, KeptImage>()
   #reported: Pick<KeepState, 'short' | 'exposed'> = { short: [] }
+  #unshared: readonly LocalBuild[] = []
   #usedBytes = 0
   /** Counts the changes of local images, of their use and of the settings. */
   #revision = 1
@@ -242,7 +243,7 @@ export class KeepReconciler {
       if (!names.has(name) && !local.copy(name)) this.#tracked.delete(name)
     this.#reported = { short: found.short, exposed: found.exposed }
     announceUse?.([
-      ...found.unkept.map(unkeptMark),
+      ...found.unkept.flatMap((image) => unkeptMarks(image, resolutionMs(policy))),
       ...this.#wanted
         .values()
         .filter(({ digest }) => this.#running?.has(digest))
@@ -262,14 +263,18 @@ export class KeepReconciler {
     const revision = this.#revision
     const running = local.isUseKnown ? local.running() : undefined
     const wanted = new Map<string, KeptImage>()
+    const unshared: LocalBuild[] = []
     await this.#each(local.builds(policy.rules ? 'all' : 'used', wallMs), async (build) => {
       const isCovered = (policy.used && build.lastUsedMs > 0) || ruleFor(policy, build)
       const image = isCovered ? await describe(build) : undefined
-      if (image === undefined) return
+      if (image === undefined) return void (build.lastUsedMs > 0 && unshared.push(build))
       const tags = image.tags.map(({ tag, atMs }) => ({ tag, atMs: cluster.notedMs(image, tag) ?? atMs }))
-      wanted.set(keptName(image), mergeKept({ ...image, tags }))
+      // Like a copy, the record keeps a tag that has moved on to another build.
+      const earlier = this.#wanted.get(keptName(image))?.tags ?? []
+      wanted.set(keptName(image), mergeKept({ ...image, tags: [...tags, ...earlier] }))
     })
     this.#wanted = wanted
+    this.#unshared = unshared
     this.#running = running
     this.#listedRevision = revision
   }
@@ -347,6 +352,7 @@ export class KeepReconciler {
       copies: this.#options.local.copies().length,
       usedBytes: this.#usedBytes,
       budgetBytes: this.#keeper.budgetBytes,
+      unshared: this.#unshared,
       ...this.#reported,
     }
   }

@@ -6,7 +6,8 @@ import type { KeepView } from '../core/ops-view.ts'
 import type { Metrics } from '../core/ports.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { someOf } from '../core/some-of.ts'
-import type { Loss } from './losses.ts'
+import type { Loss, LostBuild } from './losses.ts'
+import type { LocalBuild } from './plan/local-images.ts'
 import type { KeepTerms } from './plan/policy.ts'
 
 const maxListed = 100
@@ -28,6 +29,10 @@ export interface KeepState {
   /** The private copies that the node has no space to mask. */
   readonly exposed?: readonly KeptImage[]
   readonly lost?: readonly Loss[]
+  /** The builds that containers of this node have used, and that it does not offer to peers. */
+  readonly unshared?: readonly LocalBuild[]
+  /** See `Losses.vanished`. */
+  readonly vanished?: readonly LostBuild[]
 }
 
 const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
@@ -51,7 +56,7 @@ const nameOf = ({ image }: Pick<ShortImage, 'image'>) =>
 
 export function keepView(node: string, state: KeepState | undefined): KeepView | undefined {
   if (state === undefined) return undefined
-  const { short, lost = [], exposed: _, ...usage } = state
+  const { short, lost = [], copies, usedBytes, budgetBytes } = state
   const missing = short.flatMap((one) =>
     one.shortage === undefined
       ? []
@@ -60,7 +65,9 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
   return {
     by: node,
     short: short.length,
-    ...usage,
+    copies,
+    usedBytes,
+    budgetBytes,
     missing: missing.slice(0, maxListed),
     lost: lost.map((one) => ({
       reference: nameOfImage(one),

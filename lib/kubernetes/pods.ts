@@ -4,11 +4,17 @@ import { type ApiClient, responseError } from './api-client.ts'
 interface Container {
   readonly name: string
   readonly image?: string
+  readonly restartPolicy?: string
+  readonly restartPolicyRules?: readonly object[]
 }
 
 interface ContainerStatus {
   readonly name: string
-  readonly state?: { readonly running?: object; readonly terminated?: object }
+  readonly state?: {
+    readonly running?: object
+    readonly terminated?: { readonly exitCode?: number }
+    readonly waiting?: { readonly reason?: string; readonly message?: string }
+  }
 }
 
 type Lists<Key extends string, Item> = { readonly [key in Key]?: readonly Item[] }
@@ -16,12 +22,16 @@ type Lists<Key extends string, Item> = { readonly [key in Key]?: readonly Item[]
 interface Pod {
   readonly metadata: {
     readonly namespace: string
+    readonly name: string
     readonly uid: string
+    readonly deletionTimestamp?: string
     readonly annotations?: Readonly<Record<string, string>>
   }
   readonly spec: Lists<'containers' | 'initContainers' | 'ephemeralContainers', Container> &
     Lists<'imagePullSecrets', { readonly name?: string }> &
-    Lists<'volumes', { readonly image?: { readonly reference?: string } }>
+    Lists<'volumes', { readonly image?: { readonly reference?: string } }> & {
+      readonly restartPolicy?: string
+    }
   readonly status?: { readonly phase?: string } & Lists<
     'containerStatuses' | 'initContainerStatuses' | 'ephemeralContainerStatuses',
     ContainerStatus
@@ -43,20 +53,41 @@ export function podLister(send: ApiClient, node: string, signal: AbortSignal): L
   }
 }
 
+const pullFailures: readonly unknown[] = ['ErrImagePull', 'ImagePullBackOff']
+
+/** Whether the kubelet may start a container again. It stays `terminated` meanwhile, for example if it is a sidecar that has succeeded. */
+function restarts(
+  { restartPolicy, restartPolicyRules }: Container,
+  podPolicy: string,
+  exitCode = 0,
+): boolean {
+  const policy = restartPolicy ?? podPolicy
+  return policy === 'Always' || (policy === 'OnFailure' && exitCode !== 0) || restartPolicyRules !== undefined
+}
+
 function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
-  const imagesOf = (containers: readonly Container[] = [], statuses: readonly ContainerStatus[] = []) =>
-    containers.map(({ name, image = '' }) => {
-      const { running, terminated } = statuses.find((one) => one.name === name)?.state ?? {}
+  const { restartPolicy = 'Always' } = spec
+  const isFinished = status.phase === 'Succeeded' || status.phase === 'Failed'
+  const isActive = !isFinished && metadata.deletionTimestamp === undefined
+  const { initContainerStatuses = [], containerStatuses = [], ephemeralContainerStatuses = [] } = status
+  const states = [...initContainerStatuses, ...containerStatuses, ...ephemeralContainerStatuses]
+  const imagesOf = (containers: readonly Container[] = [], podPolicy: string) =>
+    containers.map((container) => {
+      const { running, terminated } = states.find(({ name }) => name === container.name)?.state ?? {}
+      const isDue =
+        status.phase === 'Pending' || (isActive && restarts(container, podPolicy, terminated?.exitCode))
       // The status lags. A container whose pull was refused is reported as waiting before the retry.
       return {
-        name: image,
-        isAwaited: running === undefined && (terminated === undefined || status.phase === 'Pending'),
+        name: container.image ?? '',
+        isAwaited: running === undefined && (terminated === undefined || isDue),
       }
     })
+  // Init containers run again in a new sandbox, as after a reboot.
+  const mayBeReset = restartPolicy !== 'Never' && !states.some(({ state }) => state?.running)
   const containers = [
-    ...imagesOf(spec.initContainers, status.initContainerStatuses),
-    ...imagesOf(spec.containers, status.containerStatuses),
-    ...imagesOf(spec.ephemeralContainers, status.ephemeralContainerStatuses),
+    ...imagesOf(spec.initContainers, mayBeReset ? 'Always' : 'Never'),
+    ...imagesOf(spec.containers, restartPolicy),
+    ...imagesOf(spec.ephemeralContainers, 'Never'),
   ]
   const isAwaited = containers.some((container) => container.isAwaited)
   const volumes = (spec.volumes ?? []).flatMap(({ image }) =>
@@ -64,9 +95,13 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
   )
   return {
     namespace: metadata.namespace,
+    name: metadata.name,
     uid: metadata.annotations?.['kubernetes.io/config.mirror'] ?? metadata.uid,
     pullSecrets: (spec.imagePullSecrets ?? []).flatMap(({ name }) => name || []),
-    isFinished: status.phase === 'Succeeded' || status.phase === 'Failed',
+    isFinished,
     images: [...containers, ...volumes],
+    pullErrors: states.flatMap(({ state: { waiting } = {} }) =>
+      pullFailures.includes(waiting?.reason) ? (waiting?.message ?? '') : [],
+    ),
   }
 }

@@ -7,6 +7,7 @@ import { offerFilter } from '../config/tag-policy.ts'
 import { toCandidate } from '../core/candidate.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { Credentials } from '../core/credentials.ts'
+import type { UnlistedImage } from '../core/outage-readiness.ts'
 import type { ExpectedNodes, Member } from '../core/peer.ts'
 import type { Clock, Logger, Service } from '../core/ports.ts'
 import { defaultRegistryLimits } from '../registry/limits.ts'
@@ -27,6 +28,7 @@ export interface ClusterWatchOptions {
   readonly config: () => NodeConfig
   readonly network: () => PeerNetwork | undefined
   readonly expectedNodes: ExpectedNodes | undefined
+  readonly unlistedImages?: () => readonly UnlistedImage[]
 }
 
 /** Observes the other nodes: their reports, their absence and their registry ports. */
@@ -40,7 +42,15 @@ export interface ClusterWatch extends Service {
 }
 
 export function createClusterWatch(
-  { clock, log, credentials, config, network, expectedNodes: nodes }: ClusterWatchOptions,
+  {
+    clock,
+    log,
+    credentials,
+    config,
+    network,
+    expectedNodes: nodes,
+    unlistedImages = () => [],
+  }: ClusterWatchOptions,
   own: (withHealth: boolean) => NodeLoad,
   requests: PullRequests,
 ): ClusterWatch {
@@ -48,6 +58,7 @@ export function createClusterWatch(
   const members = () => network()?.membership.members() ?? []
   const cluster: ClusterLoad = new ClusterLoad(clock, own, {
     rollCall: (rollCall) => rollCaller?.received(rollCall),
+    unlisted: unlistedImages,
     async checkPort(peerId) {
       const peer = network()?.membership.get(peerId)
       if (peer !== undefined) await ports.checkUnlessFresh(peer)

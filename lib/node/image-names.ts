@@ -6,7 +6,6 @@ import type { RateService } from '../routing/rates/service.ts'
 import { hostPlatform } from '../system/host-platform.ts'
 import { MachineTags } from '../tags/machine-tags.ts'
 import { TagSource } from '../tags/tag-source.ts'
-import { userRecords } from './keep-facts.ts'
 import type { ManifestReader } from './manifest-reader.ts'
 import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 import { createTags } from './tags.ts'
@@ -33,7 +32,6 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
   })
   const rules = () => settings.current().access ?? config
   const imageAccess = createImageAccess({
-    pods: { hasRun: userRecords(catalog, rules, clock), listPods: options.listPods },
     config,
     rpc,
     membership,

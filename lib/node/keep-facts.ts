@@ -75,7 +75,7 @@ export function keepCluster(
   }
 }
 
-/** Returns `NamespaceAccessOptions.hasRun`. A record ends after the period, even if other namespaces keep the image in use. */
+/** Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use. */
 export function userRecords(
   catalog: Pick<CatalogService, 'markValues'>,
   config: () => Pick<NodeConfig, 'keepUsed' | 'public'>,

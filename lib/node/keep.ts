@@ -273,7 +273,7 @@ function keepOnNetwork(
     answering,
     state(): KeepState | undefined {
       const state = reconciler.state()
-      return state && { ...state, lost: losses.list() }
+      return state && { ...state, lost: losses.list(), vanished: losses.vanished() }
     },
     requested(report: RequestReport): void {
       answering(report)

@@ -35,6 +35,7 @@ import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
 import { keepIssuedFiles, presenceIn } from './node-trust.ts'
 import type { RunningNode, StartOptions } from './node-types.ts'
+import { outageActions } from './outages.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 import { createPodWatch } from './pod-watch.ts'
 import { untilReady } from './readiness.ts'
@@ -42,6 +43,7 @@ import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
 import { PullDiagnostics } from './status/pull-diagnostics.ts'
+import { unlistedImages } from './status/unlisted-images.ts'
 import { withdrawAfterFailedStart, withdrawIfBroken } from './withdraw.ts'
 
 export type { RunningNode, StartOptions }
@@ -165,6 +167,7 @@ export async function startNode(
       network: () => network(),
       credentials,
       expectedNodes,
+      unlistedImages: () => unlistedImages(kept.state() ?? {}, settings.current(), clock.wallMs()),
       upstream,
       moved,
     })
@@ -304,6 +307,7 @@ export async function startNode(
       admin: {
         ...server?.admin,
         ...peerActions(() => network()?.quarantine),
+        ...outageActions(() => network()),
         ...spread.admin,
         ...clusterImports.admin,
       },

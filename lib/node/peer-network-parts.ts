@@ -1,3 +1,5 @@
+import type { DeclaredOutages } from '../access/declared-outages.ts'
+import type { NamespaceAccess } from '../access/namespace-access.ts'
 import type { ImageAccessService } from '../access/service.ts'
 import type { LoadNetwork } from '../activity/cluster-load.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
@@ -63,6 +65,8 @@ export interface PeerNetworkOptions {
 
 export interface NodeTags extends TagServices {
   readonly notes: TagNotes
+  readonly namespaces: NamespaceAccess
+  readonly declarations: DeclaredOutages
   storeChanged(change: StoreChange): void
   problems(): Problem[]
   /** The registries that need the mirror's second entry in hosts.toml, the most important first. */
@@ -93,15 +97,7 @@ export interface PeerNetwork extends Service {
   /** Classifies repositories for `private: auto`. */
   readonly imageAccess: Pick<
     ImageAccessService,
-    | 'settings'
-    | 'basisOf'
-    | 'grantsOf'
-    | 'absent'
-    | 'images'
-    | 'namespaces'
-    | 'requests'
-    | 'unverified'
-    | 'neverResponded'
+    'settings' | 'basisOf' | 'grantsOf' | 'absent' | 'images' | 'requests' | 'unverified' | 'neverResponded'
   >
   /** Handles the lookups of the registry API. */
   readonly control: RegistryControl

@@ -15,11 +15,13 @@ import { ClusterBuilds } from '../tags/cluster-builds.ts'
 import { FailedPulls } from '../tags/failed-pulls.ts'
 import { HidingImports } from '../tags/hiding-imports.ts'
 import { notesFile } from '../tags/notes-file.ts'
+import { RegistryPages } from '../tags/registry-pages.ts'
 import { TagNotes } from '../tags/tag-notes.ts'
 import { type RequestedPart, TagPulls } from '../tags/tag-pulls.ts'
 import { TagResolver } from '../tags/tag-resolver.ts'
 import { WithdrawnTags } from '../tags/withdrawn-tags.ts'
 import { type TagCheckOptions, tagCheckMs } from '../upstream/tag-check.ts'
+import { createOutages, type OutageOptions } from './outages.ts'
 import type { NodeTags, PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
 
 /** Limits the queries to nodes of 0.7.0 and earlier for one pull, and the wait for them. */
@@ -33,8 +35,7 @@ interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTag
   readonly askHolder: (holder: PeerId, blob: BlobName) => Promise<BlobOrigin>
 }
 
-interface Options
-  extends Pick<PeerNetworkOptions, 'config' | 'registryClient' | 'clock' | 'log' | 'metrics'> {
+interface Options extends OutageOptions, Pick<PeerNetworkOptions, 'metrics'> {
   readonly upstream: Pick<PeerNetworkOptions['upstream'], 'checkTag'>
 }
 
@@ -96,6 +97,9 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     return imported
   }
 
+  const pages = new RegistryPages((registry, page) => catalog.hasLocal(registry, page), clock)
+  const hasPage = pages.checked.bind(pages)
+  const outages = createOutages(options, { ...parts, builds, notes, hasPage })
   const withdrawn = new WithdrawnTags((name) => builds.held(name), clock)
   const resolver = new TagResolver({
     onDecision: (...facts) => withdrawn.decided(...facts),
@@ -105,6 +109,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     images,
     check,
     isUnavailable,
+    hasPage,
     olderImports,
     isUnrestricted,
     publicBy(name, digest) {
@@ -117,7 +122,12 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     clock,
     metrics,
   })
-  const failures = new FailedPulls({ pulls, filter, clock, check })
+  const failures = new FailedPulls({
+    pulls,
+    filter,
+    clock,
+    check: (name) => check(name, { isPassive: true }),
+  })
   const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
   return {
     builds,
@@ -125,11 +135,13 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     notes,
     pulls,
     failures,
+    pages,
+    ...outages,
     storeChanged(change) {
       notes.storeChanged(change)
       failures.storeChanged(change)
     },
-    problems: () => [...failures.problems(), ...hiding.problems(), ...withdrawn.problems()],
+    problems: () => [failures, hiding, withdrawn, outages.declarations].flatMap((part) => part.problems()),
     usedRegistries: () =>
       [...new Set([...catalog.registries(), ...pulls.registries()])]
         .filter(isCurrent)

@@ -20,6 +20,7 @@ import type {
   StatusView,
   WhereView,
 } from '../core/ops-view.ts'
+import type { OutageReadiness } from '../core/outage-readiness.ts'
 import type { SpreadsView } from '../core/spread.ts'
 import { readEvents } from './event-reader.ts'
 import { type OpsResponse, openResponse, readBody, sendRequest, unavailable } from './socket-request.ts'
@@ -45,6 +46,8 @@ export interface OpsClient {
   listPeers(query: PeersQuery): Promise<Page<PeerView>>
   listRegistries(query: ListQuery): Promise<Page<RegistrySummary>>
   listImages(query: ListQuery): Promise<Page<ImageView>>
+  /** @throws StarlingError NOT_FOUND up to version 0.9.0 */
+  outage(): Promise<OutageReadiness>
   /** @throws StarlingError DIGEST_INVALID, REFERENCE_INVALID */
   where(query: string): Promise<WhereView>
   /** @throws StarlingError NOT_FOUND, USAGE */
@@ -136,6 +139,7 @@ export function createOpsClient(socketPath: string, timeoutMs?: number): OpsClie
     listPeers: (query) => fetchPage('peers', query),
     listRegistries: (query) => fetchPage('registries', query),
     listImages: (query) => fetchPage('images', query),
+    outage: () => json('/api/v1/outage'),
     where: (query) => json(`/api/v1/where/${encodeURIComponent(query)}`),
     drainCheck: (node) => json(`/api/v1/drain-check/${encodeURIComponent(node)}`),
     request: (id) => json(`/api/v1/requests/${encodeURIComponent(id)}`),

@@ -1,6 +1,7 @@
 import { clusterActivity, explain, history, transfers } from '../core/api/activity.ts'
 import { drain, image, peer, request, where } from '../core/api/cluster.ts'
 import { clusterHealth } from '../core/api/cluster-health.ts'
+import { outageReadiness } from '../core/api/outage.ts'
 import { pulls } from '../core/api/pulls.ts'
 import { type JsonSchema, list, type TypedSchema } from '../core/api/shape.ts'
 import { spreads } from '../core/api/spread.ts'
@@ -127,6 +128,16 @@ export const getRoutes: readonly GetRoute[] = [
         (part) => view.listImages(part),
       ),
     { parameters: listParameters },
+  ),
+  route(
+    '/api/v1/outage',
+    'Images in use that could start without their registry',
+    outageReadiness,
+    async (view) => {
+      if (view.outage === undefined)
+        throw new StarlingError('NOT_FOUND', 'the count of images in use is not available')
+      return { body: await view.outage() }
+    },
   ),
   route('/api/v1/where/{image}', 'Nodes that hold an image or digest', where, (view, asked) => ({
     body: view.where(imageIn(asked)),

@@ -6,11 +6,12 @@ export async function observePull(
   registry: string,
   { target, entry, claim }: LookupQuery,
   lookUp: () => Promise<LookupAnswer>,
-  { pulls, failures }: Pick<TagServices, 'pulls' | 'failures'>,
+  { pulls, failures, pages }: TagServices,
 ): Promise<LookupAnswer> {
   const { repository } = target
   if (claim !== undefined && target.kind === 'digest') {
     const part = { registry, repository, digest: target.digest, isManifest: claim.isManifest === true }
+    if (claim.isPage) pages?.requested(registry)
     // The first entry has already tried the peers, and has settled this node's role in the download.
     if (entry === 'second') return miss(registry, 'registry-failed', failures.unserved(part))
     const answer = await lookUp()
@@ -26,6 +27,6 @@ export async function observePull(
   const answer = await lookUp()
   if (answer.found) failures.resolved(name)
   if (answer.found || entry !== 'second') return answer
-  const { cause, isMissing } = await failures.unresolved(name)
+  const { cause, isMissing } = await failures.unresolved(name, answer.advice)
   return { ...miss(registry, 'registry-failed', cause), ...(!isMissing && { failure: cause }) }
 }

@@ -1,3 +1,4 @@
+import { adviceOn, type NamespaceAccess } from '../access/namespace-access.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 import type { CatalogService, TagName } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
@@ -8,6 +9,7 @@ import type { TagRules } from '../core/settings.ts'
 import { within } from '../system/within.ts'
 import type { ClusterBuild, ClusterBuilds } from '../tags/cluster-builds.ts'
 import type { FailedPulls } from '../tags/failed-pulls.ts'
+import type { RegistryPages } from '../tags/registry-pages.ts'
 import type { TagPulls } from '../tags/tag-pulls.ts'
 import type { TagResolution, TagResolver } from '../tags/tag-resolver.ts'
 import type { TagSource } from '../tags/tag-source.ts'
@@ -34,6 +36,8 @@ export interface TagServices {
   readonly resolver: TagResolver
   readonly pulls: TagPulls
   readonly failures: FailedPulls
+  readonly pages?: Pick<RegistryPages, 'requested'>
+  readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
 }
 
 export interface ReferencesOptions {
@@ -76,21 +80,56 @@ export function createReferences(options: ReferencesOptions) {
   /** Returns the two steps of a request: `leftToUpstream`, and unless that declines it, `resolve`. */
   function begin(registry: string, query: LookupQuery) {
     const current = currentRequestOf(registry, query)
+    let granted: Resolved | undefined
+
+    async function decline(): Promise<Miss | undefined> {
+      if (current === undefined) return leftToUpstream(registry, query)
+      const deciding = current.builds.then((only) => leftToUpstream(registry, query, only))
+      within(accessHeadStartMs, deciding).catch(current.prepare)
+      return deciding
+    }
+
     return {
       async leftToUpstream(): Promise<Miss | undefined> {
-        if (current === undefined) return leftToUpstream(registry, query)
-        const deciding = current.builds.then((only) => leftToUpstream(registry, query, only))
-        within(accessHeadStartMs, deciding).catch(current.prepare)
-        const declined = await deciding
-        if (declined !== undefined) resolver.record(current.name, query.entry)
-        return declined
+        const declined = await decline()
+        if (declined === undefined) return undefined
+        const { digest, advice } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
+        const detail = `${registry} is down, and the pod's namespace has run this build`
+        granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
+        const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
+        if (current !== undefined) resolver.record(current.name, query.entry, decision)
+        return granted ? undefined : { ...declined, advice }
       },
       async resolve(): Promise<Resolved | Miss> {
         const { target } = query
+        if (granted !== undefined) return granted
         if (target.kind === 'digest') return { digest: target.digest }
         return findTag(registry, target.repository, target.tag, query, current)
       },
     }
+  }
+
+  /** The build that a private pull gets in an outage, or else any advice for the operator. */
+  async function forNamespaces(
+    registry: string,
+    { target, entry }: LookupQuery,
+  ): Promise<{ digest?: Digest; advice?: string | undefined }> {
+    const { namespaces } = options.tags
+    const [repository, other] = originalsOf(registry, target.repository)
+    if (!namespaces || entry === undefined || repository === undefined || other !== undefined) return {}
+    const tag = target.kind === 'tag' ? target.tag : undefined
+    if (filter.excludes(registry, repository, tag) || isBypassed(registry, target.repository, tag)) return {}
+    const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
+    const decision = await namespaces.authorize(name, entry)
+    return decision.state === 'served' ? decision : { advice: adviceOn(name, decision) }
+  }
+
+  function isBypassed(registry: string, asked: string, tag: string | undefined): boolean {
+    const isRequested = (other: Reference) =>
+      other.registry === registry &&
+      other.tag === tag &&
+      originalsOf(registry, asked).includes(other.repository)
+    return options.bypassedTags.values().some(isRequested)
   }
 
   function currentRequestOf(registry: string, query: LookupQuery): CurrentRequest | undefined {
@@ -118,11 +157,7 @@ export function createReferences(options: ReferencesOptions) {
     const refusal = await access.refusal(registry, query, only)
     if (refusal !== undefined) return miss(registry, 'private', refusal)
     if (!isLocalTag) return undefined
-    const isRequested = (other: Reference) =>
-      other.registry === registry &&
-      other.tag === target.tag &&
-      originalsOf(registry, target.repository).includes(other.repository)
-    if (options.bypassedTags.values().some(isRequested)) {
+    if (isBypassed(registry, target.repository, target.tag)) {
       return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)
     }
     if (!(await isFresh)) return undefined

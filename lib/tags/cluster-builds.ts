@@ -59,6 +59,21 @@ export class ClusterBuilds {
     return suits(imported) ? chosen(imported, all, true) : chosen(await machineTags.find(name, all), all)
   }
 
+  /**
+   * Chooses the newest of these builds, even if they have lost the tag. Never rejects.
+   * @param rank returns a build's time in seconds
+   */
+  async chooseAmong(
+    name: TagName,
+    among: readonly Digest[],
+    rank: (digest: Digest) => number,
+  ): Promise<Digest | undefined> {
+    const { all } = this.#searches(name, {})
+    if (!all.majority && this.held(name).length > 1) return undefined
+    const options = { ...all, among, rank, majority: true }
+    return chosen(await this.#options.machineTags.find(name, options), options).digest
+  }
+
   /** Like `choose`, but never waits. See `MachineTags.known`. */
   known(name: TagName): ClusterBuild {
     const { machineTags } = this.#options

@@ -21,10 +21,19 @@ const maxCauses = 5
 
 export interface FailedPullsOptions {
   readonly pulls: Pick<TagPulls, 'unserved'>
-  /** Never rejects. */
+  /** It must change no later pull. Never rejects. */
   readonly check: (name: TagName) => Promise<TagCheck>
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
+}
+
+interface Failure {
+  readonly shown: string
+  readonly cause: string
+  readonly part?: Digest
+  /** For the operator. Unlike the cause, it may depend on the cluster's images and pods. */
+  readonly advice?: string | undefined
+  untilMs: number
 }
 
 const textOf = ({ registry, repository, reference }: ManifestName) =>
@@ -33,10 +42,7 @@ const textOf = ({ registry, repository, reference }: ManifestName) =>
 /** The pulls that neither the registry nor the cluster has served, as the mirror's second entry observes them. */
 export class FailedPulls {
   readonly #options: FailedPullsOptions
-  readonly #failures = createLru<
-    string,
-    { readonly shown: string; readonly cause: string; readonly part: Digest | undefined; untilMs: number }
-  >(maxFailures)
+  readonly #failures = createLru<string, Failure>(maxFailures)
 
   constructor(options: FailedPullsOptions) {
     this.#options = options
@@ -55,13 +61,13 @@ export class FailedPulls {
   }
 
   /** Records a name that no host has resolved. `isMissing` means that containerd's own "not found" is right. Never rejects. */
-  async unresolved(name: ManifestName): Promise<{ cause: string; isMissing: boolean }> {
+  async unresolved(name: ManifestName, advice?: string): Promise<{ cause: string; isMissing: boolean }> {
     const { registry, repository, reference: tag } = name
     const check = await within(causeMs, this.#options.check({ registry, repository, tag })).catch(
       () => ({ state: 'down', problem: `${registry} does not respond in time` }) as const,
     )
     const cause = failureCause(registry, check)
-    this.#add(name, cause)
+    this.#add(name, { cause, advice })
     return { cause, isMissing: check.state === 'missing' }
   }
 
@@ -70,7 +76,7 @@ export class FailedPulls {
     const pull = this.#options.pulls.unserved(part)
     const cause = `${part.registry} does not serve ${part.isManifest ? 'the manifest, as after its rate limit' : 'a layer'}`
     if (pull !== undefined || part.isManifest)
-      this.#add({ reference: pull?.name.tag ?? part.digest, ...part }, cause, part.digest)
+      this.#add({ reference: pull?.name.tag ?? part.digest, ...part }, { cause, part: part.digest })
     return cause
   }
 
@@ -85,7 +91,7 @@ export class FailedPulls {
 
   /** One problem for each cause. */
   problems(): Problem[] {
-    return [...Map.groupBy(this.#current(), ({ cause }) => cause)]
+    return [...Map.groupBy(this.#current(), ({ cause, advice }) => (advice ? `${cause}; ${advice}` : cause))]
       .slice(0, maxCauses)
       .map(([cause, failures]) => {
         const names = [...new Set(failures.map(({ shown }) => shown))].sort()
@@ -98,7 +104,7 @@ export class FailedPulls {
     return [...this.#failures.values()].filter(({ untilMs }) => nowMs < untilMs)
   }
 
-  #add(name: ManifestName, cause: string, part?: Digest): void {
+  #add(name: ManifestName, facts: Omit<Failure, 'shown' | 'untilMs'>): void {
     const { filter, clock } = this.#options
     // Peers receive this node's problems.
     const isExcluded = filter.excludes(
@@ -107,6 +113,6 @@ export class FailedPulls {
       isDigest(name.reference) ? undefined : name.reference,
     )
     const shown = isExcluded ? 'an excluded image' : textOf(name)
-    this.#failures.set(textOf(name), { shown, cause, part, untilMs: clock.monotonicMs() + retryMs })
+    this.#failures.set(textOf(name), { shown, ...facts, untilMs: clock.monotonicMs() + retryMs })
   }
 }

@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache'
 import { parseDescriptor, parseEntries, parseJson } from '../archive/documents.ts'
 import type { CatalogService, MembershipService, TagLookup, TagName } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
+import { isObject } from '../core/is-object.ts'
 import { bestFor, formatPlatform, type Platform, readPlatform } from '../core/platform.ts'
 import { someOf } from '../core/some-of.ts'
 import { type ImageIdentity, readIdentity } from './image-identity.ts'
@@ -41,6 +42,8 @@ export interface MachineTagOptions {
   readonly isOpen?: (digest: Digest) => boolean
   /** Ignores the tag's other targets. */
   readonly only?: readonly Digest[] | undefined
+  /** Replaces the tag's targets, for builds that have lost the tag. */
+  readonly among?: readonly Digest[]
 }
 
 export interface MachineTagsOptions {
@@ -136,8 +139,10 @@ export class MachineTags {
   }
 
   /** The order of the sides matters, because only the first `maxSides` are examined. */
-  #lookUp({ registry, repository, tag }: TagName, { only, rank }: MachineTagOptions): TagLookup {
-    const found = this.#options.catalog.findTag(registry, repository, tag)
+  #lookUp({ registry, repository, tag }: TagName, { only, among, rank }: MachineTagOptions): TagLookup {
+    const found = among
+      ? lookupOf(among.map((digest) => ({ digest, holders: 1 })))
+      : this.#options.catalog.findTag(registry, repository, tag)
     if (found.state === 'agreed' && only?.includes(found.digest) === false) return { state: 'unknown' }
     if (found.state !== 'disputed') return found
     const sides = found.sides.filter(({ digest }) => only?.includes(digest) ?? true)
@@ -248,7 +253,9 @@ export class MachineTags {
     const { read, catalog } = this.#options
     const bytes = await read({ registry, repository, digest, kind: 'manifests' })
     if (bytes === undefined) return undefined
-    const document = (parseJson(bytes) ?? {}) as Record<string, unknown>
+    const document = parseJson(bytes)
+    // Containerd stores a web page under a tag if a registry sends it with the status 200, and older nodes announce that.
+    if (!isObject(document) || !(document.manifests ?? document.layers ?? document.config)) return []
     if (!Array.isArray(document.manifests)) {
       this.#blobs.set(digest, blobsOf(document))
       const config = parseDescriptor(document.config)
@@ -307,5 +314,5 @@ function configPlatform(bytes: Uint8Array): Platform | undefined {
 function describePlatforms(images: readonly MachineImage[] | undefined): string {
   if (images === undefined) return 'did not serve its manifest in time'
   const names = images.flatMap(({ platform }) => (platform === undefined ? [] : [formatPlatform(platform)]))
-  return `has it only for ${someOf([...new Set(names)], 3)}`
+  return images.length === 0 ? 'has no image under it' : `has it only for ${someOf([...new Set(names)], 3)}`
 }

@@ -29,6 +29,8 @@ export interface TagResolverOptions {
   readonly check: (name: TagName, options: TagCheckOptions) => Promise<TagCheck>
   /** Whether neither a node nor the registry serves a part to Starling now. Never rejects. */
   readonly isUnavailable: (part: RequestedPart) => Promise<boolean>
+  /** Whether containerd has received the page that a check has found. */
+  readonly hasPage?: (registry: string, check: TagCheck) => boolean
   /** The builds that nodes of 0.7.0 or earlier, which announce no notes, have imported. Never rejects. */
   readonly olderImports: (name: TagName) => Promise<readonly Digest[]>
   /** Returns undefined unless the access rules have a reason of their own to open the build. */
@@ -38,7 +40,7 @@ export interface TagResolverOptions {
   /** Whether another mirror may respond to containerd in place of the registry. */
   readonly hasOtherMirror: (registry: string) => boolean
   /** Observes each decision on a build that is no import. */
-  readonly onDecision?: (name: TagName, decision: ResolvedTag, wasPublic: boolean) => void
+  readonly onDecision?: (name: TagName, decision: RecordedTag, wasPublic: boolean) => void
   readonly clock: Clock
   readonly metrics: Metrics
 }
@@ -49,10 +51,12 @@ export interface TagRequest {
 }
 
 /** `build` is set if the cluster resolves the tag. */
-export type ResolvedTag = TagDecision & {
-  readonly build?: ClusterBuild
+export type ResolvedTag<Build = ClusterBuild> = TagDecision & {
+  readonly build?: Build
   readonly check?: TagCheck | undefined
 }
+
+export type RecordedTag = ResolvedTag<Pick<ClusterBuild, 'digest'>>
 
 /** The resolution of one request. Its steps share one check of the registry, and record nothing. */
 export interface TagResolution {
@@ -97,7 +101,7 @@ export class TagResolver {
   }
 
   /** Records the decision for a pull. Without one, the pull is left to the registry for another reason. */
-  record(name: TagName, entry: MirrorEntry | undefined, decision?: ResolvedTag): void {
+  record(name: TagName, entry: MirrorEntry | undefined, decision?: RecordedTag): void {
     const { notes, pulls, hasOtherMirror, isUnrestricted, clock, metrics } = this.#options
     if (decision !== undefined) metrics.count('starling_tag_decisions_total', { basis: decision.basis })
     const first = entry === 'second' ? pulls.last(name) : undefined
@@ -163,9 +167,11 @@ export class TagResolver {
       // The age of an older node's import is unknown, so any pulled build leaves the decision to the registry.
       const isImport =
         held.every((digest) => imported.includes(digest)) && (await choosing).digest !== undefined
-      const needsBasis = (await lastPull).hasDownloadFailed || (entry !== 'first' && check.state !== 'served')
+      const hasPage = this.#options.hasPage?.(name.registry, check) === true
+      const needsBasis =
+        hasPage || (await lastPull).hasDownloadFailed || (entry !== 'first' && check.state !== 'served')
       const publicBy = needsBasis ? this.#publicBy(name, (await choosing).digest) : undefined
-      facts = { ...facts, check, isImport, publicBy, ...(await lastPull) }
+      facts = { ...facts, check, isImport, publicBy, hasPage, ...(await lastPull) }
     }
     const decision = { check: facts.check, ...decideTag(name.registry, facts) }
     return decision.basis === 'registry' || 'digest' in decision
@@ -215,5 +221,6 @@ export class TagResolver {
 }
 
 function isUnreachable(check: TagCheck | undefined): boolean {
+  if (check !== undefined && 'isPartial' in check) return false
   return check?.state === 'down' || (check?.state === 'undecided' && check.late === 'unresponsive')
 }

@@ -4,7 +4,7 @@ import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
 import { type Problem, problem } from '../core/problems.ts'
 import { someOf } from '../core/some-of.ts'
-import type { ResolvedTag } from './tag-resolver.ts'
+import type { RecordedTag } from './tag-resolver.ts'
 
 const maxTags = 256
 const reportMs = 86_400_000
@@ -23,7 +23,7 @@ export class WithdrawnTags {
   }
 
   /** @param wasPublic the registry has served the chosen build without credentials, so a refusal is news */
-  decided(name: TagName, { basis, build, check }: ResolvedTag, wasPublic: boolean): void {
+  decided(name: TagName, { basis, build, check }: RecordedTag, wasPublic: boolean): void {
     const isWithdrawn = check?.state === 'missing' || (check?.state === 'refused' && wasPublic)
     if (check?.state === 'served') this.#served.delete(textOf(name))
     else if (isWithdrawn && basis === 'unchecked' && build?.digest !== undefined)

@@ -28,6 +28,15 @@ export interface ManifestRequest extends Pick<AnonymousRequest, 'needsNewToken' 
   readonly readsPages?: boolean
 }
 
+type Name = Pick<ManifestRequest, 'repository' | 'reference'>
+
+function placeAt(host: UpstreamHost, name: Name) {
+  const repository = host.rewrite?.(name.repository) ?? name.repository
+  return { repository, path: `/${repository}/manifests/${name.reference}` }
+}
+
+export const manifestUrl = (host: UpstreamHost, name: Name): URL => contentUrl(host, placeAt(host, name).path)
+
 /** Requests a manifest from one host. The status is 200 only for the requested manifest, and 401 for anything else in its place. */
 export async function requestManifest(
   session: AnonymousSession,
@@ -36,8 +45,7 @@ export async function requestManifest(
 ): Promise<HostResponse> {
   const { reference, method = 'HEAD' } = request
   const stepTimeoutMs = request.isPatient ? maxStepTimeoutMs : usualStepTimeoutMs
-  const repository = host.rewrite?.(request.repository) ?? request.repository
-  const path = `/${repository}/manifests/${reference}`
+  const { repository, path } = placeAt(host, request)
   let finalPath = path
   const onRequest = (target: URL) => {
     finalPath = target.pathname.replaceAll(/%3a/gi, ':')

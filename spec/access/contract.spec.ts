@@ -3,13 +3,19 @@ import { test } from 'node:test'
 import { simulationSeed } from '../sim/random.ts'
 import { isGate } from '../support/scope.ts'
 import { runContractHistory } from './histories/contract/run.ts'
-import { outageSamples, samples, tagSamples } from './histories/contract/samples.ts'
+import {
+  failureSamples,
+  namespaceSample,
+  outageSamples,
+  samples,
+  tagSamples,
+} from './histories/contract/samples.ts'
 import { startSimulatedContract } from './histories/contract/simulated-world.ts'
 import { describeFinding } from './histories/run.ts'
 
 const firstSeed = simulationSeed(1)
 
-for (const [title, steps] of Object.entries({ ...samples, ...tagSamples }))
+for (const [title, steps] of Object.entries({ ...samples, ...tagSamples, ...failureSamples }))
   test(`a cluster keeps the contract ${title}`, async (t) => {
     t.mock.timers.enable({ apis: ['setInterval'] })
     await using world = await startSimulatedContract()
@@ -42,3 +48,10 @@ for (const [title, steps] of Object.entries(outageSamples))
     await using world = await startSimulatedContract(false)
     assert.equal(await runContractHistory(world, { seed: 0, steps, checksPerStep: 1 }), undefined)
   })
+
+test('two namespaces on one moving tag each get their own build in an outage', async (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] })
+  await using world = await startSimulatedContract()
+  const plan = { seed: 0, steps: namespaceSample, checksPerStep: 1, runsContainers: true }
+  assert.equal(await runContractHistory(world, plan), undefined)
+})

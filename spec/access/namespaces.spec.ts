@@ -3,7 +3,9 @@ import { it } from 'node:test'
 import { NamespaceAccess } from '../../lib/access/namespace-access.ts'
 import { type ImageFacts, imageAccess } from '../../lib/access/rules/image-access.ts'
 import { parseConfig } from '../../lib/config/config-file.ts'
+import type { Digest } from '../../lib/core/digest.ts'
 import { keptCopyOf, keptLabels, latestUsers, maxKeptUsers } from '../../lib/core/kept-image.ts'
+import type { MirrorEntry } from '../../lib/core/lookup.ts'
 import { userIdOf } from '../../lib/core/pods.ts'
 import { PodUsers } from '../../lib/keep/pod-users.ts'
 import { podLister } from '../../lib/kubernetes/pods.ts'
@@ -14,11 +16,10 @@ const held = { registry: 'docker.io', repository: 'shop/api', reference: 'latest
 const image = 'shop/api'
 const configOf = (value: string) =>
   parseConfig(`{private: credentials, public: {duringOutage: ${value}}}`, 'config.yaml', { hostname: 'node' })
-const idOf = (namespace: string) =>
-  userIdOf({ namespace, pullSecrets: ['a', 'b'], uid: '', isFinished: false, images: [] })
+const idOf = (namespace: string) => userIdOf({ namespace, pullSecrets: ['a', 'b'] })
 
 const pod = (namespace: string, spec: object = { containers: [{ name: 'app', image }] }, status = {}) => ({
-  metadata: { namespace, uid: `uid-${namespace}` },
+  metadata: { namespace, name: 'api', uid: `uid-${namespace}` },
   spec: { imagePullSecrets: [{ name: 'b' }, { name: 'a' }], ...spec },
   status,
 })
@@ -29,21 +30,186 @@ const listing = (items: () => readonly object[] | undefined) =>
     new AbortController().signal,
   )
 
-function allows(
-  pods: readonly object[] | undefined,
-  { isDown = true, mode = 'namespaces', facts = {} as ImageFacts } = {},
-) {
+const [older, newer, untagged] = [fakeDigest('older'), fakeDigest('newer'), fakeDigest('untagged')]
+/** In the order of their age. */
+const tagged: Digest[] = [older, digest, newer]
+const manifestUrl = 'https://registry-1.docker.io/v2/shop/api/manifests/latest'
+
+interface Situation {
+  readonly isDown?: boolean
+  readonly mode?: string
+  readonly facts?: ImageFacts
+  /** The builds that each namespace has run. */
+  readonly ran?: Readonly<Record<string, readonly Digest[]>>
+  readonly entry?: MirrorEntry
+  readonly reference?: string
+  readonly isDeclared?: boolean
+  readonly silence?: 'silent' | 'page'
+}
+
+function decide(pods: readonly object[] | undefined, situation: Situation = {}) {
+  const {
+    isDown = true,
+    mode = 'namespaces',
+    facts,
+    ran = { shop: [digest] },
+    reference = held.reference,
+  } = situation
   return new NamespaceAccess({
     images: {
       confirmOutage: async () => isDown,
-      accessOf: (name, registryState, podRecords) =>
-        imageAccess(configOf(mode), name, { hasNeverResponded: false, registryState, podRecords, ...facts }),
+      accessOf: (name, registryState, more) =>
+        imageAccess(configOf(mode), name, { hasNeverResponded: false, registryState, ...more, ...facts }),
     },
-    hasRun: (_, id = idOf('shop')) => id === idOf('shop'),
+    records: {
+      hasRun: (build, id) =>
+        Object.entries(ran).some(
+          ([name, builds]) => (id ?? idOf(name)) === idOf(name) && builds.includes(build.digest),
+        ),
+      buildsIn: () => [...tagged, untagged],
+      taggedMs: (name, build) =>
+        name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
+    },
+    newestOf: async (_, builds) => tagged.findLast((build) => builds.includes(build)),
+    silence: { find: async () => situation.silence },
+    isDeclared: () => situation.isDeclared === true,
+    manifestUrl: async () => new URL(manifestUrl),
     listPods: listing(() => pods),
     log: recordingLog(),
-  }).allows(held)
+  }).authorize(
+    { registry: held.registry, repository: held.repository, reference },
+    situation.entry ?? 'second',
+  )
 }
+
+const allows = async (...args: Parameters<typeof decide>) => (await decide(...args)).state === 'served'
+
+/** A pod whose last pull has failed with this status of the registry. */
+function failed(namespace: string, status: number) {
+  const name = 'docker.io/shop/api:latest'
+  const message = `failed to pull and unpack image "${name}": failed to resolve reference "${name}": unexpected status from HEAD request to ${manifestUrl}: ${status}`
+  return pod(namespace, undefined, {
+    containerStatuses: [{ name: 'app', state: { waiting: { reason: 'ErrImagePull', message } } }],
+  })
+}
+const running = (namespace: string) =>
+  pod(namespace, undefined, { containerStatuses: [{ name: 'app', state: { running: {} } }] })
+const both = { shop: [older, digest], bank: [newer] }
+const isUp = { isDown: false, ran: both }
+
+for (const [title, pods, situation, expected] of [
+  ['a namespace gets its own newest build', [pod('shop')], { ran: both }, { digest }],
+  [
+    'beside a pod that runs a newer one',
+    [pod('shop'), running('bank')],
+    { ran: both },
+    { digest, namespaces: ['shop'] },
+  ],
+  ['beside a pod that runs an older one', [running('shop'), pod('bank')], { ran: both }, { digest: newer }],
+  [
+    'namespaces that wait together get the oldest of their builds',
+    [pod('bank'), pod('shop')],
+    { ran: both },
+    { digest },
+  ],
+  [
+    'a record for another tag does not block',
+    [pod('shop'), pod('bank')],
+    { ran: { ...both, bank: [untagged] } },
+    { digest },
+  ],
+  [
+    'a record for another tag alone gets nothing',
+    [pod('bank')],
+    { ran: { ...both, bank: [untagged] } },
+    { state: 'no-pod' },
+  ],
+  [
+    'a pod without a record blocks, and is named',
+    [pod('shop'), running('guest')],
+    {},
+    { state: 'no-record', pod: 'guest/api' },
+  ],
+  [
+    'a digest is served to its namespace',
+    [pod('shop', { containers: [{ image: `${image}@${digest}` }] })],
+    { reference: digest },
+    { digest },
+  ],
+  [
+    'a digest is not served to a namespace that has run another one',
+    [pod('shop', { containers: [{ image: `${image}@${newer}` }] })],
+    { reference: newer, ran: both },
+    { state: 'no-pod' },
+  ],
+  ['a server error in the status proves an outage', [failed('shop', 500)], isUp, { proof: 'reported' }],
+  [
+    'also for a new pod with the same secrets',
+    [failed('shop', 502), pod('shop')],
+    isUp,
+    { proof: 'reported' },
+  ],
+  [
+    'but not before containerd has failed again',
+    [failed('shop', 500)],
+    { ...isUp, entry: 'first' },
+    { state: 'unproven' },
+  ],
+  ['and not for a pod without a record', [failed('guest', 500)], isUp, { state: 'no-pod' }],
+  ['a refusal in the status proves nothing', [failed('shop', 401)], isUp, { state: 'unproven' }],
+  [
+    "a refused pod cannot use another's server error",
+    [failed('shop', 500), failed('bank', 401)],
+    isUp,
+    { state: 'not-failing', pod: 'bank/api' },
+  ],
+  [
+    "a new pod cannot use another namespace's",
+    [failed('shop', 500), pod('bank')],
+    isUp,
+    { state: 'not-failing', pod: 'bank/api' },
+  ],
+  [
+    "a sibling's refusal outweighs a server error",
+    [failed('shop', 500), failed('shop', 401)],
+    isUp,
+    { state: 'not-failing' },
+  ],
+  [
+    'a declaration covers a refusal',
+    [pod('shop')],
+    { ...isUp, isDeclared: true, facts: { hasNeverResponded: true } },
+    { proof: 'declared' },
+  ],
+  [
+    'a declaration leaves the first attempt to the registry',
+    [pod('shop')],
+    { isDeclared: true, entry: 'first' },
+    { state: 'unproven' },
+  ],
+  [
+    'a declaration serves a retry immediately',
+    [failed('shop', 401)],
+    { isDeclared: true, entry: 'first' },
+    { proof: 'declared' },
+  ],
+  ['a declaration gives no record', [pod('guest')], { isDeclared: true }, { state: 'no-pod' }],
+  [
+    'a declaration needs the setting',
+    [pod('shop')],
+    { isDeclared: true, mode: 'false' },
+    { state: 'unproven' },
+  ],
+  [
+    'containerd does not wait for a silent registry',
+    [pod('shop')],
+    { entry: 'first', silence: 'silent' },
+    { proof: 'confirmed' },
+  ],
+  ['a page is an outage', [pod('shop')], { ...isUp, entry: 'first', silence: 'page' }, { proof: 'page' }],
+  ['silence gives no record', [pod('guest')], { entry: 'first', silence: 'silent' }, { state: 'no-pod' }],
+] satisfies [string, object[], Situation, object][])
+  it(title, async () => assert.partialDeepStrictEqual(await decide(pods, situation), expected))
 
 const named = [{ name: 'app', image: 'index.docker.io/shop/api:latest' }]
 const other = [{ name: 'main', image: 'other' }]

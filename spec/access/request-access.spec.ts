@@ -23,7 +23,7 @@ const query = (fields: Partial<LookupQuery>): LookupQuery => ({
   ...fields,
 })
 
-/** Only `openBuild`, the tag `open` and the repository `open` are public. The pods' namespaces have run `build`. */
+/** Only `openBuild`, the tag `open` and the repository `open` are public. */
 function accessWith(options: Partial<RequestAccessOptions> = {}, origin = {}) {
   return new RequestAccess({
     settings: () => ({
@@ -43,7 +43,6 @@ function accessWith(options: Partial<RequestAccessOptions> = {}, origin = {}) {
       isOpenRepository: () => false,
       accessOf: ({ digest }) => ({ isOpen: digest === openBuild, reason: 'public' }),
     },
-    namespaces: { allows: async ({ digest }) => digest === build },
     originalsOf: (_, asked) => [asked],
     isImport: () => false,
     readLocal: async () => manifest,
@@ -72,15 +71,9 @@ describe('a request', () => {
       false,
       { ...byTag('open'), anonymous: true },
     ],
-    ["for a namespace's tag at the first entry", false, { entry: 'first' }, [build]],
-    ["for a namespace's tag at the second entry", true, { entry: 'second' }, [build]],
-    [
-      "for a namespace's digest at the second entry",
-      true,
-      { ...byDigest(build), head: true, entry: 'second' },
-    ],
-    ['for a build that the namespace has not run', false, { entry: 'second' }, [fakeDigest('other')]],
-    ['for a tag that may resolve to such a build', false, { entry: 'second' }, [build, fakeDigest('other')]],
+    ['for a private tag at the first entry', false, { entry: 'first' }, [build]],
+    ['for a private tag at the second entry', false, { entry: 'second' }, [build]],
+    ['for a private digest at the second entry', false, { ...byDigest(build), head: true, entry: 'second' }],
   ]
   for (const [title, isServed, fields, builds] of rows)
     it(`${title} is ${isServed ? 'served' : 'declined'}`, async () =>

@@ -3,7 +3,13 @@ import { after, before, describe, it } from 'node:test'
 import type { ExplainView } from '../../lib/core/activity-view.ts'
 import { startRealContract } from '../access/histories/contract/real-world.ts'
 import { runContractHistory } from '../access/histories/contract/run.ts'
-import { outageSamples, samples, tagSamples } from '../access/histories/contract/samples.ts'
+import {
+  failureSamples,
+  outageSamples,
+  samples,
+  slowCacheSample,
+  tagSamples,
+} from '../access/histories/contract/samples.ts'
 import type { Step } from '../access/histories/contract/steps.ts'
 import { describeFinding } from '../access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
@@ -34,6 +40,13 @@ describe('pulls with real containerd, compared with a node without Starling', { 
     it(`keep the contract ${title}`, { skip: index % 2 === 0 && index > 0 && beyondGate }, () =>
       run(1_000_000 + index, steps, title in outageSamples),
     )
+
+  for (const [index, [title, steps]] of Object.entries(failureSamples).entries())
+    it(`keep the contract ${title}`, () => run(4_000_000 + index, steps))
+
+  it('keep the contract with a slow cache before a dead registry', { skip: beyondGate }, () =>
+    run(5_000_000, slowCacheSample),
+  )
 
   it('keep the contract in outages without a second entry in hosts.toml', { skip: beyondGate }, async (t) => {
     world.layout.hasSecondEntry = false

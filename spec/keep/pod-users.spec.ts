@@ -5,6 +5,8 @@ import { PodUsers } from '../../lib/keep/pod-users.ts'
 import { recordingLog } from '../support/fake-cluster.ts'
 
 const podOf = (namespace: string, name = 'r.test/app'): PodFacts => ({
+  name: 'pod',
+  pullErrors: [],
   namespace,
   uid: namespace,
   pullSecrets: [],

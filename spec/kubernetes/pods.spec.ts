@@ -61,3 +61,47 @@ it("identifies a static pod by the kubelet's UID", async () => {
   }
   assert.equal((await factsOf({ metadata })).uid, 'static')
 })
+
+for (const [kind, own, podPolicy, exitCode, isAwaited] of [
+  ['initContainers', 'Always', 'Never', 0, true],
+  ['initContainers', undefined, 'Always', 0, false],
+  ['containers', undefined, undefined, 0, true],
+  ['containers', undefined, 'OnFailure', 1, true],
+  ['containers', undefined, 'OnFailure', 0, false],
+  ['containers', undefined, 'Never', 1, false],
+  ['containers', 'Never', 'Always', 1, false],
+  ['ephemeralContainers', undefined, 'Always', 1, false],
+] as const)
+  it(`one of the ${kind} with the policies ${own} and ${podPolicy} is ${isAwaited ? '' : 'not '}due after the exit code ${exitCode}`, async () => {
+    const spec = { restartPolicy: podPolicy, [kind]: [{ name: 'app', image: 'app', restartPolicy: own }] }
+    const status = {
+      phase: 'Running',
+      [kind.replace(/s$/, 'Statuses')]: [
+        { name: 'main', state: { running: {} } },
+        { name: 'app', state: { terminated: { exitCode } } },
+      ],
+    }
+    assert.deepEqual((await factsOf({ spec, status })).images, [{ name: 'app', isAwaited }])
+    const metadata = { deletionTimestamp: '2001-01-01T00:00:00Z' }
+    assert.equal((await factsOf({ metadata, spec, status })).images[0]?.isAwaited, false)
+  })
+
+it('awaits the init containers of a pod whose containers have all stopped', async () => {
+  const spec = { initContainers: [{ name: 'init', image: 'init' }] }
+  const initContainerStatuses = [{ name: 'init', state: { terminated: { exitCode: 0 } } }]
+  const facts = await factsOf({ spec, status: { phase: 'Running', initContainerStatuses } })
+  assert.equal(facts.images[0]?.isAwaited, true)
+})
+
+it("reads only the kubelet's messages about pulls", async () => {
+  const containerStatuses = [
+    ...['ErrImagePull', 'ImagePullBackOff', 'InvalidImageName'].map((reason) => ({
+      waiting: { reason, message: reason },
+    })),
+    { terminated: { reason: 'ErrImagePull', message: 'from the container' } },
+  ].map((state) => ({ name: 'app', state }))
+  assert.deepEqual((await factsOf({ status: { containerStatuses } })).pullErrors, [
+    'ErrImagePull',
+    'ImagePullBackOff',
+  ])
+})

@@ -106,6 +106,7 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
     localRepositories: () => [],
     localOrigin: () => ({ labelled: [], heldIn: [], roles: [], requestedFrom: [] }),
     tagHolders: () => [],
+    builds: () => [],
     setGrants: () => {},
     peerGrants: () => [],
     setMarks() {},

@@ -35,8 +35,10 @@ export interface ImageFacts {
   readonly isAbsent?: boolean
   /** Containerd has completed a pull from the registry since Starling lost contact. */
   readonly isUpForContainerd?: boolean
-  /** For each pod that may be pulling: whether its namespace has run the build with the same pull secrets. */
+  /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
   readonly podRecords?: readonly boolean[] | undefined
+  /** Containerd's own result or an operator establishes the outage, so Starling's view of the registry does not matter. */
+  readonly isOutageProven?: boolean
   /** Absent if the registry was not queried for this decision. */
   readonly registryState?: RegistryState | undefined
 }
@@ -93,7 +95,7 @@ export function imageAccess(
 function isRunByNamespaces(facts: ImageFacts): boolean {
   const { podRecords = [], registryState, hosts, hasNeverResponded = true, isUpForContainerd } = facts
   const isOutage = registryState === 'down' && hosts === undefined && !hasNeverResponded && !isUpForContainerd
-  return isOutage && podRecords.length > 0 && podRecords.every(Boolean)
+  return (isOutage || facts.isOutageProven === true) && podRecords.length > 0 && podRecords.every(Boolean)
 }
 
 function forAnyPod(

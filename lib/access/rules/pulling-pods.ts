@@ -2,23 +2,34 @@ import type { PodFacts } from '../../core/pods.ts'
 import { tryParseReference } from '../../core/reference.ts'
 import type { RepositoryName } from './image-access.ts'
 
+/** A tag or a digest in a repository. */
+export type PulledName = RepositoryName & { readonly reference: string }
+
+/** Whether an image, as a pod or containerd spells it, is the pulled one. Undefined if Starling cannot parse it. */
+export function isSameName(image: string, name: PulledName): boolean | undefined {
+  const parsed = tryParseReference(image)
+  if (parsed === undefined) return undefined
+  const { registry, repository, digest, tag = 'latest' } = parsed
+  return registry === name.registry && repository === name.repository && (digest ?? tag) === name.reference
+}
+
+/** Whether a text contains the repository in any of its spellings. */
+export const mentions = (text: string, { repository }: RepositoryName): boolean =>
+  text.includes(repository.replace(/^library\//, ''))
+
 /**
- * The pods on whose behalf containerd may be pulling a tag or digest. Its request names none, so each of them needs access. The result is
- * empty unless one waits for the image: a pod that hides its pull, by changing its image, must not benefit from another that only runs.
+ * The pods on whose behalf containerd may be pulling a tag or digest. Its request names none, and their status lags, so each pod that is
+ * `naming` it needs a record. A pod that hides its pull, by changing its image, must not benefit from another that only runs, so one
+ * must also be `waiting`.
  */
 export function pullingPods(
   pods: readonly PodFacts[],
-  name: RepositoryName & { readonly reference: string },
-): PodFacts[] {
-  const isRequested = (image: PodFacts['images'][number]) => {
-    const parsed = tryParseReference(image.name)
-    // Containerd may accept a spelling that Starling does not.
-    if (parsed === undefined) return image.name.includes(name.repository.replace(/^library\//, ''))
-    const { registry, repository, digest, tag = 'latest' } = parsed
-    return registry === name.registry && repository === name.repository && (digest ?? tag) === name.reference
-  }
+  name: PulledName,
+): Record<'naming' | 'waiting', PodFacts[]> {
+  // Containerd may accept a spelling that Starling does not.
+  const isRequested = (image: PodFacts['images'][number]) =>
+    isSameName(image.name, name) ?? mentions(image.name, name)
   const naming = pods.filter(({ isFinished, images }) => !isFinished && images.some(isRequested))
-  return naming.some(({ images }) => images.some((image) => image.isAwaited && isRequested(image)))
-    ? naming
-    : []
+  const waiting = naming.filter(({ images }) => images.some((image) => image.isAwaited && isRequested(image)))
+  return { naming, waiting }
 }

@@ -3,7 +3,7 @@ import type { Digest } from '../../core/digest.ts'
 import type { PeerId } from '../../core/peer-id.ts'
 import type { Rng } from '../../core/ports.ts'
 import type { TagPair } from './elements.ts'
-import { grantTags, isReserved, reservedTags } from './listed-names.ts'
+import { grantTags, isGrantTag, isReserved, reservedTags } from './listed-names.ts'
 import type { ReplicaState } from './replica-state.ts'
 
 const keyBuffer = Buffer.alloc(32)
@@ -107,6 +107,13 @@ export function liveTags(state: ReplicaState, repository: string): string[] {
     if (findTag(state, repository, tag).state !== 'unknown') tags.push(tag)
   }
   return tags.sort()
+}
+
+/** The digests under all names of a repository that some live node announces. */
+export function* liveBuilds({ tags, origins }: ReplicaState, repository: string): Generator<Digest> {
+  for (const tag of tags.tagsOf(repository))
+    for (const id of isGrantTag(tag) ? [] : tags.named(repository, tag))
+      if (tags.postings.countIn(id, origins.liveMask) > 0) yield tags.pair(id).digest
 }
 
 export function hasLiveTag(state: ReplicaState, repository: string): boolean {

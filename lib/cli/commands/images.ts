@@ -3,7 +3,7 @@ import type { ImageView } from '../../core/ops-view.ts'
 import { outageReadiness } from '../../core/outage-readiness.ts'
 import { type CliContext, examples } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
-import { fetchImagePages, truncationNote } from '../lists.ts'
+import { fetchImagePages, fetchOutageReadiness, truncationNote } from '../lists.ts'
 import { notReadyText } from '../outage-text.ts'
 import {
   formatAge,
@@ -73,7 +73,8 @@ export function addImagesCommand(program: Command, context: CliContext): void {
       const isTruncated = process.stdout.isTTY && !local && options.replicasBelow === undefined
       const found = await fetchImagePages(node, isTruncated ? maxTerminalRows : undefined, search)
       print(context, output, found.items.filter(isWanted), imagesText)
-      context.write(notReadyText(outageReadiness(found.items)))
+      const outage = search === undefined ? await fetchOutageReadiness(node) : undefined
+      context.write(notReadyText(outage ?? outageReadiness(found.items)))
       if (isTruncated) context.write(truncationNote(found))
     })
 }

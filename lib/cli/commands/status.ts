@@ -1,12 +1,12 @@
 import { type Command, Option } from 'commander'
 import { expectingRevision } from '../../activity/cluster-health.ts'
 import type { ClusterStatusView, FlightView, ImportView, KeepView, StatusView } from '../../core/ops-view.ts'
-import { type OutageReadiness, outageReadiness } from '../../core/outage-readiness.ts'
+import type { OutageReadiness } from '../../core/outage-readiness.ts'
 import { formatSize } from '../../core/units.ts'
 import { clusterText, isOperational, waitForCluster } from '../cluster-status.ts'
 import { type CliContext, examples, exitCodes } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
-import { fetchImagePages } from '../lists.ts'
+import { fetchOutageReadiness } from '../lists.ts'
 import { parseDuration } from '../option-values.ts'
 import { outageLines } from '../outage-text.ts'
 import {
@@ -71,10 +71,8 @@ export function addStatusCommand(program: Command, context: CliContext): void {
       const node = await findNode(options)
       // Only a node that keeps images knows which are in use.
       const outageIf = async (isKeeping: boolean) => {
-        const images = isKeeping
-          ? await fetchImagePages(node, undefined, undefined).catch(() => undefined)
-          : undefined
-        return images && { outage: outageReadiness(images.items) }
+        const outage = isKeeping ? await fetchOutageReadiness(node) : undefined
+        return outage && { outage }
       }
       if (options.cluster !== true) {
         const status = await node.status()

@@ -75,15 +75,27 @@ export function reportersOf(cluster: KeepCluster) {
   }
 }
 
+/** The users of a build, and the tags under which they can pull it. */
+export function recordMarks({ users = [], ...image }: KeptImage): CatalogMark[] {
+  return [
+    ...users.slice(0, 1).map(({ lastUsedMs }) => ({ value: lastUsedMs, ...userMark(image) })),
+    ...users.map(({ id, lastUsedMs }) => ({ value: lastUsedMs, ...userMark(image, id) })),
+    ...image.tags.map(({ tag, atMs }) => ({ ...tagMark(image, tag), value: atMs })),
+  ]
+}
+
 export function marksOf(copy: KeptImage): CatalogMark[] {
   const marks = copy.path.length === 0 ? [copyMark(copy)] : [copyMark(copy), buildMark(copy)]
-  const { users = [] } = copy
-  return [
-    ...users.slice(0, 1).map(({ lastUsedMs }) => ({ value: lastUsedMs, ...userMark(copy) })),
-    ...users.map(({ id, lastUsedMs }) => ({ value: lastUsedMs, ...userMark(copy, id) })),
-    ...marks.map((one) => ({ ...one, value: copy.lastUsedMs })),
-    ...copy.tags.map(({ tag, atMs }) => ({ ...tagMark(copy, tag), value: atMs })),
-  ]
+  return [...recordMarks(copy), ...marks.map((one) => ({ ...one, value: copy.lastUsedMs }))]
+}
+
+/** The marks of an image in use that no node keeps. Each change reaches every node, so the last uses are rounded down to `stepMs`. */
+export function unkeptMarks(image: KeptImage, stepMs: number): CatalogMark[] {
+  const users = image.users?.map(({ id, lastUsedMs }) => ({
+    id,
+    lastUsedMs: lastUsedMs - (lastUsedMs % stepMs),
+  }))
+  return [unkeptMark(image), ...(users ? recordMarks({ ...image, users }) : [])]
 }
 
 /**

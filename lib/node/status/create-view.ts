@@ -1,6 +1,7 @@
 // Builds the read-only views of the ops API, such as status, lists and explanations, from the running services.
 
 import type { NodeView } from '../../core/ops-view.ts'
+import { type OutageReadiness, outageReadiness } from '../../core/outage-readiness.ts'
 import type { Metrics } from '../../core/ports.ts'
 import type { ProblemCode } from '../../core/problems.ts'
 import type { BuildState } from '../../import/desired/reconcile.ts'
@@ -50,7 +51,15 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     withOutageOutlook({ images, listImages: lists.listImages }, sources),
     sources.startupImages,
   )
-  const setOutageMetrics = outageMetrics(outlook, sources, sources.metrics)
+  async function outage(): Promise<OutageReadiness> {
+    const [{ items }, { images: unlisted, unreportedNodes }] = await Promise.all([
+      outlook.listImages({}),
+      sources.activity.cluster.unlisted(),
+    ])
+    const counts = outageReadiness(items, unlisted, sources.startupImages())
+    return unreportedNodes > 0 ? { ...counts, unreportedNodes } : counts
+  }
+  const setOutageMetrics = outageMetrics(outage, sources, sources.metrics)
   return {
     status: () => statusView(sources),
     ready: () => readyView(sources),
@@ -62,6 +71,7 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     where: (query) => withAuthorization(where(query), sources),
     ...lists,
     ...outlook,
+    outage,
     drainCheck: (node) => withImports(drainView(node, shared()), sources.importStates()),
     thoroughDrainCheck: async (node) =>
       withImports(await thoroughDrainView(node, shared()), sources.importStates()),

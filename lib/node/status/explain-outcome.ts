@@ -11,7 +11,8 @@ type Step = ExplainView['steps'][number]
 export interface Authorization {
   /**
    * The registry's response to an anonymous request. `downgraded`: it leads from HTTPS to HTTP. `not-requested`: the image is an
-   * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it.
+   * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
+   * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
    */
   readonly response:
     | 'served'
@@ -19,6 +20,8 @@ export interface Authorization {
     | 'missing'
     | 'down'
     | 'namespaces'
+    | 'blocked'
+    | 'waiting'
     | 'downgraded'
     | 'not-requested'
     | 'unknown'
@@ -144,9 +147,22 @@ function authorizedPlan(
     case 'not-requested':
       return result('credentials-required', 'this import is not shared, because public.imports is false')
     case 'namespaces': {
-      const verdict = `${registry} is unreachable, so only the namespaces that have run this private image can pull it`
-      return plan.outcome === 'cluster' ? { outcome: 'credentials-required', verdict } : plan
+      const verdict = `${registry} is down, so only the namespaces that have run this private image can pull it`
+      return plan.outcome === 'cluster'
+        ? { outcome: 'credentials-required', verdict, ...(fix && { fix }) }
+        : plan
     }
+    case 'blocked':
+      return {
+        outcome: 'fails',
+        verdict: `${registry} is down, and another pod blocks this private image here`,
+        fix,
+      }
+    case 'waiting':
+      return result(
+        'credentials-required',
+        `a pod waits for this private image, which ${registry} must authorize`,
+      )
     case 'missing':
       return result(
         'fails',

@@ -1,8 +1,10 @@
+import { adviceOn, type OutageProof } from '../../access/namespace-access.ts'
 import { modeOf } from '../../access/rules/image-access.ts'
 import type { ExplainView } from '../../core/activity-view.ts'
 import { isDigest } from '../../core/digest.ts'
 import type { WhereView } from '../../core/ops-view.ts'
 import { type Reference, tryParseReference } from '../../core/reference.ts'
+import { someOf } from '../../core/some-of.ts'
 import { within } from '../../system/within.ts'
 import { obstructionAdvice } from '../../upstream/obstruction-advice.ts'
 import type { ImageProbe, ManifestName } from '../../upstream/registry-client.ts'
@@ -53,6 +55,13 @@ export interface AccessFindings {
   readonly outage?: string | undefined
 }
 
+const proofs: Readonly<Record<OutageProof, string>> = {
+  confirmed: 'the registry is down for this node and its peers',
+  reported: 'their status has a server error of the registry',
+  page: 'the registry sends a web page',
+  declared: 'the registry is declared down',
+}
+
 const noResponse: ImageProbe = {
   result: 'unknown',
   cause: 'down',
@@ -70,8 +79,8 @@ export async function explainPrivate(
     registryClient,
   }: Pick<StatusSources, 'settings' | 'mirror' | 'upstream' | 'registryClient'>,
 ): Promise<(Step & AccessFindings) | undefined> {
-  const imageAccess = mirror.network()?.imageAccess
-  if (imageAccess === undefined) return undefined
+  const { imageAccess, tags } = mirror.network() ?? {}
+  if (imageAccess === undefined || tags === undefined) return undefined
   const stepOf = (state: Step['state'], text: string): Step => ({
     step: 'rule',
     state,
@@ -115,22 +124,45 @@ export async function explainPrivate(
   if (isAlone)
     return result('bad', who, 'unknown', `configure an endpoint for the registry, or ${publishingFix(name)}`)
   const isDown = upstream.unreachable().some((known) => known.registry === registry)
+  const hasSecondEntry = access?.hasSecondEntry?.(registry) === true
+  const deciding = hasSecondEntry ? tags.namespaces.decide(name, 'second') : undefined
   // The recorded response may be a day old, and a name that was assigned locally has none.
   const probe =
     isHeld && !isDown
       ? await within(probeWaitMs, registryClient.probeImage(name, { held: [] })).catch(() => noResponse)
       : undefined
-  if (isDown || probe?.cause === 'down') {
-    const hasSecondEntry = access?.hasSecondEntry?.(registry) === true
+  const waiting = await deciding
+  const isDeclared = tags.declarations.has(registry)
+  const isFailing = isDown || isDeclared || probe?.cause === 'down'
+  if (waiting?.state === 'served') {
+    const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
+    return { ...result('warning', text, 'namespaces'), outage: probe?.problem }
+  }
+  if (waiting?.state === 'not-failing' || (waiting?.state === 'no-record' && isFailing))
+    return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage: probe?.problem }
+  if (waiting?.state === 'no-record' || (waiting?.state === 'unproven' && !isFailing))
+    return result('warning', who, 'waiting', adviceOn(name, waiting))
+  if (isFailing) {
     const isForNamespaces =
       hasSecondEntry &&
       held !== null &&
       isDigest(held) &&
-      imageAccess.namespaces.inOutage({ ...name, digest: held }).reason === 'namespaces'
-    const step = isForNamespaces
-      ? result('warning', 'it is private, and public.duringOutage is namespaces', 'namespaces')
-      : result('bad', who, 'down', outageFix(name, config, hasSecondEntry))
-    return { ...step, outage: probe?.problem }
+      tags.namespaces.inOutage({ ...name, digest: held }).reason === 'namespaces'
+    const advice = waiting && adviceOn(name, waiting)
+    if (isForNamespaces) {
+      const step = result(
+        'warning',
+        'it is private, and public.duringOutage is namespaces',
+        'namespaces',
+        advice,
+      )
+      return { ...step, outage: probe?.problem }
+    }
+    if (isDown || probe?.cause === 'down')
+      return {
+        ...result('bad', who, 'down', outageFix(name, config, hasSecondEntry)),
+        outage: probe?.problem,
+      }
   }
   const secretFix = 'give the pod a valid pull secret; without one, containerd may report "not found"'
   if (mode === 'list') return result('good', who, 'refused', secretFix)

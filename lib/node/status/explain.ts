@@ -10,6 +10,7 @@ import { someOf } from '../../core/some-of.ts'
 import type { SpreadsView } from '../../core/spread.ts'
 import { enforcesRules } from '../../routing/other-registries.ts'
 import { hostPlatform } from '../../system/host-platform.ts'
+import { within } from '../../system/within.ts'
 import { imageParts } from '../image-parts.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
@@ -26,6 +27,7 @@ type Step = ExplainView['steps'][number]
 
 const maxHolders = 100
 const maxLast = 50
+const recheckMs = 1_000
 
 export interface ExplainSources extends StatusSources {
   readonly transfers: Transfers
@@ -48,6 +50,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     registry === undefined
       ? undefined
       : await adjustForConfigPath(await explainHosts(settings.config, registry), sources.containerd, registry)
+  if (reference !== undefined) await recheckOutage(reference, sources)
   const resolution = reference && beginCurrentTag(reference, sources)
   const pull = {
     isAlone: hosts?.next.length === 0,
@@ -116,6 +119,15 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     outcome: needsCredentials ? 'credentials-required' : outcome,
     steps: [...steps, step],
   }
+}
+
+/** A recorded failure may be a minute old. A registry that has recovered responds well within the wait. */
+async function recheckOutage(
+  { registry, repository, tag = 'latest', digest }: Reference,
+  { upstream }: ExplainSources,
+) {
+  if (upstream.unreachable().some((known) => known.registry === registry))
+    await within(recheckMs, upstream.decidesTag(registry, repository, digest ?? tag)).catch(() => {})
 }
 
 /** Finds the holders of the digest that the mirror would serve. For a disputed tag, that may be the majority's. */

@@ -1,5 +1,4 @@
-import type { NodeView } from '../../core/ops-view.ts'
-import { type OutageReadiness, outageReadiness } from '../../core/outage-readiness.ts'
+import type { OutageReadiness } from '../../core/outage-readiness.ts'
 import { isReachable, memberFeatures } from '../../core/peer.ts'
 import type { Metrics } from '../../core/ports.ts'
 import type { StatusSources } from './status-sources.ts'
@@ -11,7 +10,7 @@ const intervalMs = 60_000
  * image's manifest, so only the live node with the lowest peer ID does it. The others report 0.
  */
 export function outageMetrics(
-  views: Pick<NodeView, 'listImages'>,
+  outage: () => Promise<OutageReadiness>,
   { mirror, settings, clock }: Pick<StatusSources, 'mirror' | 'settings' | 'clock'>,
   metrics: Metrics,
 ): () => void {
@@ -32,10 +31,7 @@ export function outageMetrics(
 
   async function count(): Promise<void> {
     dueMs = Number.POSITIVE_INFINITY
-    last = await views.listImages({}).then(
-      ({ items }) => outageReadiness(items),
-      () => undefined,
-    )
+    last = await outage().catch(() => undefined)
     dueMs = clock.monotonicMs() + intervalMs
   }
 

@@ -144,7 +144,7 @@ const hasSecondEntry = ({ registry }: HeldImage, { settings }: Sources) =>
 /** Only the second entry serves an image to its namespaces. */
 function accessInOutage(
   image: HeldImage,
-  { imageAccess: { images, namespaces } }: PeerNetwork,
+  { imageAccess: { images }, tags: { namespaces } }: PeerNetwork,
   sources: Sources,
 ) {
   return hasSecondEntry(image, sources) ? namespaces.inOutage(image) : images.accessOf(image, 'down')
@@ -183,6 +183,14 @@ function obstacleOf(
   const resolve = resolveTagsOf(config, registry)
   if (resolve === false || !isSharedTag(offerFilter(config), catalog, name, resolve)) return 'tag-not-shared'
   if (announced.state !== 'disputed') return undefined
+  const own = accessInOutage(
+    { registry, repository, reference: tag, digest: digest as Digest },
+    network,
+    sources,
+  )
+  // Each namespace gets its own build.
+  if (own.reason === 'namespaces' && sources.settings.current().tagRules?.(registry).disputed === 'majority')
+    return undefined
   // Except under `current`, a pull by tag is open only if every build under that tag is.
   const { digest: chosen } = tags.builds.known(name)
   const tagged = { registry, repository, reference: tag }

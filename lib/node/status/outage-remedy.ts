@@ -25,8 +25,6 @@ export function remedyOf(
       if (deploymentKind() !== 'pod') return 'pre-pull it with starling spread'
       if (!config.public?.outageNamespaces) return 'set public.duringOutage to namespaces'
       if (!hasSecondEntry) return 'set resolveTags to current, and let Starling manage hosts.toml'
-      return config.keepUsed === undefined
-        ? 'set keepUsed.enabled'
-        : 'run it in a pod, within the budget and repositories of keepUsed'
+      return config.keepUsed === undefined ? 'set keepUsed.enabled' : 'run it in a pod'
   }
 }

@@ -4,6 +4,7 @@ import { loadImages, loadPeers } from './lists.js'
 /** @import { ImageView, PeerView, StatusView } from '../../core/ops-view.ts' */
 /** @import { ClusterHealthView, EventView, HistoryView, PullsView } from '../../core/activity-view.ts' */
 
+/** @import { OutageReadiness } from '../../core/outage-readiness.ts' */
 /** @import { SpreadsView } from '../../core/spread.ts' */
 /** @import { Listed } from './lists.js' */
 
@@ -13,6 +14,7 @@ import { loadImages, loadPeers } from './lists.js'
  * @property {Listed<PeerView>} peers
  * @property {Listed<ImageView>} images
  * @property {ClusterHealthView | null} cluster
+ * @property {OutageReadiness | null} outage
  * @property {HistoryView | null} history
  * @property {PullsView | null} pulls
  * @property {SpreadsView | null} spread
@@ -39,6 +41,7 @@ export function follow(show, lost) {
   let seen
   let heardMs = Date.now()
   let listsMs = Number.NEGATIVE_INFINITY
+  let outageMs = Number.NEGATIVE_INFINITY
   let hasUpdates = false
   let isLoading = false
   let again = false
@@ -104,9 +107,21 @@ export function follow(show, lost) {
       loadImages(),
       getIfSupported('cluster'),
       getIfSupported('history'),
+      loadOutage(),
     ])
-    const [[status, pulls, spread], [peers, images, cluster, history]] = await Promise.all([quick, lists])
-    return /** @type {Seen} */ ({ status, pulls, spread, peers, images, cluster, history, events })
+    const [[status, pulls, spread], [peers, images, cluster, history, outage]] = await Promise.all([
+      quick,
+      lists,
+    ])
+    return /** @type {Seen} */ ({ status, pulls, spread, peers, images, cluster, history, outage, events })
+  }
+
+  /** The count examines every image, so events do not refresh it. Only a node that keeps images knows which are in use. */
+  async function loadOutage() {
+    if (seen !== undefined && (seen.status.keep === undefined || Date.now() - outageMs < slowMs))
+      return seen.outage
+    outageMs = Date.now()
+    return getIfSupported('outage')
   }
 
   function listen() {

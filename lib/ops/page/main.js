@@ -6,6 +6,7 @@ import { copiesOf, imageTable, isSingleCopy } from './images.js'
 import { finder, isComplete } from './lists.js'
 import { follow } from './live.js'
 import { orders } from './orders.js'
+import { outageCount } from './outage.js'
 import { pulls } from './pulls.js'
 import { attention, headline } from './summary.js'
 import { sharesBar, trafficChart } from './traffic.js'
@@ -45,6 +46,7 @@ function show(next) {
     traffic.split(figures).map((part, index) => (index % 2 === 0 ? part : h('strong', {}, part))),
   )
   update(byId('shares'), cluster === null ? null : sharesBar(cluster))
+  update(byId('outage'), outageCount(next.outage))
   showAttention(next)
   showEvents(next)
   update(byId('traffic-title'), `Pull traffic on ${status.name}`)

@@ -9,6 +9,7 @@ import type {
   PeerShare,
   RequestSource,
 } from '../../core/lookup.ts'
+import { isPageType } from '../../core/media-types.ts'
 import type { RequestReason } from '../../core/request-reason.ts'
 import { isContainerd, isContainerd21OrLater, streamsWithoutLength } from '../../core/user-agent.ts'
 import type { ClientResponse } from '../http/client-response.ts'
@@ -86,6 +87,7 @@ export class Exchange {
               offset: this.offset,
               canRequeue: this.canRequeue,
               ...(subject === 'manifest' && { isManifest: true }),
+              ...(isPageType(this.headers.accept ?? '') && { isPage: true }),
             },
           }
         : {}),

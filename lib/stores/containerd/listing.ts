@@ -5,6 +5,7 @@ import { StarlingError } from '../../core/errors.ts'
 import { imageLabels } from '../../core/image-labels.ts'
 import { treeBounds, walkImage } from '../../core/image-tree.ts'
 import { keptCopyOf, keptNamespace } from '../../core/kept-image.ts'
+import { isPageType } from '../../core/media-types.ts'
 import { keptStoreImage } from '../../core/store-view.ts'
 import { isNotCreatedYet, listFolder } from './content-folder.ts'
 import { awaitManifests, fileDigestOf, type SessionContext } from './context.ts'
@@ -21,11 +22,15 @@ export interface Listing {
   readonly blobs: readonly StoreBlob[]
 }
 
-/** Returns undefined for an image with an unsupported digest algorithm, or an empty or oversized name. */
+/**
+ * Returns undefined for an image with an unsupported digest algorithm, or an empty or oversized name. A pull that gets a web page
+ * in place of the manifest also leaves a record, which is no image.
+ */
 export function toStoreImage(namespace: string, image: ImageMessage): StoreImage | undefined {
   const target = image.target?.digest ?? ''
   if (!isDigest(target) || image.name === '' || image.name.length > listingBounds.maxNameLength)
     return undefined
+  if (isPageType(image.target?.mediaType ?? '')) return undefined
   if (namespace === keptNamespace) {
     // Without its record, a copy would look like an import.
     const kept = keptCopyOf(image.labels)

@@ -22,6 +22,8 @@ export interface TagFacts {
   readonly check?: TagCheck | undefined
   /** The last pull could not download the registry's build, and Starling cannot either. */
   readonly hasDownloadFailed?: boolean
+  /** The registry sends a page in place of the manifest, and containerd has received it too. It never reaches the second entry. */
+  readonly hasPage?: boolean
   /** The last pull was left to the registry, and has stored no image. */
   readonly isRetry?: boolean
 }
@@ -71,6 +73,7 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
   if (check === undefined) return delegated('Starling has not requested the tag')
   if (check.state === 'no-upstream')
     return { basis: 'cluster', detail: `containerd has no endpoint that resolves tags of ${registry}` }
+  if (facts.hasPage && mayReplaceRegistry) return unchecked(pageProblem(registry))
   if (facts.hasDownloadFailed && mayReplaceRegistry)
     return unchecked(`${registry} does not serve the content of its build`)
   if (check.state === 'served') {
@@ -99,24 +102,30 @@ function predictsFailure(check: FailedCheck, { publicBy, isRetry = false }: TagF
   }
 }
 
+export const pageProblem = (registry: string) => `${registry} sends a web page in place of the manifest`
+
 function problemOf(registry: string, check: FailedCheck): string {
+  if ('page' in check) return pageProblem(registry)
   if ('problem' in check) return check.problem
   return `${registry} ${check.state === 'refused' ? 'refuses anonymous requests' : 'does not have the tag'}`
 }
 
-/** Why containerd has failed at the registry. A pod's owner reads it, so it depends only on the registry's response. */
+/**
+ * Why containerd may have failed at the registry. A pod's owner reads it, so it depends only on the registry's response. That response
+ * was to an anonymous request, and containerd's own may differ.
+ */
 export function failureCause(registry: string, check: TagCheck): string {
   switch (check.state) {
     case 'refused':
-      return `${registry} requires credentials; check the pod's imagePullSecrets and the image's name`
     case 'missing':
-      return `${registry} does not have the image, or hides it without credentials`
+      if (check.page) return pageProblem(registry)
+      return `not found, or not authorized at ${registry}; check the image's name and the pod's imagePullSecrets`
     case 'served':
       return `${registry} serves the image to Starling, but not to containerd; check the pod's imagePullSecrets, and containerd's proxy and CA`
     case 'no-upstream':
       return `containerd has no endpoint for ${registry}`
     default:
       // The rest is advice on Starling's own settings.
-      return `the registry is unavailable: ${check.problem.replace(/;.*/, '')}`
+      return `unavailable, not found or not authorized; Starling's own request failed: ${check.problem.replace(/;.*/, '')}`
   }
 }

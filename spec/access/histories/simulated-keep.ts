@@ -53,6 +53,7 @@ export function simulatedKeep({
     disk: async () => ({ sizeBytes: diskBytes, freeBytes: store.isFull ? 0 : diskBytes }),
     isDamaged: (image) => !local.contentOf(image).isComplete,
     announce: (marks) => network.catalog.setMarks(marks, 'keep'),
+    announceUse: (marks) => network.catalog.setMarks(marks, 'use'),
     send: async ({ peerId }, request) =>
       peer(peerId)?.receive(request, network.membership.self().record.peerId) ?? 'failed',
     async save(copy, tags) {

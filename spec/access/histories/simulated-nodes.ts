@@ -17,7 +17,6 @@ import type { AccessSettings, SettingsSet, TagRules } from '../../../lib/core/se
 import type { Build } from '../../../lib/import/desired/entries.ts'
 import type { KeepReconciler } from '../../../lib/keep/reconciler.ts'
 import { withImportedTags } from '../../../lib/node/import-facts.ts'
-import { userRecords } from '../../../lib/node/keep-facts.ts'
 import { listViews } from '../../../lib/node/status/list-views.ts'
 import { withOutageOutlook } from '../../../lib/node/status/outage-outlook.ts'
 import { createTags } from '../../../lib/node/tags.ts'
@@ -132,7 +131,6 @@ export async function startNodes(
     const isCurrent = (registry: string) => tagRules(registry).resolve === 'current'
     const catalog = withImportedTags(withLatestTags(announced, isCurrent), importedBuild)
     const imageAccess = createImageAccess({
-      pods: { hasRun: userRecords(catalog, config, clock), listPods: async () => store.pods },
       rpc,
       clock,
       rng,
@@ -156,6 +154,7 @@ export async function startNodes(
         config: { ...config(), dataDir },
         registryClient: client,
         upstream: client,
+        listPods: async () => store.pods,
         clock,
         log: quiet,
         metrics: recordingMetrics(),

@@ -6,7 +6,9 @@ const name = { registry: 'docker.io', repository: 'library/app', reference: 'lat
 const digest = `sha256:${'a'.repeat(64)}`
 const pod = (awaited: string, ...running: string[]) => ({
   namespace: 'shop',
+  name: 'pod',
   uid: 'uid',
+  pullErrors: [],
   pullSecrets: [],
   isFinished: false,
   images: [awaited, ...running].map((name) => ({ name, isAwaited: name === awaited })),
@@ -17,14 +19,17 @@ it('counts every unfinished pod that may name the image', () => {
   const others = ['r.test/library/app', 'team/app', 'app:2', `app:latest@${digest}`, 'other@sha512:0'].map(
     (image) => pod(image),
   )
-  assert.deepEqual(pullingPods([...naming, ...others, { ...pod('app'), isFinished: true }], name), naming)
+  assert.deepEqual(pullingPods([...naming, ...others, { ...pod('app'), isFinished: true }], name), {
+    naming,
+    waiting: [naming[0], naming[2]],
+  })
 })
 
-it('counts no pod unless one waits for this image', () => {
-  assert.deepEqual(pullingPods([pod('other', 'app')], name), [])
+it('does not count a pod as waiting if it waits for another image', () => {
+  assert.deepEqual(pullingPods([pod('other', 'app')], name).waiting, [])
 })
 
 it('matches a pinned tag by its digest', () => {
   const pinned = pod(`app:1@${digest}`)
-  assert.deepEqual(pullingPods([pinned, pod('app:1')], { ...name, reference: digest }), [pinned])
+  assert.deepEqual(pullingPods([pinned, pod('app:1')], { ...name, reference: digest }).naming, [pinned])
 })

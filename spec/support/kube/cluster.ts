@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { namespaceNetwork } from '../cluster/namespaces.ts'
 import { eventually } from '../eventually.ts'
 import { tempFolder } from '../temp-folder.ts'
-import { makeTestCluster } from '../test-trust.ts'
+import { makeTestAuthority, makeTestCluster, type TestTrustOptions } from '../test-trust.ts'
 import { startUpstreamRegistry, type UpstreamOptions, type UpstreamRegistry } from '../upstream-registry.ts'
 import { type ControlPlane, type Pod, startControlPlane } from './control-plane.ts'
 import { importImage, sleepingImage } from './images.ts'
@@ -26,8 +26,13 @@ export interface KubeCluster extends AsyncDisposable {
   readonly registry: UpstreamRegistry
   /** Starts another registry under the same name, such as one that requires credentials. */
   startRegistry(
-    options: Pick<UpstreamOptions, 'port' | 'htpasswdFile' | 'storageDir'>,
+    options: Pick<UpstreamOptions, 'port' | 'htpasswdFile' | 'storageDir' | 'tls'>,
   ): Promise<UpstreamRegistry>
+  /** Issues a certificate for such a registry from the cluster's CA, or replaces the files of the same name. */
+  issueCertificate(
+    name: string,
+    validity?: Pick<TestTrustOptions, 'notBeforeMs' | 'notAfterMs'>,
+  ): Promise<NonNullable<UpstreamOptions['tls']>>
 }
 
 export const sandboxImage = 'images.test/sandbox:1'
@@ -44,13 +49,17 @@ export async function startKubernetes(
     const network = undo.use(await namespaceNetwork(count + 2))
     const address = network.hostAddress
     const file = (name: string) => join(dir, name)
-    const trust = await makeTestCluster({ nodes: [{ name: registryName, addresses: [address] }] })
-    const { serverCaPem = '', serving } = trust.get(registryName) ?? {}
-    await writeFile(file('ca.crt'), serverCaPem)
-    await writeFile(file('registry.crt'), serving?.certPem ?? '')
-    await writeFile(file('registry.key'), serving?.keyPem ?? '', { mode: 0o600 })
+    const authority = await makeTestAuthority()
+    const issueCertificate: KubeCluster['issueCertificate'] = async (name, validity) => {
+      const nodes = [{ name: registryName, addresses: [address] }]
+      const { serving } = (await makeTestCluster({ nodes, authority, ...validity })).get(registryName) ?? {}
+      await writeFile(file(`${name}.crt`), serving?.certPem ?? '')
+      await writeFile(file(`${name}.key`), serving?.keyPem ?? '', { mode: 0o600 })
+      return { certFile: file(`${name}.crt`), keyFile: file(`${name}.key`) }
+    }
+    await writeFile(file('ca.crt'), authority.serverCa.certPem)
     await writeFile(file('hosts'), `${address} ${registryName}\n`)
-    const tls = { certFile: file('registry.crt'), keyFile: file('registry.key') }
+    const tls = await issueCertificate('registry')
     const startRegistry: KubeCluster['startRegistry'] = async (options) =>
       undo.use(
         await startUpstreamRegistry({ dir: file(`registry-${options.port}`), address, tls, ...options }),
@@ -83,6 +92,7 @@ export async function startKubernetes(
       machines,
       registry,
       startRegistry,
+      issueCertificate,
       async addMachine(registration) {
         const machine = await startMachine(machines.length, registration)
         machines.push(machine)

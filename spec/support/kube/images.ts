@@ -13,8 +13,13 @@ import type { UpstreamRegistry } from '../upstream-registry.ts'
 import type { KubeMachine } from './machine.ts'
 
 /** An image whose container only sleeps. The same seed produces the same image. */
-export async function sleepingImage(seed: string, sizeBytes = 1000): Promise<PlatformImage> {
-  const layers = [{ sizeBytes: 0, files: await programFiles('sleep') }, { sizeBytes }]
+export async function sleepingImage(
+  seed: string,
+  sizeBytes = 1000,
+  programs: readonly string[] = [],
+): Promise<PlatformImage> {
+  const files = await Promise.all(['sleep', ...programs].map((name) => programFiles(name)))
+  const layers = [...files.map((own) => ({ sizeBytes: 0, files: own })), { sizeBytes }]
   return buildImage({ seed, layers, entrypoint: ['/sleep', 'infinity'] })
 }
 

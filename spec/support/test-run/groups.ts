@@ -109,6 +109,7 @@ const deploymentSpecs: ReadonlySet<string> = new Set([
   'spec/integration/kubernetes-import.spec.ts',
   'spec/integration/kubernetes-keep.spec.ts',
   'spec/integration/kubernetes-outage.spec.ts',
+  'spec/integration/kubernetes-outage-faults.spec.ts',
   'spec/integration/kubernetes-pressure.spec.ts',
   'spec/integration/kubernetes-restart.spec.ts',
   'spec/integration/kubernetes.spec.ts',

@@ -16,6 +16,8 @@ export const sameTag = (a: Tag, b: Tag) => a.repository === b.repository && a.ta
 export class HeldTags {
   #names: Name[] = []
   #time = 0
+  /** Every build that the registry has served under a tag, in order. */
+  readonly #served: (Tag & Build)[] = []
 
   on(node: number, tag: Tag): number | undefined {
     return this.#names.find((name) => name.node === node && sameTag(name, tag))?.build
@@ -38,6 +40,11 @@ export class HeldTags {
     return this.#names.filter((name) => sameTag(name, tag)).sort((a, b) => b.time - a.time)[0]?.build
   }
 
+  /** Unlike `newest`, it includes the builds that have lost the tag. */
+  newestAmong(tag: Tag, builds: readonly number[]): number | undefined {
+    return this.#served.findLast((one) => sameTag(one, tag) && builds.includes(one.build))?.build
+  }
+
   /** A copy from a `peer` is as old as the peer's. */
   set(
     node: number,
@@ -49,6 +56,7 @@ export class HeldTags {
     if ((from === 'peer' || from === 'preload') && this.on(node, name) === build) return
     const times = this.#names.flatMap((one) => (sameTag(one, name) && one.build === build ? one.time : []))
     const time = from === 'peer' ? Math.max(0, ...times) : from === 'preload' ? 0 : ++this.#time
+    if (from === 'registry') this.#served.push({ ...name, build })
     this.delete((one) => one.node === node && sameTag(one, name))
     this.#names.push({ ...name, node, build, time, isHotfix: from === 'hotfix' })
   }

@@ -13,7 +13,13 @@ import {
 } from './steps.ts'
 
 /** `unavailable`: an import, or a public image that the cluster holds, has failed because the registry does not serve it. */
-export type Violation = 'failed-pull' | 'wrong-image' | 'leak' | 'unavailable'
+export type Violation =
+  | 'failed-pull'
+  | 'wrong-image'
+  | 'leak'
+  | 'unavailable'
+  | 'wrong-error'
+  | 'costly-failure'
 
 /** The build that a pull has returned, or undefined if it has failed. */
 export type Outcome = number | undefined
@@ -82,13 +88,10 @@ export class Oracle {
 
   judge(pull: Pull, { control, resolved, isOffline }: Observed, cluster: Outcome): Violation | undefined {
     const imported = 'tag' in pull ? this.#importOf(pull) : undefined
-    const held = imported ?? ('tag' in pull ? this.#tags.newest(pull) : pull.build)
-    // A registry that responds still decides.
-    const isOwn =
-      (this.#state === 'failing' || this.#state === 'unreachable') &&
-      this.#runs.some(
-        (run) => run.namespace === pull.namespace && run.repository === pull.repository && run.build === held,
-      )
+    const newest = imported ?? ('tag' in pull ? this.#tags.newest(pull) : pull.build)
+    const isOpen = newest !== undefined && this.isOpen({ repository: pull.repository, build: newest })
+    const own = isOpen ? undefined : this.#ownBuild(pull)
+    const [held, isOwn] = [own ?? newest, own !== undefined]
     if (cluster === undefined) {
       if (control !== undefined) return 'failed-pull'
       // Containerd keeps the digest that it has resolved, so only a retry can get another build.
@@ -158,6 +161,15 @@ export class Oracle {
     for (const copy of this.#copies)
       if (step.type === 'endpoints' || (isImport && copy.repository === step.repository))
         copy.isProtected = false
+  }
+
+  /** The newest build that the pod's namespace has run under that name. A registry that responds still decides. */
+  #ownBuild(pull: Pull): Outcome {
+    if (!['failing', 'unreachable', 'maintenance'].includes(this.#state)) return undefined
+    const builds = this.#runs.flatMap((run) =>
+      run.namespace === pull.namespace && run.repository === pull.repository ? run.build : [],
+    )
+    return 'tag' in pull ? this.#tags.newestAmong(pull, builds) : builds.find((build) => build === pull.build)
   }
 
   #importOf(tag: Tag): Outcome {

@@ -60,9 +60,12 @@ export async function startRealContract(bin?: string, checksTags = true) {
           renderHostsToml(upstreams.hostsFile(endpoints, mirrors[index], layout.hasSecondEntry), 'nothing'),
         )
     },
-    async pull(node, name, hasCredentials) {
+    async pull(node, name, hasCredentials, { isRevoked, onError } = {}) {
       using cri = openCri((node === 'control' ? control : lab.node(node).containerd).socket)
-      const id = await cri.pull(name, hasCredentials ? pullSecret : undefined).catch(() => undefined)
+      const secret = isRevoked ? { ...pullSecret, password: 'revoked' } : pullSecret
+      const id = await cri
+        .pull(name, hasCredentials ? secret : undefined)
+        .catch((error) => void onError?.(String(error)))
       if (node === 'control' && id !== undefined) await cri.removeImage(id)
       return id
     },

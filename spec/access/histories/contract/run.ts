@@ -1,6 +1,7 @@
 import type { ImageView } from '../../../../lib/core/ops-view.ts'
 import { seededRng } from '../../../sim/random.ts'
 import { buildImage, type PlatformImage } from '../../../support/oci-image.ts'
+import { compareFailures, type Failure } from './failures.ts'
 import { Oracle, type Violation } from './oracle.ts'
 import {
   type Build,
@@ -29,7 +30,7 @@ export interface ContractWorld {
     node: number | 'control',
     name: string,
     hasCredentials: boolean,
-    namespace?: string,
+    more?: Pick<Pull, 'namespace' | 'isRevoked'> & { readonly onError?: (message: string) => void },
   ): Promise<string | undefined>
   /** Creates a container, so that the cluster keeps its image. */
   run(node: number, name: string): Promise<void>
@@ -150,9 +151,10 @@ class ContractHistory {
     }
   }
 
-  async #pullOn(node: number | 'control', pull: Pull) {
-    this.#world.upstreams.beginPull()
-    const id = await this.#world.pull(node, this.#nameOf(pull), pull.hasCredentials, pull.namespace)
+  async #pullOn(node: number | 'control', pull: Pull, failures: Failure[] = []) {
+    const cost = this.#world.upstreams.beginPull()
+    const onError = (message: string) => void failures.push({ message, ...cost })
+    const id = await this.#world.pull(node, this.#nameOf(pull), pull.hasCredentials, { ...pull, onError })
     return id === undefined
       ? undefined
       : this.#contents.get(pull.repository)?.findIndex(({ config }) => config.digest === id)
@@ -176,7 +178,8 @@ class ContractHistory {
 
   async #pull(pull: Pull) {
     const [world, { repository }] = [this.#world, pull]
-    const control = await this.#pullOn('control', pull)
+    const failures: Failure[] = []
+    const control = await this.#pullOn('control', pull, failures)
     const rows = control === undefined ? await world.images(pull.node) : []
     const isOffline = rows.some(
       (row) =>
@@ -185,9 +188,11 @@ class ContractHistory {
         row.withoutRegistry.reason !== 'namespaces',
     )
     const observed = { control, isOffline, resolved: control ?? this.#resolvedOnly(pull) }
-    let build = await this.#pullOn(pull.node, pull)
-    if (observed.resolved !== control && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
-    const violation = this.#oracle.judge(pull, observed, build)
+    let build = await this.#pullOn(pull.node, pull, failures)
+    // Containerd has ended at the registry's response, so only a retry can succeed.
+    const hasEndedEarly = observed.resolved !== control || world.upstreams.state.registry === 'maintenance'
+    if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
+    const violation = this.#oracle.judge(pull, observed, build) ?? compareFailures(failures, hasEndedEarly)
     if (build === undefined || violation !== undefined) return { violation, build }
     const wasChecked =
       'tag' in pull &&
@@ -244,7 +249,10 @@ class ContractHistory {
       const listed = rows.filter((row) => row.repository === this.#pathOf(name) && row.tag === name.tag)
       const digests = new Set<string>(held.map((build) => this.#imageOf({ ...name, build }).root.digest))
       const right = this.#imageOf({ ...name, build: served }).root.digest
-      if (listed.some((row) => row.withoutRegistry?.pullable && row.digest !== right)) return false
+      const forAnyPod = listed.filter(
+        ({ withoutRegistry: one }) => one?.pullable && one.reason !== 'namespaces',
+      )
+      if (forAnyPod.some((row) => row.digest !== right)) return false
       return digests.symmetricDifference(new Set(listed.map(({ digest }) => digest))).size === 0
     })
   }

@@ -137,3 +137,53 @@ export const tagSamples: Readonly<Record<string, readonly Step[]>> = {
     registry('failing'),
   ],
 }
+
+const missing = { tag: 'typo' }
+
+/** Registries that fail in other ways than a closed port. Version 0.9.0 broke the contract in each. */
+export const failureSamples: Readonly<Record<string, readonly Step[]>> = {
+  'during a maintenance page, and in the outage after it': [
+    ...heldWeb,
+    registry('maintenance'),
+    pull(web, 0),
+    registry('failing'),
+    pull(web, 1),
+    registry('hidden-page'),
+    push(web, 1),
+  ],
+  'with missing tags, a revoked secret and a quota': [
+    ...pullPrivate,
+    pull({ ...web, ...missing }, 0),
+    pull({ ...shop, ...missing }, 0, true),
+    { ...pull(shop, 1, true), isRevoked: true },
+    registry('hidden'),
+    pull({ ...web, ...missing }, 1),
+    registry('quota'),
+    push(web, 0),
+    pull(web, 1),
+  ],
+}
+
+/** It needs real time. */
+export const slowCacheSample: readonly Step[] = [
+  { type: 'endpoints', endpoints: 'cache' },
+  ...heldWeb,
+  registry('stalled'),
+  pull({ ...web, ...missing }, 0),
+  push(web, 1),
+  pull(web, 0),
+]
+
+/** Only the simulation has pods. */
+export const namespaceSample: readonly Step[] = [
+  ...['shop', 'bank'].flatMap((namespace, build) => [
+    push(shop, build),
+    { ...pull(shop, 0, true), namespace },
+  ]),
+  ...(['failing', 'maintenance'] as const).flatMap((state) => [
+    registry(state),
+    ...['shop', 'bank', 'guest', 'shop'].flatMap((namespace) =>
+      [0, 1].map((node) => ({ ...pull(shop, node), namespace })),
+    ),
+  ]),
+]

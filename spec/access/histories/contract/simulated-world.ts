@@ -24,7 +24,7 @@ import { registries, startNodes } from '../simulated-nodes.ts'
 import { SimulatedStore } from '../simulated-store.ts'
 import type { ContractWorld } from './run.ts'
 import type { Endpoints } from './steps.ts'
-import { hostsOf, startUpstreams } from './upstreams.ts'
+import { hostsOf, page, startUpstreams } from './upstreams.ts'
 
 const [registry] = registries
 const plan = parseRegistries(`mirrors: {${registry}: {}}`, 'registries.yaml')
@@ -108,7 +108,8 @@ export async function startSimulatedContract(
         : { target, claim: { lost: [], isManifest: role === 'manifest' } }
     const { hosts, server } = node === 'control' ? upstreams.hostsFile(settings.endpoints) : settings.file
     for (const host of [...hosts, server]) {
-      const { url = '', headers = {} } = host ?? {}
+      const { url = '', headers = {}, capabilities = ['pull'] } = host ?? {}
+      if (!capabilities.some((name) => name === 'pull')) continue
       const upstream = hostsOf(settings.endpoints).find(
         (one) => upstreams.urlOf(one) === URL.parse(url)?.origin,
       )
@@ -127,14 +128,23 @@ export async function startSimulatedContract(
     return undefined
   }
 
-  const pull: ContractWorld['pull'] = async (node, name, hasCredentials, namespace) => {
+  const pull: ContractWorld['pull'] = async (node, name, hasSecret, { namespace, isRevoked } = {}) => {
+    const hasCredentials = hasSecret && !isRevoked
     const store = node === 'control' ? new SimulatedStore() : nodes.node(node).store
     const pod = { uid: '', pullSecrets: ['pull'], isFinished: false, images: [{ name, isAwaited: true }] }
-    store.pods = namespace === undefined ? [] : [{ ...pod, namespace }]
+    store.pods = namespace === undefined ? [] : [{ ...pod, namespace, name: 'pod', pullErrors: [] }]
     const { repository, tag = '', digest } = parseReference(name)
     const target = (await fetch(node, repository, digest ?? tag, hasCredentials, 'resolve'))?.descriptor
       .digest
     if (target === undefined) return undefined
+    if (target === page.descriptor.digest) {
+      const claim = { lost: [], isPage: true }
+      if (node !== 'control')
+        await nodes
+          .node(node)
+          .request(registry, { target: { kind: 'digest', repository, digest: target }, claim })
+      return undefined
+    }
     const parts = [target]
     for (const part of parts) {
       const stored = store.data.get(part)

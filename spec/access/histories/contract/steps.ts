@@ -22,7 +22,12 @@ const outages = ['failing', 'unreachable', 'broken-tokens', 'forbidden', 'quota'
  * containerd's first give 503. `slow`: Starling's request for a tag takes longer than it waits.
  */
 const obstacles = ['hidden', 'anonymous-limit', 'hiccup', 'slow'] as const
-export type RegistryState = 'up' | (typeof outages | typeof obstacles)[number]
+/**
+ * Only samples use these. `maintenance`: every response is a web page with the status 200. `hidden-page`: only Starling gets it.
+ * `stalled`: the registry fails after a long silence, and the cache before it is slow.
+ */
+type SampleState = 'maintenance' | 'hidden-page' | 'stalled'
+export type RegistryState = 'up' | (typeof outages | typeof obstacles)[number] | SampleState
 
 export interface Tag {
   readonly repository: Repository
@@ -37,6 +42,8 @@ export interface Build {
 export type Pull = (Tag | Build) & {
   readonly node: number
   readonly hasCredentials: boolean
+  /** With `hasCredentials`: the registry refuses them. */
+  readonly isRevoked?: boolean
   /** The namespace of the pod. Without one, the API server lists no pod. */
   readonly namespace?: string
   /** The pod is deleted before the kubelet's retry. */

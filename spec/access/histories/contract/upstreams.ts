@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -5,6 +6,8 @@ import { buffer } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { HostEntry, RegistryHosts } from '../../../../lib/config/hosts/host-entry.ts'
 import { withSecondEntry } from '../../../../lib/config/hosts/second-entry.ts'
+import type { Digest } from '../../../../lib/core/digest.ts'
+import { tagCheckMs } from '../../../../lib/upstream/tag-check.ts'
 import type { TestBlob, TestImage } from '../../../support/oci-image.ts'
 import { pullSecret } from '../../../support/upstream-registry.ts'
 import type { Endpoints, RegistryState } from './steps.ts'
@@ -12,6 +15,26 @@ import type { Endpoints, RegistryState } from './steps.ts'
 const hostNames = ['registry', 'cache', 'mirror', 'lacking'] as const
 export type Host = (typeof hostNames)[number]
 const login = `Basic ${btoa(`${pullSecret.username}:${pullSecret.password}`)}`
+
+const pageText = Buffer.from('<html>Back soon</html>')
+export const page: TestBlob = {
+  descriptor: {
+    mediaType: 'text/html',
+    digest: `sha256:${hash('sha256', pageText)}` as Digest,
+    size: pageText.length,
+  },
+  async *bytes() {
+    yield pageText
+  },
+}
+/** Longer than Starling waits for a host that it takes for silent. */
+const slowCacheMs = 600
+
+/** Containerd's requests to the registry during one pull, and those that present a password. */
+export interface PullCost {
+  requests: number
+  logins: number
+}
 
 export interface UpstreamRequest {
   readonly repository: string
@@ -41,11 +64,16 @@ export async function startUpstreams(slowMs = 0) {
   const checked = new Set<string>()
   const state = { registry: 'up' as RegistryState }
   let hasHiccuped = false
+  let cost: PullCost = { requests: 0, logins: 0 }
+  const showsPage = (host: Host, isStarling = false) =>
+    host === 'registry' &&
+    (state.registry === 'maintenance' || (state.registry === 'hidden-page' && isStarling))
 
   /** The response after any token has been fetched. */
   function respond(host: Host, request: UpstreamRequest): TestBlob | number {
     const { repository, reference, role, hasCredentials, isStarling } = request
     const now = state.registry
+    if (showsPage(host, isStarling)) return page
     if (host === 'lacking') return 403
     if (host === 'mirror')
       return mirrored.get(`${reference.includes(':') ? '' : repository} ${reference}`) ?? 404
@@ -64,14 +92,23 @@ export async function startUpstreams(slowMs = 0) {
   async function issueToken(request: IncomingMessage, response: ServerResponse) {
     const form = new URLSearchParams((await buffer(request)).toString())
     const isUser = request.headers.authorization === login || form.get('password') === pullSecret.password
-    if (state.registry === 'broken-tokens') response.writeHead(401).end()
+    const hasLogin = request.headers.authorization !== undefined || form.has('password')
+    if (hasLogin) cost.logins += 1
+    if (state.registry === 'broken-tokens' || (hasLogin && !isUser)) response.writeHead(401).end()
     else response.end(JSON.stringify({ access_token: isUser ? 'user' : 'anonymous' }))
   }
 
   async function handle(host: Host, request: IncomingMessage, response: ServerResponse) {
     const { url = '', headers, method, socket } = request
     const isStarling = headers['user-agent']?.startsWith('starling') === true
-    const isCut = state.registry === 'unreachable' || (state.registry === 'hidden' && isStarling)
+    if (host === 'registry' && !isStarling) cost.requests += 1
+    if (showsPage(host, isStarling)) {
+      response.writeHead(200, { 'content-type': 'text/html', 'content-length': pageText.length })
+      return void response.end(pageText)
+    }
+    const isStalled = state.registry === 'stalled'
+    if (isStalled) await delay(host === 'registry' ? tagCheckMs + 500 : slowCacheMs)
+    const isCut = isStalled || state.registry === 'unreachable' || (state.registry === 'hidden' && isStarling)
     if (host === 'registry' && isCut) return void socket.destroy()
     if (url.startsWith('/token')) return issueToken(request, response)
     const [, repository = '', kind, reference = ''] =
@@ -117,9 +154,12 @@ export async function startUpstreams(slowMs = 0) {
   return {
     state,
     respond,
-    beginPull(): void {
+    /** Returns the cost, which grows until the next call. */
+    beginPull(): PullCost {
+      cost = { requests: 0, logins: 0 }
       hasHiccuped = false
       checked.clear()
+      return cost
     },
     wasChecked: (repository: string, tag: string) => checked.has(`${repository} ${tag}`),
     restrict: ({ root }: TestImage) => void restricted.add(root.digest),

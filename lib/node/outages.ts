@@ -1,0 +1,131 @@
+// Connects `public.duringOutage: namespaces` with the catalog, the tags and the registry.
+
+import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../access/declared-outages.ts'
+import { NamespaceAccess, type UseRecords } from '../access/namespace-access.ts'
+import { SilentRegistries } from '../access/silent-registries.ts'
+import type { CatalogService } from '../core/cluster.ts'
+import { isDigest } from '../core/digest.ts'
+import { StarlingError } from '../core/errors.ts'
+import { isObject } from '../core/is-object.ts'
+import type { AdminActions } from '../core/ops-view.ts'
+import type { AccessSettings } from '../core/settings.ts'
+import { someOf } from '../core/some-of.ts'
+import type { TagCheck } from '../core/tag-check.ts'
+import { tagMark } from '../keep/plan/cluster.ts'
+import type { ClusterBuilds } from '../tags/cluster-builds.ts'
+import { newest } from '../tags/rules/builds.ts'
+import type { TagNotes } from '../tags/tag-notes.ts'
+import { manifestUrl } from '../upstream/manifest-request.ts'
+import { userRecords } from './keep-facts.ts'
+import type { PeerNetwork, PeerNetworkOptions } from './peer-network-parts.ts'
+
+export type OutageOptions = Pick<
+  PeerNetworkOptions,
+  'config' | 'registryClient' | 'listPods' | 'clock' | 'log'
+>
+
+interface Parts {
+  readonly catalog: CatalogService
+  readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
+  readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
+  readonly notes: Pick<TagNotes, 'of'>
+  readonly hasPage: (registry: string, check: TagCheck) => boolean
+}
+
+const isEnabled = (settings: AccessSettings) =>
+  settings.public?.outageNamespaces === true && settings.keepUsed !== undefined
+
+export function createOutages(
+  options: OutageOptions,
+  { catalog, imageAccess, builds, notes, hasPage }: Parts,
+) {
+  const { config, registryClient: client, listPods, clock, log } = options
+  const { images, settings } = imageAccess
+  const declarations = new DeclaredOutages({
+    catalog,
+    clock,
+    isEnabled: () => isEnabled(settings()),
+    file: declarationsFile(config.dataDir, log),
+  })
+  const records: UseRecords = {
+    hasRun: userRecords(catalog, settings, clock),
+    buildsIn: ({ registry, repository }) =>
+      isEnabled(settings()) ? catalog.builds(registry, repository) : [],
+    taggedMs({ registry, repository, reference: tag }, digest) {
+      if (isDigest(tag)) return undefined
+      const [name, mark] = [{ registry, repository, tag }, tagMark({ registry, repository, digest }, tag)]
+      const times = catalog
+        .markValues(
+          registry,
+          mark.repository,
+        )(mark.text)
+        .map(({ value }) => value)
+      if (builds.held(name).includes(digest))
+        times.push(1000 * newest(notes.of(name).filter((note) => note.digest === digest)))
+      return times.length === 0 ? undefined : Math.max(...times)
+    },
+  }
+  const silence = new SilentRegistries({
+    check: ({ registry, repository, reference: tag }) =>
+      client.checkTag(
+        { registry, repository, tag },
+        { stopsAtLogin: true, hasSecondEntry: true, wasReached: images.wasReached(registry) },
+      ),
+    confirmOutage: (image) => images.confirmOutage(image),
+    hasPage,
+    clock,
+  })
+  const namespaces = new NamespaceAccess({
+    images,
+    records,
+    silence,
+    listPods,
+    log: log.child({ part: 'registry' }),
+    isDeclared: (registry) => declarations.has(registry),
+    newestOf: (name, digests) =>
+      builds.chooseAmong(
+        { tag: name.reference, ...name },
+        digests,
+        (digest) => (records.taggedMs(name, digest) ?? 0) / 1000,
+      ),
+    async manifestUrl(name) {
+      const host = (await client.hostsOf(name.registry, name.reference).catch(() => undefined))?.at(-1)
+      return host && manifestUrl(host, name)
+    },
+  })
+  return { namespaces, declarations }
+}
+
+/** The action `outage-declare` of the ops API. It takes `{ registry, forMs }` or nothing, and returns all declarations. */
+export function outageActions(network: () => PeerNetwork | undefined): AdminActions {
+  return {
+    async 'outage-declare'(body) {
+      const { registry, forMs } = isObject(body) ? body : {}
+      const current = network()
+      if (current === undefined)
+        throw new StarlingError('OPS_UNAVAILABLE', 'this node is not sharing images now', {
+          hint: 'see starling status',
+        })
+      const { catalog, imageAccess, tags } = current
+      if (registry === undefined) return { outages: tags.declarations.list() }
+      if (!isEnabled(imageAccess.settings()))
+        throw new StarlingError('USAGE', 'no namespace has a record, so a declaration would have no effect', {
+          hint: 'set public.duringOutage to namespaces and keepUsed.enabled to true, in a Kubernetes installation',
+        })
+      if (typeof registry !== 'string' || !catalog.registries().includes(registry))
+        throw new StarlingError(
+          'NOT_FOUND',
+          `the cluster mirrors no registry ${String(registry).slice(0, 300)}`,
+          {
+            hint: `use its name from the images, with any port: ${someOf(catalog.registries(), 10)}`,
+          },
+        )
+      if (typeof forMs !== 'number' || !(forMs >= 0 && forMs <= maxDeclaredMs))
+        throw new StarlingError('USAGE', 'a declaration can last up to 7d', {
+          hint: 'repeat it to prolong it',
+        })
+      await tags.declarations.declare(registry, forMs)
+      return { outages: tags.declarations.list() }
+    },
+  }
+}

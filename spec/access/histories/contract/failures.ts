@@ -1,0 +1,31 @@
+// A pull that fails on both nodes must report the same kind of error, and cost the registry at most twice as much.
+
+import type { Violation } from './oracle.ts'
+import type { PullCost } from './upstreams.ts'
+
+export interface Failure extends PullCost {
+  readonly message: string
+}
+
+/** CRI's error is text, and may name several possible causes. */
+const kinds = [
+  /not found/i,
+  /not authorized|access denied|: 40[13] |failed to authorize/,
+  /: 429 |: 5\d\d /,
+  /failed to do request|unavailable,/,
+]
+
+/**
+ * @param failures that of the control, and then that of the node with Starling
+ * @param hasEndedEarly the failure follows the resolution, so containerd reports only its first host's error
+ */
+export function compareFailures(
+  [control, own]: readonly Failure[],
+  hasEndedEarly: boolean,
+): Violation | undefined {
+  if (control === undefined || own === undefined) return undefined
+  if (own.logins > 2 * control.logins || own.requests > 2 * control.requests) return 'costly-failure'
+  const isSame = kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
+  if (!isSame && !hasEndedEarly) console.log(control, own)
+  return isSame || hasEndedEarly ? undefined : 'wrong-error'
+}
