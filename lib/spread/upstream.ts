@@ -75,7 +75,7 @@ function describeStatuses(registry: string, statuses: readonly number[]): string
   const status = statuses.includes(200) ? undefined : statuses.findLast((code) => code !== 404)
   if (status === undefined) return undefined
   if (status === 401 || status === 403)
-    return `${registry} requires credentials (HTTP ${status}); ${credentialsHint}`
+    return `${registry} lacks the image, or requires credentials (HTTP ${status}); ${credentialsHint}`
   if (status === 429) return `${registry} is rate limiting requests (HTTP 429); retry later`
   return `${registry} responded with HTTP ${status}`
 }

@@ -91,7 +91,9 @@ export class FailedPulls {
 
   /** One problem for each cause. */
   problems(): Problem[] {
-    return [...Map.groupBy(this.#current(), ({ cause, advice }) => (advice ? `${cause}; ${advice}` : cause))]
+    // Peers receive only the first message.
+    const advisedFirst = this.#current().sort((a, b) => Number(!a.advice) - Number(!b.advice))
+    return [...Map.groupBy(advisedFirst, ({ cause, advice }) => (advice ? `${cause}; ${advice}` : cause))]
       .slice(0, maxCauses)
       .map(([cause, failures]) => {
         const names = [...new Set(failures.map(({ shown }) => shown))].sort()

@@ -46,6 +46,12 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'access/namespaces',
       'integration/kubernetes-outage',
     ],
+    'Only a proof of an outage counts, and no text of a tenant': [
+      'access/rules/pull-errors',
+      'access/silent-registries',
+      'access/declared-outages',
+      'integration/kubernetes-outage-faults',
+    ],
     'Each image shows whether it needs its registry': ['integration/private-auto'],
     'Private images are served only by choice, and only while the registry is down': [
       'access/public-settings',

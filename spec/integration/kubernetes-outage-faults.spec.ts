@@ -128,11 +128,7 @@ describe('an outage drill with registries that fail in other ways than a closed 
   async function restartsSidecar(): Promise<void> {
     const current = () => statusOf('shop', 'meshed', 'initContainerStatuses')
     const { restartCount = 0 } = (await current()) ?? {}
-    await home.type(
-      'sh',
-      '-c',
-      'for p in /proc/[0-9]*; do [ "$(tr "\\0" " " <$p/cmdline)" != "/sleep 86400 " ] || kill ${p#/proc/}; done 2>/dev/null || true',
-    )
+    await home.type('sh', '-c', 'kill $(grep -lzx 86400 /proc/[0-9]*/cmdline | cut -d/ -f3) || true')
     const isBack = async () => {
       const status = await current()
       return status?.state.running !== undefined && status.restartCount > restartCount

@@ -171,7 +171,7 @@ function authorizedPlan(
     case 'refused':
       return result(
         'credentials-required',
-        `${registry} requires credentials from the pod's imagePullSecrets`,
+        `${registry} ${isHeld ? '' : 'lacks the image, or '}requires credentials from the pod's imagePullSecrets`,
       )
     case 'downgraded':
       return result(authorized, `the image counts as private, because ${registry} leads from HTTPS to HTTP`)

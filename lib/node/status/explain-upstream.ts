@@ -10,7 +10,7 @@ const timeoutMs = 7_000
 
 const checkName = "check the image's name and the pod's imagePullSecrets"
 const advice = {
-  'credentials-required': ['requires credentials', checkName],
+  'credentials-required': ['lacks the image or requires credentials', checkName],
   'rate-limited': ['limits anonymous pulls', 'wait, or pull with credentials'],
   'registry-error': ['returns an error', 'check the registry'],
   'not-found': ['lacks or hides the image', checkName],
@@ -70,6 +70,7 @@ function describeStatus(status: number | string): string {
   if (status === 404) return 'does not have the image, or hides it from anonymous clients (404)'
   const hidden = 'containerd may report this as "not found"'
   if (status === 429) return `is rate-limiting anonymous pulls (429; ${hidden})`
-  if (status === 401 || status === 403) return `requires credentials (${status}; ${hidden})`
+  if (status === 401 || status === 403)
+    return `lacks the image, or requires credentials (${status}; ${hidden})`
   return `returned an error (${status}; ${hidden})`
 }

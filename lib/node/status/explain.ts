@@ -108,7 +108,8 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   }
   if (reference === undefined || outcome === 'cluster' || !hasFallback || !asksMirror) return view
   // The verdict already contains the registry's response.
-  if (outcome === 'fails' || outcome === 'bypassed' || authorization?.response === 'downgraded') return view
+  const isAnswered = ['downgraded', 'namespaces'].includes(authorization?.response ?? '')
+  if (outcome === 'fails' || outcome === 'bypassed' || isAnswered) return view
   const refusal = await explainUpstream(reference, sources, sources.transfers.recent())
   if (refusal === undefined) return view
   const { step, ...advice } = refusal
@@ -116,6 +117,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   return {
     ...view,
     ...(!(needsCredentials && outcome === 'credentials-required') && advice),
+    ...(authorization?.response === 'waiting' && fix && { fix }),
     outcome: needsCredentials ? 'credentials-required' : outcome,
     steps: [...steps, step],
   }

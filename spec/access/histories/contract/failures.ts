@@ -26,6 +26,6 @@ export function compareFailures(
   if (control === undefined || own === undefined) return undefined
   if (own.logins > 2 * control.logins || own.requests > 2 * control.requests) return 'costly-failure'
   const isSame = kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
-  if (!isSame && !hasEndedEarly) console.log(control, own)
+  if (!isSame && !hasEndedEarly) console.error(`${control.message}\n${own.message}`)
   return isSame || hasEndedEarly ? undefined : 'wrong-error'
 }
