@@ -3,9 +3,11 @@ import { test } from 'node:test'
 import { ClusterLoad } from '../../lib/activity/cluster-load.ts'
 import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../lib/activity/load.ts'
 import { type DatagramTransport, maxDatagramBodySizeBytes, type PeerRpc } from '../../lib/core/messaging.ts'
+import type { UnlistedImage } from '../../lib/core/outage-readiness.ts'
 import type { Member } from '../../lib/core/peer.ts'
 import type { PeerId } from '../../lib/core/peer-id.ts'
 import { problemCodes } from '../../lib/core/problems.ts'
+import { systemClock } from '../../lib/system/clock.ts'
 import { fakeMember, fakeMembership } from '../support/fake-cluster.ts'
 import { fakeLoad } from '../support/fake-health.ts'
 import { fc } from '../support/fast-check.ts'
@@ -129,4 +131,43 @@ test('a corrupt response is decoded or rejected as malformed', () => {
 test('ignores messages of an unknown version or type', () => {
   assert.throws(() => decodeLoadMessage(Uint8Array.of(1, 8, 1)), { code: 'WIRE_MALFORMED' })
   assert.equal(decodeLoadMessage(Uint8Array.of(0xf2, 8, 9)), undefined)
+})
+
+test('collects each distinct list of unlisted images over one stream, and counts the nodes without one', async () => {
+  const local = { reference: 'localhost:30500/app:1', reason: 'loopback' } as const
+  const gone = { reference: 'r.test/app:1', reason: 'no-holder' } as const
+  const lists = [[local], [local], [gone, local], [], undefined]
+  const members = lists.map((_, index) => ({
+    ...fakeMember(`node-${index}`),
+    endpoints: [{ host: '127.0.0.2', port: index }],
+  }))
+  const listeners = new Map<PeerId, Parameters<DatagramTransport['onDatagram']>[0]>()
+  const handlers = new Map<PeerId, Parameters<PeerRpc['handle']>[1]>()
+  let streams = 0
+  function nodeOf({ record: { peerId } }: Member, unlisted: readonly UnlistedImage[] | undefined) {
+    const others = { rollCall() {}, checkPort: async () => {}, pulls: async () => [] }
+    const node = new ClusterLoad(systemClock, () => loadOf(0), {
+      ...others,
+      ...(unlisted && { unlisted: () => unlisted }),
+    })
+    node.use({
+      membership: fakeMembership([self, ...members]),
+      datagrams: {
+        available: () => true,
+        onDatagram: (listener) => void listeners.set(peerId, listener),
+        send: (to, body, recipient) => listeners.get(recipient as PeerId)?.(peerId, body, to),
+      },
+      rpc: {
+        handle: (_, handler) => void handlers.set(peerId, handler),
+        request(to, _, frame) {
+          streams += 1
+          return Array.fromAsync(handlers.get(to)?.(peerId, frame) ?? [])
+        },
+      },
+    })
+    return node
+  }
+  for (const [index, member] of members.entries()) nodeOf(member, lists[index])
+  const { images, unreportedNodes } = await nodeOf(self, []).unlisted()
+  assert.deepEqual([images, unreportedNodes, streams], [[local, gone, local], 1, 2])
 })

@@ -327,10 +327,11 @@ describe('an outage drill with registries that fail in other ways than a closed 
       eventually(async () => {
         const command = `kubectl starling status --node ${spare.name} --output json || true`
         const { outage }: { outage: OutageReadiness } = JSON.parse(await shell(command))
-        assert.partialDeepStrictEqual(outage, {
-          inUse: before.inUse,
-          notReady: [{ reference: large, reason: 'no-holder' }],
-        })
+        const reasons = Object.fromEntries(
+          outage.notReady.map(({ reference, reason }) => [reference, reason]),
+        )
+        assert.deepEqual(reasons, { [local]: 'loopback', [large]: 'no-holder' })
+        assert.ok(outage.inUse >= before.inUse)
         return true
       }, waiting),
     )

@@ -216,3 +216,21 @@ it('a private copy that has no space to be masked stays, and is reported', async
   const codes = keepProblems(first.reconciler?.state()).map(({ code }) => code)
   assert.deepEqual([copiesOf(image), codes, cluster.counts.renewals], [[1], ['PRIVATE_COPY_EXPOSED'], 0])
 })
+
+it('another node counts an image without a copy while its only node is down, and warns of no lost copy', async () => {
+  const { cluster, first } = start(3, 'keepUsed: {enabled: true, exclude: [r.test/app]}')
+  const image = cluster.build('app:1')
+  first.run(image)
+  const vanishedAfter = async (durationMs: number) => {
+    await cluster.pass(durationMs)
+    return new Set(
+      cluster.live().flatMap(({ losses }) => losses?.vanished().map(({ digest }) => digest) ?? []),
+    ).size
+  }
+  const seen = [await vanishedAfter(minuteMs)]
+  first.stop()
+  seen.push(await vanishedAfter(25_000), await vanishedAfter(hourMs), cluster.reportedLosses().length)
+  first.start()
+  seen.push(await vanishedAfter(minuteMs))
+  assert.deepEqual(seen, [0, 1, 1, 0, 0])
+})

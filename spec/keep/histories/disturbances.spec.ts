@@ -37,7 +37,7 @@ async function runHistory(seed: number, released: KeepCode | undefined): Promise
     }
     for (const { name, digest } of lost)
       assert.ok(
-        nodes.some(({ savedLosses }) => savedLosses.some((one) => one.digest === digest)),
+        nodes.some(({ savedLosses }) => savedLosses.some((one) => one.digest === digest && !one.wasUnkept)),
         `${name} is lost silently`,
       )
     return lost

@@ -6,6 +6,7 @@ import type { Digest } from '../../../lib/core/digest.ts'
 import { type KeptCopy, keptName, keptNamespace, tagNameOf } from '../../../lib/core/kept-image.ts'
 import { memberFeatures } from '../../../lib/core/peer.ts'
 import type { PeerId } from '../../../lib/core/peer-id.ts'
+import { parseReference } from '../../../lib/core/reference.ts'
 import { keptStoreImage } from '../../../lib/core/store-view.ts'
 import { type Loss, Losses } from '../../../lib/keep/losses.ts'
 import { parseRequest } from '../../../lib/keep/messages.ts'
@@ -214,7 +215,8 @@ export class SimulatedNode {
         images: () =>
           cluster
             .reachableFrom(this)
-            .flatMap(({ copies }) => [...copies.values()].map(({ copy }) => ({ ...copy, tag: '' }))),
+            .flatMap((node) => node.images())
+            .flatMap(({ name, target }) => ({ ...parseReference(name), tag: '', digest: target })),
         file: {
           load: async () => this.savedLosses,
           save: async (state) => {
