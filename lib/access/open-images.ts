@@ -1,10 +1,11 @@
-import { type CatalogService, digestsOf } from '../core/cluster.ts'
-import { type Digest, isDigest } from '../core/digest.ts'
+import type { CatalogService } from '../core/cluster.ts'
+import { isDigest } from '../core/digest.ts'
 import { createLru } from '../core/lru.ts'
 import type { Logger } from '../core/ports.ts'
 import { within } from '../system/within.ts'
 import type { ImageProbe, RegistryClient } from '../upstream/registry-client.ts'
 import { AccessProbes, type AccessProbesOptions, isDecisive } from './access-probes.ts'
+import { heldDigests } from './held-digests.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 import { OutageWitnesses } from './outage-witnesses.ts'
 import {
@@ -31,8 +32,6 @@ const holdersHeadStartMs = 500
 const importWaitMs = 1_500
 /** If the registry has not responded this long after a decision began, peers are queried concurrently. */
 const registryHeadStartMs = 1_000
-/** If the registry responds within this time, no peer requests it too. */
-const ownHeadStartMs = 500
 /** How long peers may take to contradict evidence that would open an image. */
 const peerEvidenceWaitMs = 2_000
 
@@ -165,12 +164,11 @@ export class OpenImages {
 
   /** Whether the registry is down for this node and its peers. Never rejects. */
   async confirmOutage(image: HeldImage): Promise<boolean> {
-    if ((await upTo(ownHeadStartMs, this.#witnesses.check(image))) === 'up') return false
-    const [state] = await Promise.all([
-      this.#witnesses.confirm(image, decisionMs),
+    const [isDown] = await Promise.all([
+      this.#witnesses.isDown(image, decisionMs),
       this.#readHosts(image.registry),
     ])
-    return state === 'down'
+    return isDown
   }
 
   /** Has the repository open tags, and no private ones? Never waits; `auto` requests tags without a verdict in the background. */
@@ -311,7 +309,8 @@ export class OpenImages {
   /** Probes one unverified registry again, if any is due. Never rejects. */
   async recheckUnverified(): Promise<void> {
     const name = this.unverified.takeDue()
-    if (name !== undefined) await this.#probes.verify(name, { held: this.#heldDigests(name) })
+    if (name !== undefined)
+      await this.#probes.verify(name, { held: heldDigests(this.#options.catalog, name) })
   }
 
   /** Responds to a peer's query. */
@@ -327,7 +326,8 @@ export class OpenImages {
       this.accessOf({ ...query, digest }).reason === 'air-gapped'
     )
       this.#noteAirGap(registry)
-    if (purpose !== 'recheck' || this.#heldDigests(query).length === 0) return this.peers.report(query)
+    if (purpose !== 'recheck' || heldDigests(this.#options.catalog, query).length === 0)
+      return this.peers.report(query)
     const state = this.unverified.isUpForContainerd(registry)
       ? 'up'
       : await this.#witnesses.check(query, { isForPeer: true })
@@ -368,7 +368,7 @@ export class OpenImages {
   }
 
   #probeInBackground(name: ManifestName): void {
-    const held = this.#heldDigests(name)
+    const held = heldDigests(this.#options.catalog, name)
     const isImport = held.some((digest) => this.#options.grants.of(byDigest(name, digest)).importProof)
     if (!isImport && this.#probes.runningCount < maxBackgroundRequests)
       void this.#probes.probe(name, { held })
@@ -393,17 +393,6 @@ export class OpenImages {
   }
 
   #held(name: ManifestName): HeldImage[] {
-    return this.#heldDigests(name).map((digest) => ({ ...name, digest }))
-  }
-
-  /** The digests that the cluster could serve for a name; several if a tag is disputed. */
-  #heldDigests({ registry, repository, reference, builds }: ManifestName): readonly Digest[] {
-    const { catalog } = this.#options
-    if (isDigest(reference)) {
-      const isHeld =
-        catalog.hasLocal(registry, reference) || catalog.findHolders(registry, reference, 1).holders > 0
-      return isHeld ? [reference] : []
-    }
-    return builds ?? digestsOf(catalog.findTag(registry, repository, reference))
+    return heldDigests(this.#options.catalog, name).map((digest) => ({ ...name, digest }))
   }
 }

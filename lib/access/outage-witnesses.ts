@@ -5,6 +5,7 @@ import type { SharedEvidence } from './shared-evidence.ts'
 import { type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxChecks = 256
+const ownHeadStartMs = 500
 
 /** Establishes the outage that `public.duringOutage` requires. A missing report is no proof of one. */
 export class OutageWitnesses {
@@ -26,6 +27,12 @@ export class OutageWitnesses {
         this.#client.checkOutage(name, isForPeer).finally(() => this.#running.delete(key)),
       )
     return this.#running.get(key) ?? 'unclear'
+  }
+
+  /** Like `confirm`, but no peer requests a registry that responds promptly to this node. Never rejects. */
+  async isDown(image: HeldImage, timeoutMs: number): Promise<boolean> {
+    const own = await within(ownHeadStartMs, this.check(image)).catch(() => undefined)
+    return own !== 'up' && (await this.confirm(image, timeoutMs)) === 'down'
   }
 
   /** `down` only if every host fails for this node and for a peer, unless it has none, and if no peer reaches one. Never rejects. */

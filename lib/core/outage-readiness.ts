@@ -1,6 +1,6 @@
+import type { image } from './api/cluster.ts'
 import type { outageReadiness as schema } from './api/outage.ts'
 import type { TypeOf } from './api/shape.ts'
-import type { ImageView } from './ops-view.ts'
 
 /** How many of the images in use could start on another node without their registry. */
 export interface OutageReadiness extends TypeOf<typeof schema> {}
@@ -27,14 +27,14 @@ const fixes: Readonly<Record<UnlistedImage['reason'], string>> = {
  * @param startupNames the names that are `neededAtStartup` among the unlisted images
  */
 export function outageReadiness(
-  images: readonly ImageView[],
+  images: readonly TypeOf<typeof image>[],
   unlisted: readonly UnlistedImage[] = [],
   startupNames: readonly string[] = [],
 ): OutageReadiness {
   const counts = { ready: 0, unknown: 0, neededAtStartup: 0 }
   const notReady: OutageReadiness['notReady'][number][] = []
   const others = new Map(unlisted.map(({ reference, reason }) => [reference, reason]))
-  for (const [reference, builds] of Map.groupBy(images, (image) => image.reference)) {
+  for (const [reference, builds] of Map.groupBy(images, (one) => one.reference)) {
     if (!others.delete(reference) && !builds.some(({ inUse }) => inUse)) continue
     const outlooks = builds.map(({ withoutRegistry }) => withoutRegistry)
     const incomplete = outlooks.some((one) => one?.reason === 'namespaces')

@@ -10,7 +10,7 @@ const maxHosts = 1_024
 /** `prompt` includes a quick failure. */
 export type Pace = 'prompt' | 'slow' | 'silent'
 
-export interface Observation {
+export interface PaceObservation {
   readonly pace: Pace
   readonly name: TagName
   /** The URL of one of the registry's hosts. */
@@ -21,18 +21,18 @@ export interface Observation {
 
 /** Records how the last request to each host of a registry has ended, which tells a slow host from a silent one. */
 export class HostPace implements Disposable {
-  readonly #known = createLru<string, Observation & { usedMs: number }>(maxHosts)
-  readonly #recheck: (last: Observation) => void
+  readonly #known = createLru<string, PaceObservation & { usedMs: number }>(maxHosts)
+  readonly #recheck: (last: PaceObservation) => void
   #timer: NodeJS.Timeout | undefined
   #isDisposed = false
 
   /** @param recheck starts a request, whose end is passed to `record` */
-  constructor(recheck: (last: Observation) => void) {
+  constructor(recheck: (last: PaceObservation) => void) {
     this.#recheck = recheck
   }
 
   /** @param isForPull prolongs the observation */
-  of(registry: string, url: string, isForPull: boolean): Observation | undefined {
+  of(registry: string, url: string, isForPull: boolean): PaceObservation | undefined {
     const known = this.#known.get(`${registry} ${url}`)
     if (known === undefined || performance.now() - known.usedMs > validMs) return undefined
     if (isForPull) known.usedMs = performance.now()
@@ -40,7 +40,7 @@ export class HostPace implements Disposable {
   }
 
   /** Requests end out of order. An older one counts only if it shows that a silent host is merely slow. */
-  record(next: Observation, isForPull: boolean): void {
+  record(next: PaceObservation, isForPull: boolean): void {
     const key = `${next.name.registry} ${next.url}`
     const known = this.#known.peek(key)
     const endsSilence = known?.pace === 'silent' && next.pace !== 'silent'

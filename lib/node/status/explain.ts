@@ -10,13 +10,13 @@ import { someOf } from '../../core/some-of.ts'
 import type { SpreadsView } from '../../core/spread.ts'
 import { enforcesRules } from '../../routing/other-registries.ts'
 import { hostPlatform } from '../../system/host-platform.ts'
-import { within } from '../../system/within.ts'
 import { imageParts } from '../image-parts.ts'
 import type { PeerNetwork } from '../peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
 import { withBasis } from './explain-basis.ts'
+import { fallbackStep, recheckOutage } from './explain-fallback.ts'
 import { leaderStep } from './explain-flights.ts'
-import { type ExplainedHosts, explainHosts } from './explain-hosts.ts'
+import { explainHosts } from './explain-hosts.ts'
 import { conclude } from './explain-outcome.ts'
 import { type AccessFindings, type ExplainedPull, explainPrivate } from './explain-private.ts'
 import { beginCurrentTag, explainCurrentTag, explainRule, explainTag } from './explain-tag.ts'
@@ -27,7 +27,6 @@ type Step = ExplainView['steps'][number]
 
 const maxHolders = 100
 const maxLast = 50
-const recheckMs = 1_000
 
 export interface ExplainSources extends StatusSources {
   readonly transfers: Transfers
@@ -121,15 +120,6 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     outcome: needsCredentials ? 'credentials-required' : outcome,
     steps: [...steps, step],
   }
-}
-
-/** A recorded failure may be a minute old. A registry that has recovered responds well within the wait. */
-async function recheckOutage(
-  { registry, repository, tag = 'latest', digest }: Reference,
-  { upstream }: ExplainSources,
-) {
-  if (upstream.unreachable().some((known) => known.registry === registry))
-    await within(recheckMs, upstream.decidesTag(registry, repository, digest ?? tag)).catch(() => {})
 }
 
 /** Finds the holders of the digest that the mirror would serve. For a disputed tag, that may be the majority's. */
@@ -302,41 +292,6 @@ function whyFirst({ record }: Member, usable: readonly Member[], self: Member): 
   const isNear = record.zone === zone
   if (inZone === usable.length || !isNear) return `the least busy of ${usable.length} holders`
   return inZone === 1 ? `the only one in the same zone, ${zone}` : `in the same zone, ${zone}`
-}
-
-function fallbackStep(
-  hosts: ExplainedHosts,
-  registry: string,
-  sources: StatusSources,
-  outage?: string,
-): Step {
-  const { upstream, settings } = sources
-  const step = 'fallback'
-  if (hosts.next.length === 0) {
-    const { disableDefaultRegistryEndpoint, blockedRegistries = [] } = settings.current().config
-    const why = blockedRegistries.includes(registry)
-      ? `: blockedRegistries lists ${registry}`
-      : disableDefaultRegistryEndpoint
-        ? `: disable-default-registry-endpoint is on, and ${registry} has neither an endpoint nor an entry under configs`
-        : ''
-    return { step, state: 'warning', code: 'no-fallback', text: `containerd has no fallback${why}` }
-  }
-  const next = hosts.next.join(', then ')
-  const down = upstream.unreachable().find((known) => known.registry === registry)?.problem ?? outage
-  if (down !== undefined) {
-    return {
-      step,
-      state: 'bad',
-      code: 'unreachable',
-      text: `Starling cannot reach ${next}: ${down}`,
-    }
-  }
-  return {
-    step,
-    state: 'good',
-    code: 'available',
-    text: `anything that the mirror cannot serve comes from ${next}`,
-  }
 }
 
 function lastOf(

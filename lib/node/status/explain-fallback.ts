@@ -1,0 +1,54 @@
+import type { ExplainView } from '../../core/activity-view.ts'
+import type { Reference } from '../../core/reference.ts'
+import { within } from '../../system/within.ts'
+import type { ExplainedHosts } from './explain-hosts.ts'
+import type { StatusSources } from './status-sources.ts'
+
+type Step = ExplainView['steps'][number]
+
+const recheckMs = 1_000
+
+/** A recorded failure may be a minute old. A registry that has recovered responds well within the wait. */
+export async function recheckOutage(
+  { registry, repository, tag = 'latest', digest }: Reference,
+  { upstream }: StatusSources,
+) {
+  if (upstream.unreachable().some((known) => known.registry === registry))
+    await within(recheckMs, upstream.decidesTag(registry, repository, digest ?? tag)).catch(() => {})
+}
+
+/** Explains whether containerd can fall back to the registry. */
+export function fallbackStep(
+  hosts: ExplainedHosts,
+  registry: string,
+  sources: StatusSources,
+  outage?: string,
+): Step {
+  const { upstream, settings } = sources
+  const step = 'fallback'
+  if (hosts.next.length === 0) {
+    const { disableDefaultRegistryEndpoint, blockedRegistries = [] } = settings.current().config
+    const why = blockedRegistries.includes(registry)
+      ? `: blockedRegistries lists ${registry}`
+      : disableDefaultRegistryEndpoint
+        ? `: disable-default-registry-endpoint is on, and ${registry} has neither an endpoint nor an entry under configs`
+        : ''
+    return { step, state: 'warning', code: 'no-fallback', text: `containerd has no fallback${why}` }
+  }
+  const next = hosts.next.join(', then ')
+  const down = upstream.unreachable().find((known) => known.registry === registry)?.problem ?? outage
+  if (down !== undefined) {
+    return {
+      step,
+      state: 'bad',
+      code: 'unreachable',
+      text: `Starling cannot reach ${next}: ${down}`,
+    }
+  }
+  return {
+    step,
+    state: 'good',
+    code: 'available',
+    text: `anything that the mirror cannot serve comes from ${next}`,
+  }
+}
