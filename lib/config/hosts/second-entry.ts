@@ -1,5 +1,5 @@
 // Under `resolveTags: current`, hosts.toml lists the mirror again after the registry. A request to that entry shows that containerd
-// itself has failed, with its own credentials, DNS and proxy. The registry also stays the `server`, which pushes and logins use.
+// itself has failed, with its own credentials, DNS and proxy.
 
 import { mirrorOnlyHeader, secondEntryHeader, secondEntryPath } from '../../core/mirror-header.ts'
 import { isEmbeddedMirror } from './embedded-mirror.ts'
@@ -37,24 +37,25 @@ export function withSecondEntry(
   const url = last?.url ?? defaultUrl
   if (own === undefined || last === undefined || url === undefined) return file
   const second = { ...own, url: mirrorUrl + secondEntryPath, overridePath: true }
-  const attempt = { ...last, url, capabilities }
-  const repeat = { ...attempt, url: url + fragments[1], dialTimeout: last.dialTimeout ?? repeatTimeout }
+  const repeat = {
+    ...last,
+    url: url + fragments[1],
+    capabilities,
+    dialTimeout: last.dialTimeout ?? repeatTimeout,
+  }
   const listing = (first: readonly HostEntry[], ownHeaders = own.headers) => {
     const marked = { ...own, headers: { ...ownHeaders, [secondEntryHeader]: '1' } }
     return [...hosts.map((host) => (host === own ? marked : host)), ...first, repeat]
   }
   if (last !== server) return { ...file, hosts: [...listing([]), second] }
-  if (server.url === undefined && keepsEmptyServer)
-    return { ...file, hosts: [...listing([{ ...attempt, url: url + fragments[0] }]), second] }
-  // Every version reads an entry without a fragment as an endpoint, so none takes this file for an air gap.
-  const first = hosts.some((host) => host.url === url) ? [] : [attempt]
-  // See `withRegistryLogin` for a named `server` without a port.
+  if ((server.url === undefined && keepsEmptyServer) || hosts.some((host) => host.url === url))
+    return { ...file, hosts: [...listing([{ ...server, url: url + fragments[0], capabilities }]), second] }
+  // See `withRegistryLogin` for a registry that is named without a port.
   const { [mirrorOnlyHeader]: _, ...withLogin } = own.headers ?? {}
-  const listed = listing(first, /:\d+$/.test(file.registry) ? own.headers : withLogin)
-  const others = (server.capabilities ?? ['push']).filter((name) => name !== 'pull' && name !== 'resolve')
-  return others.length === 0
-    ? { ...file, hosts: listed, server: second }
-    : { ...file, hosts: [...listed, second], server: { ...server, url, capabilities: others } }
+  // Containerd downloads from every host, whatever its capabilities, so the registry cannot stay the `server` for pushes alone.
+  // Every version of Starling reads an entry without a fragment as an endpoint, so none takes this file for an air gap.
+  const listed = listing([{ ...server, url }], /:\d+$/.test(file.registry) ? own.headers : withLogin)
+  return { ...file, hosts: listed, server: second }
 }
 
 /** Whether containerd returns to the mirror after it has failed at the registry. */

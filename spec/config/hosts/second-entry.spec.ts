@@ -10,7 +10,7 @@ import { maxWildcardCopies } from '../../../lib/config/hosts/wildcard-copies.ts'
 import { parseRegistries } from '../../../lib/config/registries-file.ts'
 import { initTrust } from '../../../lib/trust/init.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
-import { embeddedTable, startK3s } from './k3s-model.ts'
+import { contactedHosts, embeddedTable, startK3s } from './k3s-model.ts'
 
 const mirror = 'https://127.0.0.1:5002'
 const attempts = (url: string) => [url, `${url}#attempt-2`, `${mirror}/after`]
@@ -40,7 +40,7 @@ async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/e
   return {
     certsDir,
     read,
-    order: async (folder: string) => Object.keys((await read(folder)).host),
+    order: async (folder: string) => contactedHosts(await read(folder), 'fork'),
     upstream: async (registry: string) =>
       (await upstreamHosts(config, registries, registry))?.map(({ url }) => url),
     configure: (more: Partial<ConfigureOptions> = {}) =>
@@ -55,8 +55,7 @@ it('lists the mirror again after the endpoints and the registry, and sends it no
   )
   await configure()
   assert.deepEqual(await order('a.test'), [mirror, 'https://cache.test/v2', ...attempts('https://a.test')])
-  const { server, host } = await read('a.test')
-  assert.equal(server, 'https://a.test')
+  const { host } = await read('a.test')
   assert.deepEqual(
     Object.keys(host).filter((url) => JSON.stringify(host[url]).includes('Authorization')),
     attempts('https://a.test').slice(0, 2),
@@ -72,8 +71,7 @@ it("keeps K3s's embedded mirror, rewrites and blocks", async (t) => {
   await startK3s(certsDir, { 'a.test': embedded + rewritten, _default: rewritten })
   await configure({ usedRegistries: ['b.test'] })
   assert.deepEqual(await order('a.test'), [mirror, 'https://127.0.0.1:6443/v2', ...attempts(endpoint)])
-  const { server, host } = await read('_default')
-  assert.equal(server, endpoint)
+  const { host } = await read('_default')
   assert.deepEqual(
     Object.keys(host).filter((url) => host[url]?.rewrite),
     attempts(endpoint).slice(0, 2),
@@ -92,7 +90,7 @@ it('copies _default for each registry in use, until K3s restarts, the node stops
     await configure({ usedRegistries })
     assert.deepEqual(await readdir(certsDir), ['_default', 'b.test:5000', 'docker.io'])
     assert.deepEqual(await order('docker.io'), [mirror, ...attempts('https://registry-1.docker.io')])
-    assert.deepEqual(await order('_default'), [mirror])
+    assert.deepEqual(await order('_default'), [mirror, 'registry'])
     assert.deepEqual((await configure()).changes, [])
     await end()
     assert.deepEqual(
@@ -131,11 +129,11 @@ it('sends a failing pull to the registry twice, the first time with the usual ti
   const { configure, read } = await setUp(t, 'mirrors: {a.test: {}}')
   await configure()
   const { server, capabilities, host } = await read('a.test')
-  assert.deepEqual([server, capabilities], ['https://a.test', ['push']])
-  assert.deepEqual(
-    attempts('https://a.test').map((url) => host[url]?.dial_timeout === undefined),
-    [true, false, host[mirror]?.dial_timeout === undefined],
-  )
+  const [first, repeated, after] = attempts('https://a.test') as [string, string, string]
+  assert.deepEqual([server, capabilities], [after, ['pull', 'resolve']])
+  // Pushes go to the first host that has every capability.
+  assert.deepEqual([host[first]?.capabilities, host[first]?.dial_timeout], [undefined, undefined])
+  assert.deepEqual([host[repeated]?.capabilities, host[repeated]?.dial_timeout], [['pull', 'resolve'], '6s'])
 })
 
 it('keeps an empty server where nerdctl or Docker may choose its scheme', async (t) => {
@@ -146,5 +144,5 @@ it('keeps an empty server where nerdctl or Docker may choose its scheme', async 
     assert.deepEqual(await upstream('a.test'), ['https://a.test/v2'])
     return (await read('a.test')).server
   }
-  assert.deepEqual([await serverWith(['k8s.io']), await serverWith(['default'])], ['https://a.test', ''])
+  assert.deepEqual([await serverWith(['k8s.io']), await serverWith(['default'])], [`${mirror}/after`, ''])
 })

@@ -24,8 +24,8 @@ export function compareFailures(
   hasEndedEarly: boolean,
 ): Violation | undefined {
   if (control === undefined || own === undefined) return undefined
-  if (own.logins > 2 * control.logins || own.requests > 2 * control.requests) return 'costly-failure'
-  const isSame = kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
-  if (!isSame && !hasEndedEarly) console.error(`${control.message}\n${own.message}`)
-  return isSame || hasEndedEarly ? undefined : 'wrong-error'
+  const isCostly = own.logins > 2 * control.logins || own.requests > 2 * control.requests
+  const isSame = hasEndedEarly || kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
+  if (isCostly || !isSame) console.error({ control, own })
+  return isCostly ? 'costly-failure' : isSame ? undefined : 'wrong-error'
 }
