@@ -17,7 +17,7 @@ import {
 } from './rules/image-access.ts'
 import { type Audience, SharedEvidence, type SharedEvidenceOptions } from './shared-evidence.ts'
 import { UnverifiedRegistries } from './unverified-registries.ts'
-import { byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
+import { byDigest, denialIn, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxEntries = 1_024
 /** Limits concurrent probes that no pull is waiting for, and the digests of a disputed tag that peers are queried for. */
@@ -121,11 +121,9 @@ export class OpenImages {
     })
   }
 
-  /** The registry's recorded response about an image that is not open. Only a 404 leaves a verified verdict without a source. */
-  responseAbout(image: HeldImage): 'refused' | 'missing' | 'unknown' {
-    const verdict = this.#options.evidence.verdictOfImage(image)
-    if (verdict === undefined || verdict.isPublic) return 'unknown'
-    return verdict.isVerified && verdict.source === undefined ? 'missing' : 'refused'
+  /** The registry's recorded response about an image that is not open. */
+  responseAbout(image: HeldImage) {
+    return denialIn(this.#options.evidence.verdictOfImage(image))
   }
 
   /** Like `accessOf`, for the least accessible digest that the cluster holds for a name. */

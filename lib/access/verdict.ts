@@ -61,3 +61,9 @@ export function supersedes(next: AccessVerdict, known: AccessVerdict | undefined
   if (!known.isPublic && known.isVerified && !next.isVerified) return false
   return next.atMs === known.atMs ? !next.isPublic : next.atMs > known.atMs
 }
+
+/** The kind of denial that a verdict records. Only a 404 leaves a verified verdict without a source. */
+export function denialIn(verdict: AccessVerdict | undefined): 'refused' | 'missing' | 'unknown' {
+  if (verdict === undefined || verdict.isPublic) return 'unknown'
+  return verdict.isVerified && verdict.source === undefined ? 'missing' : 'refused'
+}

@@ -1,5 +1,6 @@
 // Connects a node with the services that issue and rotate its keys.
 
+import type { CredentialSet } from '../core/credentials.ts'
 import { isReachable } from '../core/peer.ts'
 import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
@@ -22,4 +23,9 @@ export function presenceIn(network: PeerNetwork | undefined) {
   return members.map(({ record: { name, peerId }, state }) => {
     return { name, peerId, isPresent: isReachable(state) || state === 'stalled' }
   })
+}
+
+/** Whether a node's own revocation list names it. */
+export function listsItself({ peerId, revocations = [] }: CredentialSet): boolean {
+  return revocations.some((entry) => entry.peerId === peerId)
 }

@@ -33,7 +33,7 @@ import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { createKeptImages } from './keep.ts'
 import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
-import { keepIssuedFiles, presenceIn } from './node-trust.ts'
+import { keepIssuedFiles, listsItself, presenceIn } from './node-trust.ts'
 import type { RunningNode, StartOptions } from './node-types.ts'
 import { outageActions } from './outages.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
@@ -113,13 +113,8 @@ export async function startNode(
       ...(config.trustKubelet !== undefined && { kubeletsOnly: true }),
     })
     const credentials = agent?.credentials ?? createValue(await loadTrust(config))
-    const isSelfRevoked = () => {
-      const { peerId, revocations = [] } = credentials.current()
-      return (
-        [agent, server].some((part) => part?.isRevokedByServer()) ||
-        revocations.some((entry) => entry.peerId === peerId)
-      )
-    }
+    const isSelfRevoked = () =>
+      [agent, server].some((part) => part?.isRevokedByServer()) || listsItself(credentials.current())
     const hosts = createHostsTomlSync({
       ...common,
       usedRegistries: () => network()?.tags.usedRegistries() ?? [],
