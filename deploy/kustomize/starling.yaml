@@ -228,7 +228,7 @@ spec:
             - {name: STARLING_IMPORTS_DIR, value: /etc/starling-imports}
             # With --external-ip, the agent replaces this value if its Node has an ExternalIP.
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
-            - {name: STARLING_PEER_SERVICE, value: starling/starling-nodes}
+            - {name: STARLING_PEER_SERVICE, value: $(STARLING_POD_NAMESPACE)/starling-nodes}
             - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           ports:
             - {name: p2p, containerPort: 5001}

@@ -49,10 +49,10 @@ The pod stays there as Terminating, and the anti-affinity sends its replacement 
       containers:
         - name: keys
           {{- include "starling.commandContainer" . | nindent 10 }}
-          args: [trust, secret, --create, --name={{ include "starling.authority" . }}, --namespace={{ include "starling.namespace" . }}{{ if include "starling.usesKubelet" . }}, --psk-only{{ end }}]
-          {{- with .Values.extraEnv }}
-          env: {{- toYaml . | nindent 12 }}
-          {{- end }}
+          args: [trust, secret, --create, --name={{ include "starling.authority" . }}, --namespace=$(STARLING_POD_NAMESPACE){{ if include "starling.usesKubelet" . }}, --psk-only{{ end }}]
+          env:
+            - {name: STARLING_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with include "starling.programMount" . }}
           volumeMounts: {{- nindent 12 . }}
           {{- end }}

@@ -138,7 +138,7 @@ spec:
             # With --external-ip, the agent replaces this value if its Node has an ExternalIP.
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             {{- if include "starling.peersFromApi" . }}
-            - {name: STARLING_PEER_SERVICE, value: {{ include "starling.namespace" . }}/{{ include "starling.name" . }}-nodes}
+            - {name: STARLING_PEER_SERVICE, value: $(STARLING_POD_NAMESPACE)/{{ include "starling.name" . }}-nodes}
             {{- end }}
             {{- with .Values.zoneLabel }}
             - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ printf "metadata.labels['%s']" . | quote }}}}}

@@ -16,6 +16,10 @@ rules:
   {{- if $readsNodes }}
   - {apiGroups: [""], resources: [nodes], verbs: [get{{ if .Values.externalIP }}, list{{ end }}{{ if .Values.startupTaint }}, patch{{ end }}]}
   {{- end }}
+  {{- with include "starling.startupTaint" . }}
+  # This rule grants nothing. It subjects every holder of this role to the admission policy, even if a tool moves or renames the account.
+  - {apiGroups: [starling], resources: [taints], resourceNames: [{{ quote . }}], verbs: [remove]}
+  {{- end }}
   {{- if include "starling.listsPods" . }}
   # RBAC cannot restrict a list to the pods of one node.
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -46,8 +50,13 @@ spec:
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [nodes]}
   matchConditions:
+    # An administrator's wildcard would also allow the verb on any other taint.
     - name: starling
-      expression: request.userInfo.username == 'system:serviceaccount:{{ $namespace }}:{{ $account }}'
+      expression: >-
+        request.userInfo.username == 'system:serviceaccount:{{ $namespace }}:{{ $account }}' ||
+        request.userInfo.username.startsWith('system:serviceaccount:') &&
+        authorizer.group('starling').resource('taints').name('{{ . }}').check('remove').allowed() &&
+        !authorizer.group('starling').resource('taints').check('remove').allowed()
   validations:
     - message: a Starling pod may change only its own Node
       expression: >-
