@@ -2,18 +2,28 @@ import { version } from '../system/version.ts'
 import { createNamespace, hasNamespace } from './namespace.ts'
 import type { HelmRelease, InstallFacts, InstallFinding, InstallPlan } from './plan/facts.ts'
 import { manualChanges } from './plan/manual-changes.ts'
+import { shareAllOption } from './plan/mirror-values.ts'
 import type { PodObject } from './plan/objects.ts'
 import { chartPermissions, installerPermissions } from './plan/permissions.ts'
 import { inspectionRequest, planInstall } from './plan/plan.ts'
+import { sharedRegistries } from './plan/registry-policy.ts'
 import { hasNeverStarted, isPodReady, nodeOf, podProblem } from './plan/rollout.ts'
 import { cleanupName } from './plan/task-pods.ts'
-import { type ChartValues, peerPortsText } from './plan/values.ts'
+import { peerPortsText } from './plan/values.ts'
 import { inspectNodes, refuseSecondInstallation, requirePermissions } from './preflight.ts'
 import { type PackedProgram, packOwnProgram, prunePrograms, storeProgram } from './program.ts'
-import { applyRelease, findRelease, programsInHistory, readChart, renderRelease } from './release.ts'
+import {
+  applyRelease,
+  findRelease,
+  type GivenValues,
+  programsInHistory,
+  readChart,
+  renderRelease,
+} from './release.ts'
+import { removeLeftovers } from './remove-leftovers.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import type { ClusterTools } from './tools.ts'
-import { verifyHealth, verifyTransfer } from './verify.ts'
+import { deliverSettings, verifyHealth, verifyTransfer } from './verify.ts'
 import { listNodes, waitForPods } from './wait-for-pods.ts'
 
 const noNode: InstallFinding = {
@@ -21,8 +31,7 @@ const noNode: InstallFinding = {
   detail: 'no ready and supported node matches the values nodeSelector, affinity and tolerations',
 }
 
-export interface ClusterInstallOptions {
-  readonly given: ChartValues
+export interface ClusterInstallOptions extends GivenValues {
   /** `server` stops after the plan. `client` also skips the inspection, and so creates nothing. */
   readonly dryRun: 'server' | 'client' | undefined
   showPlan(plan: InstallPlan, facts: InstallFacts, image: string): void
@@ -37,7 +46,7 @@ export async function installOnCluster(
   options: ClusterInstallOptions,
 ): Promise<void> {
   const { tools } = session
-  const start = await readFacts(session, options.given)
+  const start = await readFacts(session, options)
   const plan = await inspectAndPlan(session, start, options, {
     undo: () => undoPreparation(tools.uninterruptible(), start.isNewNamespace),
     isApplied: true,
@@ -107,7 +116,7 @@ export async function inspectAndPlan(
 /** @param written the release in a directory, which takes the place of Helm's */
 export async function readFacts(
   session: InstallerSession,
-  given: ChartValues,
+  { given, addsMirrors }: GivenValues,
   written?: HelmRelease,
 ): Promise<InstallStart> {
   const { tools } = session
@@ -129,6 +138,7 @@ export async function readFacts(
     ...chart,
     program: { digest: program.digest, parts: program.parts.length, version },
     given,
+    addsMirrors,
     release,
     nodes,
     ownPorts: new Map(pods.filter((pod) => !podProblem(pod)).map((pod) => [nodeOf(pod), portsOf(pod)])),
@@ -155,6 +165,7 @@ async function rollOut(
   const { tools } = session
   // After an interrupted uninstallation, it would remove the new agents' files.
   await tools.delete('daemonset', [cleanupName])
+  if (release === undefined) await removeLeftovers(session)
   const pods = await tools.listNamed<PodObject>('pods', 'starling')
   for (const warning of await applyRelease(tools, release, plan.values)) session.report(warning)
   // The kubelet would wait for up to five minutes before its next attempt.
@@ -174,6 +185,11 @@ async function rollOut(
   if (result.failed.length > 0 || ready.length === 0)
     throw new InstallProblems(result.failed.length > 0 ? result.failed : [noNode])
   if (release !== undefined) await prunePrograms(tools, await programsInHistory(tools, release))
+  if (sharedRegistries(plan.effective).length === 0) {
+    await deliverSettings(tools)
+    // The nodes then do not connect to each other, so there is nothing to verify.
+    return session.report(`Starling shares no registry. To share all, add ${shareAllOption}`)
+  }
   session.warn(await verifyHealth(session, ready))
   // A kubelet under pressure deletes unused images, such as the one for this test.
   const calm = ready.filter(({ node }) => nodes.find(({ name }) => name === node)?.pressure === undefined)

@@ -1,6 +1,6 @@
 import { forEachBounded } from '../core/bounded.ts'
 import { describeError } from '../core/errors.ts'
-import { isFromDirectory } from './manifest-dir.ts'
+import { isFromDirectory } from './manifest-files.ts'
 import type {
   HelmRelease,
   InspectionRequest,

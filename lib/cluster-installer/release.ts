@@ -31,13 +31,16 @@ export async function readChart(): Promise<Pick<InstallFacts, 'defaults' | 'pres
   return { defaults: await read('values.yaml'), presets: Object.fromEntries(presets) }
 }
 
+/** The values from the command line. */
+export type GivenValues = Required<Pick<InstallFacts, 'given' | 'addsMirrors'>>
+
 /** Lets Helm parse its own `--set` and `--values` arguments, for an empty chart. */
 export async function parseValues(
   tools: ClusterTools,
   args: readonly string[],
   input?: string,
-): Promise<ChartValues> {
-  if (args.length === 0) return {}
+): Promise<GivenValues> {
+  if (args.length === 0) return { given: {}, addsMirrors: false }
   await using dir = await createTempDir('starling-values-')
   await writeFile(join(dir.path, 'Chart.yaml'), '{apiVersion: v2, name: values, version: 1.0.0}')
   const command = ['install', 'starling-values', dir.path, '--dry-run=client', '--output=json']
@@ -45,7 +48,11 @@ export async function parseValues(
     JSON.parse(await tools.helm([...command, ...options], stdin)).config ?? {}
   const values = await parseWith(args, input)
   const set = args.filter((arg) => arg.startsWith('--set'))
-  return set.some((arg) => /null/i.test(arg)) ? withRemovalMarks(values, await parseWith(set)) : values
+  const namesMirror = set.some((arg) => /[=,]mirrors\./.test(arg))
+  const ofSet = namesMirror || set.some((arg) => /null/i.test(arg)) ? await parseWith(set) : {}
+  const addsMirrors =
+    namesMirror && Object.keys(values.mirrors ?? {}).every((name) => Object.hasOwn(ofSet.mirrors ?? {}, name))
+  return { given: withRemovalMarks(values, ofSet), addsMirrors }
 }
 
 /** Finds the release of Starling's chart in the namespace, whatever its name. */
@@ -56,7 +63,8 @@ export async function findRelease(tools: ClusterTools): Promise<HelmRelease | un
     'list',
     ...states,
   )
-  const found = releases.find(({ chart }) => /^starling-\d/.test(chart))
+  // Fleet names its charts after the Git repository and the path.
+  const found = releases.find(({ chart }) => /^starling-\d+\.\d/.test(chart))
   return found && { name: found.name, version: found.app_version, values: await valuesOf(tools, found.name) }
 }
 

@@ -1,4 +1,4 @@
-import { isFromDirectory } from './manifest-dir.ts'
+import { isFromDirectory } from './manifest-files.ts'
 import type { HelmRelease } from './plan/facts.ts'
 import type { DaemonSetObject, PodObject } from './plan/objects.ts'
 import { installerPermissions } from './plan/permissions.ts'
@@ -7,6 +7,7 @@ import { cleanupDaemonSet, cleanupName, hostPathOf, inspectionName, pausedLabel 
 import { refuseSecondInstallation, requirePermissions } from './preflight.ts'
 import { prunePrograms } from './program.ts'
 import { findRelease } from './release.ts'
+import { removeLeftovers } from './remove-leftovers.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import { startTask } from './start-task.ts'
 import type { ClusterTools } from './tools.ts'
@@ -45,15 +46,15 @@ export async function uninstallFromCluster(
     if (cleanup !== undefined) await startTask(tools, cleanup, agent)
     if (ofHelm === undefined) await tools.uninterruptible().delete('daemonset', [release.name])
     else await tools.uninterruptible().helm(['uninstall', release.name])
-    session.report(
-      ofHelm === undefined
-        ? 'Removed the DaemonSet. Afterwards, kubectl delete --ignore-not-found -k DIRECTORY removes the rest, including the keys.'
-        : 'Removed the Helm release.',
-    )
+    session.report(ofHelm === undefined ? 'Removed the DaemonSet.' : 'Removed the Helm release.')
   }
   if ((await tools.find('daemonset', cleanupName)) !== undefined) await restoreHosts(session)
   await tools.delete('daemonset', [cleanupName, inspectionName])
   await prunePrograms(tools, [])
+  if ((await removeLeftovers(session)) || ofHelm !== undefined || release === undefined) return
+  const detail =
+    "this account may not list the directory's other objects; run the command again as a cluster administrator"
+  session.warn([{ code: 'PERMISSION_MISSING', detail }])
 }
 
 /** The values of such an installation exist only in its directory. */

@@ -80,7 +80,7 @@ export async function verifyHealth(
 }
 
 /** Returns the revision of the release's settings. Changing the pods makes their kubelets deliver it without the usual delay. */
-async function deliverSettings(tools: ClusterTools): Promise<string> {
+export async function deliverSettings(tools: ClusterTools): Promise<string> {
   const [agent] = await tools.listNamed('daemonsets', 'starling')
   const revision = agent?.metadata.annotations?.[revisionKey] ?? ''
   await tools

@@ -2,6 +2,7 @@ import { StarlingError } from '../core/errors.ts'
 import { someOf } from '../core/some-of.ts'
 import { type ClusterInstallOptions, inspectAndPlan, readFacts } from './install.ts'
 import { readManifestDir, writeManifestDir } from './manifest-dir.ts'
+import { isFromDirectory } from './manifest-files.ts'
 import { hasNamespace, hasOwnPodSecurity, namespaceObject } from './namespace.ts'
 import { redactValues } from './plan/credentials.ts'
 import { planInstall } from './plan/plan.ts'
@@ -29,7 +30,11 @@ export async function writeManifests(
   options: ClusterInstallOptions,
 ): Promise<void> {
   const { tools } = session
-  const start = await readFacts(session, options.given, await readManifestDir(dir, tools.namespace))
+  // An account that may not list other namespaces can use only the written one.
+  const agents = await tools.listNamed('daemonsets', 'starling', '--all-namespaces').catch(() => [])
+  const namespaces = agents.filter(isFromDirectory).map(({ metadata }) => metadata.namespace)
+  const runningIn = namespaces.includes(tools.namespace) ? tools.namespace : namespaces[0]
+  const start = await readFacts(session, options, await readManifestDir(dir, tools.namespace, runningIn))
   refuseCredentials(planInstall(start.facts).values)
   const namespace = (await hasOwnPodSecurity(tools)) ? [] : [namespaceObject(tools.namespace)]
   const plan = await inspectAndPlan(session, start, options, {
@@ -43,7 +48,12 @@ export async function writeManifests(
   const { values } = plan
   const { objects } = await renderRelease(tools, start.facts.release, values, optionalApis)
   const program = values.image?.repository ? [] : programConfigMaps(start.program, tools.namespace)
-  await writeManifestDir(dir, { values, objects: [...namespace, ...objects], program })
+  await writeManifestDir(dir, {
+    namespace: tools.namespace,
+    values,
+    objects: [...namespace, ...objects],
+    program,
+  })
   session.report(`Wrote ${dir}. Commit it, or run kubectl apply -k ${dir}`)
   // Nothing can be applied until the inspection's namespace is gone.
   if (start.isNewNamespace) await hasNamespace(session)

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { valuesText } from '../../lib/cli/installer/text.ts'
 import { readNode } from '../../lib/cluster-installer/plan/distribution.ts'
 import type { InstallFacts, InstallFinding, NodeInspection } from '../../lib/cluster-installer/plan/facts.ts'
+import { droppedRegistries } from '../../lib/cluster-installer/plan/mirror-values.ts'
 import { inspectionRequest, planInstall } from '../../lib/cluster-installer/plan/plan.ts'
 import {
   blockSettingOf,
@@ -69,7 +70,7 @@ describe('the plan of a new installation', () => {
       program,
       ports: { p2p: 5011 },
     })
-    assert.deepEqual([problems, warnings, values.mirrors], [[], [], undefined])
+    assert.deepEqual([problems, warnings, values.mirrors], [[], [], { '*': {} }])
   })
 
   it('recognizes each distribution by its Nodes', () => {
@@ -152,7 +153,7 @@ describe('the plan of a new installation', () => {
       assert.deepEqual(values, plan(nodes.map(() => ({}))).values)
       assert.deepEqual(
         [values.mirrors, values.registryConfigs, blockSettingOf(values)],
-        [undefined, undefined, undefined],
+        [{ '*': {} }, undefined, undefined],
       )
       // Without the embedded mirror, K3s writes only the files that have an endpoint.
       const lost = files.map((before) => {
@@ -190,6 +191,32 @@ describe('the plan of an upgrade', () => {
       'b.test',
       'docker.io',
     ])
+  })
+
+  it('keeps the other registries of a new installation when one mirror is added and removed', () => {
+    const one = { mirrors: { 'a.test': { endpoint: ['https://cache.test'] } } }
+    const added = upgrade(plan([{}]).values, one).values
+    assert.deepEqual(added.mirrors, { '*': {}, ...one.mirrors })
+    assert.deepEqual(plan([{}], { given: one, addsMirrors: true }).values.mirrors, added.mirrors)
+    assert.deepEqual(upgrade(added, { mirrors: { 'a.test': null } }).values.mirrors, { '*': {} })
+    const only = { mirrors: { ...one.mirrors, '*': null } }
+    assert.deepEqual(upgrade(added, only).values.mirrors, one.mirrors)
+    assert.deepEqual(
+      plan([{}], { given: withRemovalMarks(only, only), addsMirrors: true }).values.mirrors,
+      one.mirrors,
+    )
+  })
+
+  it('lists each registry that it would stop sharing', () => {
+    const dropped = (before: ChartValues, set: ChartValues) =>
+      droppedRegistries(release('0.9.0', before), upgrade(before, set).values)
+    assert.deepEqual(dropped({}, { mirrors: { 'a.test': {} } }), ['*'])
+    assert.deepEqual(dropped({}, { mirrors: null }), ['*'])
+    assert.deepEqual(dropped(copied, { mirrors: { 'a.test': null } }), ['a.test'])
+    assert.deepEqual(dropped(copied, { mirrors: { 'a.test': null, '*': {} } }), [])
+    assert.deepEqual(dropped(copied, {}), [])
+    const edited = { ...release('0.9.0', copied), written: { image: '', registries: ['a.test', 'b.test'] } }
+    assert.deepEqual(droppedRegistries(edited, copied), ['b.test'])
   })
 
   it('removes a key that --set gives the value null, and never shares more as a result', () => {

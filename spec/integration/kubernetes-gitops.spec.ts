@@ -14,7 +14,8 @@ import { codeBlocks } from '../support/manual.ts'
 import { writeK3sHosts, writeK3sKeys } from './kubernetes/k3s-files.ts'
 
 const programs = await findKubernetes()
-const dir = 'clusters/prod/starling'
+const dir = 'infrastructure/starling'
+const helm3 = 'missing' in programs ? '' : programs.helm3
 const app = 'docker.io/team/app:1'
 const [write = '', apply = ''] = codeBlocks('docs/kubernetes.md', 'sh', 'Install from Git').map((block) =>
   block.trim(),
@@ -23,15 +24,19 @@ const [write = '', apply = ''] = codeBlocks('docs/kubernetes.md', 'sh', 'Install
 describe('an installation from a directory', { skip: 'missing' in programs && programs.missing }, () => {
   let cluster: KubeCluster
   let shell: Shell
-  const checksums = () => shell(`sha256sum ${dir}/*`)
+  const checksums = () => shell(`find ${dir} -type f | sort | xargs sha256sum`)
   const storedParts = async () =>
     (await shell('kubectl get configmaps -n starling -o name')).match(/starling-program-.*/g) ??
     ([] as string[])
 
-  async function problemsAfterRollout(): Promise<string[]> {
-    await shell('kubectl rollout status -n starling daemonset/starling --timeout=280s')
+  const remainingObjects = () =>
+    shell(`kubectl get -A -l app.kubernetes.io/name=starling -o name \\
+      clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings,roles,serviceaccounts,services,secrets,jobs`)
+
+  async function problemsAfterRollout(namespace = 'starling'): Promise<string[]> {
+    await shell(`kubectl rollout status -n ${namespace} daemonset/starling --timeout=280s`)
     const { nodes }: ClusterHealthView = JSON.parse(
-      await shell('kubectl starling status --wait 2m --output json'),
+      await shell(`kubectl starling status -n ${namespace} --wait 2m --output json`),
     )
     assert.equal(nodes.length, 2)
     return nodes.flatMap(({ problems }) => problems.map(({ code }) => code))
@@ -79,6 +84,7 @@ describe('an installation from a directory', { skip: 'missing' in programs && pr
   })
 
   it('writes the same bytes again, and leaves the running program alone', async () => {
+    await shell(`echo '# Agreed with the platform team.' >>${dir}/values.yaml`)
     const before = [await checksums(), await storedParts()]
     await shell(write)
     assert.match(await failingOutput(shell, 'kubectl starling install'), /ALREADY_INSTALLED/)
@@ -113,13 +119,92 @@ describe('an installation from a directory', { skip: 'missing' in programs && pr
       'true\n',
     )
     assert.equal(parse(await shell(`cat ${dir}/values.yaml`)).podLabels.team, 'platform')
+    assert.match(await shell(`cat ${dir}/values.yaml`), /# Agreed with the platform team/)
     await cluster.registry.stop()
     await runPod(cluster, 'after', { image: app, on: cluster.machines[1] ?? assert.fail() })
   })
 
   it('uninstalls, and releases the pins on the nodes', async () => {
-    await shell(`kubectl starling uninstall; kubectl delete --ignore-not-found --wait=false -k ${dir}`)
+    await shell('kubectl starling uninstall')
+    assert.equal(await remainingObjects(), '')
     for (const machine of cluster.machines)
       assert.doesNotMatch(await machine.type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q'), /starling-pod@/)
+  })
+
+  it('installs with Helm although a directory has left its ClusterRole, and keeps the other mirrors beside a new one', async () => {
+    await cluster.registry.start()
+    await shell(
+      `kubectl kustomize ${dir} | kubectl apply -f - -l app.kubernetes.io/name=starling --dry-run=client -o json >all.json`,
+    )
+    const { items } = JSON.parse(await shell('cat all.json'))
+    const roles = items.filter(({ kind }: { kind: string }) => kind.startsWith('ClusterRole'))
+    await cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind: 'List', items: roles }))
+    const mirrors = async () =>
+      JSON.parse(await shell('helm get values starling -n starling -o json')).mirrors
+    await shell(`kubectl starling install --set 'mirrors.a\\.test.endpoint={https://cache.test}'`)
+    assert.deepEqual(Object.keys(await mirrors()), ['*', 'a.test'])
+    const plan = await shell(`kubectl starling install --set 'mirrors.a\\.test=null,mirrors.*=null'`)
+    assert.match(plan, /^stops sharing:/m)
+    assert.equal(await mirrors(), null)
+    await shell('kubectl starling uninstall; kubectl delete namespace starling')
+  })
+
+  it('runs in the namespace that an overlay sets, and still restricts the changes to Nodes', async () => {
+    await shell(`${write} --set startupTaint=true,resolveTags=current`)
+    await shell(
+      `mkdir overlay; echo '{namespace: mirrors, resources: [../${dir}]}' >overlay/kustomization.yaml`,
+    )
+    await shell('kubectl apply -k overlay')
+    assert.deepEqual(await problemsAfterRollout('mirrors'), [])
+    assert.equal(await shell('kubectl get namespace starling --ignore-not-found'), '')
+    const cordon = 'kubectl patch node node-1 --dry-run=server -p \'{"spec": {"unschedulable": true}}\''
+    assert.match(
+      await failingOutput(shell, `${cordon} --as system:serviceaccount:mirrors:starling`),
+      /ValidatingAdmissionPolicy/,
+    )
+    // Neither an administrator's wildcard nor another account's permission for Nodes is restricted.
+    await shell(`kubectl create clusterrolebinding bot --clusterrole cluster-admin --serviceaccount default:bot
+      ${cordon} --as system:serviceaccount:default:bot
+      kubectl create clusterrole patcher --verb get,patch --resource nodes
+      kubectl create clusterrolebinding patcher --clusterrole patcher --serviceaccount default:patcher
+      ${cordon} --as system:serviceaccount:default:patcher`)
+    // A renamed account is restricted through its role.
+    await shell(
+      'kubectl create clusterrolebinding renamed --clusterrole starling.starling --serviceaccount default:renamed',
+    )
+    assert.match(
+      await failingOutput(shell, `${cordon} --as system:serviceaccount:default:renamed`),
+      /ValidatingAdmissionPolicy/,
+    )
+  })
+
+  it('applies an image that a bot or an overlay has changed', async () => {
+    const { repository, tag = '' } = parseReference(nodeReference)
+    await cluster.registry.store(repository, 'next', await nodeImage())
+    await shell(`sed -i 's/:${tag}/:next/' ${dir}/agent/starling.yaml; kubectl apply -k overlay`)
+    assert.deepEqual(await problemsAfterRollout('mirrors'), [])
+    await shell(`echo 'images: [{name: docker.io/library/node, newTag: other}]' >>${dir}/kustomization.yaml
+      kubectl apply --server-side --force-conflicts --dry-run=server -k overlay`)
+    assert.match(await shell(`${write} -n mirrors --dry-run=client`), /node:next/)
+    assert.match(await shell(`${write} --dry-run=client 2>&1 || [ $? = 2 ]`), /--namespace mirrors/)
+    await shell('kubectl starling uninstall -n mirrors')
+    assert.equal(await remainingObjects(), '')
+  })
+
+  it('stores each directory as a Helm release, as Fleet does', async (test) => {
+    const bundles = (await shell(`cd ${dir}; dirname */fleet.yaml`)).trim().split('\n')
+    await shell(
+      `mkdir chart chart/templates; echo '{apiVersion: v2, name: bundle, version: 0.0.0}' >chart/Chart.yaml`,
+    )
+    // Fleet passes the manifests through a post-renderer, so the release has them once.
+    for (const bundle of bundles.toReversed()) {
+      await shell(`printf '#!/bin/sh\\nkubectl kustomize ${dir}/${bundle}\\n' >render; chmod +x render
+        KUBECONFIG=${cluster.control.kubeconfig} ${helm3} install ${bundle} chart -n starling --create-namespace --take-ownership --post-renderer ./render`)
+      const stored = await shell(
+        `kubectl get secret -n starling -l name=${bundle} -o jsonpath={..data.release} | base64 -d | wc -c`,
+      )
+      test.diagnostic(`${bundle}: ${stored.trim()} bytes`)
+    }
+    assert.deepEqual(await problemsAfterRollout(), [])
   })
 })

@@ -56,7 +56,7 @@ function addInstall(program: Command, context: CliContext): void {
     )
     .option(
       '--output-dir <directory>',
-      'write manifests for Flux, Argo CD or kubectl apply -k instead of installing',
+      'write manifests for Flux, Argo CD, Fleet or kubectl apply -k instead of installing',
     )
     .option('--node-image <reference>', 'mirror of the Node.js image (default tag: the tested version)')
     .addOption(
@@ -71,7 +71,7 @@ function addInstall(program: Command, context: CliContext): void {
       'after',
       examples(
         ['kubectl starling install --context staging --dry-run', 'Check a cluster'],
-        ['kubectl starling install --output-dir clusters/prod/starling', 'Install or upgrade through Git'],
+        ['kubectl starling install --output-dir infrastructure/starling', 'Install or upgrade through Git'],
         ['kubectl starling install --node-image registry.example.com/node', 'Install without Docker Hub'],
       ),
     )
@@ -90,8 +90,10 @@ function addInstall(program: Command, context: CliContext): void {
         ? { ...context, write: (lines: string) => context.write(asComments(lines)) }
         : context
       await runInstaller(output, kubectlOptions, options, async (session) => {
+        const { given, addsMirrors } = await parseValues(session.tools, helmArgs, input)
         const request: ClusterInstallOptions = {
-          given: mergeValues(await parseValues(session.tools, helmArgs, input), image),
+          given: mergeValues(given, image),
+          addsMirrors,
           dryRun: options.dryRun,
           showPlan(plan, facts, image) {
             session.report(`\n${planText(plan, facts, image, options.namespace)}`)

@@ -1,14 +1,15 @@
-import { toYaml } from '../../cluster-installer/manifest-dir.ts'
 import { redactValues } from '../../cluster-installer/plan/credentials.ts'
 import { rancherDataDir } from '../../cluster-installer/plan/distribution.ts'
-import type { InstallFacts, InstallPlan } from '../../cluster-installer/plan/facts.ts'
+import type { HelmRelease, InstallFacts, InstallPlan } from '../../cluster-installer/plan/facts.ts'
 import { keptText } from '../../cluster-installer/plan/keep-values.ts'
+import { droppedText } from '../../cluster-installer/plan/mirror-values.ts'
 import { outageText } from '../../cluster-installer/plan/outage-values.ts'
 import { sharedRegistries } from '../../cluster-installer/plan/registry-policy.ts'
 import { tagsText } from '../../cluster-installer/plan/tag-values.ts'
 import { valueChanges } from '../../cluster-installer/plan/value-changes.ts'
 import { blockSettingOf, type ChartValues, peerPortsText } from '../../cluster-installer/plan/values.ts'
 import type { ClusterRemoval } from '../../cluster-installer/uninstall.ts'
+import { toYaml } from '../../cluster-installer/yaml-text.ts'
 import { someOf } from '../../core/some-of.ts'
 import { formatFacts } from '../output.ts'
 
@@ -22,11 +23,12 @@ export function planText(plan: InstallPlan, facts: InstallFacts, image: string, 
   const dataDir = rancherDataDir(effective.containerd?.contentPath)
   return formatFacts([
     ['plan', `${actionText(facts)} in the namespace ${namespace}`],
-    ['changes', release === undefined ? [] : changeLines(release.values, plan.values)],
+    ['changes', release === undefined ? [] : changeLines(release, plan.values, image)],
     ['nodes', someOf([...inspections.keys()]) || 'not inspected, so this plan is incomplete'],
     ['distribution', `${plan.distribution} (${dataDir ?? effective.containerd?.socket})`],
     ['image', image],
     ['registries', registriesText(sharedRegistries(effective)) || 'none'],
+    ['stops sharing', release === undefined ? [] : droppedText(release, plan.values)],
     ['no default endpoint', when(blocked.length, registriesText(blocked))],
     [
       'private',
@@ -48,10 +50,14 @@ function actionText({ release, program }: InstallFacts): string {
   return `upgrade Starling ${release.version} to ${program.version}`
 }
 
-function changeLines(before: ChartValues, after: ChartValues): string[] {
+function changeLines({ values: before, written }: HelmRelease, after: ChartValues, image: string): string[] {
   const lines = valueChanges(before, after).map(
     ({ key, before = 'not set', after = 'not set' }) => `${key}: ${before} → ${after}`,
   )
+  if (written !== undefined && written.image !== image) {
+    const option = after.image?.repository ? '--image' : '--node-image'
+    lines.push(`the image in the manifests, ${written.image}; to keep it, pass it with ${option}`)
+  }
   if (before.program?.digest !== after.program?.digest) lines.push('the program, which restarts the pods')
   return lines.length === 0 ? ['none'] : lines
 }

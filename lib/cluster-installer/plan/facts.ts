@@ -66,6 +66,8 @@ export interface HelmRelease {
   readonly version: string
   /** Only the values that were passed to Helm. */
   readonly values: ChartValues
+  /** The content of a directory's manifests. It differs from `values` after an edit of either. */
+  readonly written?: { readonly image: string; readonly registries: readonly string[] }
 }
 
 /** The chart's `program` value. */
@@ -82,6 +84,8 @@ export interface InstallFacts {
   readonly presets: Readonly<Record<string, ChartValues>>
   /** The values from the command line. */
   readonly given: ChartValues
+  /** Whether `given.mirrors` has only single entries from `--set`, rather than a complete list. */
+  readonly addsMirrors?: boolean
   readonly release: HelmRelease | undefined
   readonly nodes: readonly KubeNode[]
   /** The ports of the running Starling pod, by node. */

@@ -1,6 +1,7 @@
 import { distributionOf, mostCommon, presetOf } from './distribution.ts'
 import type { InspectionRequest, InstallFacts, InstallFinding, InstallPlan } from './facts.ts'
 import { initialKeepValues } from './keep-values.ts'
+import { initialMirrorValues } from './mirror-values.ts'
 import { nodeProblems, nodeWarnings } from './node-findings.ts'
 import { selectNodes } from './node-selection.ts'
 import { initialOutageValues } from './outage-values.ts'
@@ -66,18 +67,19 @@ export function inspectionRequest(facts: InstallFacts): InspectionRequest {
   }
 }
 
-function chosenValues({ release, given }: InstallFacts): ChartValues {
+function chosenValues({ release, given, addsMirrors = false }: InstallFacts): ChartValues {
+  const before = release?.values ?? initialMirrorValues(given, addsMirrors)
   // Before 0.7.0, an image was required rather than chosen, and it contains the old version.
   const dropsImage = /^0\.[0-6]\./.test(release?.version ?? '') && !given.image?.tag && !given.image?.digest
   // As in registries.yaml, "*" needs no value. An old values file that the release already has keeps its old meaning.
   const hasBareWildcard = given.mirrors?.['*'] === null && release?.values.mirrors?.['*'] !== null
   const merged = mergeValues(
-    release?.values ?? {},
+    before,
     dropsImage ? { image: { repository: '', tag: '', digest: '' } } : {},
     given,
     hasBareWildcard ? { mirrors: { '*': {} } } : {},
   )
-  return withoutRemovedKeys(merged, release?.values ?? {})
+  return withoutRemovedKeys(merged, before)
 }
 
 function imageWarnings({ release }: InstallFacts, values: ChartValues): InstallFinding[] {

@@ -65,7 +65,7 @@ export function installedReleaseTests(getCluster: () => KubeCluster, shell: Shel
     const { mirrors, registryConfigs, config, private: mode } = await values()
     assert.deepEqual(
       [mirrors, registryConfigs, config, mode],
-      [undefined, undefined, undefined, 'credentials'],
+      [{ '*': {} }, undefined, undefined, 'credentials'],
     )
     assert.ok(!(await shell('helm get all starling -n starling')).includes(nodeCredential))
     assert.doesNotMatch(await nodes()[0].type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q'), /install-check/)
