@@ -28,7 +28,8 @@ export interface LayoutWatchOptions {
 /** Watches an image layout and reports its changes until it disappears. */
 export class LayoutWatch {
   readonly #options: LayoutWatchOptions
-  readonly #unsettled = new Map<Digest, number>()
+  /** Each write replaces its blob's entry. */
+  readonly #unsettled = new Map<Digest, { readonly sinceMs: number }>()
   #scan: Scan = emptyScan
   #images: readonly StoreImage[] = []
   #skipped = 0
@@ -130,15 +131,17 @@ export class LayoutWatch {
   async #scanSettled(known: Scan, everything: boolean): Promise<Scan> {
     const { path, clock, log, metrics } = this.#options
     const now = clock.monotonicMs()
-    const written = new Set(this.#unsettled.keys())
+    const written = new Map(this.#unsettled)
     const scan = await scanBlobs(path, this.#images, known, (digest) => !everything && !written.has(digest))
     if (scan.truncated && !known.truncated)
       log.warn({}, 'the image layout exceeds the scan limits; the remaining content is not shared')
     const blobs = new Map(scan.blobs)
-    for (const [digest, sinceMs] of this.#unsettled) {
+    for (const [digest, write] of this.#unsettled) {
       const sameSize = known.blobs.get(digest)?.sizeBytes === scan.blobs.get(digest)?.sizeBytes
-      if (now - sinceMs >= settleMs || sameSize) this.#unsettled.delete(digest)
-      else if (blobs.delete(digest))
+      // The scan may have read the size before a write that happened meanwhile, and that write may be the last.
+      const isCurrent = written.get(digest) === write
+      if (isCurrent && (now - write.sinceMs >= settleMs || sameSize)) this.#unsettled.delete(digest)
+      else if (!sameSize && blobs.delete(digest))
         metrics.count('starling_store_skipped_total', { reason: 'being-written' })
     }
     return { ...scan, blobs }
@@ -148,7 +151,7 @@ export class LayoutWatch {
     if (written !== undefined) {
       const isKnown = this.#unsettled.has(written)
       if (isKnown || this.#unsettled.size < maxUnsettled)
-        this.#unsettled.set(written, this.#options.clock.monotonicMs())
+        this.#unsettled.set(written, { sinceMs: this.#options.clock.monotonicMs() })
       // The blob is already withheld, and rescanning on every write would saturate a core.
       if (isKnown) return
     }
@@ -159,7 +162,7 @@ export class LayoutWatch {
   /** Returns the time until the next modified blob counts as complete, or undefined if none is pending. */
   #settledInMs(): number | undefined {
     if (this.#unsettled.size === 0) return undefined
-    const firstMs = this.#unsettled.values().reduce((a, b) => Math.min(a, b))
+    const firstMs = Math.min(...this.#unsettled.values().map(({ sinceMs }) => sinceMs))
     return Math.max(0, firstMs + settleMs - this.#options.clock.monotonicMs())
   }
 

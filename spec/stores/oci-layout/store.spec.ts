@@ -1,5 +1,16 @@
 import assert from 'node:assert/strict'
-import { appendFile, chmod, mkdir, mkdtemp, open, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import files, {
+  appendFile,
+  chmod,
+  mkdir,
+  mkdtemp,
+  open,
+  rename,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, it } from 'node:test'
@@ -196,6 +207,32 @@ describe('the OCI image layout store', () => {
       change.type === 'blob-put' ? [change.blob.sizeBytes] : [],
     )
     assert.deepEqual(sizes, [size])
+  })
+
+  it('reports a blob whose last write happens while a scan reads its size', async (t) => {
+    const image = await buildImage({ seed: 'during-scan', layers: [{ sizeBytes: 1000 }] })
+    await writeOciLayout(path, [])
+    const told = await Recording.of(store)
+    const { digest, size } = image.layers[0]!
+    const file = blobPath(path, digest)
+    const { lstat } = files
+    let isWritten = false
+    const spy = t.mock.method(files, 'lstat', async (name: string) => {
+      const stats = await lstat(name)
+      if (name !== file || isWritten) return stats
+      isWritten = true
+      await appendFile(file, await expectedBytes(image, digest))
+      // The event arrives before the scan continues with the earlier size.
+      await new Promise((resolve) => setTimeout(resolve, 50))
+      return stats
+    })
+    syncBuiltinESMExports()
+    t.after(() => {
+      spy.mock.restore()
+      syncBuiltinESMExports()
+    })
+    await writeFile(file, '')
+    await eventually(() => told.view.blobs.get(digest)?.sizeBytes === size)
   })
 
   it('does not rescan on every write to a blob', async () => {
