@@ -32,10 +32,19 @@ export const keepBudgetSchema = text(
   { default: '100GiB' },
 )
 
+/** `docker.io/nginx` is the official image, as in a pod, and also the prefix of that user's images. `docker.io/nginx/*` is only the latter. */
+function prefixesOf(text: string): string[] {
+  const name = privateNameOf(text) ?? text
+  const [, official] = (!/[/*]$/.test(text) && /^docker\.io\/(?!library$)([^/]+)$/.exec(name)) || []
+  return official === undefined ? [name] : [name, `docker.io/library/${official}`]
+}
+
 /** Returns undefined if there are no rules. */
 export function normaliseKeep(keep: KeepDocument, budget: string): KeepConfig | undefined {
   if (keep.length === 0) return undefined
-  const rules = keep.map(({ images, copies }) => ({ images: privateNameOf(images) ?? images, copies }))
+  const rules = keep.flatMap(({ images, copies }) =>
+    prefixesOf(images).map((prefix) => ({ images: prefix, copies })),
+  )
   return { rules, budgetBytes: parseSizeBytes(budget) ?? 0 }
 }
 
@@ -76,7 +85,7 @@ export function normaliseKeepUsed(document: Required<KeepUsedDocument>): KeepUse
     periodMs: parseDurationMs(period) ?? 0,
     copies,
     budget: parseDiskShare(budget) ?? { bytes: 0 },
-    exclude: exclude.flatMap((name) => privateNameOf(name) ?? []),
+    exclude: exclude.flatMap(prefixesOf),
     crossZones,
     evictionPercent,
   }

@@ -4,11 +4,23 @@ const sizeUnitsBytes = {
   KB: 1e3,
   MB: 1e6,
   GB: 1e9,
+  TB: 1e12,
   KiB: 2 ** 10,
   MiB: 2 ** 20,
   GiB: 2 ** 30,
   TiB: 2 ** 40,
+  // The suffixes of Kubernetes quantities.
+  k: 1e3,
+  M: 1e6,
+  G: 1e9,
+  T: 1e12,
+  Ki: 2 ** 10,
+  Mi: 2 ** 20,
+  Gi: 2 ** 30,
+  Ti: 2 ** 40,
 } as const
+
+export const sizeUnits: readonly string[] = Object.keys(sizeUnitsBytes)
 
 /** Parses `500ms`, `30s` or `1m30s` into milliseconds; undefined if the text is not a duration. */
 export function parseDurationMs(text: string): number | undefined {
@@ -20,10 +32,10 @@ export function parseDurationMs(text: string): number | undefined {
   return total
 }
 
-/** Parses `64MiB`, `10GB` or `0B` into bytes; undefined if the text is not a size. */
+/** Parses `64MiB`, `20Gi`, `10GB` or `0B` into bytes; undefined if the text is not a size. */
 export function parseSizeBytes(text: string): number | undefined {
-  const match = /^(\d+(?:\.\d+)?)(B|KB|MB|GB|KiB|MiB|GiB|TiB)$/.exec(text)
-  if (match === null) return undefined
+  const match = /^(\d+(?:\.\d+)?)([A-Za-z]+)$/.exec(text)
+  if (match === null || !sizeUnits.includes(match[2] ?? '')) return undefined
   return Math.round(Number(match[1]) * sizeUnitsBytes[match[2] as keyof typeof sizeUnitsBytes])
 }
 

@@ -61,7 +61,8 @@ describe('durations and sizes', () => {
       assert.equal(parseDurationMs(text), undefined, text)
     assert.equal(parseSizeBytes('64MiB'), 64 * 2 ** 20)
     assert.equal(parseSizeBytes('1.5KB'), 1500)
-    for (const text of ['', '64', 'MiB', '-1B', '1 MiB', '1mb'])
+    assert.deepEqual(['20Gi', '512Mi', '20G', '1TB'].map(parseSizeBytes), [20 * 2 ** 30, 2 ** 29, 20e9, 1e12])
+    for (const text of ['', '64', 'MiB', '-1B', '1 MiB', '1mb', '1m', '1constructor'])
       assert.equal(parseSizeBytes(text), undefined, text)
   })
 

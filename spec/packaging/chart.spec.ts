@@ -101,7 +101,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
 
   it('passes keepUsed and the keep rules to the nodes', async () => {
     const { keepUsed, keep } = await configWith(
-      'keepUsed.enabled=true,keepUsed.budget=2GiB,config.keep[0].images=r.test,config.keep[0].copies=3',
+      'keepUsed.enabled=true,keepUsed.budget=2Gi,config.keep[0].images=r.test,config.keep[0].copies=3',
     )
     assert.partialDeepStrictEqual(keepUsed, { copies: 2, budget: { bytes: 2 ** 31 } })
     assert.deepEqual(keep?.rules, [{ images: 'r.test', copies: 3 }])
