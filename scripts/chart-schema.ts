@@ -8,13 +8,12 @@ import { join } from 'node:path'
 import { configJsonSchema, containerdStore } from '../lib/config/config-schema.ts'
 import { type TextFormatName, textFormats } from '../lib/config/formats.ts'
 import type { Schema } from '../lib/config/schema-parts.ts'
-import { parseDurationMs, parseSizeBytes } from '../lib/core/units.ts'
+import { parseDurationMs, parseSizeBytes, sizeUnits } from '../lib/core/units.ts'
 import { projectDir } from '../spec/support/project.ts'
 
 export const valuesSchemaFile = join(projectDir, 'deploy', 'helm', 'starling', 'values.schema.json')
 
 const durationUnits = ['ms', 's', 'm', 'h', 'd']
-const sizeUnits = ['B', 'KB', 'MB', 'GB', 'KiB', 'MiB', 'GiB', 'TiB']
 const minRateBytes = 256 * 2 ** 10
 
 const amount = String.raw`\d+(\.\d+)?`
