@@ -16,6 +16,7 @@ import { dockerPaths, isReadByDocker } from './docker-daemon.ts'
 import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-coverage.ts'
 import { type HostsSnapshot, readHostsSnapshot, unknownHosts } from './hosts-snapshot.ts'
 import type { HostsSupport } from './hosts-support.ts'
+import { removeDefaultCopies } from './stopped-hosts.ts'
 
 /** Limits how long the mirror is missing after K3s or RKE2 regenerates `certs.d`. */
 const pollIntervalMs = 2_000
@@ -140,9 +141,11 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     },
     async stop() {
       await poll.stop()
-      if (wanted?.config.manageHosts !== true || wanted.config.removeHostsAtStop !== true) return
+      if (wanted?.config.manageHosts !== true) return
       const { config, registries } = wanted
       await attempt(async () => {
+        if (config.removeHostsAtStop !== true)
+          return void (await removeDefaultCopies({ config, registries, askHostsSupport }))
         await configureHosts({ config, registries, withoutMirror: true, askHostsSupport })
         log.info({ certsDir: config.certsDir }, 'removed the mirror from hosts.toml')
         return undefined

@@ -5,10 +5,12 @@ import { it, type TestContext } from 'node:test'
 import { parse } from 'smol-toml'
 import { parseConfig } from '../../../lib/config/config-file.ts'
 import { type ConfigureOptions, cleanupHosts, configureHosts } from '../../../lib/config/hosts/configure.ts'
+import { createHostsTomlSync } from '../../../lib/config/hosts/hosts-toml-sync.ts'
 import { upstreamHosts } from '../../../lib/config/hosts/upstream-hosts.ts'
 import { maxWildcardCopies } from '../../../lib/config/hosts/wildcard-copies.ts'
 import { parseRegistries } from '../../../lib/config/registries-file.ts'
 import { initTrust } from '../../../lib/trust/init.ts'
+import { quietPorts } from '../../support/store-testing.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { embeddedTable, startK3s } from './k3s-model.ts'
 
@@ -38,6 +40,8 @@ async function setUp(t: TestContext, yaml: string, settings = {}) {
     }
   return {
     certsDir,
+    config,
+    registries,
     read,
     order: async (folder: string) => Object.keys((await read(folder)).host),
     upstream: async (registry: string) =>
@@ -110,6 +114,29 @@ it('updates the copies with _default, and limits their number', async (t) => {
     assert.deepEqual(await order(name), [mirror, 'https://cache.test', ...attempts(`https://${name}`)])
   assert.equal((await readdir(certsDir)).length, 1 + maxWildcardCopies)
 })
+
+for (const [mirrors, hasOwnDefault, remaining] of [
+  ['{"*": {}}', true, ['_default', 'own.test']],
+  ['{"*": {}}', false, ['_default', 'own.test']],
+  [
+    '{a.test: {}, b.test: {endpoint: ["https://cache.test"]}, own.test: {}}',
+    true,
+    ['_default', 'b.test', 'own.test'],
+  ],
+  ['{a.test: {}}', false, ['a.test', 'own.test']],
+] as const)
+  it(`a node with the mirrors ${mirrors} leaves no copy of ${hasOwnDefault ? "the operator's" : 'a generated'} _default when it stops`, async (t) => {
+    const { certsDir, config, registries } = await setUp(t, `mirrors: ${mirrors}`)
+    for (const folder of hasOwnDefault ? ['_default', 'own.test'] : ['own.test']) {
+      await mkdir(join(certsDir, folder))
+      await writeFile(join(certsDir, folder, 'ca.crt'), await readFile(config.trust.serverCa))
+    }
+    const sync = createHostsTomlSync({ ...quietPorts(), usedRegistries: () => ['a.test'] })
+    await sync.write({ config, registries })
+    assert.ok((await readdir(certsDir)).includes('a.test'))
+    await sync.stop()
+    assert.deepEqual([await readdir(certsDir), sync.problem()], [remaining, undefined])
+  })
 
 it('removes the copies of a _default that was edited manually', async (t) => {
   const { certsDir, configure } = await setUp(t, 'mirrors: {"*": {}}')
