@@ -1,6 +1,7 @@
 // Removes the mirror from hosts.toml while this node cannot serve pulls: while it waits for a server at startup, or after a failed start.
 
 import { configureHosts, hasBrokenMirrorEntry } from '../config/hosts/configure.ts'
+import { removeDefaultCopies } from '../config/hosts/stopped-hosts.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { describeError } from '../core/errors.ts'
 import type { Logger } from '../core/ports.ts'
@@ -17,7 +18,15 @@ export async function withdrawIfBroken(config: NodeConfig, log: Logger): Promise
  * then. Never rejects.
  */
 export async function withdrawAfterFailedStart(config: NodeConfig, log: Logger): Promise<void> {
-  if (config.manageHosts !== true || config.removeHostsAtStop !== true) return withdrawIfBroken(config, log)
+  if (config.manageHosts !== true) return
+  if (config.removeHostsAtStop !== true) {
+    await withdrawIfBroken(config, log)
+    // The reason of the failed start is reported, and may also prevent this.
+    const removal = readSharedRegistries(config).then((registries) =>
+      removeDefaultCopies({ config, registries }),
+    )
+    return void (await removal.catch(() => {}))
+  }
   await withdraw(config, log)
   const { removeUnusedKeys } = await import('../supervisor/own-certificates.ts')
   await removeUnusedKeys(config).catch((error: unknown) =>
