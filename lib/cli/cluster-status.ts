@@ -6,6 +6,7 @@ import { StarlingError } from '../core/errors.ts'
 import type { OutageReadiness } from '../core/outage-readiness.ts'
 import { formatSize } from '../core/units.ts'
 import type { OpsClient } from '../ops/client.ts'
+import { groupProblems, withoutColon } from '../ops/page/problem-groups.js'
 import { outageLines } from './outage-text.ts'
 import { formatFacts, formatTable, listSome } from './output.ts'
 import type { Paint } from './terminal.ts'
@@ -13,7 +14,6 @@ import type { Paint } from './terminal.ts'
 const pollIntervalMs = 1000
 /** Beyond this many rows, the table lists only the nodes that need attention. */
 const maxRows = 50
-const maxMessagesPerCode = 3
 
 const paints: Readonly<Record<string, Paint>> = {
   healthy: 'green',
@@ -127,25 +127,30 @@ function keptLines(nodes: readonly NodeHealthView[]): string[] {
   return all.length === 0 ? [] : [`${sum('usedBytes')} of images, in a budget of ${sum('budgetBytes')}`]
 }
 
-/** Groups the problems by code, and the nodes by message. */
+/** States each problem once, with its nodes. */
 function problemLines(nodes: readonly NodeHealthView[]): string[] {
   const all = nodes
     .flatMap(({ name, problems }) => problems.map((problem) => ({ ...problem, name })))
     .sort((a, b) => Number(b.severity === 'error') - Number(a.severity === 'error'))
   const byCode = Map.groupBy(all, ({ code, severity }) => `${code} (${severity})`)
-  const namesOf = (group: typeof all) => listSome(group.map(({ name }) => name))
-  return [...byCode].flatMap(([heading, group]) => {
-    const byMessage = [
-      ...Map.groupBy(group, ({ message, count }) =>
-        count > 1 ? `${message} (and ${count - 1} more)` : message,
-      ),
-    ]
-    const rest = byMessage.splice(maxMessagesPerCode).flatMap(([, same]) => same)
-    return [
-      heading,
-      ...byMessage.map(([message, same]) => `  ${namesOf(same)}: ${message}`),
-      ...(rest.length > 0 ? [`  also on ${namesOf(rest)}`] : []),
-      `  Fix: ${group[0]?.fix}.`,
-    ]
+  const namesOf = (reports: typeof all) => listSome(reports.map(({ name }) => name))
+  const alsoOn = (reports: typeof all) => (reports.length > 0 ? [`also on ${namesOf(reports)}`] : [])
+  const lineOf = (reports: typeof all, text: string) => {
+    const more = Math.max(...reports.map(({ count }) => count - 1))
+    const isEqual = reports.every(({ count }) => count === more + 1)
+    return `${namesOf(reports)}: ${text}${more > 0 ? ` (and ${isEqual ? '' : 'up to '}${more} more)` : ''}`
+  }
+  return [...byCode].flatMap(([heading, reports]) => {
+    const { groups, others } = groupProblems(reports)
+    const lines = groups.flatMap(({ all: same, rest, cases, others }) =>
+      cases.length === 1
+        ? lineOf(same, `${cases[0]?.what}${rest}`)
+        : [
+            ...cases.map(({ what, reports }) => lineOf(reports, withoutColon(what))),
+            ...alsoOn(others),
+            ...(rest === '' ? [] : [`On each:${rest}`]),
+          ],
+    )
+    return [heading, ...[...lines, ...alsoOn(others), `Fix: ${reports[0]?.fix}.`].map((line) => `  ${line}`)]
   })
 }

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { clusterText } from '../../lib/cli/cluster-status.ts'
 import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
 import { problem, problemCatalog } from '../../lib/core/problems.ts'
+import { groupProblems } from '../../lib/ops/page/problem-groups.js'
 import { attention, headline } from '../../lib/ops/page/summary.js'
 import { commonDomain, someOf, withoutDomain } from '../../lib/ops/page/words.js'
 import { fakeClusterHealth, fakeLoad } from '../support/fake-health.ts'
@@ -113,6 +115,54 @@ describe('the problem list', () => {
         ['DISK_LOW', 'node-1, node-2 and node-3'],
         ['CLOCK_SKEWED', 'node-3'],
       ],
+    )
+  })
+
+  it('states each cause once and each image with its own nodes, as starling status does', () => {
+    const failing = (image: string, cause = 'outage: refused') =>
+      problem('PULL_FAILING', `cannot pull ${image}: ${cause}`)
+    const own = failing('r.test/one:1')
+    const reports = [
+      own,
+      failing('r.test/two:1'),
+      failing('r.test/two:1'),
+      failing('r.test/three:1', 'denied'),
+    ]
+    const healthy = fakeClusterHealth({ 'node-2': [], 'node-3': [], 'node-4': [] })
+    const nodes = healthy.nodes.map((node, index) => ({
+      ...node,
+      problems: [{ ...reports[index]!, count: 1 }],
+    }))
+    const cluster = { ...healthy, nodes }
+    const words = (text: string) => text.match(/node-\d|one|two|three|outage|denied/g)?.join(' ')
+    for (const problemDetails of [[own], []]) {
+      const status = {
+        ...view.status(),
+        problems: problemDetails.map(({ message }) => message),
+        problemDetails,
+      }
+      const seen =
+        problemDetails.length > 0
+          ? cluster
+          : { ...cluster, nodes: nodes.map((node) => ({ ...node, self: false })) }
+      assert.deepEqual(
+        attention(status, seen).map(({ nodes, what, rest }) => [words(nodes ?? ''), words(what + rest)]),
+        [
+          ['node-1 node-2 node-3', 'one node-1 two node-2 node-3 outage'],
+          ['node-4', 'three denied'],
+        ],
+      )
+    }
+    const [, problems = ''] = /PULL_FAILING(.*?)Fix/s.exec(clusterText(cluster)) ?? []
+    assert.equal(words(problems), 'node-1 one node-2 node-3 two outage node-4 three denied')
+  })
+
+  it('joins a truncated message with the complete one, and limits the explanations', () => {
+    const messages = ['a: it is do…', 'b: it is down', 'c: 1', 'c: 2', 'c: 3']
+    const { groups, others } = groupProblems(messages.map((message) => ({ message })))
+    assert.deepEqual(
+      [groups.map(({ all }) => all.length), groups[0]?.rest, others.length],
+      [[2, 1, 1], ' it is down', 1],
     )
   })
 

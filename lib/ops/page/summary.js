@@ -1,3 +1,4 @@
+import { endOfWhat, groupProblems, restOf, withoutColon } from './problem-groups.js'
 import { counted, percent, sizeText, someOf, withLocalTimes } from './words.js'
 
 /** @import { PeerView, StatusView } from '../../core/ops-view.ts' */
@@ -88,41 +89,71 @@ export function attention({ name, sharing, problems, problemDetails = [], contac
     node.self || (isDown(node) && contacts.some((contact) => contact.startsWith(`${node.name} `)))
   const peers = cluster?.nodes.filter((node) => !isListed(node)) ?? []
   const reported = peers.flatMap(({ name, problems }) => problems.map((problem) => ({ ...problem, name })))
-  // A peer's problem joins this node's entry with the same message, or else the first one with its code.
-  const ownDetails = problemDetails.filter(
-    ({ message }) => all.includes(message) && !contacts.includes(message),
-  )
-  const joined = Map.groupBy(reported, (problem) => {
-    const sameCode = ownDetails.filter(({ code }) => code === problem.code)
-    return sameCode.find(({ message }) => message === problem.message) ?? sameCode[0]
+  const own = all.map((message) => {
+    const details = problemDetails.find((one) => one.message === message)
+    const isContact = contacts.includes(message)
+    const coded = details && { code: details.code, fix: details.fix }
+    const finding = { ...findingOf(message, details?.severity === 'error' || isContact), ...coded }
+    return { finding, report: details && !isContact ? { ...details, name } : undefined }
   })
-  const own = all.map((problem) => {
-    const details = problemDetails.find(({ message }) => message === problem)
-    const isContact = contacts.includes(problem)
-    const nodes = details && !isContact && { nodes: namesOf([{ name }, ...(joined.get(details) ?? [])]) }
-    const coded = details && { code: details.code, fix: details.fix, ...nodes }
-    return { ...findingOf(problem, details?.severity === 'error' || isContact), ...coded }
+  // Each of this node's problems has an entry. A peer's problem joins the one with the same message, or else with the same details.
+  const reports = own.flatMap(({ report }) => report ?? [])
+  const joined = Map.groupBy(reported, ({ code, message }) => {
+    const sameCode = reports.filter((report) => report.code === code)
+    return (
+      sameCode.find((report) => report.message === message) ??
+      sameCode.find((report) => restOf(report.message) === restOf(message))
+    )
   })
-  return [...own, ...peerFindings(peers, joined.get(undefined) ?? [])].sort(
-    (a, b) => Number(b.level === 'bad') - Number(a.level === 'bad'),
-  )
+  return [
+    ...own.flatMap(({ finding, report }) =>
+      report === undefined ? finding : findingsOfCode([report, ...(joined.get(report) ?? [])]),
+    ),
+    ...peerFindings(peers, joined.get(undefined) ?? []),
+  ].sort((a, b) => Number(b.level === 'bad') - Number(a.level === 'bad'))
+}
+
+/** @typedef {Omit<NodeHealthView['problems'][number], 'count'> & { name: string }} Report */
+
+/**
+ * Returns one entry per explanation. If the nodes' summaries differ, each names its nodes.
+ * @param {readonly Report[]} reports with the same code
+ * @returns {Finding[]}
+ */
+function findingsOfCode(reports) {
+  const { groups, others } = groupProblems(reports)
+  const entryOf = (/** @type {Report[]} */ same, /** @type {string} */ what, rest = '') =>
+    same.slice(0, 1).map(({ severity, code, fix }) => ({
+      level: /** @type {Level} */ (severity === 'error' ? 'bad' : 'warning'),
+      what: withLocalTimes(what),
+      rest: withLocalTimes(rest),
+      nodes: namesOf(same),
+      code,
+      fix,
+    }))
+  const entries = groups.flatMap(({ all, rest, cases, others }) => {
+    if (cases.length === 1) return entryOf(all, cases[0]?.what ?? '', rest)
+    const summaries = cases.map(({ what, reports }) => `${withoutColon(what)} (${namesOf(reports)})`)
+    if (others.length > 0) summaries.push(`similar on ${namesOf(others)}`)
+    return entryOf(all, `${summaries.join('; ')}${rest && ':'}`, rest)
+  })
+  return [
+    ...entries,
+    ...entryOf(others, 'the same problem with other details;', ' run starling status there'),
+  ]
 }
 
 /** @param {readonly { name: string }[]} group */
 const namesOf = (group) => someOf([...new Set(group.map(({ name }) => name))], 6)
 
 /**
- * Returns one entry per problem code, with the message of the first affected node, and the peers whose health is unknown.
+ * Lists the peers' problems, and the peers whose health is unknown.
  * @param {readonly NodeHealthView[]} peers
- * @param {readonly (NodeHealthView['problems'][number] & { name: string })[]} problems
+ * @param {readonly Report[]} problems
  * @returns {Finding[]}
  */
 function peerFindings(peers, problems) {
-  const reported = [...Map.groupBy(problems, ({ code }) => code).values()].flatMap((group) =>
-    group.slice(0, 1).map(({ message, severity, code, fix }) => {
-      return { ...findingOf(message, severity === 'error'), nodes: namesOf(group), code, fix }
-    }),
-  )
+  const reported = [...Map.groupBy(problems, ({ code }) => code).values()].flatMap(findingsOfCode)
   const unknown = Object.entries(unknownReasons).flatMap(([reason, text]) => {
     const group = peers.filter(
       ({ unknownReason, problems }) => unknownReason === reason && problems.length === 0,
@@ -143,21 +174,6 @@ function findingOf(message, isError) {
   const text = withLocalTimes(message)
   const end = endOfWhat(text)
   return { level: isError ? 'bad' : 'warning', what: text.slice(0, end), rest: text.slice(end) }
-}
-
-/**
- * Returns the index after the first colon or semicolon outside parentheses.
- * @param {string} problem
- */
-function endOfWhat(problem) {
-  let depth = 0
-  for (let index = 0; index < problem.length; index++) {
-    const [letter, next] = [problem[index], problem[index + 1]]
-    if (letter === '(') depth += 1
-    else if (letter === ')') depth -= 1
-    else if (depth <= 0 && (letter === ':' || letter === ';') && next === ' ') return index + 1
-  }
-  return problem.length
 }
 
 /**

@@ -1,0 +1,56 @@
+// The dashboard and `starling status` both group the nodes' problems with this module.
+
+/**
+ * @template T
+ * @typedef {object} ProblemGroup messages of one code that differ at most in their summaries
+ * @property {T[]} all
+ * @property {string} rest the details that follow each summary, with their leading space
+ * @property {{ what: string, reports: T[] }[]} cases the first summaries
+ * @property {T[]} others the reports of further summaries
+ */
+
+const maxGroups = 3
+const maxCases = 5
+
+/**
+ * Groups the reports of one problem code, so that each explanation appears once and each summary only with its own nodes.
+ * @template {{ readonly message: string }} T
+ * @param {readonly T[]} reports
+ * @returns {{ groups: ProblemGroup<T>[], others: T[] }} the first groups, and the reports of all further ones
+ */
+export function groupProblems(reports) {
+  const rests = [...new Set(reports.map(({ message }) => restOf(message)))].sort(
+    (a, b) => b.length - a.length,
+  )
+  // A node with many problems truncates their messages to fit into a datagram.
+  const completed = (/** @type {string} */ rest) =>
+    (rest.endsWith('…') && rests.find((other) => other.startsWith(rest.slice(0, -1)))) || rest
+  const byRest = [...Map.groupBy(reports, ({ message }) => completed(restOf(message)))]
+  const groups = byRest.slice(0, maxGroups).map(([rest, all]) => {
+    const byWhat = [...Map.groupBy(all, ({ message }) => message.slice(0, endOfWhat(message)))]
+    const cases = byWhat.slice(0, maxCases).map(([what, same]) => ({ what, reports: same }))
+    return { all, rest, cases, others: byWhat.slice(maxCases).flatMap(([, same]) => same) }
+  })
+  return { groups, others: byRest.slice(maxGroups).flatMap(([, all]) => all) }
+}
+
+/** @param {string} message */
+export const restOf = (message) => message.slice(endOfWhat(message))
+
+/** @param {string} what */
+export const withoutColon = (what) => what.replace(/[:;]$/, '')
+
+/**
+ * Returns the index after the first colon or semicolon outside parentheses.
+ * @param {string} problem
+ */
+export function endOfWhat(problem) {
+  let depth = 0
+  for (let index = 0; index < problem.length; index++) {
+    const [letter, next] = [problem[index], problem[index + 1]]
+    if (letter === '(') depth += 1
+    else if (letter === ')') depth -= 1
+    else if (depth <= 0 && (letter === ':' || letter === ';') && next === ' ') return index + 1
+  }
+  return problem.length
+}
