@@ -7,6 +7,8 @@ import { mediaTypes } from '../core/media-types.ts'
 export interface ArchiveImage {
   /** Fully qualified, with either a tag or a digest. */
   readonly name: string
+  /** Further names of the same image. */
+  readonly aliases?: readonly string[]
   readonly root: ImageTarget
   readonly config: ImageTarget
   readonly layers: readonly ImageTarget[]
@@ -66,23 +68,27 @@ export async function* writeArchive(images: readonly ArchiveImage[]): AsyncGener
   yield* archive
 }
 
+const namesOf = ({ name, aliases = [] }: ArchiveImage) => [name, ...aliases]
+
 function documentsOf(images: readonly ArchiveImage[]) {
   return {
     'index.json': {
       schemaVersion: 2,
       mediaType: mediaTypes.ociIndex,
-      manifests: images.map(({ name, root: { mediaType, digest, sizeBytes } }) => ({
-        mediaType,
-        digest,
-        size: sizeBytes,
-        annotations: { 'io.containerd.image.name': name, 'org.opencontainers.image.ref.name': name },
-      })),
+      manifests: images.flatMap((image) =>
+        namesOf(image).map((name) => ({
+          mediaType: image.root.mediaType,
+          digest: image.root.digest,
+          size: image.root.sizeBytes,
+          annotations: { 'io.containerd.image.name': name, 'org.opencontainers.image.ref.name': name },
+        })),
+      ),
     },
     // The format of `docker save`, in which RKE2 looks for its runtime image.
-    'manifest.json': images.map(({ name, config, layers }) => ({
-      Config: pathOf(config),
-      RepoTags: name.includes('@') ? [] : [name],
-      Layers: layers.map(pathOf),
+    'manifest.json': images.map((image) => ({
+      Config: pathOf(image.config),
+      RepoTags: namesOf(image).filter((name) => !name.includes('@')),
+      Layers: image.layers.map(pathOf),
     })),
     // The kubectl plugin recognizes a complete archive by this last entry.
     'oci-layout': { imageLayoutVersion: '1.0.0' },

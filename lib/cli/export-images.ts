@@ -7,18 +7,24 @@ import { formatPlatform, type Platform } from '../core/platform.ts'
 import { parseReference } from '../core/reference.ts'
 import { formatSize } from '../core/units.ts'
 import { openExport } from '../export/open-export.ts'
+import { withoutIndex } from '../export/plan-image.ts'
 import { possiblyPrivate } from '../export/private-images.ts'
 import { saveArchive } from '../export/save-archive.ts'
 import { createOpsClient } from '../ops/client.ts'
 import type { PodName } from '../stores/containerd/pod-pins.ts'
 import { hostPlatform } from '../system/host-platform.ts'
 import type { CliContext } from './context.ts'
-import { formatTable, shortDigest } from './output.ts'
+import { imagesInUse, listedImages } from './export-selection.ts'
+import { formatTable, printable, shortDigest } from './output.ts'
 import { showWaiting } from './progress.ts'
 
 export interface ExportOptions {
   readonly output: string
+  readonly filename?: string
+  readonly inUse?: true
   readonly startup?: true
+  readonly skipMissing?: true
+  readonly withoutIndex?: true
   readonly platform?: Platform
   readonly config: string
 }
@@ -29,22 +35,31 @@ export async function exportImages(
   options: ExportOptions,
   context: CliContext,
 ): Promise<void> {
-  const { output, platform = hostPlatform() } = options
+  const { output, filename, inUse, platform = hostPlatform() } = options
   if (output === '-' && process.stdout.isTTY)
     throw new StarlingError('USAGE', 'standard output is a terminal', { hint: 'use --output FILE.tar' })
-  const references = names.map(parseReference)
-  const pod = options.startup || names.length === 0 ? ownPod() : undefined
+  const given = [
+    ...names.map(parseReference),
+    ...(filename === undefined ? [] : await listedImages(filename, context)),
+  ]
+  const isStartup = options.startup || (inUse ? process.env.STARLING_POD_NAME : given.length === 0)
+  const pod = isStartup ? ownPod() : undefined
   const config = await readConfig(options.config)
-  await using found = await showWaiting('locating', openExport(config, { references, pod, platform }))
+  const node = createOpsClient(config.ops.socket)
+  const references = [...given, ...(inUse ? await imagesInUse(node) : [])]
+  const request = { references, pod, platform, skipsMissing: options.skipMissing }
+  await using found = await showWaiting('locating', openExport(config, request))
+  const images = options.withoutIndex ? found.images.map(withoutIndex) : found.images
 
-  context.note(imagesText(found.images, platform).trimEnd())
-  for (const name of await possiblyPrivate(found.images, createOpsClient(config.ops.socket)))
+  context.note(imagesText(images, platform).trimEnd())
+  for (const message of found.missing) context.note(`warning: ${printable(message)}`)
+  for (const name of await possiblyPrivate(found.images, node))
     context.note(`warning: ${name} may be private`)
   context.note(
     'Loading a private image from an archive makes it public: pods can then use it without credentials.',
   )
 
-  const archive = Readable.from(writeArchive(found.images), { objectMode: false })
+  const archive = Readable.from(writeArchive(images), { objectMode: false })
   if (output === '-') return await pipeline(archive, process.stdout, { end: false })
   const controller = new AbortController()
   const interrupt = () => controller.abort(new StarlingError('USAGE', 'the export was interrupted'))
@@ -67,8 +82,8 @@ function ownPod(): PodName {
 }
 
 function imagesText(images: readonly ArchiveImage[], platform: Platform): string {
-  const rows = images.map(({ name, root, blobs }) => [
-    name.replace(root.digest, shortDigest),
+  const rows = images.map(({ name, aliases = [], root, blobs }) => [
+    aliases.join(', ') || name.replace(root.digest, shortDigest),
     shortDigest(root.digest),
     formatPlatform(platform),
     formatSize(blobs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)),

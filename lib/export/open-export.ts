@@ -6,27 +6,35 @@ import { mirrorAccess } from '../config/hosts/configure.ts'
 import { MirrorClient, type MirrorRequest } from '../copies/mirror-client.ts'
 import { openStoreReader, storeContent } from '../copies/store-content.ts'
 import { withWriter } from '../copies/writer.ts'
+import { forEachBounded } from '../core/bounded.ts'
 import type { NodeConfig } from '../core/config.ts'
-import { StarlingError } from '../core/errors.ts'
+import { StarlingError, StarlingErrors } from '../core/errors.ts'
 import { formatPlatform, type Platform } from '../core/platform.ts'
 import { parseReference, parseStoredName, type Reference } from '../core/reference.ts'
-import { criName, readStartupImages } from '../kubernetes/startup-images.ts'
+import { readStartupImages } from '../kubernetes/startup-images.ts'
 import { ContainerdClient } from '../stores/containerd/client.ts'
 import type { PodName } from '../stores/containerd/pod-pins.ts'
 import { hostPlatform } from '../system/host-platform.ts'
+import { archiveNames } from './archive-names.ts'
 import { mirrorContent } from './mirror-content.ts'
 import { planImage } from './plan-image.ts'
+
+const concurrentImages = 4
 
 export interface ExportRequest {
   readonly references: readonly Reference[]
   /** Adds the images that a node needs to start a pod like this one. */
   readonly pod: PodName | undefined
   readonly platform: Platform
+  /** Omits the references that the cluster cannot serve, instead of failing. */
+  readonly skipsMissing?: boolean | undefined
 }
 
 export interface Export extends AsyncDisposable {
   /** Readable until the export is disposed. */
   readonly images: readonly ArchiveImage[]
+  /** One message for each omitted image. */
+  readonly missing: readonly string[]
 }
 
 /**
@@ -35,18 +43,23 @@ export interface Export extends AsyncDisposable {
  */
 export async function openExport(
   config: NodeConfig,
-  { references, pod, platform }: ExportRequest,
+  { references, pod, platform, skipsMissing }: ExportRequest,
 ): Promise<Export> {
   const startup = pod === undefined ? [] : await startupNames(config.store, pod)
   const records = await withWriter(config.store, (writer) => writer.images())
   await using undo = new AsyncDisposableStack()
   const store = storeContent(undo.adopt(openStoreReader(config.store), (reader) => reader.close()))
   // The node's own images need neither a running node nor its certificates.
-  let client: MirrorClient | undefined
-  undo.defer(() => client?.close())
+  let client: Promise<MirrorClient> | undefined
+  undo.defer(() =>
+    client?.then(
+      (opened) => opened.close(),
+      () => {},
+    ),
+  )
   async function ask(request: MirrorRequest) {
-    client ??= await MirrorClient.open(mirrorAccess(config))
-    return client.ask(request)
+    client ??= MirrorClient.open(mirrorAccess(config))
+    return (await client).ask(request)
   }
 
   async function plan(name: string): Promise<ArchiveImage> {
@@ -66,10 +79,29 @@ export async function openExport(
     return planImage({ name, digest }, platform, isHeld ? [store, cluster] : [cluster])
   }
 
-  const images: ArchiveImage[] = []
-  for (const name of new Set([...startup, ...references.map(criName)])) images.push(await plan(name))
+  const names = [...archiveNames(startup, references)]
+  const results = new Map<string, ArchiveImage | StarlingError>()
+  await forEachBounded(names, concurrentImages, async ([name, aliases]) => {
+    try {
+      results.set(name, { ...(await plan(name)), aliases })
+    } catch (error) {
+      // No workload starts without the images for a new node.
+      if (!(error instanceof StarlingError) || error.code !== 'NOT_FOUND' || startup.includes(name))
+        throw error
+      results.set(name, error)
+    }
+  })
+  const ordered = names.flatMap(([name]) => results.get(name) ?? [])
+  const images = ordered.filter((result): result is ArchiveImage => !(result instanceof StarlingError))
+  const errors = ordered.filter((result) => result instanceof StarlingError)
+  const [first, ...further] = errors
+  if (first !== undefined && (!skipsMissing || images.length === 0)) {
+    const advice = new StarlingError('NOT_FOUND', 'pass --skip-missing to export the other images')
+    throw new StarlingErrors([first, ...further, ...(images.length > 0 ? [advice] : [])])
+  }
+  const missing = errors.map(({ message }) => message)
   const resources = undo.move()
-  return { images, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+  return { images, missing, [Symbol.asyncDispose]: () => resources.disposeAsync() }
 }
 
 function isInRepository(name: string, { registry, repository }: Reference): boolean {

@@ -6,7 +6,7 @@ import { locateBlob } from '../copies/sources.ts'
 import { readAtMost } from '../core/bounded.ts'
 import type { Digest } from '../core/digest.ts'
 import { StarlingError } from '../core/errors.ts'
-import { treeBounds } from '../core/image-tree.ts'
+import { isIndexMediaType, treeBounds } from '../core/image-tree.ts'
 import type { ImageTarget } from '../core/image-writer.ts'
 import { parseManifest } from '../core/manifest.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
@@ -83,4 +83,10 @@ export async function planImage(
     }
   }
   throw cannotExport(name, `its indexes are nested more than ${treeBounds.maxDepth} levels deep`)
+}
+
+/** Replaces a planned image's indexes with its platform's manifest, for a loader that needs every platform of an index. */
+export function withoutIndex(image: ArchiveImage): ArchiveImage {
+  const blobs = image.blobs.filter(({ mediaType }) => !isIndexMediaType(mediaType))
+  return { ...image, root: blobs[0] ?? image.root, blobs }
 }

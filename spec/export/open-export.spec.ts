@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import type { NodeConfig } from '../../lib/core/config.ts'
 import { digestHex } from '../../lib/core/digest.ts'
+import { describeError } from '../../lib/core/errors.ts'
 import { parseReference } from '../../lib/core/reference.ts'
 import { openExport } from '../../lib/export/open-export.ts'
 import { hostPlatform } from '../../lib/system/host-platform.ts'
@@ -67,4 +68,18 @@ it('fails if a stored layer is corrupt', async (t) => {
   await writeFile(join(config.store.path, 'blobs', 'sha256', digestHex(layer)), 'corrupt')
   fakeMirror(t, undefined)
   await assert.rejects(exportFrom(config), { code: 'STORE_INVALID' })
+})
+
+it('names every unavailable image, and omits them only on request', async (t) => {
+  const config = await layoutConfig(t, [{ name, image: stored }])
+  fakeMirror(t, undefined)
+  const references = ['r.test/a:1', name, 'r.test/b:1'].map(parseReference)
+  const request = { references, pod: undefined, platform: hostPlatform() }
+  await assert.rejects(openExport(config, request), (error) => /a:1.*b:1/s.test(describeError(error)))
+  await using opened = await openExport(config, { ...request, skipsMissing: true })
+  assert.deepEqual([opened.images.map((image) => image.name), opened.missing.length], [[name], 2])
+  await assert.rejects(
+    openExport(config, { ...request, references: references.slice(2), skipsMissing: true }),
+    { code: 'NOT_FOUND' },
+  )
 })

@@ -102,8 +102,8 @@ describe('starling export, while a registry that requires credentials is down', 
           ...repoTags,
           ...repoDigests,
         ])
-        return [names.secret, names.own, `${madeUp}/team/open@${open.root.digest}`].every((name) =>
-          listed.includes(name),
+        return [names.secret, names.own, names.open, `${madeUp}/team/open@${open.root.digest}`].every(
+          (name) => listed.includes(name),
         )
       }, waiting)
     }
@@ -111,7 +111,7 @@ describe('starling export, while a registry that requires credentials is down', 
     assert.equal(JSON.parse(stdout).config.digest, own.config.digest)
   })
 
-  it('writes the same bytes through the plugin', async () => {
+  it('writes the same bytes through the plugin, from a list', async () => {
     const { bin, configFile } = lab.node(1).starling
     const kubectl = await fakeKubectl(
       join(dir, 'bin'),
@@ -119,16 +119,30 @@ describe('starling export, while a registry that requires credentials is down', 
     )
     await kubectl.setPods(['a'])
     const copy = join(dir, 'copy.tar')
-    const { code, stderr } = await kubectl.plugin(
-      'export',
-      names.secret,
-      `${names.open}@${open.root.digest}`,
-      names.own,
-      '-o',
-      copy,
-    )
+    const list = join(dir, 'my images.txt')
+    await writeFile(list, `${names.open}@${open.root.digest}\r\n${names.own}\r\n`)
+    const { code, stderr } = await kubectl.plugin('export', names.secret, '-f', list, '-o', copy)
     assert.equal(code, 0, stderr)
     assert.ok((await readFile(copy)).equals(await readFile(file)))
+  })
+
+  it('writes an archive without indexes, which loads as in kind', async () => {
+    const { code, stderr } = await exportTo(`${names.secret}@${index.root.digest}`, '--without-index')
+    assert.equal(code, 0, stderr)
+    for (const [at, release] of (await testedReleases()).entries()) {
+      const containerd = await startContainerd({ dir: join(dir, `kind${at}`), release, cri: {} })
+      await using _stop = { [Symbol.asyncDispose]: () => containerd.kill() }
+      await containerd.ctr('images', 'import', '--all-platforms', '--digests', '--snapshotter=native', file)
+      assert.deepEqual(await wrongBlobs(containerd, secret), [])
+      using cri = openCri(containerd.socket)
+      await eventually(async () => {
+        const [image] = await cri.images()
+        return (
+          image?.repoTags.includes(names.secret) &&
+          image.repoDigests.some((name) => name.endsWith(index.root.digest))
+        )
+      }, waiting)
+    }
   })
 
   it('leaves the private image closed to pods', async () => {

@@ -1,21 +1,43 @@
 import assert from 'node:assert/strict'
+import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import type { ImageView } from '../../lib/core/ops-view.ts'
 import { parseReference } from '../../lib/core/reference.ts'
 import { eventually } from '../support/eventually.ts'
 import { allShare } from '../support/kube/chart.ts'
-import { runPod, sandboxImage, startKubernetes } from '../support/kube/cluster.ts'
+import { type KubeCluster, runPod, sandboxImage, startKubernetes } from '../support/kube/cluster.ts'
 import { nodeImage, nodeReference, sleepingImage } from '../support/kube/images.ts'
 import { k3sLayout } from '../support/kube/layouts.ts'
-import { findKubernetes } from '../support/kube/programs.ts'
+import type { KubeMachine } from '../support/kube/machine.ts'
+import { findKubernetes, type KubePrograms } from '../support/kube/programs.ts'
 import { openWorkstation } from '../support/kube/workstation.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { buildIndex, hostPlatform } from '../support/oci-image.ts'
+import { tempFolder } from '../support/temp-folder.ts'
 import { writeK3sHosts, writeK3sKeys } from './kubernetes/k3s-files.ts'
 
 const programs = await findKubernetes()
 const waiting = { timeoutMs: 180_000, intervalMs: 2000 }
+
+async function prepare(cluster: KubeCluster, programs: KubePrograms) {
+  await cluster.control.kubectl('taint', 'nodes', '--all', 'node.cloudprovider.kubernetes.io/uninitialized-')
+  for (const machine of cluster.machines) {
+    await writeK3sKeys(machine, cluster.dir)
+    await writeK3sHosts(machine, { hasEmbeddedMirror: false })
+  }
+  return openWorkstation(cluster, programs)
+}
+
+/** Deletes the images that every machine of a test cluster starts with. */
+async function removeImages(machine: KubeMachine): Promise<void> {
+  const ctr = (...args: string[]) => machine.type('ctr', '-n', 'k8s.io', ...args)
+  await eventually(async () => {
+    const names = (await ctr('images', 'ls', '-q')).split('\n').filter(Boolean)
+    if (names.length > 0) await ctr('images', 'rm', '--sync', ...names)
+    return (await ctr('content', 'ls', '-q')).trim() === ''
+  }, waiting)
+}
 
 it('a node joins during an outage with only the exported archive, and starts a workload from its peer', {
   skip: 'missing' in programs && programs.missing,
@@ -24,10 +46,7 @@ it('a node joins during an outage with only the exported archive, and starts a w
   await using cluster = await startKubernetes(programs, 1, k3sLayout)
   const { control, registry } = cluster
   const [first = assert.fail()] = cluster.machines
-  const shell = await openWorkstation(cluster, programs)
-  await control.kubectl('taint', 'nodes', '--all', 'node.cloudprovider.kubernetes.io/uninitialized-')
-  await writeK3sKeys(first, cluster.dir)
-  await writeK3sHosts(first, { hasEmbeddedMirror: false })
+  const shell = await prepare(cluster, programs)
 
   // Like the official image, it has a platform that no node pulls.
   const index = await buildIndex([
@@ -59,12 +78,7 @@ it('a node joins during an outage with only the exported archive, and starts a w
   test.diagnostic(await shell(`{\n${command}} 2>&1; kubectl starling images`))
 
   const added = await cluster.addMachine({ zone: 'a' })
-  const ctr = (...args: string[]) => added.type('ctr', '-n', 'k8s.io', ...args)
-  await eventually(async () => {
-    const names = (await ctr('images', 'ls', '-q')).split('\n').filter(Boolean)
-    if (names.length > 0) await ctr('images', 'rm', '--sync', ...names)
-    return (await ctr('content', 'ls', '-q')).trim() === ''
-  }, waiting)
+  await removeImages(added)
   await writeK3sKeys(added, cluster.dir)
   await writeK3sHosts(added, { hasEmbeddedMirror: false })
   await added.importImages(join(cluster.dir, 'clone', 'starling.tar'))
@@ -79,4 +93,57 @@ it('a node joins during an outage with only the exported archive, and starts a w
   )
   await allShare(cluster)
   await runPod(cluster, 'after', { image: app, on: added })
+})
+
+it('an empty cluster without a registry starts Starling and the workloads from the archive of the images in use', {
+  skip: 'missing' in programs && programs.missing,
+}, async (test) => {
+  if ('missing' in programs) return
+  await using saved = await tempFolder('recovery')
+  const archive = join(saved.path, 'recovery.tar')
+  const pinned = await buildIndex([
+    { image: await sleepingImage('pinned'), platform: hostPlatform() },
+    { image: await sleepingImage('foreign'), platform: { os: 'linux', architecture: 's390x' } },
+  ])
+  const images = ['team/app:1', 'registry.test/team/other', `team/pinned:1@${pinned.root.digest}`]
+  const runAll = async (cluster: KubeCluster) => {
+    for (const [index, image] of images.entries())
+      await runPod(cluster, `app-${index}`, {
+        image,
+        on: cluster.machines.at(index % 2 === 0 ? 0 : -1) ?? assert.fail(),
+      })
+  }
+  {
+    await using cluster = await startKubernetes(programs, 2, k3sLayout)
+    const shell = await prepare(cluster, programs)
+    const { repository, tag = '' } = parseReference(nodeReference)
+    await cluster.registry.store(repository, tag, await nodeImage())
+    await cluster.registry.store('team/app', '1', await sleepingImage('app', 1_000_000))
+    await cluster.registry.store('team/other', 'latest', await sleepingImage('other'))
+    await cluster.registry.store('team/pinned', '1', pinned)
+    await shell('kubectl starling install --yes')
+    await runAll(cluster)
+    await eventually(async () => {
+      const listed: ImageView[] = JSON.parse(await shell('kubectl starling images --output json'))
+      const used = listed.filter(({ repository, inUse }) => repository.startsWith('team/') && inUse)
+      return new Set(used.map(({ repository }) => repository)).size === images.length
+    }, waiting)
+    await cluster.registry.stop()
+    const [command] = codeBlocks('docs/export.md', 'sh', 'Prepare a recovery')
+    test.diagnostic(await shell(`{\n${command}} 2>&1`))
+    await copyFile(join(cluster.dir, 'clone', 'recovery.tar'), archive)
+    const listed = await shell(
+      'kubectl get pods -o json | kubectl starling export -f - --output - 2>/dev/null | tar -xO index.json',
+    )
+    assert.equal(JSON.parse(listed).manifests.length, images.length + 1)
+  }
+  await using empty = await startKubernetes(programs, 1, k3sLayout)
+  const shell = await prepare(empty, programs)
+  const [machine = assert.fail()] = empty.machines
+  await empty.registry.stop()
+  await removeImages(machine)
+  await copyFile(archive, join(empty.dir, 'recovery.tar'))
+  await machine.importImages(join(empty.dir, 'recovery.tar'))
+  await shell('kubectl starling install --yes')
+  await runAll(empty)
 })

@@ -12,7 +12,11 @@ export function addExportCommand(program: Command, context: CliContext): void {
     )
     .argument('[image...]', 'reference with a tag or digest')
     .requiredOption('-o, --output <file>', '.tar file to write, or - for standard output', parseOutput)
+    .option('-f, --filename <file>', 'list of images, or Kubernetes manifests; - for standard input')
+    .option('--in-use', 'export every image in use, and in a pod those of --startup; needs keepUsed')
     .option('--startup', "also export the images that Starling's pod needs")
+    .option('--skip-missing', 'omit the images that no node can serve, instead of failing')
+    .option('--without-index', 'omit multi-platform indexes, as kind needs; this changes the digests')
     .option('--platform <os/arch>', "platform to export (default: the node's)", parseOnePlatform)
     .option('--config <file>', 'configuration file', defaultConfigFile)
     .addHelpText(
@@ -20,6 +24,7 @@ export function addExportCommand(program: Command, context: CliContext): void {
       examples(
         ['starling export alpine:3.20 --output alpine.tar', 'Export an image that any node holds'],
         ['kubectl starling export --output starling.tar', 'Write the archive for new nodes'],
+        ['kubectl starling export --in-use --output recovery.tar', 'Prepare the recovery of a cluster'],
       ),
     )
     .action(async (names: readonly string[], options: ExportOptions) => {
