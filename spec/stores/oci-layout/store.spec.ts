@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { truncateSync, writeFileSync } from 'node:fs'
 import files, {
   appendFile,
   chmod,
@@ -231,7 +232,9 @@ describe('the OCI image layout store', () => {
       spy.mock.restore()
       syncBuiltinESMExports()
     })
-    await writeFile(file, '')
+    // Like a copy, this modifies the file before it writes any data.
+    writeFileSync(file, '')
+    truncateSync(file)
     await eventually(() => told.view.blobs.get(digest)?.sizeBytes === size)
   })
 
