@@ -122,6 +122,7 @@ const repeatingSpecs: ReadonlySet<string> = new Set([
   'spec/integration/airgap.spec.ts',
   'spec/integration/containerd-job.spec.ts',
   'spec/integration/containerd-pull.spec.ts',
+  'spec/integration/default-copies.spec.ts',
   'spec/integration/flood.spec.ts',
   'spec/integration/import-killed.spec.ts',
   'spec/integration/import-memory.spec.ts',
