@@ -7,9 +7,9 @@ import { within } from '../system/within.ts'
 import type { OpenImages } from './open-images.ts'
 import type { ImageAccess } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
-import { type PulledName, pullingPods } from './rules/pulling-pods.ts'
+import { isRetry, type PulledName, pullingPods } from './rules/pulling-pods.ts'
 import type { SilentRegistries } from './silent-registries.ts'
-import type { HeldImage } from './verdict.ts'
+import { byDigest, type HeldImage } from './verdict.ts'
 
 /** Together with the confirmation of the outage, this stays below the ten seconds of a lookup. */
 const listingMs = 3_000
@@ -50,7 +50,7 @@ export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared'
 /**
  * - `served`: the pull gets `digest`.
  * - `unproven`: it would, if the registry were known to be down.
- * - `no-record`: `pod` names the image, but has no record for its repository.
+ * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
  * - `no-pod`: no pod waits for a build that it has run.
  */
@@ -126,10 +126,9 @@ export class NamespaceAccess {
     if (any === undefined) return noPod
 
     // The registry gets the first attempt of every pull, so a working one decides despite a declaration.
-    const isRetry = async () =>
-      (await this.#pods(name)).waiting.some(({ pullErrors }) => pullErrors.length > 0)
     let proof: OutageProof | undefined
-    if (isDeclared(name.registry) && (entry === 'second' || (await isRetry()))) proof = 'declared'
+    if (isDeclared(name.registry) && (entry === 'second' || isRetry((await this.#pods(name)).waiting, name)))
+      proof = 'declared'
     else if (entry === 'first') {
       const found = await silence.find({ digest: any, ...name })
       if (found === undefined) return { state: 'unproven' }
@@ -142,7 +141,10 @@ export class NamespaceAccess {
     const wanted = [...new Set(waiting.map(ranBy))].map((all) => all.filter(isNamed))
     const digest = await this.#commonBuild(name, wanted)
     if (digest === undefined) return noPod
-    const unknown = naming.find((pod) => ranBy(pod).length === 0)
+    // A public build in the same repository needed no credentials.
+    const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
+    const hasRecord = (pod: PodFacts) => ranBy(pod).some((build) => build === digest || isPrivate(build))
+    const unknown = naming.find((pod) => !hasRecord(pod))
     if (unknown !== undefined) return blockedBy('no-record', unknown)
 
     const image = { digest, ...name }
@@ -150,7 +152,7 @@ export class NamespaceAccess {
     const others = url && podsWithoutServerError(waiting, name, url)
     if (others?.length === 0) proof = 'reported'
     proof ??= (await images.confirmOutage(image)) ? 'confirmed' : undefined
-    const podRecords = naming.map((pod) => ranBy(pod).length > 0)
+    const podRecords = naming.map(hasRecord)
     if (proof && images.accessOf(image, 'down', { podRecords, isOutageProven: proof !== 'confirmed' }).isOpen)
       return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }

@@ -21,7 +21,7 @@ export function isManifestMediaType(text: string): boolean {
   return manifestTypes.has(text)
 }
 
-/** Whether a media type, or the first one in a list, is that of a web page or an error document. No image has such a root. */
+/** Whether a media type, or the first one in a list, belongs to no vendor, like that of a web page. No image has such a root. */
 export function isPageType(text: string): boolean {
-  return /^(?:text\/\w+|application\/(?:json|xml|xhtml\+xml|problem\+json))\s*(?:[,;]|$)/i.test(text)
+  return /^\w+\/(?!vnd\.)\w/i.test(text)
 }

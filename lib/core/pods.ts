@@ -1,5 +1,13 @@
 import { hash } from 'node:crypto'
 
+interface PodImage {
+  readonly name: string
+  /** The kubelet may be pulling it. */
+  readonly isAwaited: boolean
+  /** Its last pull has failed. */
+  readonly hasFailed?: boolean
+}
+
 /** The facts about a Kubernetes pod that decide its access to private images in an outage. */
 export interface PodFacts {
   readonly namespace: string
@@ -9,8 +17,8 @@ export interface PodFacts {
   /** Only their names. */
   readonly pullSecrets: readonly string[]
   readonly isFinished: boolean
-  /** The images of all containers and volumes, as written. `isAwaited`: the kubelet may be pulling it. */
-  readonly images: readonly { readonly name: string; readonly isAwaited: boolean }[]
+  /** The images of all containers and volumes, as written. */
+  readonly images: readonly PodImage[]
   /** The messages of the containers whose last pull has failed. They contain text that the pod's author controls. */
   readonly pullErrors: readonly string[]
 }

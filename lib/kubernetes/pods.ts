@@ -73,13 +73,14 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
   const states = [...initContainerStatuses, ...containerStatuses, ...ephemeralContainerStatuses]
   const imagesOf = (containers: readonly Container[] = [], podPolicy: string) =>
     containers.map((container) => {
-      const { running, terminated } = states.find(({ name }) => name === container.name)?.state ?? {}
+      const { running, terminated, waiting } = states.find(({ name }) => name === container.name)?.state ?? {}
       const isDue =
         status.phase === 'Pending' || (isActive && restarts(container, podPolicy, terminated?.exitCode))
       // The status lags. A container whose pull was refused is reported as waiting before the retry.
       return {
         name: container.image ?? '',
         isAwaited: running === undefined && (terminated === undefined || isDue),
+        hasFailed: pullFailures.includes(waiting?.reason),
       }
     })
   // Init containers run again in a new sandbox, as after a reboot.
@@ -90,8 +91,10 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
     ...imagesOf(spec.ephemeralContainers, 'Never'),
   ]
   const isAwaited = containers.some((container) => container.isAwaited)
+  // A volume has no status, so the kubelet reports its failure on the container.
+  const hasFailed = containers.some((container) => container.hasFailed)
   const volumes = (spec.volumes ?? []).flatMap(({ image }) =>
-    image?.reference ? { name: image.reference, isAwaited } : [],
+    image?.reference ? { name: image.reference, isAwaited, hasFailed } : [],
   )
   return {
     namespace: metadata.namespace,

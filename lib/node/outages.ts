@@ -30,6 +30,7 @@ interface Parts {
   readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hasPage: (registry: string, check: TagCheck) => boolean
+  readonly hasTimedOut: (registry: string) => boolean
 }
 
 const isEnabled = (settings: AccessSettings) =>
@@ -37,7 +38,7 @@ const isEnabled = (settings: AccessSettings) =>
 
 export function createOutages(
   options: OutageOptions,
-  { catalog, imageAccess, builds, notes, hasPage }: Parts,
+  { catalog, imageAccess, builds, notes, hasPage, hasTimedOut }: Parts,
 ) {
   const { config, registryClient: client, listPods, clock, log } = options
   const { images, settings } = imageAccess
@@ -69,7 +70,12 @@ export function createOutages(
     check: ({ registry, repository, reference: tag }) =>
       client.checkTag(
         { registry, repository, tag },
-        { stopsAtLogin: true, hasSecondEntry: true, wasReached: images.wasReached(registry) },
+        {
+          stopsAtLogin: true,
+          hasSecondEntry: true,
+          wasReached: images.wasReached(registry),
+          hasContainerdTimedOut: hasTimedOut(registry),
+        },
       ),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,

@@ -99,7 +99,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
 
   const pages = new RegistryPages((registry, page) => catalog.hasLocal(registry, page), clock)
   const hasPage = pages.checked.bind(pages)
-  const outages = createOutages(options, { ...parts, builds, notes, hasPage })
   const withdrawn = new WithdrawnTags((name) => builds.held(name), clock)
   const resolver = new TagResolver({
     onDecision: (...facts) => withdrawn.decided(...facts),
@@ -122,6 +121,8 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     clock,
     metrics,
   })
+  const hasTimedOut = resolver.hasTimedOut.bind(resolver)
+  const outages = createOutages(options, { ...parts, builds, notes, hasPage, hasTimedOut })
   const failures = new FailedPulls({
     pulls,
     filter,

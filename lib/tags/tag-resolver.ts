@@ -73,8 +73,8 @@ export interface TagResolution {
 /** Gathers the facts for `decideTag`, each only when the decision needs it, and records the result. */
 export class TagResolver {
   readonly #options: TagResolverOptions
-  /** When containerd has last timed out at a registry that did not respond to Starling either. */
-  readonly #timedOutMs = createLru<string, number>(maxRegistries)
+  /** Containerd's last timeout at a registry, and whether none of its hosts responded to Starling either. */
+  readonly #timeouts = createLru<string, { atMs: number; wasUnreachable: boolean }>(maxRegistries)
 
   constructor(options: TagResolverOptions) {
     this.#options = options
@@ -112,12 +112,9 @@ export class TagResolver {
         { ...decision, check: decision.check ?? first?.check },
         publicBy === 'served',
       )
-    if (
-      first !== undefined &&
-      isUnreachable(first.check) &&
-      clock.monotonicMs() - first.startedMs > timeoutMs
-    )
-      this.#timedOutMs.set(name.registry, clock.monotonicMs())
+    const atMs = clock.monotonicMs()
+    if (first !== undefined && atMs - first.startedMs > timeoutMs)
+      this.#timeouts.set(name.registry, { atMs, wasUnreachable: isUnreachable(first.check) })
     const digest = decision !== undefined && 'digest' in decision ? decision.digest : undefined
     if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
     const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'
@@ -130,6 +127,12 @@ export class TagResolver {
       notes: known,
       sequence: nextSequence(known, clock.wallMs()),
     })
+  }
+
+  /** Whether containerd has timed out at a registry within the time of a retry. */
+  hasTimedOut(registry: string): boolean {
+    const last = this.#timeouts.peek(registry)
+    return last !== undefined && this.#options.clock.monotonicMs() - last.atMs < retryMs
   }
 
   /** The choice may wait for a holder's manifest, so it precedes the decision on access only if it can change that. */
@@ -184,12 +187,14 @@ export class TagResolver {
     const { registry } = name
     const first = entry === 'second' ? pulls.last(name)?.check : undefined
     if (first !== undefined) return first
-    if (clock.monotonicMs() - (this.#timedOutMs.peek(registry) ?? Number.NEGATIVE_INFINITY) < timeoutValidMs)
+    const last = this.#timeouts.peek(registry)
+    if (last?.wasUnreachable && clock.monotonicMs() - last.atMs < timeoutValidMs)
       return { state: 'down', problem: `containerd has just timed out at ${registry}`, isSilent: true }
     const wasReached =
       images.wasReached(registry) ||
       builds.held(name).some((digest) => this.#publicBy(name, digest) === 'served')
-    return check(name, { hasSecondEntry: entry !== undefined, wasReached })
+    const hasContainerdTimedOut = this.hasTimedOut(registry)
+    return check(name, { hasSecondEntry: entry !== undefined, wasReached, hasContainerdTimedOut })
   }
 
   /** Each failed download counts for one retry, because the next pod may have credentials with a quota of their own. */

@@ -29,6 +29,8 @@ export interface TagCheckOptions {
   readonly hasSecondEntry?: boolean
   /** One of the registry's hosts has responded to Starling on another node, or before a restart. */
   readonly wasReached?: boolean
+  /** Containerd has recently timed out at the registry, so it lacks a route to a silent host too. */
+  readonly hasContainerdTimedOut?: boolean
   /** No pull depends on the check, and it changes the wait of no later one. */
   readonly isPassive?: boolean
   /** Only the silence of all hosts matters, so the check fetches no token and ends at the first challenge. */
@@ -133,9 +135,12 @@ export class TagChecks implements Disposable {
   }
 
   /** Evidence about the registry as a whole shows no route to this host, if another one can account for it. */
-  #wasReached({ wasReached = false, attempts }: Run, attempt: Attempt): boolean {
+  #wasReached(
+    { wasReached = false, hasContainerdTimedOut = false, attempts }: Run,
+    attempt: Attempt,
+  ): boolean {
     const isOnlyCandidate = !attempts.some((other) => other !== attempt && hasResponded(other))
-    return this.#reached.has(attempt.host.url) || (wasReached && isOnlyCandidate)
+    return this.#reached.has(attempt.host.url) || (wasReached && (isOnlyCandidate || hasContainerdTimedOut))
   }
 
   #paceOf({ name, isPassive, isRecheck }: Run, { host }: Attempt) {
@@ -195,8 +200,9 @@ export class TagChecks implements Disposable {
     const isLate = performance.now() - attempt.startedMs > waitMs
     const hasFailed = outcomeOf(response) === 'outage' && response.failure !== 'tls'
     const pace = hasFailed && (isLate || hasTimedOut(attempt)) ? 'silent' : isLate ? 'slow' : 'prompt'
-    // A challenge does not show that the manifests behind it respond.
-    if (!stopsAtLogin || hasFailed) this.#record(run, attempt, pace)
+    // A prompt challenge does not show that the manifests behind it respond again.
+    const staysSilent = stopsAtLogin && !hasFailed && !isLate && this.#paceOf(run, attempt)?.pace === 'silent'
+    if (!staysSilent) this.#record(run, attempt, pace)
   }
 
   /** An ingress without a route or a backend also presents a certificate that fails. */

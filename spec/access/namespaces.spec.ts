@@ -45,6 +45,7 @@ interface Situation {
   readonly reference?: string
   readonly isDeclared?: boolean
   readonly silence?: 'silent' | 'page'
+  readonly publicBuild?: Digest
 }
 
 function decide(pods: readonly object[] | undefined, situation: Situation = {}) {
@@ -59,7 +60,9 @@ function decide(pods: readonly object[] | undefined, situation: Situation = {}) 
     images: {
       confirmOutage: async () => isDown,
       accessOf: (name, registryState, more) =>
-        imageAccess(configOf(mode), name, { hasNeverResponded: false, registryState, ...more, ...facts }),
+        name.digest === situation.publicBuild
+          ? { isOpen: true, reason: 'public' }
+          : imageAccess(configOf(mode), name, { hasNeverResponded: false, registryState, ...more, ...facts }),
     },
     records: {
       hasRun: (build, id) =>
@@ -117,6 +120,12 @@ for (const [title, pods, situation, expected] of [
     [pod('shop'), pod('bank')],
     { ran: { ...both, bank: [untagged] } },
     { digest },
+  ],
+  [
+    'a record for a public build of the repository opens no private one',
+    [pod('shop'), pod('guest')],
+    { ran: { shop: [digest], guest: [untagged] }, publicBuild: untagged },
+    { state: 'no-record', pod: 'guest/api' },
   ],
   [
     'a record for another tag alone gets nothing',
@@ -192,6 +201,28 @@ for (const [title, pods, situation, expected] of [
     [failed('shop', 401)],
     { isDeclared: true, entry: 'first' },
     { proof: 'declared' },
+  ],
+  [
+    "another pod's failure is no retry",
+    [failed('shop', 401), pod('bank')],
+    { isDeclared: true, entry: 'first', ran: both },
+    { state: 'unproven' },
+  ],
+  [
+    "another image's failure is no retry",
+    [
+      {
+        ...failed('shop', 401),
+        spec: pod('shop', {
+          containers: [
+            { name: 'app', image: 'other' },
+            { name: 'second', image },
+          ],
+        }).spec,
+      },
+    ],
+    { isDeclared: true, entry: 'first' },
+    { state: 'unproven' },
   ],
   ['a declaration gives no record', [pod('guest')], { isDeclared: true }, { state: 'no-pod' }],
   [

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { it, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { mediaTypes } from '../../lib/core/media-types.ts'
 import type { UpstreamHost } from '../../lib/core/upstream-host.ts'
 import { RegistryClient } from '../../lib/upstream/registry-client.ts'
@@ -46,7 +47,10 @@ async function setUp(t: TestContext, responders: readonly Respond[], more: Parti
   }
   const client = new RegistryClient(async () => hosts)
   t.after(() => client[Symbol.dispose]())
-  return { requests, check: (options = {}, tag = name.tag) => client.checkTag({ ...name, tag }, { waitMs, ...options }) }
+  return {
+    requests,
+    check: (options = {}, tag = name.tag) => client.checkTag({ ...name, tag }, { waitMs, ...options }),
+  }
 }
 
 it('sends one HEAD request for each check, only to the first host that serves the tag', async (t) => {
@@ -157,6 +161,36 @@ it('does not take the responses of a cache for a route to the registry behind it
   assert.partialDeepStrictEqual(await check(withSecondEntry, 'gone'), { state: 'undecided', isPartial: true })
 })
 
+it("takes containerd's timeout for the silence of a registry behind a cache, which still gets each request", async (t) => {
+  let respond = status(503)
+  const { check } = await setUp(t, [(...request) => respond(...request), hangs])
+  const options = { ...withSecondEntry, hasContainerdTimedOut: true }
+  assert.partialDeepStrictEqual(await check(options), { state: 'down', isSilent: true })
+  respond = slowCache
+  assert.equal((await check(options)).state, 'served')
+})
+
+const upToLogin = { ...withSecondEntry, stopsAtLogin: true }
+
+it('finds a silent registry that was slow once, and has sent a prompt challenge since', async (t) => {
+  let respond: Respond = (...request) => setTimeout(serves, 1_200, ...request)
+  const { check } = await setUp(t, [(...request) => respond(...request)])
+  await check({ ...withSecondEntry, waitMs: 1_100 })
+  respond = status(401)
+  await check(upToLogin)
+  respond = hangs
+  assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
+})
+
+it('takes a registry for slow instead of silent once its late challenge has arrived', async (t) => {
+  const held: ServerResponse[] = []
+  const { check } = await setUp(t, [(response) => held.push(response)])
+  assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
+  for (const response of held) response.writeHead(401).end()
+  await delay(300)
+  assert.partialDeepStrictEqual(await check(upToLogin), { state: 'undecided', late: 'slow' })
+})
+
 it('does not wait again for a silent cache before a registry that responds', async (t) => {
   let respond = hangs
   const { check } = await setUp(t, [hangs, (...request) => respond(...request)])
@@ -184,6 +218,8 @@ it('fetches no token if only a sign of life is needed', async (t) => {
 
 for (const type of ['text/html', 'application/json'])
   it(`identifies a page of the type ${type} in place of a manifest`, async (t) => {
-    const { check } = await setUp(t, [(response) => response.writeHead(200, { 'content-type': type }).end('{}')])
+    const { check } = await setUp(t, [
+      (response) => response.writeHead(200, { 'content-type': type }).end('{}'),
+    ])
     assert.partialDeepStrictEqual(await check(), { state: 'refused', page: `sha256:${hash('sha256', '{}')}` })
   })

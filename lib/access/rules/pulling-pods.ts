@@ -33,3 +33,10 @@ export function pullingPods(
   const waiting = naming.filter(({ images }) => images.some((image) => image.isAwaited && isRequested(image)))
   return { naming, waiting }
 }
+
+/** Whether the pull has already failed for every waiting pod. */
+export function isRetry(waiting: readonly PodFacts[], name: PulledName): boolean {
+  const hasFailed = ({ images }: PodFacts) =>
+    images.some((image) => image.hasFailed && isSameName(image.name, name))
+  return waiting.length > 0 && waiting.every(hasFailed)
+}
