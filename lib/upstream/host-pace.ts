@@ -1,7 +1,7 @@
 import type { TagName } from '../core/cluster.ts'
 import { createLru } from '../core/lru.ts'
 
-/** A silent host is requested at this interval, so that its return is known before the next pull. */
+/** A slow or silent host is requested at this interval, so that a change is known before the next pull. */
 const recheckMs = 5_000
 /** A pace is forgotten, and those requests end, after this time without a pull. */
 const validMs = 600_000
@@ -47,7 +47,7 @@ export class HostPace implements Disposable {
     if (this.#isDisposed || (next.startedMs < (known?.startedMs ?? 0) && !endsSilence)) return
     const usedMs = isForPull || known === undefined ? performance.now() : known.usedMs
     this.#known.set(key, { usedMs, ...next })
-    if (next.pace === 'silent') this.#timer ??= setInterval(() => this.#recheckSilent(), recheckMs).unref()
+    if (next.pace !== 'prompt') this.#timer ??= setInterval(() => this.#recheckLate(), recheckMs).unref()
   }
 
   [Symbol.dispose](): void {
@@ -55,12 +55,12 @@ export class HostPace implements Disposable {
     clearInterval(this.#timer)
   }
 
-  #recheckSilent(): void {
-    const silent = [...this.#known.values()].filter(
-      ({ pace, usedMs }) => pace === 'silent' && performance.now() - usedMs < validMs,
+  #recheckLate(): void {
+    const late = [...this.#known.values()].filter(
+      ({ pace, usedMs }) => pace !== 'prompt' && performance.now() - usedMs < validMs,
     )
-    for (const last of silent) this.#recheck(last)
-    if (silent.length > 0) return
+    for (const last of late) this.#recheck(last)
+    if (late.length > 0) return
     clearInterval(this.#timer)
     this.#timer = undefined
   }

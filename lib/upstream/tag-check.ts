@@ -53,7 +53,7 @@ interface Run extends TagCheckOptions {
   readonly name: TagName
   readonly startedMs: number
   readonly attempts: Attempt[]
-  /** No pull has started it, but the timer for silent hosts. */
+  /** No pull has started it, but the timer of `HostPace`. */
   readonly isRecheck?: boolean
 }
 
@@ -63,9 +63,11 @@ export class TagChecks implements Disposable {
   readonly #hostsOf: (registry: string) => Promise<readonly UpstreamHost[] | undefined>
   /** By URL. */
   readonly #reached = createLru<string, true>(maxHosts)
-  readonly #pace = new HostPace(async ({ name, url }) => {
+  readonly #pace = new HostPace(async ({ name, url, pace }) => {
     const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
-    const run = { name, startedMs: performance.now(), attempts: [], isRecheck: true }
+    // A slow host may be overloaded, so it gets only one request.
+    const stopsAtLogin = pace === 'slow'
+    const run = { name, startedMs: performance.now(), attempts: [], isRecheck: true, stopsAtLogin }
     if (host !== undefined && this.#running < maxRunning) await this.#requestAll(run, [host])
   })
   #running = 0

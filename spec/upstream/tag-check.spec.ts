@@ -182,6 +182,18 @@ it('finds a silent registry that was slow once, and has sent a prompt challenge 
   assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
 })
 
+it('finds a silent registry that was slow once, and has recovered without a pull', async (t) => {
+  let respond: Respond = (...request) => setTimeout(serves, 1_200, ...request)
+  const { check, requests } = await setUp(t, [(...request) => respond(...request)])
+  await check({ ...withSecondEntry, waitMs: 1_100 })
+  const count = requests.length
+  respond = serves
+  await eventually(() => requests.length > count, { timeoutMs: 30_000 })
+  await delay(300)
+  respond = hangs
+  assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
+})
+
 it('takes a registry for slow instead of silent once its late challenge has arrived', async (t) => {
   const held: ServerResponse[] = []
   const { check } = await setUp(t, [(response) => held.push(response)])
