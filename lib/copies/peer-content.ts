@@ -7,6 +7,8 @@ import type { MirrorClient, MirrorRequest } from './mirror-client.ts'
 /** There is no fallback to a registry, so a declined request is repeated: the holder may be busy. */
 const defaultPatienceMs = 20_000
 const retryMs = 500
+/** A pull shares its link with at most this much of a paused download: about three seconds at 10 Mbit/s. */
+export const pieceBytes = 4 * 2 ** 20
 
 type Kind = 'manifests' | 'blobs'
 
@@ -27,7 +29,7 @@ export interface PeerContentOptions extends Pick<DownloadRequest, 'nextId' | 'pi
   readonly onData?: (sizeBytes: number) => void
 }
 
-/** Reads content by digest through the local mirror. Imports, reference lists and kept copies all come this way. */
+/** Reads content by digest through the local mirror. Imports, reference lists, kept copies and prefetches all come this way. */
 export function peerContent(
   mirror: Pick<MirrorClient, 'ask'>,
   { registry, repository }: Pick<Reference, 'registry' | 'repository'>,

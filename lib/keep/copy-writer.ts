@@ -7,7 +7,7 @@ import { mirrorAccess } from '../config/hosts/configure.ts'
 import { unavailable } from '../copies/download.ts'
 import { openKeptStore } from '../copies/kept-store.ts'
 import { MirrorClient } from '../copies/mirror-client.ts'
-import { type PeerContent, peerContent } from '../copies/peer-content.ts'
+import { type PeerContent, peerContent, pieceBytes } from '../copies/peer-content.ts'
 import { readBlob, registryContent } from '../copies/sources.ts'
 import { storeContent } from '../copies/store-content.ts'
 import { readAtMost } from '../core/bounded.ts'
@@ -26,8 +26,6 @@ import { keepRequestId, type PullPriority } from './pull-priority.ts'
 /** The time within which the store reports a change. */
 const reportTimeoutMs = 15_000
 const pollMs = 25
-/** A pull shares its link with at most this much of a copy: about three seconds at 10 Mbit/s. */
-const pieceBytes = 4 * 2 ** 20
 
 export interface CopyWriterOptions extends MaskFacts {
   readonly config: () => NodeConfig

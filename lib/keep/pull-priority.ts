@@ -4,7 +4,7 @@ import type { RequestReport } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
 
-/** Marks the local requests for kept copies, which are no pulls. */
+/** Marks the local requests for kept copies and prefetches, which are no pulls. */
 export const keepRequestId = 'keep'
 /** A pull counts as running for this long after its last sign. That covers the interval of a peer's requests. */
 const quietMs = 3000

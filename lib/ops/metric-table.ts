@@ -34,6 +34,8 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_kept_bytes: gauge('Size of the kept copies on this node'),
   starling_kept_budget_bytes: gauge('Size limit for the kept copies on this node'),
   starling_kept_short_images: gauge('Images for which this node finds no further keeper', 'reason'),
+  starling_prefetches: gauge('Current prefetches on this node', 'state'),
+  starling_prefetches_total: counter('Released prefetches that had written data', 'outcome'),
   starling_disk_free_bytes: gauge('Free disk space for images (content) and dataDir (data)', 'disk'),
   starling_silent_peers: gauge('Live peers that fail to serve blobs'),
   starling_unreachable_registries: gauge('Unreachable upstream registries'),

@@ -78,13 +78,13 @@ export class ContainerdClient {
   }
 
   async version(): Promise<string> {
-    const answer = await this.#unary(this.#protocol.version, {}, undefined)
+    const answer = await this.unary(this.#protocol.version, {}, undefined)
     return answer.version
   }
 
   /** Containerd's process ID, and the inode of its PID namespace. Both are 0 before version 1.7. */
   process(): Promise<{ readonly pid: number; readonly pidns: number }> {
-    return this.#unary(this.#protocol.server, {}, undefined)
+    return this.unary(this.#protocol.server, {}, undefined)
   }
 
   /** Returns the content directory, or undefined if the content plugin does not export it. */
@@ -97,18 +97,18 @@ export class ContainerdClient {
   /** Lists plugins of the given types, including those that failed to load. */
   async plugins(...types: readonly string[]): Promise<readonly PluginMessage[]> {
     const filters = types.map((type) => `type==${type}`)
-    return (await this.#unary(this.#protocol.plugins, { filters }, undefined)).plugins
+    return (await this.unary(this.#protocol.plugins, { filters }, undefined)).plugins
   }
 
   async namespaces(): Promise<readonly string[]> {
-    const answer = await this.#unary(this.#protocol.namespaces, {}, undefined)
+    const answer = await this.unary(this.#protocol.namespaces, {}, undefined)
     return answer.namespaces.map((namespace) => namespace.name)
   }
 
   /** @param filter an expression in containerd's filter syntax */
   async images(namespace: string, filter?: string): Promise<readonly ImageMessage[]> {
     const request = filter === undefined ? {} : { filters: [filter] }
-    const answer = await this.#unary(this.#protocol.imageList, request, namespace, callBounds.listTimeoutMs)
+    const answer = await this.unary(this.#protocol.imageList, request, namespace, callBounds.listTimeoutMs)
     return answer.images
   }
 
@@ -127,7 +127,7 @@ export class ContainerdClient {
   /** Lists the namespace's blobs, or those that match any of containerd's filters. Skips digest algorithms other than SHA-256. */
   async *contents(namespace: string, filters: readonly string[] = []): AsyncGenerator<ContentInfo> {
     const timeoutMs = filters.length === 0 ? callBounds.listTimeoutMs : this.#callTimeoutMs
-    const stream = this.#stream(this.#protocol.contentList, { filters }, namespace, timeoutMs)
+    const stream = this.stream(this.#protocol.contentList, { filters }, namespace, timeoutMs)
     try {
       for await (const message of stream) {
         for (const info of (message as { info: readonly ContentInfoMessage[] }).info) {
@@ -147,7 +147,7 @@ export class ContainerdClient {
    * It emits raw gRPC errors; see `toUnavailable` and `isNotFound`.
    */
   read(namespace: string, digest: Digest, offset: number): ClientReadableStream<{ data: Uint8Array }> {
-    return this.#stream(this.#protocol.contentRead, { digest, offset, size: 0 }, namespace)
+    return this.stream(this.#protocol.contentRead, { digest, offset, size: 0 }, namespace)
   }
 
   /** Opens a write stream. Containerd acknowledges each message. The stream emits raw gRPC errors. */
@@ -173,7 +173,7 @@ export class ContainerdClient {
     lease?: string,
   ): Promise<object> {
     const method = this.#protocol[name] as Method<typeof request, object>
-    return this.#unary(method, request, namespace, this.#callTimeoutMs, lease)
+    return this.unary(method, request, namespace, this.#callTimeoutMs, lease)
   }
 
   /**
@@ -183,19 +183,19 @@ export class ContainerdClient {
    */
   async criPull(image: string, lease: string | undefined, signal: AbortSignal): Promise<void> {
     const request = { image: { image } }
-    await this.#unary(this.#protocol.criPull, request, undefined, Number.POSITIVE_INFINITY, lease, signal)
+    await this.unary(this.#protocol.criPull, request, undefined, Number.POSITIVE_INFINITY, lease, signal)
   }
 
   /** Resolves a reference or an image ID through CRI. Undefined if the image is absent. */
   async criImage(image: string): Promise<CriImageMessage | undefined> {
-    return (await this.#unary(this.#protocol.criImage, { image: { image } }, undefined)).image ?? undefined
+    return (await this.unary(this.#protocol.criImage, { image: { image } }, undefined)).image ?? undefined
   }
 
   /** Lists the running and finished containers that have all these labels. */
   async criContainers(
     labelSelector: Readonly<Record<string, string>>,
   ): Promise<readonly CriContainerMessage[]> {
-    return (await this.#unary(this.#protocol.criContainers, { filter: { labelSelector } }, undefined))
+    return (await this.unary(this.#protocol.criContainers, { filter: { labelSelector } }, undefined))
       .containers
   }
 
@@ -207,12 +207,7 @@ export class ContainerdClient {
 
   /** Lists all containers of a namespace, or those that match any of containerd's filters. */
   async containers(namespace: string, filters: readonly string[]): Promise<ContainerMessage[]> {
-    const stream = this.#stream(
-      this.#protocol.containerList,
-      { filters },
-      namespace,
-      callBounds.listTimeoutMs,
-    )
+    const stream = this.stream(this.#protocol.containerList, { filters }, namespace, callBounds.listTimeoutMs)
     const messages = await stream.toArray().catch((error) => Promise.reject(toUnavailable(error)))
     return messages.flatMap(({ container }) => container ?? [])
   }
@@ -240,20 +235,13 @@ export class ContainerdClient {
       source: any('OCIRegistry', { reference: name, resolver: { hostDir } }),
       destination: any('ImageStore', { name, labels, platforms: [platform] }),
     }
-    await this.#unary(
-      this.#protocol.transfer,
-      request,
-      namespace,
-      Number.POSITIVE_INFINITY,
-      undefined,
-      signal,
-    )
+    await this.unary(this.#protocol.transfer, request, namespace, Number.POSITIVE_INFINITY, undefined, signal)
   }
 
   /** Ids of the leases that have a label, optionally with this value. */
   async leases(namespace: string, label: string, value?: string): Promise<readonly string[]> {
     const filters = [`labels."${label}"${value === undefined ? '' : `=="${value}"`}`]
-    const answer = await this.#unary(this.#protocol.leaseList, { filters }, namespace)
+    const answer = await this.unary(this.#protocol.leaseList, { filters }, namespace)
     return answer.leases.map(({ id }) => id)
   }
 
@@ -262,7 +250,7 @@ export class ContainerdClient {
     const filters = namespaces.flatMap((namespace) =>
       topics.map((topic) => `namespace==${namespace},topic~="^${topic}"`),
     )
-    return this.#stream(this.#protocol.subscribe, { filters }, undefined)
+    return this.stream(this.#protocol.subscribe, { filters }, undefined)
   }
 
   /** Extracts an event's image name or digest. Returns undefined for other topics. */
@@ -278,14 +266,15 @@ export class ContainerdClient {
     namespace: string | undefined,
   ): Promise<A | undefined> {
     try {
-      return await this.#unary(method, request, namespace)
+      return await this.unary(method, request, namespace)
     } catch (error) {
       if (error instanceof StarlingError && isNotFound(error.cause)) return undefined
       throw error
     }
   }
 
-  #unary<Q extends object, A extends object>(
+  /** Calls any method. */
+  unary<Q extends object, A extends object>(
     method: Method<Q, A>,
     request: Q,
     namespace: string | undefined,
@@ -314,7 +303,8 @@ export class ContainerdClient {
     })
   }
 
-  #stream<Q extends object, A extends object>(
+  /** Opens any server stream. It emits raw gRPC errors. */
+  stream<Q extends object, A extends object>(
     method: Method<Q, A>,
     request: Q,
     namespace: string | undefined,

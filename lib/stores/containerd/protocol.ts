@@ -54,6 +54,7 @@ export interface PluginMessage {
 export interface ContainerMessage {
   readonly id: string
   readonly image: string
+  readonly snapshotter: string
   readonly createdAt: { readonly seconds: number; readonly nanos: number } | null
 }
 
@@ -99,7 +100,10 @@ export interface Protocol {
   readonly contentAbort: Method<{ ref: string }, object>
   readonly leaseCreate: Method<{ id: string; labels: Readonly<Record<string, string>> }, object>
   readonly leaseDelete: Method<{ id: string; sync: boolean }, object>
-  readonly leaseAdd: Method<{ id: string; resource: { id: string; type: 'content' } }, object>
+  readonly leaseAdd: Method<
+    { id: string; resource: { id: string; type: 'content' | `snapshots/${string}` } },
+    object
+  >
   readonly leaseDrop: Protocol['leaseAdd']
   readonly contentDelete: Method<{ digest: string }, object>
   readonly leaseList: Method<{ filters: readonly string[] }, { leases: readonly { id: string }[] }>

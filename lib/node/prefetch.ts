@@ -1,0 +1,119 @@
+// Follows the setting `prefetch`. The feature's code is loaded only while it is on.
+
+import type { NodeSettings } from '../config/settings-watcher.ts'
+import type { DiskUsage } from '../copies/plan/disk-space.ts'
+import type { StoreChange } from '../core/content-store.ts'
+import { describeError } from '../core/errors.ts'
+import type { RequestReport } from '../core/lookup.ts'
+import type { PrefetchView } from '../core/ops-view.ts'
+import type { ListPods } from '../core/pods.ts'
+import type { Clock, Logger, Metrics, Subscribable } from '../core/ports.ts'
+import { type Problem, problemsOf } from '../core/problems.ts'
+import { SerialQueue } from '../system/serial-queue.ts'
+import { contentDisk } from './disk-watch.ts'
+import type { PeerNetwork } from './peer-network-parts.ts'
+import type { RunningPrefetch } from './prefetch-parts.ts'
+
+export interface NodePrefetchOptions {
+  readonly settings: Subscribable<NodeSettings>
+  readonly network: () => PeerNetwork | undefined
+  /** Present if the pod may list pods. */
+  readonly listPods?: ListPods | undefined
+  readonly clock: Clock
+  readonly metrics: Metrics
+  readonly log: Logger
+}
+
+export class NodePrefetch {
+  readonly #options: NodePrefetchOptions
+  readonly #changes = new SerialQueue()
+  #running: RunningPrefetch | undefined
+  /** The socket of the containerd in which it is running or starting. */
+  #socket: string | undefined
+  #hasStore = false
+  #isStopped = false
+
+  constructor(options: NodePrefetchOptions) {
+    this.#options = { ...options, log: options.log.child({ part: 'prefetch' }) }
+  }
+
+  #config() {
+    return this.#options.settings.current().config
+  }
+
+  #criSocket(): string | undefined {
+    const { store } = this.#config()
+    return store.type === 'containerd' && store.namespaces.includes('k8s.io') ? store.socket : undefined
+  }
+
+  #change(work: () => Promise<void>): void {
+    const failed = (error: unknown) =>
+      this.#options.log.warn({ error: describeError(error) }, 'cannot apply the setting prefetch')
+    void this.#changes.run(() => work().catch(failed))
+  }
+
+  /** Applies a changed setting, and follows a new peer network. */
+  tick(): void {
+    const isOn = this.#config().prefetch && this.#options.listPods && !this.#isStopped
+    const socket = isOn ? this.#criSocket() : undefined
+    this.#running?.follow()
+    if (socket === this.#socket) return
+    this.#socket = socket
+    this.#change(async () => {
+      const before = this.#running
+      this.#running = undefined
+      await before?.stop(!this.#isStopped)
+      if (socket === undefined) return
+      const { startPrefetch } = await import('./prefetch-parts.ts')
+      this.#running = startPrefetch(socket, this.#options)
+    })
+  }
+
+  stored({ type }: StoreChange): void {
+    this.#running?.service.changed()
+    if (type !== 'snapshot' || this.#hasStore) return
+    this.#hasStore = true
+    const socket = this.#criSocket()
+    // The chart restarts its pods when it turns the setting off.
+    if (socket === undefined || this.#config().prefetch || !process.env.STARLING_POD_NAME) return
+    this.#change(async () => {
+      const { ContainerdClient } = await import('../stores/containerd/client.ts')
+      const { releasePrefetches } = await import('../stores/containerd/prefetch-leases.ts')
+      const client = new ContainerdClient(socket)
+      await releasePrefetches(client).finally(() => client.close())
+    })
+  }
+
+  /** Call for each running and finished request of a pull. */
+  requested(report: RequestReport): void {
+    this.#running?.requested(report)
+  }
+
+  /** Measures the image disk for kept copies. Prefetched data leaves first, so it counts as free space. */
+  async diskForCopies(): Promise<DiskUsage | undefined> {
+    const heldBytes = (await this.#running?.service.prefetcher.makeSpace()) ?? 0
+    const disk = await contentDisk(this.#config(), this.#options.network()?.store.source())
+    return disk && { ...disk, freeBytes: Math.min(disk.sizeBytes, disk.freeBytes + heldBytes) }
+  }
+
+  /** Undefined while the setting is off. */
+  views(): PrefetchView[] | undefined {
+    return this.#config().prefetch && (this.#running?.service.prefetcher.views() ?? [])
+  }
+
+  problems(): Problem[] {
+    if (this.#config().prefetch === undefined) return []
+    const failure = this.#running?.service.problem
+    const message =
+      this.#options.listPods && this.#criSocket()
+        ? failure && `prefetch cannot read the workloads of this node's pods: ${failure}`
+        : 'prefetch.enabled needs the containerd namespace k8s.io, and Starling in a Kubernetes pod with --list-pods'
+    return problemsOf('CONFIG_INEFFECTIVE', message)
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    this.tick()
+    await this.#changes.settled()
+  }
+}

@@ -1,0 +1,224 @@
+// One build's way into containerd: its lease, its blobs and its snapshots. It writes no image, manifest or configuration, so the
+// kubelet still pulls, and the registry still authorizes that.
+
+import { hash } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { PeerContent } from '../copies/peer-content.ts'
+import { estimateDiskBytes } from '../copies/plan/disk-space.ts'
+import type { CatalogMark } from '../core/cluster.ts'
+import type { Digest } from '../core/digest.ts'
+import { sourceLabel } from '../core/image-labels.ts'
+import type { BlobName } from '../core/lookup.ts'
+import type { PrefetchView } from '../core/ops-view.ts'
+import type { Clock } from '../core/ports.ts'
+import { formatSize } from '../core/units.ts'
+import { writeBlob } from '../stores/containerd/blob-write.ts'
+import type { ContainerdClient } from '../stores/containerd/client.ts'
+import { leasePrefetch } from '../stores/containerd/prefetch-leases.ts'
+import { type ChainedLayer, Snapshots, unpackObstacle } from '../stores/containerd/snapshots.ts'
+import { criNamespace } from '../stores/containerd/timed-pins.ts'
+import { hostPlatform } from '../system/host-platform.ts'
+import type { PrefetchCluster } from './plan/cluster.ts'
+import { chainedLayers } from './plan/layers.ts'
+import type { WantedBuild } from './plan/planner.ts'
+import { DownloadTurn } from './plan/turns.ts'
+import type { PullYield } from './pull-yield.ts'
+
+const pollMs = 100
+/** After this wait for a download's turn, the node's other prefetches may run. */
+const maxTurnMs = 15_000
+/** The store reports a written blob within this time. */
+const offerMs = 3000
+/** A lease is replaced once the update's progress would extend it by this much. */
+const renewalMs = 240_000
+
+export interface JobSources {
+  /** Undefined while the node has no peer network. */
+  readonly cluster: () => PrefetchCluster | undefined
+  readonly claim: (marks: readonly CatalogMark[]) => void
+  /** The manifest for this node's platform, and its configuration. Undefined while no node serves them. */
+  readonly readImage: (build: BlobName) => Promise<readonly [Uint8Array, Uint8Array] | undefined>
+  /** @param before is awaited ahead of each piece of a blob */
+  readonly openPeers: (
+    build: BlobName,
+    before: () => Promise<void>,
+    signal: AbortSignal,
+  ) => Promise<Pick<PeerContent, 'read'> & Disposable>
+  /** The bytes that may be written to the image disk. Undefined if the node cannot measure it. */
+  readonly spareBytes: () => Promise<number | undefined>
+  /** Whether layers must not come from another zone. */
+  readonly isMetered: () => boolean
+  readonly clock: Clock
+}
+
+export const jobIdOf = ({ registry, repository, digest, snapshotter }: WantedBuild) =>
+  hash('sha256', `${snapshotter} ${registry}/${repository}@${digest}`).slice(0, 24)
+
+export class PrefetchJob {
+  readonly id: string
+  wanted: WantedBuild
+  state: PrefetchView['state'] = 'waiting'
+  reason: string | undefined
+  /** The size of the blobs and snapshots that it has written. */
+  writtenBytes = 0
+  readonly #sources: JobSources
+  #layers: readonly ChainedLayer[] | undefined
+  #unpackedBytes = 0
+  #lease: { readonly name: string; readonly untilMs: number } | undefined
+
+  constructor(wanted: WantedBuild, sources: JobSources) {
+    this.id = jobIdOf(wanted)
+    this.wanted = wanted
+    this.#sources = sources
+  }
+
+  get reference(): string {
+    const { registry, repository, digest } = this.wanted
+    return `${registry}/${repository}@${digest}`
+  }
+
+  get hasWork(): boolean {
+    return this.state === 'ready' ? this.#needsLease() : this.state !== 'skipped'
+  }
+
+  #needsLease(): boolean {
+    return this.#lease === undefined || this.wanted.untilMs - this.#lease.untilMs >= renewalMs
+  }
+
+  view(): PrefetchView {
+    const { reference, state, reason, wanted } = this
+    const sizeBytes = this.#layers ? sizeOf(this.#layers) : null
+    const progress = { bytes: this.#unpackedBytes, sizeBytes }
+    return { reference, workload: wanted.workload, state, ...(reason && { reason }), ...progress }
+  }
+
+  set(state: PrefetchView['state'], reason?: string): void {
+    this.state = state
+    this.reason = reason
+  }
+
+  /** Call after a failure, which may have been the loss of the lease. */
+  failed(reason: string): void {
+    this.#lease = undefined
+    this.set('waiting', reason)
+  }
+
+  /**
+   * Continues from the state of the store. It ends `ready`, `skipped`, or `waiting` if it should be repeated.
+   * @throws StarlingError NOT_FOUND, PEER_UNREACHABLE, STORE_UNAVAILABLE, STORE_INVALID, DISK_FULL
+   */
+  async run(client: ContainerdClient, pulls: PullYield, signal: AbortSignal): Promise<void> {
+    const { snapshotter } = this.wanted
+    if (this.#layers === undefined) {
+      const obstacle = unpackObstacle(await client.version(), snapshotter)
+      if (obstacle !== undefined) return this.set('skipped', obstacle)
+      const image = await this.#sources.readImage(this.wanted)
+      if (image === undefined) return this.set('waiting', 'no peer has the image for this platform')
+      this.#layers = chainedLayers(...image, hostPlatform())
+      if (this.#layers === undefined) return this.set('skipped', 'it is no ordinary image for this platform')
+    }
+    const layers = this.#layers
+    const lease = await this.#hold(client, layers)
+    const snapshots = new Snapshots(client, snapshotter)
+    const [packed, missing] = [[] as ChainedLayer[], new Map<Digest, ChainedLayer>()]
+    for (const layer of layers) {
+      if (await snapshots.has(layer.chainId)) continue
+      packed.push(layer)
+      if (!(await client.contentInfo(criNamespace, layer.digest))) missing.set(layer.digest, layer)
+    }
+    this.#unpackedBytes = sizeOf(layers) - sizeOf(packed)
+    const obstacle =
+      (await this.#spaceObstacle([...missing.values()], packed)) ??
+      (await this.#download(client, lease, [...missing.values()], pulls, signal))
+    if (obstacle !== undefined) return this.set('waiting', obstacle)
+    for (const layer of packed) {
+      this.set('unpacking')
+      await pulls.run((step) => snapshots.unpack(layer, lease, step), signal)
+      this.#unpackedBytes += layer.sizeBytes
+      this.writtenBytes += await snapshots.sizeBytes(layer.chainId)
+    }
+    this.set('ready')
+  }
+
+  /** Leases the layers before anything relies on them, because the kubelet may collect the image that shares some. */
+  async #hold(client: ContainerdClient, layers: readonly ChainedLayer[]): Promise<string> {
+    if (this.#lease === undefined || this.#needsLease()) {
+      const { untilMs, snapshotter } = this.wanted
+      const resources = layers.flatMap(({ digest, chainId }) => [
+        { id: digest, type: 'content' } as const,
+        { id: chainId, type: `snapshots/${snapshotter}` } as const,
+      ])
+      this.#lease = { name: await leasePrefetch(client, this.id, untilMs, resources), untilMs }
+    }
+    return this.#lease.name
+  }
+
+  async #spaceObstacle(missing: readonly ChainedLayer[], packed: readonly ChainedLayer[]) {
+    if (packed.length === 0) return undefined
+    const neededBytes = estimateDiskBytes(sizeOf(missing), sizeOf(packed))
+    const spareBytes = await this.#sources.spareBytes()
+    if (spareBytes === undefined) return 'the node cannot measure its image disk'
+    return neededBytes <= spareBytes ? undefined : `the disk cannot spare ${formatSize(neededBytes)}`
+  }
+
+  /** Returns why it must wait, or undefined once the blobs are stored. */
+  async #download(
+    client: ContainerdClient,
+    lease: string,
+    layers: readonly ChainedLayer[],
+    pulls: PullYield,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    if (layers.length === 0) return undefined
+    const { cluster, claim, openPeers, clock } = this.#sources
+    const { registry, repository } = this.wanted
+    const remote = () => layers.flatMap(({ digest }) => (cluster()?.offers(registry, digest) ? [] : digest))
+    using claimed = new DisposableStack()
+    claimed.defer(() => claim([]))
+    const obstacle = await this.#awaitTurn(remote(), pulls, signal)
+    if (obstacle !== undefined) return obstacle
+    this.set('downloading')
+    using peers = await openPeers(this.wanted, () => pulls.turn(signal), signal)
+    // As after a pull, the label limits a private layer to its repository.
+    const labels = Object.fromEntries([
+      sourceLabel({ registry, repository, tag: undefined, digest: undefined }),
+    ])
+    for (const { digest, sizeBytes } of layers) {
+      // Only the mirror decides whether this repository may have a blob, so even a local one is read through it. A ref that ends in
+      // the digest would look like a pull's download.
+      const place = { namespace: criNamespace, lease, ref: `${lease}-${digest.slice(-16)}` }
+      await pulls.turn(signal)
+      if (await client.contentInfo(criNamespace, digest)) continue
+      await writeBlob(client, place, peers.read('blobs', digest, sizeBytes), labels)
+      this.writtenBytes += sizeBytes
+    }
+    // The claim ends only when peers can see the new holder, or another node would cross the zones too.
+    for (
+      const untilMs = clock.monotonicMs() + offerMs;
+      remote().length > 0 && clock.monotonicMs() < untilMs;
+    )
+      await delay(pollMs / 4, undefined, { signal })
+    return undefined
+  }
+
+  async #awaitTurn(digests: readonly Digest[], pulls: PullYield, signal: AbortSignal) {
+    const { cluster, claim, isMetered, clock } = this.#sources
+    const { registry } = this.wanted
+    if (digests.length === 0) return undefined
+    const turn = new DownloadTurn(registry, digests)
+    await pulls.turn(signal)
+    for (const untilMs = clock.monotonicMs() + maxTurnMs; ; await delay(pollMs, undefined, { signal })) {
+      const view = cluster()
+      const holders = digests.map((digest) => view?.holders(registry, digest))
+      if (view === undefined || holders.some((one) => !one?.all)) return 'no peer has all its layers'
+      if (isMetered() && holders.some((one) => !one?.near)) return 'its layers are only in other zones'
+      const mayStart = turn.step(view, clock.monotonicMs())
+      claim(turn.claims())
+      if (mayStart) return undefined
+      this.set('waiting', 'other nodes download it first')
+      if (clock.monotonicMs() >= untilMs) return this.reason
+    }
+  }
+}
+
+const sizeOf = (layers: readonly ChainedLayer[]) => layers.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
