@@ -30,7 +30,7 @@ export const stepCodes = {
     'unknown-tag',
     'tag-disputed',
   ],
-  content: ['complete', 'incomplete', 'pre-pull-running', 'pre-pull-failed'],
+  content: ['complete', 'incomplete', 'pre-pull-running', 'pre-pull-failed', 'prefetch'],
   order: ['local', 'peer', 'no-holder', 'holders-unusable', 'holders-avoided', 'waiting-for-leader'],
   fallback: [
     'available',

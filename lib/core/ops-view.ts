@@ -49,6 +49,9 @@ export interface AccusationView extends TypeOf<typeof statusApi.accusation> {}
 /** The state of replication under the `keep` setting. */
 export interface KeepView extends TypeOf<typeof statusApi.keep> {}
 
+/** A build that this node unpacks ahead of a rolling update. */
+export interface PrefetchView extends TypeOf<typeof statusApi.prefetch> {}
+
 export interface StatusView extends TypeOf<typeof statusApi.status> {}
 
 export interface PeerView extends TypeOf<typeof clusterApi.peer> {}

@@ -7,7 +7,7 @@ import type { RequestReport } from '../core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../core/messaging.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { ListPods } from '../core/pods.ts'
-import type { Clock, Logger, Service, Subscribable } from '../core/ports.ts'
+import type { Clock, Logger, Metrics, Service, Subscribable } from '../core/ports.ts'
 import { withoutKept } from '../core/store-view.ts'
 import type { Entry } from '../import/desired/entries.ts'
 import { Losses, lossesFile } from '../keep/losses.ts'
@@ -24,10 +24,10 @@ import type { ImageUseWatch } from '../stores/containerd/image-use.ts'
 import { Poll } from '../system/poll.ts'
 import { every } from '../system/ticker.ts'
 import type { RegistryClient } from '../upstream/registry-client.ts'
-import { contentDisk } from './disk-watch.ts'
 import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
 import { keepStore } from './keep-store.ts'
 import type { NetworkObserver, PeerNetwork } from './peer-network-parts.ts'
+import { NodePrefetch } from './prefetch.ts'
 
 const intervalMs = 2000
 /** A pull can fill the rest of a disk within a second. Unpacking continues after its last request. */
@@ -51,12 +51,15 @@ export interface KeptImagesOptions {
   readonly listPods?: ListPods | undefined
   readonly registryClient: RegistryClient
   readonly clock: Clock
+  readonly metrics: Metrics
   readonly log: Logger
 }
 
 /** The copies of `keepUsed` and `keep`. */
 export interface KeptImages extends Service {
   state(): KeepState | undefined
+  /** Prefetches share the disk limits of kept copies, and are no pulls either. */
+  readonly prefetch: Pick<NodePrefetch, 'views' | 'problems'>
   /** Follows a network's events. It hides kept copies and their requests from `inner`, which would take them for pulls. */
   around(inner: NetworkObserver): NetworkObserver
 }
@@ -68,34 +71,43 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
   let isStopped = false
   const rules = new Poll(rulesIntervalMs, async () => current?.shareRules())
   const losses = new Poll(lossesIntervalMs, async () => current?.watchLosses())
+  const prefetch = new NodePrefetch(options)
+  const tick = () => {
+    current?.tick()
+    prefetch.tick()
+  }
   return {
+    prefetch,
     state: () => current?.state(),
     around: (inner) => ({
       ...inner,
       stored(change) {
         current?.stored(change)
+        prefetch.stored(change)
         const shown = withoutKept(change)
         if (shown !== undefined) inner.stored(shown)
       },
       requested(report) {
         if (report.id === keepRequestId) return
         current?.requested(report)
+        prefetch.requested(report)
         inner.requested(report)
       },
       answering(thread, reports) {
         const pulls = reports.filter(({ id }) => id !== keepRequestId)
         for (const report of pulls) current?.answering(report)
+        for (const report of pulls) prefetch.requested(report)
         inner.answering(thread, pulls)
       },
       connected(network) {
         stopping = Promise.all([stopping, current?.stop()])
-        current = isStopped ? undefined : keepOnNetwork(options, network.rpc)
+        current = isStopped ? undefined : keepOnNetwork(options, network.rpc, prefetch)
         inner.connected(network)
       },
     }),
     async start() {
-      current?.tick()
-      stopTimer = every(intervalMs, () => current?.tick())
+      tick()
+      stopTimer = every(intervalMs, tick)
       losses.start()
       if (options.role !== undefined) rules.start()
     },
@@ -104,7 +116,7 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
       stopTimer?.()
       // A request to an unresponsive server is not worth a slower shutdown.
       void rules.stop()
-      await Promise.all([stopping, current?.stop(), losses.stop()])
+      await Promise.all([stopping, current?.stop(), losses.stop(), prefetch.stop()])
     },
   }
 }
@@ -113,6 +125,7 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
 function keepOnNetwork(
   { settings, network, imports, role, listPods, registryClient, clock, ...rest }: KeptImagesOptions,
   rpc: PeerRpc,
+  prefetch: NodePrefetch,
 ) {
   const log = rest.log.child({ part: 'keep' })
   const config = () => settings.current().config
@@ -177,7 +190,7 @@ function keepOnNetwork(
     policy,
     onLoss: (copy, cause) => losses.released(copy, cause),
     describe: buildDescriber(local, network),
-    disk: () => contentDisk(config(), network()?.store.source()),
+    disk: () => prefetch.diskForCopies(),
     isDamaged: (image) =>
       !local.contentOf(image).isComplete || network()?.catalog.lacksParts(manifestOf(image)) !== false,
     announce: (marks) => network()?.catalog.setMarks(marks, 'keep'),

@@ -16,7 +16,7 @@ const layers: readonly (readonly string[])[] = [
   ['trust', 'routing', 'containerd-config'],
   ['copies'],
   ['network', 'registry', 'ops', 'pull', 'kubernetes'],
-  ['import', 'spread', 'keep', 'export', 'supervisor'],
+  ['import', 'spread', 'keep', 'prefetch', 'export', 'supervisor'],
   ['node'],
   ['check', 'host-installer'],
   ['cluster-installer'],
@@ -37,6 +37,7 @@ const pureFolders = [
   'lib/spread/plan/',
   'lib/import/desired/',
   'lib/keep/plan/',
+  'lib/prefetch/plan/',
   'lib/kubernetes/pre-pull/',
   'lib/cluster-installer/plan/',
 ]

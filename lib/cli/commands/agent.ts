@@ -18,7 +18,7 @@ export function addAgentCommand(program: Command, context: CliContext): void {
         .argParser(parseDuration)
         .default(30_000, '30s'),
     )
-    .option('--list-pods', "list the Node's pods, for public.duringOutage: namespaces")
+    .option('--list-pods', "list the Node's pods, for prefetch and public.duringOutage: namespaces")
     .option('--zone-label <key>', "label of the pod's Kubernetes Node from which to set NODE_ZONE")
     .option(
       '--external-ip',

@@ -61,13 +61,15 @@ export function addCleanupCommand(program: Command, context: CliContext): void {
     })
 }
 
-/** Ends the pins of Starling's pod, and deletes the kept copies. @throws StarlingError STORE_UNAVAILABLE */
+/** Ends the pins of Starling's pod, and deletes the prefetches and the kept copies. @throws StarlingError STORE_UNAVAILABLE */
 export async function releaseImages(socket: string): Promise<void> {
   const { ContainerdClient } = await import('../../stores/containerd/client.ts')
   const { releasePodPins } = await import('../../stores/containerd/pod-pins.ts')
   const { deleteAllCopies } = await import('../../stores/containerd/kept-copies.ts')
+  const { releasePrefetches } = await import('../../stores/containerd/prefetch-leases.ts')
   const client = new ContainerdClient(resolve(socket))
   await releasePodPins(client)
+    .then(() => releasePrefetches(client))
     .then(() => deleteAllCopies(client))
     .finally(() => client.close())
 }

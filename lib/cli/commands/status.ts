@@ -128,6 +128,7 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
     ['members', `${memberText}; ${status.connections} connected`],
     ...clusterFacts(status.cluster),
     ...keepFacts(status.keep),
+    ['prefetches', prefetchLines(status.prefetches)],
     ['in an outage', outageLines(status.outage)],
     ['certificates', status.certificates.map(({ name, notAfter }) => `${name} until ${notAfter}`)],
     ['problems', status.problems.length > 0 ? problemLines(status) : 'none'],
@@ -205,6 +206,15 @@ function keepFacts(keep: KeepView | undefined): readonly (readonly [string, stri
   if (by === null) return [['keep', 'no server is available to manage replication']]
   const what = short === undefined ? 'see its status for details' : counted(short, 'under-replicated image')
   return [['keep', `replication managed by ${by}: ${what}`]]
+}
+
+function prefetchLines(prefetches: StatusView['prefetches']): readonly string[] {
+  if (prefetches?.length === 0) return ['none']
+  return (prefetches ?? []).map(({ reference, workload, state, reason, bytes, sizeBytes }) => {
+    const progress = state === 'unpacking' ? `, ${formatSize(bytes)} of ${formatSize(sizeBytes ?? 0)}` : ''
+    const name = reference.replace(/(?<=@sha256:.{12}).*/, '')
+    return `${name} for ${workload}: ${state}${progress}${reason === undefined ? '' : ` (${reason})`}`
+  })
 }
 
 function flightsText(flights: readonly FlightView[]): string | readonly string[] {

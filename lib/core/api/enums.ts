@@ -26,3 +26,5 @@ export const whereCode: TypedSchema<WhereCode> = choice(
   'not-sharing',
   'unknown-yet',
 )
+
+export const prefetchStates = ['waiting', 'downloading', 'unpacking', 'ready', 'skipped'] as const

@@ -3,6 +3,7 @@ import type { ResolveTags } from '../config.ts'
 import { lossCauses, shortages } from '../kept-image.ts'
 import { privateProblemSchema } from '../private-problem.ts'
 import { problemSchema } from '../problems.ts'
+import { prefetchStates } from './enums.ts'
 import {
   choice,
   flag,
@@ -156,6 +157,22 @@ export const keep = object({
   lost: optional(list(object({ reference: text, digest: text, reason: choice(...lossCauses), at: time }))),
 })
 
+export const prefetch = object(
+  {
+    /** The repository and the digest. */
+    reference: text,
+    /** Such as `DaemonSet kube-system/cilium`. */
+    workload: text,
+    state: choice(...prefetchStates),
+    /** Why it is waiting or skipped. */
+    reason: optional(text),
+    /** The compressed size of the unpacked layers, and of all layers. */
+    bytes: number,
+    sizeBytes: nullable(number),
+  },
+  'Prefetch',
+)
+
 export const status = object(
   {
     name: text,
@@ -188,6 +205,8 @@ export const status = object(
     cluster: optional(cluster),
     /** Absent without `keep` and `keepUsed`. */
     keep: optional(keep),
+    /** Absent without `prefetch.enabled`. */
+    prefetches: optional(list(prefetch)),
     /** The shared downloads in progress. */
     flights: optional(list(flight)),
     /** Absent while nothing is shared. */

@@ -2,6 +2,7 @@ import { clusterHealthView } from '../../activity/cluster-health.ts'
 import type { NodeView } from '../../core/ops-view.ts'
 import { version } from '../../system/version.ts'
 import { type ExplainSources, explainView } from './explain.ts'
+import { withPrefetches } from './explain-prefetch.ts'
 import type { StatusSources } from './status-sources.ts'
 
 /** A node without peers counts as a cluster of one only after this uptime. */
@@ -40,7 +41,10 @@ export function activityViews(
         nowMs,
       })
     },
-    explain: (query) => explainView(query, { ...sources, transfers, where, fetching }),
+    async explain(query) {
+      const view = await explainView(query, { ...sources, transfers, where, fetching })
+      return withPrefetches(view, sources.kept.prefetch.views())
+    },
     follow: (listener, after) => events.follow(listener, after),
   }
 }

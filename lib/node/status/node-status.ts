@@ -23,6 +23,7 @@ export function statusView(sources: StatusSources): StatusView {
   const certificates = certificatesOf(credentials.current())
   const containerd = containerdView(sources)
   const keep = keepView(config.node.name, sources.kept.state())
+  const prefetches = sources.kept.prefetch.views()
   const misconfigured = privateProblems(settings.current(), network)
   const imports = sources.imports.view()
   const contacts = contactsOf(sources)
@@ -62,6 +63,7 @@ export function statusView(sources: StatusSources): StatusView {
     imports,
     ...(sources.cluster === undefined ? {} : { cluster: sources.cluster.view() }),
     ...(keep === undefined ? {} : { keep }),
+    ...(prefetches && { prefetches }),
     flights: network?.flights.views() ?? [],
     ...(network === undefined ? {} : { quarantine: quarantineOf(network) }),
     ...(containerd === undefined ? {} : { containerd }),

@@ -1,4 +1,5 @@
 import { stillMissing } from '../../activity/roll-call.ts'
+import { prefetchStates } from '../../core/api/enums.ts'
 import { costs } from '../../core/check-line.ts'
 import type { Metrics } from '../../core/ports.ts'
 import { privateProblemReasons } from '../../core/private-problem.ts'
@@ -24,6 +25,7 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources, export
     problemDetails: problems = [],
     containerd,
     privateProblems = [],
+    prefetches,
   } = statusView(sources)
   metrics.set('starling_node_info', 1, { node: name, version, role, zone })
   const isReady = sources.mirror.network() !== undefined && readyView(sources).ready
@@ -54,6 +56,10 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources, export
   for (const cost of containerd === undefined ? [] : costs)
     metrics.set('starling_pulls_impaired', containerd?.some((line) => line.cost === cost) ? 1 : 0, { cost })
   setKeepMetrics(metrics, sources.kept.state())
+  for (const state of prefetchStates)
+    metrics.set('starling_prefetches', prefetches?.filter((one) => one.state === state).length ?? 0, {
+      state,
+    })
   for (const { disk, freeBytes } of sources.disks.diskSpaces())
     metrics.set('starling_disk_free_bytes', freeBytes, { disk })
   for (const { name: certificate, notAfter } of certificates) {

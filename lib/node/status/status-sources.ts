@@ -29,7 +29,7 @@ export interface StatusSources extends ContainerdSources {
   readonly clusterProblems: () => readonly Problem[]
   /** Reports whether this node is a clone of another one. */
   readonly copies: Pick<CopyGuard, 'problem'>
-  readonly kept: Pick<KeptImages, 'state'>
+  readonly kept: Pick<KeptImages, 'state' | 'prefetch'>
   /** Whether a server or the revocation list reports this node as revoked. */
   readonly isSelfRevoked: () => boolean
   readonly disks: Pick<DiskWatch, 'diskSpaces'>

@@ -139,5 +139,6 @@ export function follow(show, lost) {
 /** @param {Seen} seen */
 function isBusy({ status, pulls, spread }) {
   const isOrdered = spread?.given.some(({ state }) => state === 'running') === true
-  return isOrdered || (status.flights?.length ?? 0) > 0 || (pulls?.pulls.length ?? 0) > 0
+  const isPrefetching = status.prefetches?.some(({ state }) => state.endsWith('ing')) === true
+  return isOrdered || isPrefetching || (status.flights?.length ?? 0) > 0 || (pulls?.pulls.length ?? 0) > 0
 }

@@ -5,7 +5,7 @@ import { flock, versionsText } from './flock.js'
 import { copiesOf, imageTable, isSingleCopy } from './images.js'
 import { finder, isComplete } from './lists.js'
 import { follow } from './live.js'
-import { orders } from './orders.js'
+import { orders, prefetches } from './orders.js'
 import { pulls } from './pulls.js'
 import { attention, headline } from './summary.js'
 import { sharesBar, trafficChart } from './traffic.js'
@@ -55,7 +55,7 @@ function show(next) {
       : trafficChart(history, status.name),
   )
   const domain = commonDomain(peers.items.map(({ name }) => name))
-  const now = [...orders(spread), ...pulls(next.pulls, domain)]
+  const now = [...orders(spread), ...prefetches(status), ...pulls(next.pulls, domain)]
   update(byId('pulls'), now.length === 0 ? h('p.empty', {}, 'No pulls in progress.') : now)
   showLists()
 }

@@ -1,6 +1,7 @@
 import { h, s } from './dom.js'
 import { counted, percent, someOf } from './words.js'
 
+/** @import { StatusView } from '../../core/ops-view.ts' */
 /** @import { SpreadsView } from '../../core/spread.ts' */
 
 /**
@@ -22,6 +23,23 @@ export function orders(spread) {
       .filter(({ id, images }) => !ownIds.has(id) && images.some(({ state }) => state !== 'done'))
       .map(({ id, by, images }) => article(id, namesOf(images), `pre-pull started by ${by}`, images)),
   ]
+}
+
+/**
+ * Renders this node's prefetches, grouped by their workload.
+ * @param {StatusView} status
+ */
+export function prefetches({ name, prefetches: all = [] }) {
+  return [...new Set(all.map(({ workload }) => workload))].map((workload) => {
+    const rows = all
+      .filter((one) => one.workload === workload)
+      .map((one) => ({
+        ...one,
+        name: one.reference.replace(/^[^/]*\/|(?<=@sha256:.{12}).*/g, ''),
+        state: one.state === 'unpacking' ? 'pulling' : one.state,
+      }))
+    return article(workload, `Prefetching for ${workload}`, `on ${name}`, rows)
+  })
 }
 
 /** @param {readonly { readonly name: string }[]} images */
