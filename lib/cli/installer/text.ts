@@ -4,6 +4,7 @@ import { rancherDataDir } from '../../cluster-installer/plan/distribution.ts'
 import type { InstallFacts, InstallPlan } from '../../cluster-installer/plan/facts.ts'
 import { keptText } from '../../cluster-installer/plan/keep-values.ts'
 import { outageText } from '../../cluster-installer/plan/outage-values.ts'
+import { prefetchText } from '../../cluster-installer/plan/prefetch-values.ts'
 import { sharedRegistries } from '../../cluster-installer/plan/registry-policy.ts'
 import { tagsText } from '../../cluster-installer/plan/tag-values.ts'
 import { valueChanges } from '../../cluster-installer/plan/value-changes.ts'
@@ -35,6 +36,7 @@ export function planText(plan: InstallPlan, facts: InstallFacts, image: string, 
     ],
     ['tags', tagsText(effective)],
     ['kept images', keptText(effective)],
+    ['prefetch', prefetchText(effective)],
     ['in an outage', outageText(effective)],
     ['CAs', when(effective.hostCAs, someOf(["each node's operating system", ...plan.caFiles]))],
     ['embedded mirror', when(plan.embeddedRegistries.length, 'stays on, after Starling')],

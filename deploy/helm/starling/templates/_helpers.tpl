@@ -79,6 +79,7 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 
 {{- define "starling.listsPods" -}}
 {{- if eq (include "starling.config" . | fromYaml | dig "public" "duringOutage" false | toString) "namespaces" }}true{{ end }}
+{{- if include "starling.config" . | fromYaml | dig "prefetch" "enabled" false }}true{{ end }}
 {{- end }}
 
 {{- /* The status of the running DaemonSet. It is empty in an installation and in `helm template`. */}}
@@ -142,6 +143,9 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- end }}
 {{- if (.Values.keepUsed | default dict).enabled }}
 {{- $_ := set $own "keepUsed" (deepCopy .Values.keepUsed) }}
+{{- end }}
+{{- if (.Values.prefetch | default dict).enabled }}
+{{- $_ := set $own "prefetch" (deepCopy .Values.prefetch) }}
 {{- end }}
 {{- if .Values.externalIP }}
 {{- /* The two addresses may be equal, and a node rejects identical entries, so only one has the port. */}}
