@@ -119,6 +119,7 @@ export async function startLab(
     network?: ClusterNetwork
     /** Enables containerd's CRI plugin. */
     cri?: boolean
+    sandboxImage?: string
     /** The proxy user of every Starling, so that a test can cut Starling off without affecting containerd. */
     starlingProxyUser?: string
     /** Default: open. Of the pull functions, only `kubeletPull` sends the credentials of a token registry. */
@@ -177,7 +178,9 @@ export async function startLab(
           ...(inside === undefined ? {} : { inside }),
           ...(release === undefined ? {} : { release }),
           snapshotter: options.snapshotter ?? 'native',
-          ...(options.cri === true ? { cri: {} } : {}),
+          ...(options.cri === true
+            ? { cri: { ...(options.sandboxImage && { sandboxImage: options.sandboxImage }) } }
+            : {}),
           ...(options.pullTimeoutMs === undefined ? {} : { pullTimeoutMs: options.pullTimeoutMs }),
         }
         const containerd = await startContainerd({ dir, certsDir, env, ...more })

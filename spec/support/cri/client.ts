@@ -39,6 +39,7 @@ export interface Cri extends Disposable {
     pod: string,
     name: string,
     image: { image: string; userSpecifiedImage?: string },
+    moreLabels?: Readonly<Record<string, string>>,
   ): Promise<string>
   removeContainer(id: string): Promise<void>
   sandboxState(id: string): Promise<'SANDBOX_READY' | 'SANDBOX_NOTREADY'>
@@ -116,10 +117,10 @@ export function openCri(socket: string, timeoutMs = 120_000): Cri {
       }
       return (await call(methods.run, { config })).podSandboxId
     },
-    async createContainer(podSandboxId, pod, name, image) {
+    async createContainer(podSandboxId, pod, name, image, moreLabels) {
       const labels = { 'io.kubernetes.pod.name': pod, 'io.kubernetes.pod.namespace': 'default' }
       const sandboxConfig = { metadata: { name: pod, uid: `${pod}-uid`, namespace: 'default' } }
-      const config = { metadata: { name }, image, labels }
+      const config = { metadata: { name }, image, labels: { ...labels, ...moreLabels } }
       return (await call(methods.create, { podSandboxId, config, sandboxConfig })).containerId
     },
     removeContainer: async (containerId) => void (await call(methods.removeContainer, { containerId })),
