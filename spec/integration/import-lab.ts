@@ -52,7 +52,7 @@ export async function startImportLab(
     await startLab({
       ...options,
       cri: true,
-      envOf: () => ({ STARLING_IMPORTS_DIR: join(dir, 'bin', 'config-map') }),
+      envOf: (index) => ({ ...options.envOf?.(index), STARLING_IMPORTS_DIR: join(dir, 'bin', 'config-map') }),
       registryKind: 'token',
       diskOf: smallDiskOf,
       configure: (config) => ({ ...config, private: 'credentials', ...addedSettings }),

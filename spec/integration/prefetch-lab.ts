@@ -28,7 +28,7 @@ import { runOrFail } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { makeTestCluster } from '../support/test-trust.ts'
-import { type LabNode, registry, skipLab, type startLab } from './containerd-lab.ts'
+import { type Lab, type LabNode, registry, skipLab, type startLab } from './containerd-lab.ts'
 import { startKeepLab, waiting } from './keep-lab.ts'
 
 export const skipPrefetch = skipLab || skipWithout('runc')
@@ -56,7 +56,11 @@ async function layerOf(entries: readonly Entry[]): Promise<Buffer> {
  * all seeds.
  * @param bulkBytes the size of each of two further layers
  */
-export async function demandingImage(seed: string, bulkBytes = 1000): Promise<PlatformImage> {
+export async function demandingImage(
+  seed: string,
+  bulkBytes = 1000,
+  platform = hostPlatform(),
+): Promise<PlatformImage> {
   const directory = (name: string, more = {}) => ({ name, type: 'directory', mode: 0o755, ...more }) as const
   const bulk = (name: string) =>
     layerOf([
@@ -95,7 +99,7 @@ export async function demandingImage(seed: string, bulkBytes = 1000): Promise<Pl
     tars.map((tar) => bytesBlob(`${layerType}+gzip`, gzipSync(tar, { level: 1 }))),
   )
   const rootfs = { type: 'layers', diff_ids: diffs.map(({ descriptor }) => descriptor.digest) }
-  const document = { ...hostPlatform(), config: { Entrypoint: ['/none'] }, rootfs }
+  const document = { ...platform, config: { Entrypoint: ['/none'] }, rootfs }
   const config = await bytesBlob(configType, Buffer.from(JSON.stringify(document)))
   const layers = blobs.map(({ descriptor }) => descriptor)
   const manifest = await manifestBlob({ config: config.descriptor, layers })
@@ -108,9 +112,9 @@ export async function filesOf({ ctr }: TestContainerd, name: string, snapshotter
   await using dir = await tempFolder('rootfs')
   await ctr('images', 'mount', '--snapshotter', snapshotter, name, dir.path)
   try {
-    // Containerd sets a file's attributes in random order.
+    // Containerd sets a file's attributes in random order, and the snapshotter native resets the times of directories.
     const script = `cd "$0"; all="--xattrs --xattrs-include=*"; set -f
-      tar -c $all --sort=name $(ls) | tar -tvv $all --numeric-owner --full-time | sort
+      tar -c $all --sort=name $(ls) | tar -tvv $all --numeric-owner | sed -E '/^d/s/ [0-9-]+ [0-9:]+ / /' | sort
       tar -c $all $(ls) | grep -a -o 'SCHILY.xattr.*' | sort
       find . -type f | sort | xargs sha256sum`
     return (await runOrFail('sh', ['-c', script, dir.path])).stdout
@@ -176,27 +180,12 @@ export async function startPodApis(undo: AsyncDisposableStack, count: number) {
   return { apis, options }
 }
 
-/** Nodes with the installer's settings and `prefetch`, a registry that requires credentials, and a stand-in for each kubelet. */
-export async function startPrefetchLab(
+/** Runs pods on each node through CRI, as a kubelet would, and shows them to the node's API server. */
+export async function startKubelets(
   undo: AsyncDisposableStack,
-  given: Parameters<typeof startLab>[0] = {},
+  lab: Lab,
+  apis: Awaited<ReturnType<typeof startPodApis>>['apis'],
 ) {
-  const { nodes = 2, snapshotter = fastestSnapshotter() } = given
-  const { apis, options } = await startPodApis(undo, nodes)
-  const configure = (config: object) => ({
-    ...config,
-    ...installedSettings,
-    keepUsed: { enabled: false },
-    prefetch: { enabled: true },
-  })
-  const lab = await startKeepLab(undo, {
-    ...options,
-    registryKind: 'token',
-    configure,
-    nodes,
-    snapshotter,
-    ...given,
-  })
   const sandbox = await sleepingImage('sandbox')
   const kubelets = await Promise.all(
     lab.nodes.map(async ({ containerd, starling }, index) => {
@@ -226,8 +215,15 @@ export async function startPrefetchLab(
     apis[index]?.pods.clear()
   }
 
-  /** Replaces the node's pod: it deletes the old one, pulls with the pod's secret, and creates the containers. */
-  async function runPod(index: number, pod: Omit<TestPod, 'name' | 'createdMs'>): Promise<void> {
+  /**
+   * Replaces the node's pod: it deletes the old one, pulls with the pod's secret, and creates the containers.
+   * @param isPulled the node already has the images
+   */
+  async function runPod(
+    index: number,
+    pod: Omit<TestPod, 'name' | 'createdMs'>,
+    isPulled = false,
+  ): Promise<void> {
     const { connected, id, containers } = kubelets[index] as (typeof kubelets)[number]
     const name = `pod-${++pods}`
     await deletePods(index)
@@ -237,7 +233,9 @@ export async function startPrefetchLab(
       'io.kubernetes.pod.namespace': pod.namespace ?? 'default',
     }
     for (const [at, reference] of pod.images.entries()) {
-      const image = await connected((cri) => cri.pull(reference, lab.node(index).pullSecret))
+      const image = isPulled
+        ? reference
+        : await connected((cri) => cri.pull(reference, lab.node(index).pullSecret))
       const created = await connected((cri) =>
         cri.createContainer(id, name, `${name}-${at}`, { image }, labels),
       )
@@ -245,11 +243,37 @@ export async function startPrefetchLab(
     }
   }
 
+  return runPod
+}
+
+/** Nodes with the installer's settings and `prefetch`, a registry that requires credentials, and a stand-in for each kubelet. */
+export async function startPrefetchLab(
+  undo: AsyncDisposableStack,
+  given: Parameters<typeof startLab>[0] = {},
+) {
+  const { nodes = 2, snapshotter = fastestSnapshotter() } = given
+  const { apis, options } = await startPodApis(undo, nodes)
+  const configure = (config: object) => ({
+    ...config,
+    ...installedSettings,
+    keepUsed: { enabled: false },
+    prefetch: { enabled: true },
+  })
+  const envOf = (index: number) => ({ ...options.envOf?.(index), ...given.envOf?.(index) })
+  const lab = await startKeepLab(undo, {
+    ...options,
+    registryKind: 'token',
+    configure,
+    nodes,
+    snapshotter,
+    ...given,
+    envOf,
+  })
   await lab.push(
     'team/app:0',
     await buildImage({ seed: 'first', layers: [{ sizeBytes: 100 }], entrypoint: ['/none'] }),
   )
-  return { ...lab, snapshotter, apis, runPod, deletePods }
+  return { ...lab, snapshotter, apis, runPod: await startKubelets(undo, lab, apis) }
 }
 
 export type PrefetchLab = Awaited<ReturnType<typeof startPrefetchLab>>

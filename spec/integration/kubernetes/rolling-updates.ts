@@ -13,6 +13,7 @@ import { htpasswd, pullSecret } from '../../support/upstream-registry.ts'
 export const workloadKinds = ['DaemonSet', 'StatefulSet', 'Deployment'] as const
 export type WorkloadKind = (typeof workloadKinds)[number]
 
+const { root } = standardLayout
 const privatePort = 5446
 export const privateHost = `${registryName}:${privatePort}`
 export const publicNodeImage = `${registryName}/mirror/node:1`
@@ -28,7 +29,9 @@ export const isServing = ({ metadata, status }: RolloutPod) =>
 
 /** Three machines with real kubelets and the newest containerd, and a registry whose pull secret is in the namespace `default`. */
 export async function startRolloutCluster(programs: KubePrograms, undo: AsyncDisposableStack) {
-  const start = `keep containerd env PATH='${releasePath(await newestContainerd())}' containerd &`
+  // A prefetch syncs the file system, so each machine needs its own.
+  const start = `mkfs.ext4 -q /var/lib/images.img 4G >&2 && mkdir -p ${root} && mount -o loop /var/lib/images.img ${root}
+    keep containerd env PATH='${releasePath(await newestContainerd())}' containerd &`
   const cluster = undo.use(await startKubernetes(programs, 3, { ...standardLayout, start }))
   const { control, machines, dir } = cluster
   const htpasswdFile = join(dir, 'htpasswd')

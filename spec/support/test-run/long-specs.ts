@@ -37,6 +37,7 @@ export const longSpecs: ReadonlySet<string> = new Set([
   'spec/sim/link-bound.spec.ts',
   'spec/sim/long-waits.spec.ts',
   'spec/sim/membership.spec.ts',
+  'spec/sim/prefetch.spec.ts',
   'spec/sim/rules.spec.ts',
   'spec/sim/scenarios.spec.ts',
   'spec/sim/slow-nodes.spec.ts',

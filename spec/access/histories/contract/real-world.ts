@@ -23,11 +23,11 @@ import { startUpstreams } from './upstreams.ts'
  * Four instances of containerd with CRI, three of them with Starling, and the real import plugin.
  * @param checksTags false for version 0.7.0 and earlier, which lack `resolveTags: current`
  */
-export async function startRealContract(bin?: string, checksTags = true) {
+export async function startRealContract(bin?: string, checksTags = true, labOptions = {}) {
   await using undo = new AsyncDisposableStack()
   const upstreams = undo.use(await startUpstreams(3 * tagCheckMs))
   // Kept copies must not depend on the host's free space.
-  const options = { smallNodes: [0, 1, 2], ...(bin !== undefined && { bin }) }
+  const options = { smallNodes: [0, 1, 2], ...labOptions, ...(bin !== undefined && { bin }) }
   const { lab, dir, kubectl, succeed } = await startImportLab(undo, options)
   const hostsFile = (root: string) => join(root, 'certs.d', registry, 'hosts.toml')
   await mkdir(join(dir, 'certs.d', registry), { recursive: true })

@@ -1,0 +1,214 @@
+// The life of a prefetch in a real containerd, with stand-ins for the cluster and the clock.
+
+import assert from 'node:assert/strict'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { after, afterEach, before, describe, it } from 'node:test'
+import type { Digest } from '../../lib/core/digest.ts'
+import type { PrefetchView } from '../../lib/core/ops-view.ts'
+import { stalledMs, type WantedBuild } from '../../lib/prefetch/plan/planner.ts'
+import { Prefetcher, type PrefetcherOptions } from '../../lib/prefetch/prefetcher.ts'
+import { unpackObstacle } from '../../lib/stores/containerd/snapshots.ts'
+import { createLogger } from '../../lib/system/logger.ts'
+import { MarkGossip } from '../prefetch/gossip.ts'
+import { fastestSnapshotter, startContainerd, type TestContainerd } from '../support/containerd.ts'
+import { eventually } from '../support/eventually.ts'
+import { writeOciArchive } from '../support/oci-files.ts'
+import type { PlatformImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
+import { skipWithout } from '../support/requirements.ts'
+import { beyondGate, testedReleases } from '../support/scope.ts'
+import { tempFolder } from '../support/temp-folder.ts'
+import { skipLab } from './containerd-lab.ts'
+import { waiting } from './keep-lab.ts'
+import { demandingImage, filesOf, prefetchLeases } from './prefetch-lab.ts'
+
+const name = 'registry.test/team/app:1'
+const image = await demandingImage('store', 300_000)
+const bytesOf = ({ blobs }: PlatformImage, digest: Digest) => blobs.get(digest)?.bytes() ?? assert.fail()
+const documents = [
+  await buffer(bytesOf(image, image.root.digest)),
+  await buffer(bytesOf(image, image.config.digest)),
+] as const
+
+function prefetcherOn(
+  { socket }: TestContainerd,
+  snapshotter: string,
+  more: Partial<PrefetcherOptions> = {},
+) {
+  const [time, outcomes] = [{ aheadMs: 0 }, [] as unknown[]]
+  const prefetcher = new Prefetcher({
+    socket,
+    cluster: () => new MarkGossip([0]).view(0),
+    claim() {},
+    readImage: async () => documents,
+    openPeers: async () => ({ read: (_, digest) => bytesOf(image, digest), [Symbol.dispose]() {} }),
+    spareBytes: async () => 2 ** 30,
+    isMetered: () => false,
+    isPulling: () => false,
+    clock: { monotonicMs: () => performance.now() + time.aheadMs, wallMs: () => Date.now() + time.aheadMs },
+    metrics: { count: (_, labels) => outcomes.push(labels?.outcome), observe() {}, set() {} },
+    log: createLogger({ level: 'error' }),
+    ...more,
+  })
+  const build = { registry: 'registry.test', repository: 'team/app', digest: image.root.digest }
+  const wanted: WantedBuild = {
+    ...build,
+    workload: 'DaemonSet default/app',
+    snapshotter,
+    untilMs: Date.now() + stalledMs,
+    mayStart: true,
+  }
+  /** Repeats a plan until the prefetch has a state, and a reason if it is waiting. */
+  const reaches = (state: PrefetchView['state'], plan = [wanted]) =>
+    eventually(async () => {
+      await prefetcher.apply(plan)
+      return prefetcher.views().find((one) => one.state === state && (state !== 'waiting' || one.reason))
+    }, waiting)
+  return { prefetcher, wanted, reaches, time, outcomes, [Symbol.asyncDispose]: () => prefetcher.stop(false) }
+}
+
+for (const release of await testedReleases())
+  describe(`prefetches in containerd ${release.series}`, { skip: skipLab || release.skip }, () => {
+    const undo = new AsyncDisposableStack()
+    const snapshotter = fastestSnapshotter()
+    let containerd: TestContainerd
+    let dir: string
+    const start = (more?: Partial<PrefetcherOptions>) => prefetcherOn(containerd, snapshotter, more)
+    const snapshots = (...args: string[]) =>
+      containerd.ctr('snapshots', '--snapshotter', snapshotter, ...args)
+    const stored = async () =>
+      ((await snapshots('ls')) + (await containerd.ctr('content', 'ls'))).match(
+        /^(?:sha256|starling)\S+/gm,
+      ) ?? []
+
+    async function filesAfterImport(into: TestContainerd, using: string): Promise<string> {
+      await into.ctr('images', 'import', '--no-unpack', join(dir, 'image.tar'))
+      return filesOf(into, name, using).finally(() => into.ctr('images', 'rm', '--sync', name))
+    }
+
+    before(async () => {
+      dir = undo.use(await tempFolder('prefetch')).path
+      containerd = await startContainerd({ dir, release, snapshotter })
+      undo.defer(() => containerd.kill())
+      await writeOciArchive(join(dir, 'image.tar'), [{ name, image }])
+    })
+    afterEach(async () => {
+      for (const id of await prefetchLeases({ containerd }))
+        await containerd.ctr('leases', 'rm', '--sync', id)
+    })
+    after(() => undo.disposeAsync())
+
+    if (unpackObstacle(release.version ?? '', snapshotter))
+      return void it('are skipped', async () => {
+        await using node = start()
+        await node.reaches('skipped')
+        assert.deepEqual(await prefetchLeases({ containerd }), [])
+      })
+
+    it('commit no layer that lacks its diff ID, and none above it', async () => {
+      const [first, second, third] = image.diffs.map(({ descriptor }) => descriptor.digest)
+      const config = Buffer.from(documents[1].toString().replace(second ?? '', third ?? ''))
+      await using node = start({ readImage: async () => [documents[0], config] })
+      await node.reaches('skipped')
+      assert.deepEqual((await snapshots('ls')).match(/^(?:sha256|starling)\S+/gm), [first])
+    })
+
+    it('write nothing unless the disk can spare the unpacked size too', async () => {
+      const blobBytes = image.layers.reduce((sum, { size }) => sum + size, 0)
+      for (const spareBytes of [2 * blobBytes, undefined]) {
+        await using node = start({ spareBytes: async () => spareBytes })
+        await eventually(async () => (await node.reaches('waiting')).reason?.includes('disk'), waiting)
+        assert.deepEqual(await stored(), [])
+      }
+    })
+
+    it('wait while a pull is unpacking, and restart a download that broke off', async () => {
+      await containerd.ctr('snapshots', '--snapshotter', snapshotter, 'prepare', 'extract-1 sha256:other')
+      let failures = 1
+      async function* read(_: unknown, digest: Digest) {
+        yield* bytesOf(image, digest)
+        if (digest === image.layers[1]?.digest && failures-- > 0) throw new Error('digest mismatch')
+      }
+      await using node = start({ openPeers: async () => ({ read, [Symbol.dispose]() {} }) })
+      await eventually(async () => (await node.reaches('waiting')).sizeBytes, waiting)
+      assert.deepEqual(await stored(), [])
+      await snapshots('rm', 'extract-1 sha256:other')
+      await node.reaches('ready')
+      assert.equal((await stored()).length, 2 * image.layers.length)
+    })
+
+    it('follow the progress of an update, and are released when it is abandoned or stalls', async () => {
+      for (const end of ['abandoned', 'stalled']) {
+        await using node = start()
+        await node.reaches('ready')
+        const later = { ...node.wanted, untilMs: node.wanted.untilMs + 600_000 }
+        await eventually(async () => {
+          await node.prefetcher.apply([later])
+          return (
+            (await prefetchLeases({ containerd })).map((id) => id.endsWith(`-${later.untilMs}`)).join() ===
+            'true'
+          )
+        }, waiting)
+        await node.prefetcher.apply([])
+        assert.ok((await node.prefetcher.makeSpace()) > 600_000)
+        node.time.aheadMs = end === 'stalled' ? stalledMs + 600_000 : 60_000
+        await node.prefetcher.apply(end === 'stalled' ? [{ ...later, mayStart: false }] : [])
+        assert.deepEqual([await stored(), node.outcomes, node.prefetcher.views()], [[], ['unused'], []])
+      }
+    })
+
+    it('outlast a restart, until the next process releases them', async () => {
+      await using first = start()
+      await first.reaches('ready')
+      await first.prefetcher.stop(false)
+      await using second = start()
+      await second.prefetcher.apply([])
+      assert.notDeepEqual(await stored(), [])
+      second.time.aheadMs = 60_000
+      await second.prefetcher.apply([])
+      assert.deepEqual(await stored(), [])
+    })
+
+    it('expire without Starling', { skip: beyondGate }, async () => {
+      await using node = start()
+      await node.reaches('ready', [{ ...node.wanted, untilMs: Date.now() + 10_000 }])
+      await node.prefetcher.stop(false)
+      await eventually(
+        async () => {
+          await containerd.ctr('leases', 'create', '--id', 'collect')
+          await containerd.ctr('leases', 'rm', '--sync', 'collect')
+          return (await stored()).length === 0
+        },
+        { ...waiting, intervalMs: 1000 },
+      )
+    })
+
+    for (const using of new Set([snapshotter, 'native']))
+      it(`yield the files of an ordinary unpack with ${using}, also after a power cut`, {
+        skip: beyondGate || skipWithout('mkfs.ext4'),
+      }, async () => {
+        const expected = await filesAfterImport(containerd, using)
+        const [disk, path] = [join(dir, `${using}.img`), join(dir, using)]
+        await runOrFail('mkfs.ext4', ['-q', disk, '64M'])
+        await mkdir(path)
+        async function onDisk(file: string, work: (node: TestContainerd) => Promise<void>) {
+          await using mounted = new AsyncDisposableStack()
+          await runOrFail('mount', ['-o', 'loop', file, path])
+          mounted.defer(async () => void (await runOrFail('umount', ['--lazy', path])))
+          await work(mounted.adopt(await startContainerd({ dir: path, release }), (node) => node.kill()))
+        }
+        await onDisk(disk, async (node) => {
+          await using before = prefetcherOn(node, using)
+          await before.reaches('ready')
+          // The copy lacks whatever the kernel has not yet written to the device.
+          await runOrFail('cp', [disk, `${disk}.cut`])
+        })
+        await onDisk(`${disk}.cut`, async (node) => {
+          const listed = await node.ctr('snapshots', '--snapshotter', using, 'ls')
+          assert.equal(listed.match(/Committed/g)?.length, image.layers.length)
+          assert.equal(await filesAfterImport(node, using), expected)
+        })
+      })
+  })
