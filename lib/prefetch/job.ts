@@ -61,6 +61,8 @@ export class PrefetchJob {
   reason: string | undefined
   /** The size of the blobs and snapshots that it has written. */
   writtenBytes = 0
+  /** Whether containerd may have a lease of it. */
+  isLeased = false
   readonly #sources: JobSources
   #layers: readonly ChainedLayer[] | undefined
   #unpackedBytes = 0
@@ -78,6 +80,8 @@ export class PrefetchJob {
   }
 
   get hasWork(): boolean {
+    // A private image goes only to a node on which its workload is running.
+    if (!this.wanted.mayStart && this.writtenBytes === 0) return false
     return this.state === 'ready' ? this.#needsLease() : this.state !== 'skipped'
   }
 
@@ -118,6 +122,7 @@ export class PrefetchJob {
       if (this.#layers === undefined) return this.set('skipped', 'it is no ordinary image for this platform')
     }
     const layers = this.#layers
+    if ((await this.#sources.spareBytes()) === 0) return this.set('waiting', 'the disk is too full')
     const lease = await this.#hold(client, layers)
     const snapshots = new Snapshots(client, snapshotter)
     const [packed, missing] = [[] as ChainedLayer[], new Map<Digest, ChainedLayer>()]
@@ -144,6 +149,7 @@ export class PrefetchJob {
   async #hold(client: ContainerdClient, layers: readonly ChainedLayer[]): Promise<string> {
     if (this.#lease === undefined || this.#needsLease()) {
       const { untilMs, snapshotter } = this.wanted
+      this.isLeased = true
       const resources = layers.flatMap(({ digest, chainId }) => [
         { id: digest, type: 'content' } as const,
         { id: chainId, type: `snapshots/${snapshotter}` } as const,

@@ -8,6 +8,7 @@ import { releasePrefetches } from '../stores/containerd/prefetch-leases.ts'
 import { Snapshots } from '../stores/containerd/snapshots.ts'
 import { criNamespace } from '../stores/containerd/timed-pins.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
+import { within } from '../system/within.ts'
 import { type JobSources, jobIdOf, PrefetchJob } from './job.ts'
 import type { WantedBuild } from './plan/planner.ts'
 import { PullYield } from './pull-yield.ts'
@@ -18,7 +19,9 @@ const abandonedMs = 60_000
 const watchMs = 500
 /** An older unfinished layer is the remainder of an interrupted pull. */
 const extractionMs = 600_000
-const waiting = { firstMs: 1000, maxMs: 1000 }
+/** An unresponsive containerd must not delay a shutdown. */
+const stopMs = 1000
+const waiting = { firstMs: 500, maxMs: 5000 }
 const failing = { firstMs: 2000, maxMs: 300_000 }
 
 export interface PrefetcherOptions extends JobSources {
@@ -34,6 +37,7 @@ interface Entry {
   /** Set while no update needs the build. */
   unwantedMs?: number | undefined
   dueMs: number
+  waits: number
   failures: number
 }
 
@@ -48,6 +52,8 @@ export class Prefetcher {
     | undefined
   /** An earlier process may have left leases. They wait, so that this one can take over their snapshots. */
   #sweepMs: number
+  /** The running work also pauses until it first knows of the pulls. */
+  #hasLooked = false
   #isStopped = false
 
   constructor(options: PrefetcherOptions) {
@@ -57,7 +63,7 @@ export class Prefetcher {
 
   views(): PrefetchView[] {
     return [...this.#entries.values()].map(({ job }) =>
-      job === this.#running?.job && job.state !== 'ready' && this.#pulls.isPaused
+      job === this.#running?.job && job.state !== 'ready' && this.#pulls.isPaused && this.#hasLooked
         ? { ...job.view(), state: 'waiting', reason: 'containerd is pulling an image' }
         : job.view(),
     )
@@ -74,54 +80,57 @@ export class Prefetcher {
   }
 
   /** Starts, continues and ends prefetches. Never rejects. */
-  apply(wanted: readonly WantedBuild[]): Promise<void> {
-    return this.#change(
-      async (client) => {
-        const { clock } = this.#options
-        const byId = Map.groupBy(
-          wanted.toSorted((a, b) => b.untilMs - a.untilMs),
-          jobIdOf,
-        )
-        for (const [id, entry] of this.#entries) {
-          const { job } = entry
-          job.wanted = byId.get(id)?.[0] ?? job.wanted
-          entry.unwantedMs = byId.has(id) ? undefined : (entry.unwantedMs ?? clock.monotonicMs())
-          if (entry.unwantedMs !== undefined && job === this.#running?.job) this.#running.stop.abort()
-          const isAbandoned = clock.monotonicMs() - (entry.unwantedMs ?? Infinity) >= abandonedMs
-          if (await client.image(criNamespace, job.reference)) await this.#end(client, job, 'pulled')
-          else if (clock.wallMs() >= job.wanted.untilMs) await this.#end(client, job, 'stalled')
-          else if (isAbandoned) await this.#end(client, job, 'abandoned')
-        }
-        for (const [id, builds] of byId) {
-          const build = builds.find(({ mayStart }) => mayStart)
-          if (build === undefined || this.#entries.has(id) || this.#entries.size >= maxJobs) continue
-          const job = new PrefetchJob(build, this.#options)
-          if (!(await client.image(criNamespace, job.reference)))
-            this.#entries.set(id, { job, dueMs: 0, failures: 0 })
-        }
-        await this.#releaseIfFull(client)
-        this.#startNext()
-        if (clock.monotonicMs() < this.#sweepMs) return
-        await releasePrefetches(client, (id) => !this.#entries.has(id))
-        this.#sweepMs = Infinity
-      },
-      this.isActive || wanted.length > 0,
-    )
+  async apply(wanted: readonly WantedBuild[]): Promise<void> {
+    if (!this.isActive && wanted.length === 0) return
+    await this.#change(async (client) => {
+      const byId = byJob(wanted, this.#options.clock.wallMs())
+      for (const [id, entry] of this.#entries) await this.#review(client, entry, byId.get(id))
+      for (const [id, build] of byId) {
+        if (!build.mayStart || this.#entries.has(id) || this.#entries.size >= maxJobs) continue
+        const job = new PrefetchJob(build, this.#options)
+        if (!(await client.image(criNamespace, job.reference)))
+          this.#entries.set(id, { job, dueMs: 0, waits: 0, failures: 0 })
+      }
+      await this.#releaseIfFull(client)
+      this.#startNext()
+      if (this.#options.clock.monotonicMs() >= this.#sweepMs) await this.#sweep(client)
+    })
+  }
+
+  async #review(client: ContainerdClient, entry: Entry, wanted: WantedBuild | undefined): Promise<void> {
+    const { clock } = this.#options
+    const { job } = entry
+    job.wanted = wanted ?? job.wanted
+    entry.unwantedMs = wanted ? undefined : (entry.unwantedMs ?? clock.monotonicMs())
+    if (wanted === undefined && job === this.#running?.job) this.#running.stop.abort()
+    const isAbandoned = clock.monotonicMs() - (entry.unwantedMs ?? Infinity) >= abandonedMs
+    if (await client.image(criNamespace, job.reference)) await this.#end(client, job, 'pulled')
+    else if (clock.wallMs() >= job.wanted.untilMs) await this.#end(client, job, 'stalled')
+    else if (isAbandoned) await this.#end(client, job, 'abandoned')
+    // The lease could keep a damaged blob, which the pull would then reuse.
+    else if (job.state === 'skipped' && job.isLeased) await this.#release(client, job, 'failed')
+  }
+
+  async #sweep(client: ContainerdClient): Promise<void> {
+    await releasePrefetches(client, (id) => !this.#entries.get(id)?.job.isLeased)
+    this.#sweepMs = Infinity
   }
 
   /** Releases all prefetched data if the disk is above its limit, and returns the size of the remaining data. Never rejects. */
   async makeSpace(): Promise<number> {
-    const heldBytes = () => this.#entries.values().reduce((sum, { job }) => sum + job.writtenBytes, 0)
-    const isHolding = this.#running !== undefined || heldBytes() > 0
-    if (isHolding && (await this.#options.spareBytes()) === 0)
-      await this.#change((client) => this.#releaseIfFull(client))
-    return heldBytes()
+    if (await this.#mustRelease()) await this.#change((client) => this.#releaseIfFull(client))
+    return this.#entries.values().reduce((sum, { job }) => sum + job.writtenBytes, 0)
+  }
+
+  async #mustRelease(): Promise<boolean> {
+    const mayHoldData = this.#sweepMs < Infinity || this.#entries.values().some(({ job }) => job.isLeased)
+    return mayHoldData && (await this.#options.spareBytes()) === 0
   }
 
   /** A new connection for each change spares the backoff of gRPC after a restart of containerd. */
-  #change(work: (client: ContainerdClient) => Promise<void>, isNeeded = true): Promise<void> {
+  #change(work: (client: ContainerdClient) => Promise<void>): Promise<void> {
     return this.#changes.run(async () => {
-      if (this.#isStopped || !isNeeded) return
+      if (this.#isStopped) return
       const client = new ContainerdClient(this.#options.socket)
       await work(client).catch((error) =>
         // The store reports an outage of containerd.
@@ -133,14 +142,13 @@ export class Prefetcher {
 
   /** A released build is not prefetched again, because it could fill the disk again. */
   async #releaseIfFull(client: ContainerdClient): Promise<void> {
-    const holdsData = ({ job }: Entry) =>
-      job.writtenBytes > 0 || job.state === 'downloading' || job.state === 'unpacking'
-    const holding = [...this.#entries.values().filter(holdsData)]
-    if (holding.length === 0 || (await this.#options.spareBytes()) !== 0) return
-    for (const { job } of holding) {
+    if (!(await this.#mustRelease())) return
+    for (const { job } of this.#entries.values()) {
+      if (!job.isLeased) continue
       await this.#release(client, job, 'no-space')
       job.set('skipped', 'the node needed the disk space')
     }
+    await this.#sweep(client)
   }
 
   async #end(client: ContainerdClient, job: PrefetchJob, cause: 'pulled' | 'stalled' | 'abandoned') {
@@ -155,6 +163,7 @@ export class Prefetcher {
     await running?.done
     // After a pull, the image holds everything, and a collection would only delay its container.
     await releasePrefetches(client, (id) => id === job.id, cause !== 'pulled')
+    job.isLeased = false
     if (job.writtenBytes === 0) return
     const outcome = cause !== 'pulled' ? 'unused' : job.state === 'ready' ? 'used' : 'partly-used'
     metrics.count('starling_prefetches_total', { outcome })
@@ -186,10 +195,12 @@ export class Prefetcher {
     const look = async () => {
       const startedMs = await snapshots.lastExtractionMs().catch(() => Infinity)
       const isPulled = await client.image(criNamespace, job.reference).catch(() => true)
-      if (!signal.aborted)
-        this.#pulls.set(isPulling() || Boolean(isPulled) || clock.wallMs() - startedMs < extractionMs)
+      if (signal.aborted) return
+      this.#hasLooked = true
+      this.#pulls.set(isPulling() || Boolean(isPulled) || clock.wallMs() - startedMs < extractionMs)
     }
     this.#pulls.set(true)
+    this.#hasLooked = false
     const watching = (async () => {
       for (; !signal.aborted; await delay(watchMs, undefined, { signal }).catch(() => {})) await look()
     })()
@@ -197,7 +208,7 @@ export class Prefetcher {
       job.state === 'ready',
       { image: job.reference, workload: job.wanted.workload },
     ]
-    let backoff = waiting
+    let hasFailed = false
     try {
       await job.run(client, this.#pulls, signal)
       if (job.state === 'skipped') log.info({ ...fields, reason: job.reason }, 'skipped a prefetch')
@@ -208,10 +219,12 @@ export class Prefetcher {
       if (signal.aborted) job.set('waiting', 'no update needs it')
       else if (error instanceof StarlingError && error.code === 'STORE_INVALID') job.set('skipped', reason)
       else job.failed(reason)
-      if (!signal.aborted) log.warn({ ...fields, error: reason }, 'cannot prefetch an image')
-      if (!signal.aborted) backoff = failing
+      hasFailed = !signal.aborted
+      if (hasFailed) log.warn({ ...fields, error: reason }, 'cannot prefetch an image')
     }
-    entry.dueMs = clock.monotonicMs() + backoffMs(backoff === failing ? entry.failures++ : 0, backoff)
+    entry.dueMs =
+      clock.monotonicMs() +
+      (hasFailed ? backoffMs(entry.failures++, failing) : backoffMs(entry.waits++, waiting))
     stop.abort()
     client.close()
     await watching
@@ -219,13 +232,23 @@ export class Prefetcher {
 
   /** @param releases false at a shutdown, because the update may be that of Starling itself */
   async stop(releases: boolean): Promise<void> {
-    const stopped = this.#change(async (client) => {
-      this.#isStopped = true
-      for (const { job } of this.#entries.values()) await this.#release(client, job, 'disabled')
-      await releasePrefetches(client)
-    }, releases)
-    this.#isStopped ||= !releases
+    if (releases) {
+      await this.#change(async (client) => {
+        this.#isStopped = true
+        for (const { job } of this.#entries.values()) await this.#release(client, job, 'disabled')
+        await releasePrefetches(client)
+      })
+    }
+    this.#isStopped = true
     this.#running?.stop.abort()
-    await Promise.all([releases && stopped, this.#running?.done])
+    if (this.#running !== undefined) await within(stopMs, this.#running.done).catch(() => {})
   }
+}
+
+/** Several pods can want one build. The one that justifies most counts. */
+function byJob(wanted: readonly WantedBuild[], wallMs: number): Map<string, WantedBuild> {
+  const ordered = wanted
+    .filter(({ untilMs }) => untilMs > wallMs)
+    .sort((a, b) => Number(a.mayStart) - Number(b.mayStart) || a.untilMs - b.untilMs)
+  return new Map(ordered.map((build) => [jobIdOf(build), build]))
 }

@@ -24,7 +24,7 @@ type Mode = (typeof modes)[number]
 
 const layerCount = 6
 /** These files compress to about 100 MiB. */
-const fileBytes = 300 * 2 ** 20
+const fileBytes = 330 * 2 ** 20
 const repository = `${privateHost}/team/app`
 const probePort = 8099
 /** Like a database, it writes to its disk before it responds. */

@@ -15,7 +15,7 @@ import { MarkGossip } from '../prefetch/gossip.ts'
 import { fastestSnapshotter, startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
-import type { PlatformImage } from '../support/oci-image.ts'
+import { bytesBlob, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { beyondGate, testedReleases } from '../support/scope.ts'
@@ -107,12 +107,46 @@ for (const release of await testedReleases())
         assert.deepEqual(await prefetchLeases({ containerd }), [])
       })
 
-    it('commit no layer that lacks its diff ID, and none above it', async () => {
-      const [first, second, third] = image.diffs.map(({ descriptor }) => descriptor.digest)
-      const config = Buffer.from(documents[1].toString().replace(second ?? '', third ?? ''))
-      await using node = start({ readImage: async () => [documents[0], config] })
-      await node.reaches('skipped')
-      assert.deepEqual((await snapshots('ls')).match(/^(?:sha256|starling)\S+/gm), [first])
+    it('commit no layer that lacks its diff ID or is damaged, and release the rest', async () => {
+      const [first, second = '', third = ''] = image.diffs.map(({ descriptor }) => descriptor.digest)
+      const config = Buffer.from(documents[1].toString().replace(second, third))
+      const truncated = await bytesBlob(
+        '',
+        (await buffer(bytesOf(image, image.layers[1]?.digest ?? assert.fail()))).subarray(0, 9000),
+      )
+      const manifest = JSON.parse(documents[0].toString())
+      manifest.layers[1] = { ...manifest.layers[1], digest: truncated.descriptor.digest, size: 9000 }
+      const read = (_: unknown, digest: Digest) => (image.blobs.get(digest) ?? truncated).bytes()
+      for (const faulty of [
+        [documents[0], config],
+        [Buffer.from(JSON.stringify(manifest)), documents[1]],
+      ] as const) {
+        await using node = start({
+          readImage: async () => faulty,
+          openPeers: async () => ({ read, [Symbol.dispose]() {} }),
+        })
+        await node.prefetcher.apply([node.wanted])
+        await eventually(() => node.prefetcher.views()[0]?.state === 'skipped', waiting)
+        assert.deepEqual((await snapshots('ls')).match(/^(?:sha256|starling)\S+/gm), [first])
+        await node.prefetcher.apply([node.wanted])
+        assert.deepEqual(await stored(), [])
+      }
+    })
+
+    it('begin no download once the workload has left the node', async () => {
+      let documentsOnPeers: typeof documents | undefined
+      await using node = start({ readImage: async () => documentsOnPeers })
+      const before = await node.reaches('waiting')
+      const plan = [{ ...node.wanted, mayStart: false }]
+      await node.prefetcher.apply(plan)
+      documentsOnPeers = documents
+      node.time.aheadMs = 10_000
+      await node.prefetcher.apply(plan)
+      assert.deepEqual(
+        [await stored(), await prefetchLeases({ containerd }), node.prefetcher.views()],
+        [[], [], [before]],
+      )
+      await node.reaches('ready')
     })
 
     it('write nothing unless the disk can spare the unpacked size too', async () => {

@@ -1,8 +1,9 @@
 // Unpacks layers the way a pull does, without an image. A later pull finds each snapshot under its chain ID, and trusts it unseen.
 
 import { randomBytes } from 'node:crypto'
+import { type ServiceError, status } from '@grpc/grpc-js'
 import type { Digest } from '../../core/digest.ts'
-import { StarlingError } from '../../core/errors.ts'
+import { describeError, StarlingError } from '../../core/errors.ts'
 import type { ImageTarget } from '../../core/image-writer.ts'
 import {
   type ContainerdClient,
@@ -25,6 +26,8 @@ export interface ChainedLayer extends ImageTarget {
 /** The snapshotter `native` copies the parent's files, and a commit measures the new ones. */
 const snapshotTimeoutMs = 600_000
 const applyTimeoutMs = 3_600_000
+/** These results say nothing about a layer. */
+const interruptions = [status.CANCELLED, status.UNAVAILABLE, status.DEADLINE_EXCEEDED]
 
 const service = 'containerd.services.snapshots.v1.Snapshots'
 const methods = {
@@ -86,7 +89,7 @@ export class Snapshots {
   /**
    * Unpacks a stored blob. The snapshot gets its chain ID only once its files are verified and on the disk. Until then it has a
    * random key, so nothing ever continues an interrupted attempt.
-   * @throws StarlingError STORE_INVALID if the layer does not have its diff ID
+   * @throws StarlingError STORE_INVALID if the layer cannot be unpacked, or does not have its diff ID
    */
   async unpack(layer: ChainedLayer, lease: string, signal: AbortSignal): Promise<void> {
     const { mediaType, digest, sizeBytes: size, diffId, chainId, parentId: parent } = layer
@@ -107,6 +110,10 @@ export class Snapshots {
         diff: { mediaType, digest, size },
         mounts,
         syncFs: true,
+      }).catch((error: unknown) => {
+        const { code } = ((error instanceof StarlingError && error.cause) || {}) as Partial<ServiceError>
+        if (code === undefined || interruptions.includes(code)) throw error
+        throw new StarlingError('STORE_INVALID', `cannot unpack the layer ${digest}: ${describeError(error)}`)
       })
       if (applied?.digest !== diffId) {
         const found = applied?.digest ?? 'nothing'

@@ -120,7 +120,7 @@ export function openCri(socket: string, timeoutMs = 120_000): Cri {
     async createContainer(podSandboxId, pod, name, image, moreLabels) {
       const labels = { 'io.kubernetes.pod.name': pod, 'io.kubernetes.pod.namespace': 'default' }
       const sandboxConfig = { metadata: { name: pod, uid: `${pod}-uid`, namespace: 'default' } }
-      const config = { metadata: { name }, image, labels: { ...labels, ...moreLabels } }
+      const config = { metadata: { name }, image, command: ['/none'], labels: { ...labels, ...moreLabels } }
       return (await call(methods.create, { podSandboxId, config, sandboxConfig })).containerId
     },
     removeContainer: async (containerId) => void (await call(methods.removeContainer, { containerId })),
