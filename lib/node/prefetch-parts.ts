@@ -4,6 +4,7 @@ import { addAbortListener } from 'node:events'
 import { byDigest } from '../access/verdict.ts'
 import { contentRequestOf } from '../activity/content-request.ts'
 import { mirrorAccess } from '../config/hosts/configure.ts'
+import type { NodeSettings } from '../config/settings-watcher.ts'
 import { offerFilter } from '../config/tag-policy.ts'
 import { MirrorClient } from '../copies/mirror-client.ts'
 import { peerContent, pieceBytes } from '../copies/peer-content.ts'
@@ -15,6 +16,8 @@ import type { BlobName, RequestReport } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
 import { isReachable } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
+import type { ListPods } from '../core/pods.ts'
+import type { Clock, Logger, Metrics, Subscribable } from '../core/ports.ts'
 import { keepRequestId } from '../keep/pull-priority.ts'
 import { createPodClient } from '../kubernetes/node-api.ts'
 import type { PrefetchCluster } from '../prefetch/plan/cluster.ts'
@@ -24,13 +27,22 @@ import { hostPlatform } from '../system/host-platform.ts'
 import { contentDisk } from './disk-watch.ts'
 import { imageParts } from './image-parts.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
-import type { NodePrefetchOptions } from './prefetch.ts'
 
 /** Covers the time between a pull's request and its first snapshot, and the interval at which running requests are reported. */
 const pullQuietMs = 2000
 /** A search for a build's names reads the complete catalog. */
 const namesValidMs = 30_000
 const maxNamedBuilds = 256
+
+export interface NodePrefetchOptions {
+  readonly settings: Subscribable<NodeSettings>
+  readonly network: () => PeerNetwork | undefined
+  /** Present if the pod may list pods. */
+  readonly listPods?: ListPods | undefined
+  readonly clock: Clock
+  readonly metrics: Metrics
+  readonly log: Logger
+}
 
 export interface RunningPrefetch {
   readonly service: PrefetchService

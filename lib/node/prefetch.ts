@@ -1,28 +1,14 @@
 // Follows the setting `prefetch`. The feature's code is loaded only while it is on.
 
-import type { NodeSettings } from '../config/settings-watcher.ts'
 import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import { describeError } from '../core/errors.ts'
 import type { RequestReport } from '../core/lookup.ts'
 import type { PrefetchView } from '../core/ops-view.ts'
-import type { ListPods } from '../core/pods.ts'
-import type { Clock, Logger, Metrics, Subscribable } from '../core/ports.ts'
 import { type Problem, problemsOf } from '../core/problems.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
 import { contentDisk } from './disk-watch.ts'
-import type { PeerNetwork } from './peer-network-parts.ts'
-import type { RunningPrefetch } from './prefetch-parts.ts'
-
-export interface NodePrefetchOptions {
-  readonly settings: Subscribable<NodeSettings>
-  readonly network: () => PeerNetwork | undefined
-  /** Present if the pod may list pods. */
-  readonly listPods?: ListPods | undefined
-  readonly clock: Clock
-  readonly metrics: Metrics
-  readonly log: Logger
-}
+import type { NodePrefetchOptions, RunningPrefetch } from './prefetch-parts.ts'
 
 export class NodePrefetch {
   readonly #options: NodePrefetchOptions

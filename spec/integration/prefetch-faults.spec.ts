@@ -61,7 +61,7 @@ for (const release of releases)
       'it unpacks its first layer': isUnpacking('first'),
       'it commits a small layer': isUnpacking('ping'),
       'it unpacks its last layer': isUnpacking('second'),
-      'it is ready': () => waitPrefetch(later, ({ state }) => state === 'ready'),
+      'it is ready': async () => Boolean(await waitPrefetch(later, ({ state }) => state === 'ready')),
     }
 
     /** Updates both nodes. `interfere` runs between them, from the given step of the prefetch. */

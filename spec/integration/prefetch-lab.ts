@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
-import { pack } from 'tar-stream'
+import { pack, type TarHeader } from 'tar-stream'
 import type { PrefetchView, StatusView } from '../../lib/core/ops-view.ts'
 import { serviceAccountDir } from '../../lib/kubernetes/api-client.ts'
 import { podApi, podObject, type TestPod } from '../prefetch/pods.ts'
@@ -39,16 +39,25 @@ const layerType = 'application/vnd.oci.image.layer.v1.tar'
 /** CAP_NET_RAW, in bytes that are valid UTF-8. */
 const capability = '\x01\0\0\x02\0\x20\0\0\0\0\0\0\0\0\0\0\0\0\0\0'
 
-type Entry = Parameters<ReturnType<typeof pack>['entry']>[0] & {
+type Entry = TarHeader & {
+  readonly uid?: number
+  readonly gid?: number
   readonly text?: string
   readonly pax?: object
 }
 
 async function layerOf(entries: readonly Entry[]): Promise<Buffer> {
   const archive = pack()
-  for (const { text = '', ...header } of entries) archive.entry({ mtime: new Date(1e12), ...header }, text)
+  const bytes = buffer(archive)
+  for (const { text = '', ...header } of entries) {
+    await new Promise((resolve) => {
+      const entry = archive.entry({ mtime: new Date(1e12), size: text.length, ...header }, resolve)
+      if (text !== '') entry.write(Buffer.from(text))
+      entry.end()
+    })
+  }
   archive.finalize()
-  return buffer(archive)
+  return bytes
 }
 
 /**

@@ -77,6 +77,17 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.doesNotMatch((await render()).stdout, /public:/)
   })
 
+  it('with prefetch, lets the pods list pods, and omits its key by default', async () => {
+    for (const value of ['prefetch.enabled=true', 'config.prefetch.enabled=true']) {
+      assert.deepEqual((await configWith(value)).prefetch, { evictionPercent: 85 })
+      assert.match(
+        (await render('--set', value)).stdout,
+        /resources: \[pods\], verbs: \[list\].*--list-pods/s,
+      )
+    }
+    assert.doesNotMatch((await render()).stdout, /prefetch|list-pods/)
+  })
+
   it('with externalIP, advertises one address for a Node that has no other', async () => {
     for (const host of ['192.0.2.7', '2001:db8::7']) {
       const { p2p } = await configWith('externalIP=true', { NODE_IP: host, NODE_EXTERNAL_IP: host })
