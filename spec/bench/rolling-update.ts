@@ -19,7 +19,7 @@ import { projectDir } from '../support/project.ts'
 import type { TarFile } from '../support/tar.ts'
 import type { Benchmark } from './benchmark.ts'
 
-const modes = ['no mirror', 'Starling', 'prefetch'] as const
+const modes = ['prefetch', 'Starling', 'no mirror'] as const
 type Mode = (typeof modes)[number]
 
 const layerCount = 6
@@ -160,6 +160,7 @@ export const rollingUpdate: Benchmark = {
     const base = await sleepingImage('rolling-update')
     const layers = realLayers(quick ? fileBytes / 10 : fileBytes)
     const image = await buildImage({ seed: 'update', base, layers, entrypoint: ['/sleep', 'infinity'] })
+    log('starting the cluster')
     const lab = await startRolloutCluster(programs, undo)
     await lab.registry.store('team/app', '1', base)
     await lab.registry.store('team/app', '2', image)
@@ -177,8 +178,8 @@ export const rollingUpdate: Benchmark = {
     const results: Result[] = []
     const kinds = workloadKinds.filter((kind) => parts?.includes(kind) ?? (!quick || kind === 'DaemonSet'))
     for (const mode of modes) {
-      if (mode !== 'no mirror') await lab.install(mode === 'prefetch')
-      for (const readySeconds of { 'no mirror': [15], Starling: [0], prefetch: [0, 15] }[mode])
+      await (mode === 'no mirror' ? lab.shell('kubectl starling uninstall --yes') : lab.install(mode === 'prefetch'))
+      for (const readySeconds of { 'no mirror': [15], Starling: [0], prefetch: [15, 0] }[mode])
         for (const kind of Array.from({ length: rounds }, () => kinds).flat()) {
           results.push(await update(lab, `app${results.length}`, kind, mode, readySeconds))
           log(JSON.stringify(results.at(-1)))

@@ -120,6 +120,8 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
     const images = [
       { ...image, withoutRegistry, reference: `docker.io/${markup}:1`, holders: [markup], whole: null },
     ]
+    const reference = `registry.test/app@sha256:${'ab'.repeat(32)}`
+    const prefetches = [{ reference, workload: markup, state: 'unpacking', bytes: 25, sizeBytes: 100 } as const]
     const changes: Partial<NodeView> = {
       listPeers({ limit, state, search = '' }) {
         const found = peers.filter((one) => (state ?? one.state) === one.state && one.name.includes(search))
@@ -127,7 +129,7 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       },
       listImages: async () => ({ total: 1, items: images }),
       pulls: async () => ({ pulls, omitted: 0 }),
-      status: () => ({ ...view.status(), name: 'node-0', problems: [`${markup}; ${markup}`] }),
+      status: () => ({ ...view.status(), name: 'node-0', problems: [`${markup}; ${markup}`], prefetches }),
     }
     const server = createOpsServer({ view: fakeNodeView(changes), socket, log: recordingLog() })
     await server.start()
@@ -145,10 +147,11 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
         await browser.evaluate<string>(textOf('pulls')),
         /node-0\s+90\s%.*registry\s+node-5\s+40\s%.*node-0/s,
       )
+      assert.match(await browser.evaluate<string>(textOf('pulls')), /app@sha256:(ab){6}\s+25\s%/)
       assert.equal(await browser.evaluate(says('pulls', 'cdcdcd')), false)
       await browser.evaluate(`document.querySelector('#pulls summary').click()`)
       await browser.until(says('pulls', 'cdcdcd'), 'a row opens to show its layers')
-      assert.equal(await browser.evaluate(`document.querySelectorAll('#pulls .pull').length`), 1)
+      assert.equal(await browser.evaluate(`document.querySelectorAll('#pulls .pull').length`), 2)
       const screens = (await browser.evaluate<number>('document.documentElement.scrollHeight')) / wide.height
       assert.ok(screens < 5, `the page has ${screens} screens`)
       await browser.evaluate(`{

@@ -3,10 +3,9 @@ import { after, before, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { startRealContract } from '../access/histories/contract/real-world.ts'
 import { runContractHistory } from '../access/histories/contract/run.ts'
-import { samples, tagSamples } from '../access/histories/contract/samples.ts'
+import { outageSamples } from '../access/histories/contract/samples.ts'
 import type { Step } from '../access/histories/contract/steps.ts'
 import { describeFinding } from '../access/histories/run.ts'
-import { simulationSeed } from '../sim/random.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'
 import { installedSettings } from '../support/installed.ts'
 import { prefetchesOn, skipPrefetch, startKubelets, startPodApis } from './prefetch-lab.ts'
@@ -49,7 +48,7 @@ describe('pulls with prefetch, compared with a node without Starling', { skip: s
   })
   after(() => undo.disposeAsync())
 
-  async function check(seed: number, steps: number | readonly Step[]): Promise<void> {
+  async function check(seed: number, steps: readonly Step[]): Promise<void> {
     const finding = await runContractHistory(world, { seed, steps, checksPerStep: 1, runsContainers: true })
     if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))
   }
@@ -81,10 +80,7 @@ describe('pulls with prefetch, compared with a node without Starling', { skip: s
       )
     })
 
-  // The oracle expects copies of every image that has run, but `keepUsed` skips archives.
-  for (const [index, [title, steps]] of Object.entries({ ...samples, ...tagSamples }).entries())
-    if (!steps.some(({ type }) => type === 'load'))
-      it(`keep the contract ${title}`, () => check(5_000_000 + index, steps))
-
-  it('keep the contract through a generated history', () => check(simulationSeed(1), 16))
+  // As in pull-contract.spec.ts, only these samples run containers with real containerd.
+  for (const [index, [title, steps]] of Object.entries(outageSamples).entries())
+    it(`keep the contract ${title}`, () => check(5_000_000 + index, steps))
 })
