@@ -178,7 +178,9 @@ export const rollingUpdate: Benchmark = {
     const results: Result[] = []
     const kinds = workloadKinds.filter((kind) => parts?.includes(kind) ?? (!quick || kind === 'DaemonSet'))
     for (const mode of modes) {
-      await (mode === 'no mirror' ? lab.shell('kubectl starling uninstall --yes') : lab.install(mode === 'prefetch'))
+      await (mode === 'no mirror'
+        ? lab.shell('kubectl starling uninstall --yes')
+        : lab.install(mode === 'prefetch'))
       for (const readySeconds of { 'no mirror': [15], Starling: [0], prefetch: [15, 0] }[mode])
         for (const kind of Array.from({ length: rounds }, () => kinds).flat()) {
           results.push(await update(lab, `app${results.length}`, kind, mode, readySeconds))

@@ -121,7 +121,9 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       { ...image, withoutRegistry, reference: `docker.io/${markup}:1`, holders: [markup], whole: null },
     ]
     const reference = `registry.test/app@sha256:${'ab'.repeat(32)}`
-    const prefetches = [{ reference, workload: markup, state: 'unpacking', bytes: 25, sizeBytes: 100 } as const]
+    const prefetches = [
+      { reference, workload: markup, state: 'unpacking', bytes: 25, sizeBytes: 100 } as const,
+    ]
     const changes: Partial<NodeView> = {
       listPeers({ limit, state, search = '' }) {
         const found = peers.filter((one) => (state ?? one.state) === one.state && one.name.includes(search))

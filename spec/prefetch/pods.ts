@@ -26,8 +26,14 @@ export function podObject(pod: TestPod) {
       ownerReferences: [{ apiVersion: 'apps/v1', controller: true, uid: `uid-of-${owner.name}`, ...owner }],
     },
     spec: {
-      containers: pod.images.map((image) => ({ image, imagePullPolicy: pod.pullPolicy ?? 'IfNotPresent' })),
+      containers: pod.images.map((image) => ({
+        name: image,
+        image,
+        imagePullPolicy: pod.pullPolicy ?? 'IfNotPresent',
+      })),
     },
+    // A container that is not running would count as pulling for `public.duringOutage: namespaces`.
+    status: { containerStatuses: pod.images.map((image) => ({ name: image, state: { running: {} } })) },
   }
 }
 
