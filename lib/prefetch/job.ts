@@ -25,6 +25,8 @@ import { DownloadTurn } from './plan/turns.ts'
 import type { PullYield } from './pull-yield.ts'
 
 const pollMs = 100
+/** Each write waits for containerd's acknowledgement, which takes milliseconds on a busy node. */
+const writeBytes = 2 ** 20
 /** After this wait for a download's turn, the node's other prefetches may run. */
 const maxTurnMs = 15_000
 /** The store reports a written blob within this time. */
@@ -132,16 +134,31 @@ export class PrefetchJob {
       if (!(await client.contentInfo(criNamespace, layer.digest))) missing.set(layer.digest, layer)
     }
     this.#unpackedBytes = sizeOf(layers) - sizeOf(packed)
+    const blobs = [...missing.values()]
+    using claimed = new DisposableStack()
+    claimed.defer(() => this.#sources.claim([]))
     const obstacle =
-      (await this.#spaceObstacle([...missing.values()], packed)) ??
-      (await this.#download(client, lease, [...missing.values()], pulls, signal))
+      (await this.#spaceObstacle(blobs, packed)) ??
+      (await this.#awaitTurn(this.#remote(blobs), pulls, signal))
     if (obstacle !== undefined) return this.set('waiting', obstacle)
-    for (const layer of packed) {
-      this.set('unpacking')
-      await pulls.run((step) => snapshots.unpack(layer, lease, step), signal)
-      this.#unpackedBytes += layer.sizeBytes
-      this.writtenBytes += await snapshots.sizeBytes(layer.chainId)
+
+    // Each layer is unpacked while the later ones arrive. The first failure stops both.
+    const failure = new AbortController()
+    const both = AbortSignal.any([signal, failure.signal])
+    const unpack = async () => {
+      for (const layer of packed) {
+        while (missing.has(layer.digest)) await delay(pollMs / 4, undefined, { signal: both })
+        this.set('unpacking')
+        await pulls.run((step) => snapshots.unpack(layer, lease, step), both)
+        this.#unpackedBytes += layer.sizeBytes
+        const snapshotBytes = await snapshots.sizeBytes(layer.chainId)
+        this.writtenBytes += snapshotBytes
+      }
     }
+    if (blobs.length > 0) this.set('downloading')
+    const download = this.#download(client, lease, missing, pulls, both).finally(() => claimed.dispose())
+    await Promise.all([download, unpack()].map((work) => work.catch((error) => failure.abort(error))))
+    failure.signal.throwIfAborted()
     this.set('ready')
   }
 
@@ -167,46 +184,43 @@ export class PrefetchJob {
     return neededBytes <= spareBytes ? undefined : `the disk cannot spare ${formatSize(neededBytes)}`
   }
 
-  /** Returns why it must wait, or undefined once the blobs are stored. */
+  #remote(layers: readonly ChainedLayer[]): Digest[] {
+    const cluster = this.#sources.cluster()
+    return layers.flatMap(({ digest }) => (cluster?.offers(this.wanted.registry, digest) ? [] : digest))
+  }
+
+  /** Removes each layer from `missing` once it is stored. */
   async #download(
     client: ContainerdClient,
     lease: string,
-    layers: readonly ChainedLayer[],
+    missing: Map<Digest, ChainedLayer>,
     pulls: PullYield,
     signal: AbortSignal,
-  ): Promise<string | undefined> {
-    if (layers.length === 0) return undefined
-    const { cluster, claim, openPeers, clock } = this.#sources
-    const { registry, repository } = this.wanted
-    const remote = () => layers.flatMap(({ digest }) => (cluster()?.offers(registry, digest) ? [] : digest))
-    using claimed = new DisposableStack()
-    claimed.defer(() => claim([]))
-    const obstacle = await this.#awaitTurn(remote(), pulls, signal)
-    if (obstacle !== undefined) return obstacle
-    this.set('downloading')
+  ): Promise<void> {
+    if (missing.size === 0) return
+    const { openPeers, clock } = this.#sources
+    const layers = [...missing.values()]
     using peers = await openPeers(this.wanted, () => pulls.turn(signal), signal)
     // As after a pull, the label limits a private layer to its repository.
-    const labels = Object.fromEntries([
-      sourceLabel({ registry, repository, tag: undefined, digest: undefined }),
-    ])
+    const labels = Object.fromEntries([sourceLabel({ ...this.wanted, tag: undefined })])
     for (const { digest, sizeBytes } of layers) {
-      // Only the mirror decides whether this repository may have a blob, so even a local one is read through it. A ref that ends in
-      // the digest would look like a pull's download.
+      // A ref that ends in the digest would look like a pull's download.
       const place = { namespace: criNamespace, lease, ref: `${lease}-${digest.slice(-16)}` }
       await pulls.turn(signal)
-      if (await client.contentInfo(criNamespace, digest)) continue
-      await writeBlob(client, place, peers.read('blobs', digest, sizeBytes), labels)
-      this.writtenBytes += sizeBytes
+      if (!(await client.contentInfo(criNamespace, digest))) {
+        // Only the mirror decides whether this repository may have a blob, so even a kept one is read through it.
+        await writeBlob(client, place, peers.read('blobs', digest, sizeBytes), labels, writeBytes)
+        this.writtenBytes += sizeBytes
+      }
+      missing.delete(digest)
     }
     // The claim ends only when peers can see the new holder, or another node would cross the zones too.
-    for (
-      const untilMs = clock.monotonicMs() + offerMs;
-      remote().length > 0 && clock.monotonicMs() < untilMs;
-    )
+    const untilMs = clock.monotonicMs() + offerMs
+    while (this.#remote(layers).length > 0 && clock.monotonicMs() < untilMs)
       await delay(pollMs / 4, undefined, { signal })
-    return undefined
   }
 
+  /** Returns why the download must wait, or undefined once it may start. */
   async #awaitTurn(digests: readonly Digest[], pulls: PullYield, signal: AbortSignal) {
     const { cluster, claim, isMetered, clock } = this.#sources
     const { registry } = this.wanted

@@ -13,8 +13,7 @@ const stepTimeoutMs = 60_000
 type WriteStream = ClientDuplexStream<WriteMessage, { offset: number; digest: string }>
 
 /**
- * Streams a blob into containerd while computing its digest. Each 128 KiB chunk is acknowledged before the next is
- * sent.
+ * Streams a blob into containerd while computing its digest. Each chunk is acknowledged before the next is sent.
  * @throws StarlingError STORE_UNAVAILABLE, DISK_FULL, or any error from `source`
  */
 export async function writeBlob(
@@ -22,6 +21,7 @@ export async function writeBlob(
   place: { readonly namespace: string; readonly lease: string; readonly ref: string },
   source: AsyncIterable<Uint8Array>,
   labels: Labels = {},
+  chunkBytes = stepBytes,
 ): Promise<StoredBlob> {
   const { ref } = place
   const hash = createHash('sha256')
@@ -36,15 +36,15 @@ export async function writeBlob(
       offset += data.length
     }
     // The buffer can be reused after each acknowledgement, because gRPC sends a copy.
-    const buffer = new Uint8Array(stepBytes)
+    const buffer = new Uint8Array(chunkBytes)
     let filled = 0
     for await (const piece of source) {
       for (let at = 0; at < piece.length; ) {
-        const part = piece.subarray(at, at + stepBytes - filled)
+        const part = piece.subarray(at, at + chunkBytes - filled)
         buffer.set(part, filled)
         filled += part.length
         at += part.length
-        if (filled < stepBytes) continue
+        if (filled < chunkBytes) continue
         await send(buffer)
         filled = 0
       }
