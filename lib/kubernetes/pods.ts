@@ -80,7 +80,7 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
       return {
         name: container.image ?? '',
         isAwaited: running === undefined && (terminated === undefined || isDue),
-        hasFailed: pullFailures.includes(waiting?.reason),
+        ...(pullFailures.includes(waiting?.reason) && { hasFailed: true }),
       }
     })
   // Init containers run again in a new sandbox, as after a reboot.
@@ -94,7 +94,7 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
   // A volume has no status, so the kubelet reports its failure on the container.
   const hasFailed = containers.some((container) => container.hasFailed)
   const volumes = (spec.volumes ?? []).flatMap(({ image }) =>
-    image?.reference ? { name: image.reference, isAwaited, hasFailed } : [],
+    image?.reference ? { name: image.reference, isAwaited, ...(hasFailed && { hasFailed }) } : [],
   )
   return {
     namespace: metadata.namespace,

@@ -106,7 +106,8 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
       const disk = await contentDisk(config(), network()?.store.source())
       return disk && spareBytes(disk, diskLimits(config().prefetch?.evictionPercent).admit)
     },
-    isMetered: () => config().transfer?.metered === true,
+    mayCrossZones: () => config().prefetch?.crossZones === true && config().transfer?.metered !== true,
+    isInImage: (registry, digest) => network()?.catalog.localOrigin(registry, digest).heldIn.length !== 0,
     isPulling: () => clock.monotonicMs() - pulledMs < pullQuietMs || network()?.flights.hasRoles() === true,
   })
 

@@ -48,8 +48,10 @@ export interface JobSources {
   ) => Promise<Pick<PeerContent, 'read'> & Disposable>
   /** The bytes that may be written to the image disk. Undefined if the node cannot measure it. */
   readonly spareBytes: () => Promise<number | undefined>
-  /** Whether layers must not come from another zone. */
-  readonly isMetered: () => boolean
+  /** A download across zones shares their link with the pulls of other nodes, which cannot use its unfinished layer. */
+  readonly mayCrossZones: () => boolean
+  /** Whether an image on this node needs a blob. */
+  readonly isInImage: (registry: string, digest: Digest) => boolean
   readonly clock: Clock
 }
 
@@ -61,7 +63,7 @@ export class PrefetchJob {
   wanted: WantedBuild
   state: PrefetchView['state'] = 'waiting'
   reason: string | undefined
-  /** The size of the blobs and snapshots that it has written. */
+  /** The size of the blobs and snapshots that it has written or taken over. */
   writtenBytes = 0
   /** Whether containerd may have a lease of it. */
   isLeased = false
@@ -133,6 +135,8 @@ export class PrefetchJob {
       packed.push(layer)
       if (!(await client.contentInfo(criNamespace, layer.digest))) missing.set(layer.digest, layer)
     }
+    if (this.writtenBytes === 0)
+      this.writtenBytes = await this.#earlierBytes(client, snapshots, layers, packed)
     this.#unpackedBytes = sizeOf(layers) - sizeOf(packed)
     const blobs = [...missing.values()]
     using claimed = new DisposableStack()
@@ -174,6 +178,22 @@ export class PrefetchJob {
       this.#lease = { name: await leasePrefetch(client, this.id, untilMs, resources), untilMs }
     }
     return this.#lease.name
+  }
+
+  /** The size of the data that an earlier process has prefetched: the stored layers that belong to no image. */
+  async #earlierBytes(
+    client: ContainerdClient,
+    snapshots: Snapshots,
+    layers: readonly ChainedLayer[],
+    packed: readonly ChainedLayer[],
+  ): Promise<number> {
+    let bytes = 0
+    for (const layer of layers) {
+      if (this.#sources.isInImage(this.wanted.registry, layer.digest)) continue
+      if (!(await client.contentInfo(criNamespace, layer.digest))) continue
+      bytes += layer.sizeBytes + (packed.includes(layer) ? 0 : await snapshots.sizeBytes(layer.chainId))
+    }
+    return bytes
   }
 
   async #spaceObstacle(missing: readonly ChainedLayer[], packed: readonly ChainedLayer[]) {
@@ -222,7 +242,7 @@ export class PrefetchJob {
 
   /** Returns why the download must wait, or undefined once it may start. */
   async #awaitTurn(digests: readonly Digest[], pulls: PullYield, signal: AbortSignal) {
-    const { cluster, claim, isMetered, clock } = this.#sources
+    const { cluster, claim, mayCrossZones, clock } = this.#sources
     const { registry } = this.wanted
     if (digests.length === 0) return undefined
     const turn = new DownloadTurn(registry, digests)
@@ -231,7 +251,7 @@ export class PrefetchJob {
       const view = cluster()
       const holders = digests.map((digest) => view?.holders(registry, digest))
       if (view === undefined || holders.some((one) => !one?.all)) return 'no peer has all its layers'
-      if (isMetered() && holders.some((one) => !one?.near)) return 'its layers are only in other zones'
+      if (!mayCrossZones() && holders.some((one) => !one?.near)) return 'its layers are only in other zones'
       const mayStart = turn.step(view, clock.monotonicMs())
       claim(turn.claims())
       if (mayStart) return undefined

@@ -1,6 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { backoffMs } from '../core/backoff.ts'
 
 const pollMs = 100
+/** Frequent pulls would otherwise keep a node busy with work that never finishes. */
+const afterAbort = { firstMs: 500, maxMs: 120_000 }
 
 /** Stops a prefetch's work while containerd is pulling, whether that is another image or the same one. */
 export class PullYield {
@@ -23,7 +26,7 @@ export class PullYield {
 
   /** Runs work that cannot pause. A pull aborts it, and it is repeated afterwards. */
   async run(work: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
-    for (;;) {
+    for (let aborts = 0; ; aborts++) {
       await this.turn(signal)
       const pulling = this.#pulling.signal
       try {
@@ -31,6 +34,7 @@ export class PullYield {
       } catch (error) {
         if (!pulling.aborted) throw error
       }
+      await delay(backoffMs(aborts, afterAbort), undefined, { signal })
     }
   }
 }

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
-import { readdir } from 'node:fs/promises'
+import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
+import { parse, stringify } from 'yaml'
 import { ContainerdClient } from '../../lib/stores/containerd/client.ts'
 import { unpackObstacle } from '../../lib/stores/containerd/snapshots.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
@@ -127,7 +129,7 @@ for (const release of releases)
     })
   })
 
-it('nodes of another platform and zone wait for a holder of their layers, which cross the zones once', {
+it('nodes of another platform and zone wait for a holder of their layers, which cross the zones once, and only with crossZones', {
   skip: skipPrefetch,
 }, async () => {
   await using undo = new AsyncDisposableStack()
@@ -159,6 +161,17 @@ it('nodes of another platform and zone wait for a holder of their layers, which 
   const hosts = ['--hosts-dir', join(first.starling.dir, 'certs.d')]
   await first.containerd.ctr('content', 'fetch', ...hosts, '--platform', 'linux/s390x', appName('1'))
   const top = other.layers.at(-1) ?? assert.fail()
+  for (const node of later) await waitPrefetch(node, ({ sizeBytes }) => sizeBytes !== null)
+  // Longer than a crossing waits for its turn.
+  await delay(6000)
+  for (const node of later) assert.equal(await digestOnDisk(node.containerd, top.digest), undefined)
+  for (const { starling } of later) {
+    const config = parse(await readFile(starling.configFile, 'utf8'))
+    await writeFile(
+      starling.configFile,
+      stringify({ ...config, prefetch: { enabled: true, crossZones: true } }),
+    )
+  }
   for (const node of later) {
     await waitPrefetch(node, ({ state }) => state === 'ready')
     assert.equal(await digestOnDisk(node.containerd, top.digest), top.digest)

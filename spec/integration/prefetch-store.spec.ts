@@ -45,7 +45,8 @@ function prefetcherOn(
     readImage: async () => documents,
     openPeers: async () => ({ read: (_, digest) => bytesOf(image, digest), [Symbol.dispose]() {} }),
     spareBytes: async () => 2 ** 30,
-    isMetered: () => false,
+    mayCrossZones: () => false,
+    isInImage: () => false,
     isPulling: () => false,
     clock: { monotonicMs: () => performance.now() + time.aheadMs, wallMs: () => Date.now() + time.aheadMs },
     metrics: { count: (_, labels) => outcomes.push(labels?.outcome), observe() {}, set() {} },
@@ -203,6 +204,18 @@ for (const release of await testedReleases())
       second.time.aheadMs = 60_000
       await second.prefetcher.apply([])
       assert.deepEqual(await stored(), [])
+    })
+
+    it('count the data of an earlier process as space that a kept copy can have', async () => {
+      await using first = start()
+      await first.reaches('ready')
+      const bytes = await first.prefetcher.makeSpace()
+      await first.prefetcher.stop(false)
+      await using second = start()
+      await second.reaches('ready')
+      assert.ok(bytes > 0)
+      assert.equal(await second.prefetcher.makeSpace(), bytes)
+      await second.prefetcher.stop(true)
     })
 
     it('expire without Starling', { skip: beyondGate }, async () => {

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../core/backoff.ts'
 import { describeError } from '../../core/errors.ts'
 import { imageLabels } from '../../core/image-labels.ts'
 import type { ImageUse, UseReport } from '../../core/kept-image.ts'
@@ -13,6 +14,8 @@ const maxStarted = 4096
 /** CRI lists a container shortly after containerd's event. */
 const eventDelayMs = 500
 const retryMs = 5000
+/** A report may query the API server, which must not get more requests from every node when it is overloaded. */
+const afterFailedReport = { firstMs: retryMs, maxMs: 60_000 }
 
 export interface ImageUseOptions {
   readonly socket: string
@@ -39,6 +42,7 @@ export class ImageUseWatch {
   #timer: NodeJS.Timeout | undefined
   #dueMs = Infinity
   #isListing = false
+  #failedReports = 0
   #isClosed = false
 
   constructor(options: ImageUseOptions) {
@@ -63,7 +67,11 @@ export class ImageUseWatch {
     const client = this.#client ?? this.#connect()
     try {
       const report = { ...(await this.#list(client)), started: this.#started.splice(0) }
-      this.listIn((await onReport(report)) === false || report.isPartial ? retryMs : intervalMs())
+      this.#failedReports =
+        (await onReport(report)) === false || report.isPartial ? this.#failedReports + 1 : 0
+      this.listIn(
+        this.#failedReports > 0 ? backoffMs(this.#failedReports - 1, afterFailedReport) : intervalMs(),
+      )
     } catch (error) {
       log.debug({ error: describeError(error) }, 'cannot list the containers')
       this.#disconnect(client)
