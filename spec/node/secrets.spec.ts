@@ -302,6 +302,7 @@ configs:
       'top',
       'events',
       'drain-check node-1',
+      'outage r.test',
       'spread r.test/a:1',
       'remove r.test/a:1',
       'token list',
