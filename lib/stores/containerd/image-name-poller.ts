@@ -30,7 +30,7 @@ export class ImageNamePoller {
     const existing = new Map<string, { namespace: string; name: string; target: string }>()
     for (const namespace of namespaces) {
       for (const message of await client.images(namespace)) {
-        const image = toStoreImage(namespace, message)
+        const image = toStoreImage(namespace, message, view)
         if (image !== undefined) existing.set(imageKey(namespace, image.name), image)
       }
     }

@@ -6,7 +6,7 @@ import { imageLabels } from '../../core/image-labels.ts'
 import { treeBounds, walkImage } from '../../core/image-tree.ts'
 import { keptCopyOf, keptNamespace } from '../../core/kept-image.ts'
 import { isPageType } from '../../core/media-types.ts'
-import { keptStoreImage } from '../../core/store-view.ts'
+import { imageKey, keptStoreImage, type StoreView } from '../../core/store-view.ts'
 import { isNotCreatedYet, listFolder } from './content-folder.ts'
 import { awaitManifests, fileDigestOf, type SessionContext } from './context.ts'
 import { originOf, provenanceOf } from './labels.ts'
@@ -24,13 +24,20 @@ export interface Listing {
 
 /**
  * Returns undefined for an image with an unsupported digest algorithm, or an empty or oversized name. A pull that gets a web page
- * in place of the manifest also leaves a record, which is no image.
+ * in place of the manifest overwrites the record with it. The name then keeps its reported build, as long as that is stored.
  */
-export function toStoreImage(namespace: string, image: ImageMessage): StoreImage | undefined {
+export function toStoreImage(
+  namespace: string,
+  image: ImageMessage,
+  reported?: Pick<StoreView, 'images' | 'blobs'>,
+): StoreImage | undefined {
   const target = image.target?.digest ?? ''
   if (!isDigest(target) || image.name === '' || image.name.length > listingBounds.maxNameLength)
     return undefined
-  if (isPageType(image.target?.mediaType ?? '')) return undefined
+  if (isPageType(image.target?.mediaType ?? '')) {
+    const previous = reported?.images.get(imageKey(namespace, image.name))
+    return previous && reported?.blobs.has(previous.target) ? previous : undefined
+  }
   if (namespace === keptNamespace) {
     // Without its record, a copy would look like an import.
     const kept = keptCopyOf(image.labels)
@@ -60,7 +67,7 @@ export async function listStore(context: SessionContext): Promise<Listing> {
   for (const namespace of context.namespaces) {
     for (const message of await context.client.images(namespace)) {
       context.unused.delete(namespace)
-      const image = toStoreImage(namespace, message)
+      const image = toStoreImage(namespace, message, context.view)
       if (image === undefined) context.metrics.count('starling_store_skipped_total', { reason: 'bad-image' })
       else if (images.length < listingBounds.maxImages) images.push(image)
       else complete = false

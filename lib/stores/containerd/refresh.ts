@@ -35,7 +35,7 @@ export async function refreshImage(
   trees: WalkedImages,
 ): Promise<boolean> {
   const message = await context.client.image(namespace, name)
-  const image = message && toStoreImage(namespace, message)
+  const image = message && toStoreImage(namespace, message, context.view)
   const reported = context.view.images.get(imageKey(namespace, name))
   if (image === undefined) {
     if (reported !== undefined) await emit({ type: 'image-deleted', namespace, name })

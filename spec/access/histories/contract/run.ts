@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises'
 import type { ImageView } from '../../../../lib/core/ops-view.ts'
 import { seededRng } from '../../../sim/random.ts'
 import { buildImage, type PlatformImage } from '../../../support/oci-image.ts'
@@ -191,6 +192,8 @@ class ContractHistory {
     let build = await this.#pullOn(pull.node, pull, failures)
     // Containerd has ended at the registry's response, so only a retry can succeed.
     const hasEndedEarly = observed.resolved !== control || world.upstreams.state.registry === 'maintenance'
+    // Before a kubelet's retry, the node learns that the page has overwritten its record of the tag.
+    if (build === undefined && world.upstreams.state.registry === 'maintenance') await delay(1000)
     if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
     const violation = this.#oracle.judge(pull, observed, build) ?? compareFailures(failures, hasEndedEarly)
     if (build === undefined || violation !== undefined) return { violation, build }
