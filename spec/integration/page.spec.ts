@@ -131,6 +131,13 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       },
       listImages: async () => ({ total: 1, items: images }),
       pulls: async () => ({ pulls, omitted: 0 }),
+      outage: async () => ({
+        inUse: 2,
+        ready: 1,
+        unknown: 0,
+        neededAtStartup: 0,
+        notReady: [{ reference: markup, reason: 'private', fix: markup }],
+      }),
       status: () => ({ ...view.status(), name: 'node-0', problems: [`${markup}; ${markup}`], prefetches }),
     }
     const server = createOpsServer({ view: fakeNodeView(changes), socket, log: recordingLog() })
@@ -143,6 +150,7 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       await browser.until(says('images', markup), 'the name of the image')
       assert.ok(await browser.evaluate(says('images', 'import not shared')))
       assert.ok(await browser.evaluate(says('attention', markup)))
+      assert.ok(await browser.evaluate(says('outage', markup)))
       assert.equal(await browser.evaluate(`document.querySelectorAll('main img').length`), 0)
       assert.ok(await browser.evaluate(says('flock', 'node-4321')), 'the one that is missing has its name')
       assert.match(
