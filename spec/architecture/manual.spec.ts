@@ -31,6 +31,11 @@ it('every relative link in the manual leads to a file and a heading', () => {
   assert.deepEqual(broken, [])
 })
 
+it('the manual has at most 42,000 words', () => {
+  const words = globSync('docs/*.md', { cwd: projectDir }).flatMap((page) => matches(page, /(\S+)/g)).length
+  assert.ok(words <= 42_000, `docs/*.md has ${words} words; cut internal details and repetition`)
+})
+
 it('the benchmark chart matches its table', () => {
   assert.equal(readFileSync(chartFile, 'utf8'), benchmarkChart(), 'run npm run docs:chart')
 })
