@@ -13,9 +13,19 @@ export interface DownloadRequest {
   readonly what: string
   /** Generates request IDs for later lookup in the operations API. */
   readonly nextId?: (() => string) | undefined
-  /** Reads a blob of known size in ranges, and waits for `before` ahead of each. No request is open meanwhile. */
-  readonly pieces?: { readonly sizeBytes: number; before(): Promise<void> } | undefined
+  /** Reads a blob of known size in ranges of this size. */
+  readonly pieces?: (DownloadPace & { readonly sizeBytes: number }) | undefined
 }
+
+/** Lets a download give way to other work. No request is open while it waits. */
+export interface DownloadPace {
+  /** Is awaited ahead of each piece. */
+  before(): Promise<void>
+  /** Ends the running piece early. */
+  mustPause?(): boolean
+}
+
+const pauseCheckMs = 100
 
 /** Containerd abandons a pull after this many consecutive responses without data. */
 const maxEmptyResponses = 4
@@ -50,11 +60,15 @@ export async function* download(
       throw unavailable(what, `expected ${end ?? sizeBytes} bytes, but the mirror reports ${announced}`)
     }
     const before = received
+    let checkedMs = performance.now()
     try {
       for await (const chunk of answer.body as AsyncIterable<Buffer>) {
         received += chunk.length
         hash.update(chunk)
         yield chunk
+        if (performance.now() - checkedMs < pauseCheckMs) continue
+        if (pieces?.mustPause?.()) break
+        checkedMs = performance.now()
       }
     } catch {
       // The body was truncated. The next iteration requests the remainder.

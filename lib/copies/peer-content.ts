@@ -7,8 +7,6 @@ import type { MirrorClient, MirrorRequest } from './mirror-client.ts'
 /** There is no fallback to a registry, so a declined request is repeated: the holder may be busy. */
 const defaultPatienceMs = 20_000
 const retryMs = 500
-/** A pull shares its link with at most this much of a paused download: about three seconds at 10 Mbit/s. */
-export const pieceBytes = 4 * 2 ** 20
 
 type Kind = 'manifests' | 'blobs'
 

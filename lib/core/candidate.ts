@@ -18,6 +18,9 @@ export function toCandidate(member: Member): Candidate {
 /** Marks a request to a peer: see `LookupQuery.isListedLayer`. It is valid only in the registry of the client's pull. */
 export const listedLayerParameter = 'listed-layer'
 
+/** Marks a request to a peer: see `LookupQuery.isUnfinished`. */
+export const unfinishedParameter = 'unfinished'
+
 /** Rewrites the path and query of a content request to the name under which the peer holds that content. */
 export function pathAt({ heldAs }: CandidatePeer, path: string): string {
   if (heldAs === undefined) return path

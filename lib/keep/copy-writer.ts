@@ -1,13 +1,11 @@
 // The store operations of `KeepReconciler`.
 
-import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { mirrorAccess } from '../config/hosts/configure.ts'
+import { openBackgroundReader } from '../copies/background.ts'
 import { unavailable } from '../copies/download.ts'
 import { openKeptStore } from '../copies/kept-store.ts'
-import { MirrorClient } from '../copies/mirror-client.ts'
-import { type PeerContent, peerContent, pieceBytes } from '../copies/peer-content.ts'
+import type { PeerContent } from '../copies/peer-content.ts'
 import { readBlob, registryContent } from '../copies/sources.ts'
 import { storeContent } from '../copies/store-content.ts'
 import { readAtMost } from '../core/bounded.ts'
@@ -21,16 +19,21 @@ import { isUnsourced } from '../core/store-view.ts'
 import { type KeptContent, readKeptContent } from './content.ts'
 import type { LocalImages } from './plan/local-images.ts'
 import { type MaskFacts, maskRule, masksOf } from './plan/masks.ts'
-import { keepRequestId, type PullPriority } from './pull-priority.ts'
+import type { PullPriority } from './pull-priority.ts'
 
 /** The time within which the store reports a change. */
 const reportTimeoutMs = 15_000
 const pollMs = 25
+const prefetchPollMs = 250
+/** Pulls can pause a prefetch for longer than a copy should be missing. */
+const maxPrefetchWaitMs = 600_000
 
 export interface CopyWriterOptions extends MaskFacts {
   readonly config: () => NodeConfig
   readonly local: LocalImages
   readonly priority: PullPriority
+  /** Whether a prefetch is bringing one of these blobs to this node or its zone. */
+  readonly isPrefetching?: (registry: string, digests: readonly Digest[]) => boolean
   readonly readManifest: (image: KeptImage, digest: Digest) => Promise<Uint8Array | undefined>
   /** Whether this node offers a blob to its peers. A copy must not expose any other. */
   readonly isOffered: (registry: string, digest: Digest) => boolean
@@ -138,18 +141,25 @@ export class CopyWriter {
     signal: AbortSignal,
     undo: AsyncDisposableStack,
   ) {
-    const { config, priority, isOnPeer, registryOf, claim } = this.#options
+    const { config, priority, isOnPeer, registryOf, claim, isPrefetching } = this.#options
     const before = () => priority.turn(signal)
     const unheld = this.#unheld(image, content.blobs).map(({ digest }) => digest)
     const client = unheld.length > 0 ? registryOf(image) : undefined
     if (client !== undefined) undo.use(await claim(image, unheld, signal))
     const reader = undo.adopt(this.#options.reader(), (opened) => opened?.close())
-    const mirror = await MirrorClient.open(mirrorAccess(config()))
-    undo.defer(() => mirror.close())
-    undo.use(addAbortListener(signal, () => mirror.close()))
-    const pieces = { sizeBytes: pieceBytes, before }
+    // A prefetch has the blobs as soon as this copy would, and they would cross its link twice.
+    const digests = content.blobs.map(({ digest }) => digest)
+    const untilMs = performance.now() + maxPrefetchWaitMs
+    const mustPause = () => performance.now() < untilMs && isPrefetching?.(image.registry, digests) === true
+    const pace = {
+      mustPause,
+      async before() {
+        do await before()
+        while (mustPause() && (await delay(prefetchPollMs, true, { signal })))
+      },
+    }
     const peers: PeerContent = {
-      read: peerContent(mirror, image, { nextId: () => keepRequestId, pieces, signal }).read,
+      read: undo.use(await openBackgroundReader(config(), image, pace, signal)).read,
       has: async (_kind, digest) => !unheld.includes(digest) || isOnPeer(image.registry, digest),
     }
     return {

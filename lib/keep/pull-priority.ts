@@ -1,11 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { contentRequestOf } from '../activity/content-request.ts'
+import { backgroundRequestId } from '../copies/background.ts'
 import type { RequestReport } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock } from '../core/ports.ts'
 
-/** Marks the local requests for kept copies and prefetches, which are no pulls. */
-export const keepRequestId = 'keep'
 /** A pull counts as running for this long after its last sign. That covers the interval of a peer's requests. */
 const quietMs = 3000
 /** On a node that always pulls, copies still get a tenth of the time. */
@@ -31,7 +30,7 @@ export class PullPriority {
 
   /** Call for each running and finished request. */
   requested(report: RequestReport): void {
-    const request = report.id === keepRequestId ? undefined : contentRequestOf(report)
+    const request = report.id === backgroundRequestId ? undefined : contentRequestOf(report)
     if (request?.kind !== 'blobs') return
     const nowMs = this.#clock.monotonicMs()
     const placedMs = report.fromPeer ? this.#placed.peek(request.target) : undefined

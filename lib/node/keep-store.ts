@@ -11,7 +11,8 @@ import type { KeepCluster } from '../keep/plan/cluster.ts'
 import type { RegistryClient } from '../upstream/registry-client.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 
-export interface KeepStoreOptions extends Pick<CopyWriterOptions, 'local' | 'priority' | 'isPulled'> {
+export interface KeepStoreOptions
+  extends Pick<CopyWriterOptions, 'local' | 'priority' | 'isPulled' | 'isPrefetching'> {
   readonly config: () => NodeConfig
   readonly network: () => PeerNetwork | undefined
   readonly cluster: () => KeepCluster | undefined

@@ -16,7 +16,7 @@ import { type KeepRequest, parseRequest, parseResponse, parseRules, rulesRequest
 import { LocalImages } from '../keep/plan/local-images.ts'
 import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from '../keep/plan/policy.ts'
 import { PodUsers } from '../keep/pod-users.ts'
-import { keepRequestId, PullPriority } from '../keep/pull-priority.ts'
+import { PullPriority } from '../keep/pull-priority.ts'
 import { KeepReconciler } from '../keep/reconciler.ts'
 import { revisionOf, rulesMark, ServerRules } from '../keep/server-rules.ts'
 import type { KeepState } from '../keep/status.ts'
@@ -27,7 +27,7 @@ import type { RegistryClient } from '../upstream/registry-client.ts'
 import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
 import { keepStore } from './keep-store.ts'
 import type { NetworkObserver, PeerNetwork } from './peer-network-parts.ts'
-import { NodePrefetch } from './prefetch.ts'
+import type { NodePrefetch } from './prefetch.ts'
 
 const intervalMs = 2000
 /** A pull can fill the rest of a disk within a second. Unpacking continues after its last request. */
@@ -50,6 +50,7 @@ export interface KeptImagesOptions {
   readonly role: 'server' | 'agent' | undefined
   readonly listPods?: ListPods | undefined
   readonly registryClient: RegistryClient
+  readonly prefetch: Pick<NodePrefetch, 'diskForCopies' | 'isBringing'>
   readonly clock: Clock
   readonly metrics: Metrics
   readonly log: Logger
@@ -58,10 +59,7 @@ export interface KeptImagesOptions {
 /** The copies of `keepUsed` and `keep`. */
 export interface KeptImages extends Service {
   state(): KeepState | undefined
-  /** Prefetches share the disk limits of kept copies, and are no pulls either. */
-  readonly prefetch: Pick<NodePrefetch, 'views' | 'problems'>
-  /** Follows a network's events. It hides kept copies and their requests from `inner`, which would take them for pulls. */
-  around(inner: NetworkObserver): NetworkObserver
+  readonly observer: Omit<NetworkObserver, 'memberChanged'>
 }
 
 export function createKeptImages(options: KeptImagesOptions): KeptImages {
@@ -71,40 +69,20 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
   let isStopped = false
   const rules = new Poll(rulesIntervalMs, async () => current?.shareRules())
   const losses = new Poll(lossesIntervalMs, async () => current?.watchLosses())
-  const prefetch = new NodePrefetch(options)
-  const tick = () => {
-    current?.tick()
-    prefetch.tick()
-  }
+  const tick = () => current?.tick()
   return {
-    prefetch,
     state: () => current?.state(),
-    around: (inner) => ({
-      ...inner,
-      stored(change) {
-        current?.stored(change)
-        prefetch.stored(change)
-        const shown = withoutKept(change)
-        if (shown !== undefined) inner.stored(shown)
-      },
-      requested(report) {
-        if (report.id === keepRequestId) return
-        current?.requested(report)
-        prefetch.requested(report)
-        inner.requested(report)
-      },
-      answering(thread, reports) {
-        const pulls = reports.filter(({ id }) => id !== keepRequestId)
-        for (const report of pulls) current?.answering(report)
-        for (const report of pulls) prefetch.requested(report)
-        inner.answering(thread, pulls)
+    observer: {
+      stored: (change) => current?.stored(change),
+      requested: (report) => current?.requested(report),
+      answering(_thread, reports) {
+        for (const report of reports) current?.answering(report)
       },
       connected(network) {
         stopping = Promise.all([stopping, current?.stop()])
-        current = isStopped ? undefined : keepOnNetwork(options, network.rpc, prefetch)
-        inner.connected(network)
+        current = isStopped ? undefined : keepOnNetwork(options, network.rpc)
       },
-    }),
+    },
     async start() {
       tick()
       stopTimer = every(intervalMs, tick)
@@ -116,16 +94,15 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
       stopTimer?.()
       // A request to an unresponsive server is not worth a slower shutdown.
       void rules.stop()
-      await Promise.all([stopping, current?.stop(), losses.stop(), prefetch.stop()])
+      await Promise.all([stopping, current?.stop(), losses.stop()])
     },
   }
 }
 
 /** Connects a reconciler to one peer network, whose store and catalog start empty. */
 function keepOnNetwork(
-  { settings, network, imports, role, listPods, registryClient, clock, ...rest }: KeptImagesOptions,
+  { settings, network, imports, role, listPods, registryClient, prefetch, clock, ...rest }: KeptImagesOptions,
   rpc: PeerRpc,
-  prefetch: NodePrefetch,
 ) {
   const log = rest.log.child({ part: 'keep' })
   const config = () => settings.current().config
@@ -176,7 +153,14 @@ function keepOnNetwork(
 
   const maskedPulls = new MaskedPulls(local, clock)
   const common = { local, cluster, clock, log, isPulled: (image: KeptImage) => maskedPulls.has(image) }
-  const { writer, check, ...facts } = keepStore({ ...common, config, network, priority, registryClient })
+  const { writer, check, ...facts } = keepStore({
+    ...common,
+    config,
+    network,
+    priority,
+    registryClient,
+    isPrefetching: (registry, digests) => prefetch.isBringing(registry, digests),
+  })
   const losses = new Losses({
     ...common,
     images: () => network()?.catalog.eachTag() ?? [],

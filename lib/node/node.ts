@@ -35,9 +35,11 @@ import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
 import { keepIssuedFiles, listsItself, presenceIn } from './node-trust.ts'
 import type { RunningNode, StartOptions } from './node-types.ts'
+import { combineObservers } from './observer.ts'
 import { outageActions } from './outages.ts'
-import type { PeerNetwork } from './peer-network-parts.ts'
+import type { NetworkObserver, PeerNetwork } from './peer-network-parts.ts'
 import { createPodWatch } from './pod-watch.ts'
+import { NodePrefetch } from './prefetch.ts'
 import { untilReady } from './readiness.ts'
 import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
@@ -181,13 +183,13 @@ export async function startNode(
       limitDownloads: (rate) => mirror.limitDownloads(rate),
       serverCa: server?.serverCa,
     })
+    const copying = { ...common, settings, network: () => network(), listPods }
+    const prefetch = new NodePrefetch(copying)
     const kept = createKeptImages({
-      ...common,
-      settings,
-      network: () => network(),
+      ...copying,
       imports: () => clusterImports.reconciler.entries(),
       role: agent && role,
-      listPods,
+      prefetch,
       registryClient,
     })
     const lazyCopies = new LazyCopies({
@@ -200,6 +202,24 @@ export async function startNode(
       mirrors: () => settings.current().mirrors,
       connectedMs: () => network()?.store.status().sinceMs,
     })
+    const others: Partial<NetworkObserver> = {
+      stored(change) {
+        clusterImports.stored(change)
+        pod.stored(change)
+        // Containerd may have restarted with a different configuration.
+        if (change.type === 'snapshot') void containerd.look()
+      },
+      connected(loadNetwork) {
+        spread.use(loadNetwork)
+        clusterImports.connected(loadNetwork.rpc)
+      },
+      requested(report) {
+        requests.add(report)
+        requested(report)
+        const { fromPeer, status, registry, path } = report
+        if (!fromPeer && status === 404 && registry !== undefined) upstream.missed(registry, path)
+      },
+    }
     const mirror = new Mirror({
       settings: settings.current(),
       updateHostsToml: (wanted) => hosts.write(wanted),
@@ -217,31 +237,8 @@ export async function startNode(
         copies,
         importedBuild: (name) => clusterImports.reconciler.buildOf(name),
         trustChanged: () => settings.reload(),
-        observer: kept.around({
-          ...activity.observer,
-          stored(change) {
-            activity.observer.stored(change)
-            pulls.stored(change)
-            clusterImports.stored(change)
-            pod.stored(change)
-            // Containerd may have restarted with a different configuration.
-            if (change.type === 'snapshot') void containerd.look()
-          },
-          connected(loadNetwork) {
-            activity.observer.connected(loadNetwork)
-            spread.use(loadNetwork)
-            clusterImports.connected(loadNetwork.rpc)
-          },
-          requested: (report) => {
-            activity.observer.requested(report)
-            requests.add(report)
-            pulls.requested(report)
-            requested(report)
-            lazyCopies.requested(report)
-            const { fromPeer, status, registry, path } = report
-            if (!fromPeer && status === 404 && registry !== undefined) upstream.missed(registry, path)
-          },
-        }),
+        unfinished: () => prefetch.unfinished(),
+        observer: combineObservers([kept.observer, prefetch], [activity.observer, pulls, lazyCopies, others]),
       },
     })
     network = () => mirror.network()
@@ -277,6 +274,7 @@ export async function startNode(
       cluster: agent,
       copies,
       kept,
+      prefetch,
       isSelfRevoked,
       isStarting: () => isStarting,
       startupImages: pod.startupImages,
@@ -324,7 +322,8 @@ export async function startNode(
       void mirror.reconcile(next)
       void containerd.look()
     })
-    await running.start(mirror, hosts, containerd, disks, cpu, imports, spread, lazyCopies, pod, kept)
+    await running.start(mirror, hosts, containerd, disks, cpu, imports, spread, lazyCopies, pod)
+    await running.start(prefetch, kept)
     isStarting = false
     await agent?.start()
     log.info({ name: config.node.name, role, peerId: credentials.current().peerId }, 'node started')

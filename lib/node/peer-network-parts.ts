@@ -7,7 +7,7 @@ import type { CatalogService } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
 import type { ContentStore, StoreChange } from '../core/content-store.ts'
 import type { Credentials } from '../core/credentials.ts'
-import type { RegistryControl } from '../core/lookup.ts'
+import type { RegistryControl, UnfinishedLayers } from '../core/lookup.ts'
 import type { Endpoint, Member, MemberChange } from '../core/peer.ts'
 import type { ListPods } from '../core/pods.ts'
 import type { Clock, Logger, Metrics, Rng, Service } from '../core/ports.ts'
@@ -57,6 +57,7 @@ export interface PeerNetworkOptions {
   readonly registryClient: RegistryClient
   /** The operator's definition of a name for this node's platform. */
   readonly importedBuild: (name: string) => Build | undefined
+  readonly unfinished?: () => UnfinishedLayers | undefined
   readonly observer: NetworkObserver
   readonly flightMemory: FlightMemory
   /** The registry API, which receives the content's location and requests to verify blobs. */

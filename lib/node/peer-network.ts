@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { loadVersion } from '../activity/load.ts'
 import { preferConnected } from '../catalog/partners.ts'
 import { createCatalogService } from '../catalog/service.ts'
+import { mirrorEndpoint } from '../config/hosts/hosts-toml.ts'
 import { hashPrivate } from '../config/private-names.ts'
 import { offerFilter } from '../config/tag-policy.ts'
 import { normaliseTransfer } from '../config/transfer-section.ts'
@@ -214,6 +215,8 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     filter,
     selector,
     readAhead,
+    unfinished: options.unfinished,
+    ownEndpoint: mirrorEndpoint(config.registry.listen),
     isOffline: watchOffline(options.upstream, clock, () => link.downSinceMs()),
     clock,
     log: log.child({ part: 'registry' }),

@@ -1,13 +1,10 @@
 // Connects prefetching with the catalog, the member list, the access rules, the mirror and the Kubernetes API.
 
-import { addAbortListener } from 'node:events'
 import { byDigest } from '../access/verdict.ts'
 import { contentRequestOf } from '../activity/content-request.ts'
-import { mirrorAccess } from '../config/hosts/configure.ts'
 import type { NodeSettings } from '../config/settings-watcher.ts'
 import { offerFilter } from '../config/tag-policy.ts'
-import { MirrorClient } from '../copies/mirror-client.ts'
-import { peerContent, pieceBytes } from '../copies/peer-content.ts'
+import { openBackgroundReader } from '../copies/background.ts'
 import { diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
 import type { CatalogMark, CatalogService } from '../core/cluster.ts'
 import type { NodeConfig } from '../core/config.ts'
@@ -18,11 +15,11 @@ import { isReachable } from '../core/peer.ts'
 import type { PeerId } from '../core/peer-id.ts'
 import type { ListPods } from '../core/pods.ts'
 import type { Clock, Logger, Metrics, Subscribable } from '../core/ports.ts'
-import { keepRequestId } from '../keep/pull-priority.ts'
 import { createPodClient } from '../kubernetes/node-api.ts'
 import type { PrefetchCluster } from '../prefetch/plan/cluster.ts'
 import { podReader } from '../prefetch/pod-reader.ts'
 import { PrefetchService } from '../prefetch/service.ts'
+import { IngestFolder } from '../stores/containerd/ingest-folder.ts'
 import { hostPlatform } from '../system/host-platform.ts'
 import { contentDisk } from './disk-watch.ts'
 import { imageParts } from './image-parts.ts'
@@ -56,13 +53,14 @@ export interface RunningPrefetch {
 export function startPrefetch(socket: string, options: NodePrefetchOptions): RunningPrefetch {
   const { settings, network, clock } = options
   const config = () => settings.current().config
+  const hasFlights = () => network()?.flights.hasRoles() === true
   const stopped = new AbortController()
   const names = createLru<string, { readonly atMs: number; readonly repositories: string[] }>(maxNamedBuilds)
   let followed: { readonly network: PeerNetwork | undefined; readonly ends: (() => void)[] } | undefined
   let pulledMs = -Infinity
 
   /** Replacing one service's marks costs as much as all marks of the node. */
-  function marksOf(service: 'prefetch' | 'prefetch-claims') {
+  function marksOf(service: 'prefetch' | 'prefetch-claims' | 'prefetch-pulls') {
     let last: readonly [CatalogService | undefined, string] | undefined
     return (marks: readonly CatalogMark[]) => {
       const [catalog, text] = [network()?.catalog, JSON.stringify(marks)]
@@ -93,22 +91,22 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
     announce: marksOf('prefetch'),
     claim: marksOf('prefetch-claims'),
     readImage: (build) => readImage(build, network()),
-    async openPeers(build, before, signal) {
-      const mirror = await MirrorClient.open(mirrorAccess(config()))
-      const undo = new DisposableStack()
-      undo.defer(() => mirror.close())
-      undo.use(addAbortListener(signal, () => mirror.close()))
-      const pieces = { sizeBytes: pieceBytes, before }
-      const { read } = peerContent(mirror, build, { nextId: () => keepRequestId, pieces, signal })
-      return { read, [Symbol.dispose]: () => undo.dispose() }
+    openPeers: (build, pace, signal) => openBackgroundReader(config(), build, pace, signal),
+    async ingestPath(ref) {
+      const source = network()?.store.source()
+      const contentPath = source?.kind === 'containerd' ? source.contentPath : undefined
+      return contentPath && new IngestFolder(contentPath).dataPath(ref)
     },
+    announcePull: marksOf('prefetch-pulls'),
+    listDownloads: async () => network()?.flights.list() ?? [],
+    hasFlights,
     async spareBytes() {
       const disk = await contentDisk(config(), network()?.store.source())
       return disk && spareBytes(disk, diskLimits(config().prefetch?.evictionPercent).admit)
     },
-    mayCrossZones: () => config().prefetch?.crossZones === true && config().transfer?.metered !== true,
+    mayCrossZones: () => config().transfer?.metered !== true,
     isInImage: (registry, digest) => network()?.catalog.localOrigin(registry, digest).heldIn.length !== 0,
-    isPulling: () => clock.monotonicMs() - pulledMs < pullQuietMs || network()?.flights.hasRoles() === true,
+    isPulling: () => clock.monotonicMs() - pulledMs < pullQuietMs || hasFlights(),
   })
 
   function follow(current = network()): void {

@@ -2,20 +2,26 @@
 
 import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import type { StoreChange } from '../core/content-store.ts'
+import type { Digest } from '../core/digest.ts'
 import { describeError } from '../core/errors.ts'
-import type { RequestReport } from '../core/lookup.ts'
+import type { RequestReport, UnfinishedLayers } from '../core/lookup.ts'
 import type { PrefetchView } from '../core/ops-view.ts'
+import type { Service } from '../core/ports.ts'
 import { type Problem, problemsOf } from '../core/problems.ts'
 import { SerialQueue } from '../system/serial-queue.ts'
+import { every } from '../system/ticker.ts'
 import { contentDisk } from './disk-watch.ts'
 import type { NodePrefetchOptions, RunningPrefetch } from './prefetch-parts.ts'
 
-export class NodePrefetch {
+const intervalMs = 2000
+
+export class NodePrefetch implements Service {
   readonly #options: NodePrefetchOptions
   readonly #changes = new SerialQueue()
   #running: RunningPrefetch | undefined
   /** The socket of the containerd in which it is running or starting. */
   #socket: string | undefined
+  #stopTicks: (() => void) | undefined
   #hasStore = false
   #isStopped = false
 
@@ -38,8 +44,13 @@ export class NodePrefetch {
     void this.#changes.run(() => work().catch(failed))
   }
 
+  async start(): Promise<void> {
+    this.#tick()
+    this.#stopTicks = every(intervalMs, () => this.#tick())
+  }
+
   /** Applies a changed setting, and follows a new peer network. */
-  tick(): void {
+  #tick(): void {
     const isOn = this.#config().prefetch && this.#options.listPods && !this.#isStopped
     const socket = isOn ? this.#criSocket() : undefined
     this.#running?.follow()
@@ -70,7 +81,19 @@ export class NodePrefetch {
     })
   }
 
-  /** Call for each running and finished request of a pull. */
+  unfinished(): UnfinishedLayers | undefined {
+    return this.#running?.service.downloads
+  }
+
+  /** See `LayerDownloads.isBringing`. */
+  isBringing(registry: string, digests: readonly Digest[]): boolean {
+    return this.#running?.service.downloads.isBringing(registry, digests) === true
+  }
+
+  answering(_thread: string, reports: readonly RequestReport[]): void {
+    for (const report of reports) this.requested(report)
+  }
+
   requested(report: RequestReport): void {
     this.#running?.requested(report)
   }
@@ -99,7 +122,8 @@ export class NodePrefetch {
 
   async stop(): Promise<void> {
     this.#isStopped = true
-    this.tick()
+    this.#stopTicks?.()
+    this.#tick()
     await this.#changes.settled()
   }
 }

@@ -3,56 +3,33 @@
 
 import { hash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { PeerContent } from '../copies/peer-content.ts'
 import { estimateDiskBytes } from '../copies/plan/disk-space.ts'
-import type { CatalogMark } from '../core/cluster.ts'
 import type { Digest } from '../core/digest.ts'
-import { sourceLabel } from '../core/image-labels.ts'
 import type { BlobName } from '../core/lookup.ts'
 import type { PrefetchView } from '../core/ops-view.ts'
-import type { Clock } from '../core/ports.ts'
 import { formatSize } from '../core/units.ts'
-import { writeBlob } from '../stores/containerd/blob-write.ts'
 import type { ContainerdClient } from '../stores/containerd/client.ts'
 import { leasePrefetch } from '../stores/containerd/prefetch-leases.ts'
 import { type ChainedLayer, Snapshots, unpackObstacle } from '../stores/containerd/snapshots.ts'
 import { criNamespace } from '../stores/containerd/timed-pins.ts'
 import { hostPlatform } from '../system/host-platform.ts'
-import type { PrefetchCluster } from './plan/cluster.ts'
+import type { LayerDownloads } from './downloads.ts'
 import { chainedLayers } from './plan/layers.ts'
 import type { WantedBuild } from './plan/planner.ts'
-import { DownloadTurn } from './plan/turns.ts'
 import type { PullYield } from './pull-yield.ts'
 
-const pollMs = 100
-/** Each write waits for containerd's acknowledgement, which takes milliseconds on a busy node. */
-const writeBytes = 2 ** 20
-/** After this wait for a download's turn, the node's other prefetches may run. */
-const maxTurnMs = 15_000
-/** The store reports a written blob within this time. */
-const offerMs = 3000
+const pollMs = 25
 /** A lease is replaced once the update's progress would extend it by this much. */
 const renewalMs = 240_000
 
 export interface JobSources {
-  /** Undefined while the node has no peer network. */
-  readonly cluster: () => PrefetchCluster | undefined
-  readonly claim: (marks: readonly CatalogMark[]) => void
+  readonly downloads: LayerDownloads
   /** The manifest for this node's platform, and its configuration. Undefined while no node serves them. */
   readonly readImage: (build: BlobName) => Promise<readonly [Uint8Array, Uint8Array] | undefined>
-  /** @param before is awaited ahead of each piece of a blob */
-  readonly openPeers: (
-    build: BlobName,
-    before: () => Promise<void>,
-    signal: AbortSignal,
-  ) => Promise<Pick<PeerContent, 'read'> & Disposable>
   /** The bytes that may be written to the image disk. Undefined if the node cannot measure it. */
   readonly spareBytes: () => Promise<number | undefined>
-  /** A download across zones shares their link with the pulls of other nodes, which cannot use its unfinished layer. */
-  readonly mayCrossZones: () => boolean
   /** Whether an image on this node needs a blob. */
   readonly isInImage: (registry: string, digest: Digest) => boolean
-  readonly clock: Clock
 }
 
 export const jobIdOf = ({ registry, repository, digest, snapshotter }: WantedBuild) =>
@@ -139,19 +116,20 @@ export class PrefetchJob {
       this.writtenBytes = await this.#earlierBytes(client, snapshots, layers, packed)
     this.#unpackedBytes = sizeOf(layers) - sizeOf(packed)
     const blobs = [...missing.values()]
+    const { downloads } = this.#sources
     using claimed = new DisposableStack()
-    claimed.defer(() => this.#sources.claim([]))
-    const obstacle =
-      (await this.#spaceObstacle(blobs, packed)) ??
-      (await this.#awaitTurn(this.#remote(blobs), pulls, signal))
+    claimed.defer(() => downloads.release())
+    const failure = new AbortController()
+    const both = AbortSignal.any([signal, failure.signal])
+    const request = { build: this.wanted, layers: blobs, pulls, signal: both }
+    const obstacle = (await this.#spaceObstacle(blobs, packed)) ?? (await downloads.awaitTurn(request))
     if (obstacle !== undefined) return this.set('waiting', obstacle)
 
     // Each layer is unpacked while the later ones arrive. The first failure stops both.
-    const failure = new AbortController()
-    const both = AbortSignal.any([signal, failure.signal])
     const unpack = async () => {
       for (const layer of packed) {
-        while (missing.has(layer.digest)) await delay(pollMs / 4, undefined, { signal: both })
+        this.set('downloading')
+        while (missing.has(layer.digest)) await delay(pollMs, undefined, { signal: both })
         this.set('unpacking')
         await pulls.run((step) => snapshots.unpack(layer, lease, step), both)
         this.#unpackedBytes += layer.sizeBytes
@@ -159,8 +137,12 @@ export class PrefetchJob {
         this.writtenBytes += snapshotBytes
       }
     }
-    if (blobs.length > 0) this.set('downloading')
-    const download = this.#download(client, lease, missing, pulls, both).finally(() => claimed.dispose())
+    const download = downloads
+      .download(request, client, lease, ({ digest, sizeBytes }, isNew) => {
+        if (isNew) this.writtenBytes += sizeBytes
+        missing.delete(digest)
+      })
+      .finally(() => claimed.dispose())
     await Promise.all([download, unpack()].map((work) => work.catch((error) => failure.abort(error))))
     failure.signal.throwIfAborted()
     this.set('ready')
@@ -202,62 +184,6 @@ export class PrefetchJob {
     const spareBytes = await this.#sources.spareBytes()
     if (spareBytes === undefined) return 'the node cannot measure its image disk'
     return neededBytes <= spareBytes ? undefined : `the disk cannot spare ${formatSize(neededBytes)}`
-  }
-
-  #remote(layers: readonly ChainedLayer[]): Digest[] {
-    const cluster = this.#sources.cluster()
-    return layers.flatMap(({ digest }) => (cluster?.offers(this.wanted.registry, digest) ? [] : digest))
-  }
-
-  /** Removes each layer from `missing` once it is stored. */
-  async #download(
-    client: ContainerdClient,
-    lease: string,
-    missing: Map<Digest, ChainedLayer>,
-    pulls: PullYield,
-    signal: AbortSignal,
-  ): Promise<void> {
-    if (missing.size === 0) return
-    const { openPeers, clock } = this.#sources
-    const layers = [...missing.values()]
-    using peers = await openPeers(this.wanted, () => pulls.turn(signal), signal)
-    // As after a pull, the label limits a private layer to its repository.
-    const labels = Object.fromEntries([sourceLabel({ ...this.wanted, tag: undefined })])
-    for (const { digest, sizeBytes } of layers) {
-      // A ref that ends in the digest would look like a pull's download.
-      const place = { namespace: criNamespace, lease, ref: `${lease}-${digest.slice(-16)}` }
-      await pulls.turn(signal)
-      if (!(await client.contentInfo(criNamespace, digest))) {
-        // Only the mirror decides whether this repository may have a blob, so even a kept one is read through it.
-        await writeBlob(client, place, peers.read('blobs', digest, sizeBytes), labels, writeBytes)
-        this.writtenBytes += sizeBytes
-      }
-      missing.delete(digest)
-    }
-    // The claim ends only when peers can see the new holder, or another node would cross the zones too.
-    const untilMs = clock.monotonicMs() + offerMs
-    while (this.#remote(layers).length > 0 && clock.monotonicMs() < untilMs)
-      await delay(pollMs / 4, undefined, { signal })
-  }
-
-  /** Returns why the download must wait, or undefined once it may start. */
-  async #awaitTurn(digests: readonly Digest[], pulls: PullYield, signal: AbortSignal) {
-    const { cluster, claim, mayCrossZones, clock } = this.#sources
-    const { registry } = this.wanted
-    if (digests.length === 0) return undefined
-    const turn = new DownloadTurn(registry, digests)
-    await pulls.turn(signal)
-    for (const untilMs = clock.monotonicMs() + maxTurnMs; ; await delay(pollMs, undefined, { signal })) {
-      const view = cluster()
-      const holders = digests.map((digest) => view?.holders(registry, digest))
-      if (view === undefined || holders.some((one) => !one?.all)) return 'no peer has all its layers'
-      if (!mayCrossZones() && holders.some((one) => !one?.near)) return 'its layers are only in other zones'
-      const mayStart = turn.step(view, clock.monotonicMs())
-      claim(turn.claims())
-      if (mayStart) return undefined
-      this.set('waiting', 'other nodes download it first')
-      if (clock.monotonicMs() >= untilMs) return this.reason
-    }
   }
 }
 

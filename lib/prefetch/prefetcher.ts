@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { backoffMs } from '../core/backoff.ts'
 import { describeError, StarlingError } from '../core/errors.ts'
 import type { PrefetchView } from '../core/ops-view.ts'
-import type { Logger, Metrics } from '../core/ports.ts'
+import type { Clock, Logger, Metrics } from '../core/ports.ts'
 import { ContainerdClient } from '../stores/containerd/client.ts'
 import { releasePrefetches } from '../stores/containerd/prefetch-leases.ts'
 import { Snapshots } from '../stores/containerd/snapshots.ts'
@@ -28,6 +28,7 @@ export interface PrefetcherOptions extends JobSources {
   readonly socket: string
   /** Whether the mirror sees a pull on this node. */
   readonly isPulling: () => boolean
+  readonly clock: Clock
   readonly metrics: Metrics
   readonly log: Logger
 }
@@ -62,11 +63,16 @@ export class Prefetcher {
   }
 
   views(): PrefetchView[] {
-    return [...this.#entries.values()].map(({ job }) =>
-      job === this.#running?.job && job.state !== 'ready' && this.#pulls.isPaused && this.#hasLooked
-        ? { ...job.view(), state: 'waiting', reason: 'containerd is pulling an image' }
-        : job.view(),
-    )
+    return [...this.#entries.values()].map(({ job }) => {
+      const reason = job === this.#running?.job ? this.#waitReason(job) : undefined
+      return reason === undefined ? job.view() : { ...job.view(), state: 'waiting', reason }
+    })
+  }
+
+  #waitReason({ state }: PrefetchJob): string | undefined {
+    if (state === 'ready') return undefined
+    if (this.#pulls.isPaused && this.#hasLooked) return 'containerd is pulling an image'
+    return state === 'unpacking' ? undefined : this.#options.downloads.waitReason
   }
 
   /** Whether `apply` has work even if the plan stays the same. */

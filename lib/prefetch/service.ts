@@ -7,10 +7,12 @@ import { ContainerdClient } from '../stores/containerd/client.ts'
 import { ImageUseWatch } from '../stores/containerd/image-use.ts'
 import { criNamespace } from '../stores/containerd/timed-pins.ts'
 import { every } from '../system/ticker.ts'
+import { type DownloadSources, LayerDownloads } from './downloads.ts'
 import { NodePods } from './node-pods.ts'
 import { type PrefetchPlan, PrefetchPlanner } from './plan/planner.ts'
 import type { ReadPods } from './pod-reader.ts'
 import { Prefetcher, type PrefetcherOptions } from './prefetcher.ts'
+import { PullAnnouncer, type PullAnnouncerOptions } from './pull-announcer.ts'
 
 const tickMs = 1000
 /** The catalog of a large cluster changes constantly. */
@@ -18,7 +20,10 @@ const planGapMs = 250
 /** Events report the containers, so a listing only covers a lost one. */
 const listingMs = 600_000
 
-export interface PrefetchServiceOptions extends PrefetcherOptions {
+export interface PrefetchServiceOptions
+  extends Omit<PrefetcherOptions, 'downloads'>,
+    DownloadSources,
+    PullAnnouncerOptions {
   readonly readPods: ReadPods
   readonly announce: (marks: readonly CatalogMark[]) => void
 }
@@ -26,10 +31,12 @@ export interface PrefetchServiceOptions extends PrefetcherOptions {
 /** Runs from its creation until `stop`. */
 export class PrefetchService {
   readonly prefetcher: Prefetcher
+  readonly downloads: LayerDownloads
   /** Why the node's pods are unknown. */
   problem: string | undefined
   readonly #options: PrefetchServiceOptions
   readonly #planner = new PrefetchPlanner()
+  readonly #pulls: PullAnnouncer
   readonly #pods: NodePods
   readonly #containers: ImageUseWatch
   readonly #stopTicks: () => void
@@ -42,7 +49,9 @@ export class PrefetchService {
 
   constructor(options: PrefetchServiceOptions) {
     this.#options = options
-    this.prefetcher = new Prefetcher(options)
+    this.downloads = new LayerDownloads(options)
+    this.#pulls = new PullAnnouncer(options)
+    this.prefetcher = new Prefetcher({ ...options, downloads: this.downloads })
     this.#pods = new NodePods(options.readPods)
     this.#containers = new ImageUseWatch({
       ...options,
@@ -83,6 +92,7 @@ export class PrefetchService {
     if (view !== undefined) {
       const { marks, wanted, validMs } = this.#planner.step(this.#pods.current(), view, clock.wallMs())
       announce(marks)
+      void this.#pulls.watch()
       this.#wanted = wanted
       this.#dueMs += validMs
     }
@@ -105,6 +115,7 @@ export class PrefetchService {
     this.#stopTicks()
     clearTimeout(this.#timer)
     this.#containers.close()
+    this.#pulls.stop()
     await this.prefetcher.stop(releases)
     this.#options.announce([])
   }

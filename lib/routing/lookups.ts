@@ -22,8 +22,9 @@ import type { ReadAhead } from './read-ahead.ts'
 import { createReferences, type ReferencesOptions } from './references.ts'
 import { createRegistryNames, type RegistryNamesOptions } from './registry-names.ts'
 import { fallingBack, type SourceSelector } from './source-selector.ts'
+import { type UnfinishedOptions, withUnfinished } from './unfinished.ts'
 
-export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions {
+export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions, UnfinishedOptions {
   readonly membership: MembershipService
   readonly readAhead?: ReadAhead
   readonly selector: SourceSelector
@@ -80,6 +81,10 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   async function forPeer(blob: BlobName, query: LookupQuery, stored: Found | Miss): Promise<LookupAnswer> {
     if (stored.found || stored.miss !== 'not-local' || query.target.kind === 'tag') return stored
     const { registry, repository, digest } = blob
+    if (query.isUnfinished) {
+      const spool = await options.unfinished?.()?.spoolOf(blob)
+      return spool ? { found: true, source: 'spool', registry, digest, spool, peers: [] } : stored
+    }
     // Containerd does not request a stored blob, so waiting cannot change its refusal.
     const isRefused = catalog.hasLocal(registry, digest)
     // A follower's request may precede that of this node's containerd, which determines the download's repository.
@@ -102,6 +107,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const { claim, head, target } = query
     if (claim === undefined) {
       const other = held.found || target.kind === 'tag' ? undefined : findInOtherRegistries(blob, options)
+      // Starling's own copies read short pieces, which no rule moves to a faster holder.
+      if (!head && query.exact && held.found)
+        return { ...held, candidates: selector.fastestFirst(held.candidates) }
       if (!head) return other ?? held
       beginPull(blob, other ?? held)
       return selector.withoutAvoided(blob, other ?? held, 'head')
@@ -133,7 +141,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const other = shared.found ? undefined : findInOtherRegistries(blob, options)
     const answer = other === undefined ? shared : await selector.withoutAvoided(blob, other)
     if (!claim.isSpooled) selector.answered(blob, claim, answer, other ?? held)
-    return answer
+    return hasCandidates(answer) && answer.source !== 'parent'
+      ? withUnfinished(blob, answer, options)
+      : answer
   }
 
   function beginPull(image: Omit<BlobName, 'digest'>, answer: Found | Miss): void {

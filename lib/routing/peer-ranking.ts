@@ -87,6 +87,13 @@ export class PeerRanking {
     }
   }
 
+  /** Orders the preferred candidates by their rates. An unmeasured one comes first, because it may be the fastest. */
+  fastestFirst(candidates: readonly Candidate[]): Candidate[] {
+    const rateOf = ({ peer, isReserve }: Candidate) =>
+      isReserve ? -1 : (this.sources.peers.find(peer.peerId)?.ownRate ?? Number.MAX_VALUE)
+    return candidates.toSorted((a, b) => rateOf(b) - rateOf(a))
+  }
+
   parentOf(peerId: PeerId): Candidate | undefined {
     const member = this.isSkipped(peerId) ? undefined : this.usable(peerId)
     return member && this.candidate(member)

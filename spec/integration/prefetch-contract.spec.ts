@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { startRealContract } from '../access/histories/contract/real-world.ts'
 import { runContractHistory } from '../access/histories/contract/run.ts'
-import { outageSamples } from '../access/histories/contract/samples.ts'
+import { failureSamples, samples, tagSamples } from '../access/histories/contract/samples.ts'
 import type { Step } from '../access/histories/contract/steps.ts'
 import { describeFinding } from '../access/histories/run.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'
@@ -80,7 +80,10 @@ describe('pulls with prefetch, compared with a node without Starling', { skip: s
       )
     })
 
-  // As in pull-contract.spec.ts, only these samples run containers with real containerd.
-  for (const [index, [title, steps]] of Object.entries(outageSamples).entries())
+  for (const [index, [title, steps]] of Object.entries({
+    ...samples,
+    ...tagSamples,
+    ...failureSamples,
+  }).entries())
     it(`keep the contract ${title}`, () => check(5_000_000 + index, steps))
 })

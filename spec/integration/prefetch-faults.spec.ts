@@ -21,6 +21,7 @@ import {
   skipPrefetch,
   startPrefetchLab,
   waitPrefetch,
+  withPrefetch,
 } from './prefetch-lab.ts'
 
 const bulkBytes = 16 * 2 ** 20
@@ -129,7 +130,7 @@ for (const release of releases)
     })
   })
 
-it('nodes of another platform and zone wait for a holder of their layers, which cross the zones once, and only with crossZones', {
+it('nodes of another platform and zone wait for a holder of their layers, which cross the zones once, unless they are metered', {
   skip: skipPrefetch,
 }, async () => {
   await using undo = new AsyncDisposableStack()
@@ -138,6 +139,7 @@ it('nodes of another platform and zone wait for a holder of their layers, which 
   const lab = await startPrefetchLab(undo, {
     nodes: 3,
     registryKind: 'open',
+    configure: (config) => ({ ...withPrefetch(config), transfer: { metered: true } }),
     zoneOf: (index) => (index === 0 ? 'a' : 'b'),
     envOf: (index) => (index === 0 ? undefined : { NODE_OPTIONS: pretend }),
   })
@@ -167,10 +169,7 @@ it('nodes of another platform and zone wait for a holder of their layers, which 
   for (const node of later) assert.equal(await digestOnDisk(node.containerd, top.digest), undefined)
   for (const { starling } of later) {
     const config = parse(await readFile(starling.configFile, 'utf8'))
-    await writeFile(
-      starling.configFile,
-      stringify({ ...config, prefetch: { enabled: true, crossZones: true } }),
-    )
+    await writeFile(starling.configFile, stringify({ ...config, transfer: { metered: false } }))
   }
   for (const node of later) {
     await waitPrefetch(node, ({ state }) => state === 'ready')

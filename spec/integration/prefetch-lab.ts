@@ -10,7 +10,7 @@ import { pack, type TarHeader } from 'tar-stream'
 import type { PrefetchView, StatusView } from '../../lib/core/ops-view.ts'
 import { serviceAccountDir } from '../../lib/kubernetes/api-client.ts'
 import { podApi, podObject, type TestPod } from '../prefetch/pods.ts'
-import { loopbackNetwork } from '../support/cluster/network.ts'
+import { type ClusterNetwork, loopbackNetwork } from '../support/cluster/network.ts'
 import { fastestSnapshotter, type TestContainerd } from '../support/containerd.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -149,9 +149,11 @@ export const prefetchLeases = async ({ containerd }: Pick<LabNode, 'containerd'>
  * Options for `startLab` that run each node as if it were in a pod, with an API server of its own. The service account appears in a
  * mount namespace of the node's process.
  */
-export async function startPodApis(undo: AsyncDisposableStack, count: number) {
+export async function startPodApis(undo: AsyncDisposableStack, count: number, given?: ClusterNetwork) {
+  const network = given ?? loopbackNetwork()
+  const apiAddress = network.hostAddress
   const { path: dir } = undo.use(await tempFolder('account'))
-  const trust = await makeTestCluster({ nodes: [{ name: 'api', addresses: ['127.0.0.1'] }] })
+  const trust = await makeTestCluster({ nodes: [{ name: 'api', addresses: [apiAddress] }] })
   const { serving, serverCaPem = '' } = trust.get('api') ?? {}
   await writeFile(join(dir, 'ca.crt'), serverCaPem)
   await writeFile(join(dir, 'token'), 'test')
@@ -164,24 +166,23 @@ export async function startPodApis(undo: AsyncDisposableStack, count: number) {
         response.end((await send(method as 'GET', url, AbortSignal.abort())).text)
       },
     )
-    await once(server.listen(0, '127.0.0.1'), 'listening')
+    await once(server.listen(0, apiAddress), 'listening')
     undo.defer(() => void server.close().closeAllConnections())
     return { pods, requests, port: (server.address() as AddressInfo).port }
   })
-  const loopback = loopbackNetwork()
   const enter = `mount -t tmpfs tmpfs /var/run && mkdir -p ${serviceAccountDir} && cp "$0"/* ${serviceAccountDir} && exec "$@" --list-pods`
   const options: Parameters<typeof startLab>[0] = {
     sandboxImage,
     network: {
-      ...loopback,
-      hostAddress: loopback.addressOf(200),
-      commandFor: (_, file, args) =>
+      ...network,
+      hostAddress: given?.hostAddress ?? network.addressOf(200),
+      commandFor: (index, file, args) =>
         args.includes('agent')
-          ? ['unshare', '--mount', 'sh', '-c', enter, dir, file, ...args]
-          : [file, ...args],
+          ? network.commandFor(index, 'unshare', ['--mount', 'sh', '-c', enter, dir, file, ...args])
+          : network.commandFor(index, file, args),
     },
     envOf: (index) => ({
-      KUBERNETES_SERVICE_HOST: '127.0.0.1',
+      KUBERNETES_SERVICE_HOST: apiAddress,
       KUBERNETES_SERVICE_PORT: String(apis[index]?.port),
       NODE_NAME: `node-${index}`,
     }),
@@ -255,27 +256,28 @@ export async function startKubelets(
   return runPod
 }
 
+export const withPrefetch = (config: object) => ({
+  ...config,
+  ...installedSettings,
+  keepUsed: { enabled: false },
+  prefetch: { enabled: true },
+})
+
 /** Nodes with the installer's settings and `prefetch`, a registry that requires credentials, and a stand-in for each kubelet. */
 export async function startPrefetchLab(
   undo: AsyncDisposableStack,
   given: Parameters<typeof startLab>[0] = {},
 ) {
   const { nodes = 2, snapshotter = fastestSnapshotter() } = given
-  const { apis, options } = await startPodApis(undo, nodes)
-  const configure = (config: object) => ({
-    ...config,
-    ...installedSettings,
-    keepUsed: { enabled: false },
-    prefetch: { enabled: true },
-  })
+  const { apis, options } = await startPodApis(undo, nodes, given.network)
   const envOf = (index: number) => ({ ...options.envOf?.(index), ...given.envOf?.(index) })
   const lab = await startKeepLab(undo, {
-    ...options,
     registryKind: 'token',
-    configure,
+    configure: withPrefetch,
     nodes,
     snapshotter,
     ...given,
+    ...options,
     envOf,
   })
   await lab.push(

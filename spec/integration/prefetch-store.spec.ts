@@ -7,8 +7,10 @@ import { buffer } from 'node:stream/consumers'
 import { after, afterEach, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import type { PrefetchView } from '../../lib/core/ops-view.ts'
+import { type DownloadSources, LayerDownloads } from '../../lib/prefetch/downloads.ts'
 import { stalledMs, type WantedBuild } from '../../lib/prefetch/plan/planner.ts'
 import { Prefetcher, type PrefetcherOptions } from '../../lib/prefetch/prefetcher.ts'
+import { IngestFolder } from '../../lib/stores/containerd/ingest-folder.ts'
 import { unpackObstacle } from '../../lib/stores/containerd/snapshots.ts'
 import { createLogger } from '../../lib/system/logger.ts'
 import { MarkGossip } from '../prefetch/gossip.ts'
@@ -32,16 +34,15 @@ const documents = [
   await buffer(bytesOf(image, image.config.digest)),
 ] as const
 
-function prefetcherOn(
-  { socket }: TestContainerd,
-  snapshotter: string,
-  more: Partial<PrefetcherOptions> = {},
-) {
+type Options = Omit<PrefetcherOptions, 'downloads'> & DownloadSources
+
+function prefetcherOn({ socket }: TestContainerd, snapshotter: string, more: Partial<Options> = {}) {
   const [time, outcomes] = [{ aheadMs: 0 }, [] as unknown[]]
-  const prefetcher = new Prefetcher({
+  const options: Options = {
     socket,
     cluster: () => new MarkGossip([0]).view(0),
     claim() {},
+    ingestPath: async () => undefined,
     readImage: async () => documents,
     openPeers: async () => ({ read: (_, digest) => bytesOf(image, digest), [Symbol.dispose]() {} }),
     spareBytes: async () => 2 ** 30,
@@ -52,7 +53,9 @@ function prefetcherOn(
     metrics: { count: (_, labels) => outcomes.push(labels?.outcome), observe() {}, set() {} },
     log: createLogger({ level: 'error' }),
     ...more,
-  })
+  }
+  const downloads = new LayerDownloads(options)
+  const prefetcher = new Prefetcher({ ...options, downloads })
   const build = { registry: 'registry.test', repository: 'team/app', digest: image.root.digest }
   const wanted: WantedBuild = {
     ...build,
@@ -67,7 +70,15 @@ function prefetcherOn(
       await prefetcher.apply(plan)
       return prefetcher.views().find((one) => one.state === state && (state !== 'waiting' || one.reason))
     }, waiting)
-  return { prefetcher, wanted, reaches, time, outcomes, [Symbol.asyncDispose]: () => prefetcher.stop(false) }
+  return {
+    prefetcher,
+    downloads,
+    wanted,
+    reaches,
+    time,
+    outcomes,
+    [Symbol.asyncDispose]: () => prefetcher.stop(false),
+  }
 }
 
 for (const release of await testedReleases())
@@ -76,7 +87,7 @@ for (const release of await testedReleases())
     const snapshotter = fastestSnapshotter()
     let containerd: TestContainerd
     let dir: string
-    const start = (more?: Partial<PrefetcherOptions>) => prefetcherOn(containerd, snapshotter, more)
+    const start = (more?: Partial<Options>) => prefetcherOn(containerd, snapshotter, more)
     const snapshots = (...args: string[]) =>
       containerd.ctr('snapshots', '--snapshotter', snapshotter, ...args)
     const stored = async () =>
@@ -172,6 +183,34 @@ for (const release of await testedReleases())
       await snapshots('rm', 'extract-1 sha256:other')
       await node.reaches('ready')
       assert.equal((await stored()).length, 2 * image.layers.length)
+    })
+
+    it('offer an unfinished layer only under its own name, and to one attempt of a pull', async () => {
+      const rest = Promise.withResolvers<void>()
+      async function* read(_: unknown, digest: Digest) {
+        await rest.promise
+        yield* bytesOf(image, digest)
+      }
+      await using node = start({
+        openPeers: async () => ({ read, [Symbol.dispose]() {} }),
+        ingestPath: (ref) => new IngestFolder(containerd.contentPath).dataPath(ref),
+      })
+      const { downloads } = node
+      const blob = { ...node.wanted, digest: image.layers[0]?.digest ?? assert.fail() }
+      await node.reaches('downloading')
+      await eventually(() => downloads.spoolOf(blob), waiting)
+      for (const other of [
+        { repository: 'open/web' },
+        { registry: 'other.test' },
+        { digest: image.root.digest },
+      ]) {
+        assert.equal(await downloads.spoolOf({ ...blob, ...other }), undefined)
+        assert.equal(downloads.sourceOf({ ...blob, ...other }), undefined)
+      }
+      assert.deepEqual([downloads.sourceOf(blob), downloads.sourceOf(blob)], ['0', undefined])
+      rest.resolve()
+      await node.reaches('ready')
+      assert.equal(await downloads.spoolOf(blob), undefined)
     })
 
     it('follow the progress of an update, and are released when it is abandoned or stalls', async () => {

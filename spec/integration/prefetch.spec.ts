@@ -79,8 +79,13 @@ describe('a rolling update of a private image with prefetch', { skip: skipPrefet
   it('shows the prefetch in status, explain and the metrics', async () => {
     assert.partialDeepStrictEqual(await prefetchesOn(later), [{ workload: 'DaemonSet default/app' }])
     assert.match((await starlingOn(later, 'status')).stdout, /DaemonSet default\/app: ready/)
-    const { steps } = await later.starling.ops<ExplainView>(`explain/${appName('1')}`)
-    assert.ok(steps.some(({ code }) => code === 'prefetch'))
+    for (const tag of ['0', '1']) {
+      const { steps } = await later.starling.ops<ExplainView>(`explain/${appName(tag)}`)
+      assert.equal(
+        steps.some(({ code }) => code === 'prefetch'),
+        tag === '1',
+      )
+    }
     assert.equal(await later.starling.metric('starling_prefetches', 'state="ready"'), 1)
   })
 

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { backgroundRequestId } from '../../lib/copies/background.ts'
 import type { RequestReport } from '../../lib/core/lookup.ts'
-import { keepRequestId, PullPriority } from '../../lib/keep/pull-priority.ts'
+import { PullPriority } from '../../lib/keep/pull-priority.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
 
 const digest = fakeDigest('layer')
@@ -38,7 +39,7 @@ it('a copy gets a tenth of the time while its node or its source takes part in p
 
 it('the requests for a copy count as no pull on either node', () => {
   const copying = (priority: PullPriority) => {
-    priority.requested(report({ id: keepRequestId }))
+    priority.requested(report({ id: backgroundRequestId }))
     priority.placing([{ digest }])
     priority.requested(report({ fromPeer: true }))
   }

@@ -79,7 +79,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
 
   it('with prefetch, lets the pods list pods, and omits its key by default', async () => {
     for (const value of ['prefetch.enabled=true', 'config.prefetch.enabled=true']) {
-      assert.deepEqual((await configWith(value)).prefetch, { crossZones: false, evictionPercent: 85 })
+      assert.deepEqual((await configWith(value)).prefetch, { evictionPercent: 85 })
       assert.match(
         (await render('--set', value)).stdout,
         /resources: \[pods\], verbs: \[list\].*--list-pods/s,

@@ -40,7 +40,7 @@ resolveTags: ""
 # image disk, or a size. `kubectl starling install` enables it for a new release. Add evictionPercent if the kubelet does not evict at 85 %.
 keepUsed: {enabled: false, period: 35d, copies: 2, budget: 10%, exclude: [], crossZones: false}
 # Once the first pod of a rolling update has its image, unpack it on the workload's other nodes. The pods may then list pods.
-prefetch: {enabled: false, crossZones: false}
+prefetch: {enabled: false}
 # Let a lazy snapshotter (SOCI or stargz) mount layers from peers. Its running containers then depend on Starling.
 lazyPulls: false
 # Additional config.yaml keys, such as transfer or log. They override the chart's settings. Pods reload changes within

@@ -43,7 +43,7 @@ export function activityViews(
     },
     async explain(query) {
       const view = await explainView(query, { ...sources, transfers, where, fetching })
-      return withPrefetches(view, sources.kept.prefetch.views())
+      return withPrefetches(view, sources.mirror.network()?.catalog, sources.prefetch.views())
     },
     follow: (listener, after) => events.follow(listener, after),
   }

@@ -1,14 +1,20 @@
 import type { ExplainView } from '../../core/activity-view.ts'
+import type { CatalogService } from '../../core/cluster.ts'
 import type { PrefetchView } from '../../core/ops-view.ts'
 import { tryParseReference } from '../../core/reference.ts'
 
-/** Adds a step for each prefetch of the image's repository, because a moved tag may still resolve to the old build here. */
-export function withPrefetches(view: ExplainView, prefetches: readonly PrefetchView[] = []): ExplainView {
-  const name = tryParseReference(view.query)
-  const isOfImage = ({ reference }: PrefetchView) =>
-    name !== undefined && name.digest === undefined
-      ? reference.startsWith(`${name.registry}/${name.repository}@`)
-      : reference.endsWith(`@${name?.digest ?? view.digest}`)
+/** Adds a step for each prefetch of a build that any node has under the name, because a moved tag may still have its old build here. */
+export function withPrefetches(
+  view: ExplainView,
+  catalog: Pick<CatalogService, 'eachTag'> | undefined,
+  prefetches: readonly PrefetchView[] = [],
+): ExplainView {
+  if (prefetches.length === 0) return view
+  const { registry, repository, tag = 'latest', digest } = tryParseReference(view.query) ?? {}
+  const builds = [digest ?? view.digest]
+  for (const one of (digest === undefined && catalog?.eachTag()) || [])
+    if (one.registry === registry && one.repository === repository && one.tag === tag) builds.push(one.digest)
+  const isOfImage = ({ reference }: PrefetchView) => builds.some((build) => reference.endsWith(`@${build}`))
   const steps = prefetches.filter(isOfImage).map(
     ({ reference, workload, state, reason }) =>
       ({

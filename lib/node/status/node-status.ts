@@ -23,7 +23,7 @@ export function statusView(sources: StatusSources): StatusView {
   const certificates = certificatesOf(credentials.current())
   const containerd = containerdView(sources)
   const keep = keepView(config.node.name, sources.kept.state())
-  const prefetches = sources.kept.prefetch.views()
+  const prefetches = sources.prefetch.views()
   const misconfigured = privateProblems(settings.current(), network)
   const imports = sources.imports.view()
   const contacts = contactsOf(sources)

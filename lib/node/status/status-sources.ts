@@ -11,6 +11,7 @@ import type { CpuWatch } from '../cpu-watch.ts'
 import type { DiskWatch } from '../disk-watch.ts'
 import type { KeptImages } from '../keep.ts'
 import type { Mirror } from '../mirror.ts'
+import type { NodePrefetch } from '../prefetch.ts'
 import type { ContainerdSources } from './containerd-view.ts'
 
 /** The running services that the status reads. */
@@ -29,7 +30,8 @@ export interface StatusSources extends ContainerdSources {
   readonly clusterProblems: () => readonly Problem[]
   /** Reports whether this node is a clone of another one. */
   readonly copies: Pick<CopyGuard, 'problem'>
-  readonly kept: Pick<KeptImages, 'state' | 'prefetch'>
+  readonly kept: Pick<KeptImages, 'state'>
+  readonly prefetch: Pick<NodePrefetch, 'views' | 'problems'>
   /** Whether a server or the revocation list reports this node as revoked. */
   readonly isSelfRevoked: () => boolean
   readonly disks: Pick<DiskWatch, 'diskSpaces'>

@@ -4,6 +4,7 @@ import { hash } from 'node:crypto'
 import type { CatalogMark } from '../../core/cluster.ts'
 import { type Digest, digestHex } from '../../core/digest.ts'
 import { type PrefetchCluster, prefetchMark } from './cluster.ts'
+import { downloadingMark } from './peer-pulls.ts'
 
 /** Longer than a mark needs to reach most nodes. */
 const roundMs = 500
@@ -22,7 +23,34 @@ export function turnDelayMs(subject: string, self: string, nodes: number, places
   return roundMs * Math.log2(Math.max(1, (share * nodes - gone) / places))
 }
 
-/** One node's wait for its turn to download some layers. One node brings a layer into a zone, and each holder there feeds two others. */
+const claimMark = (registry: string, digest: Digest): CatalogMark => ({
+  value: 1,
+  ...prefetchMark(registry, digestHex(digest), 'download'),
+})
+
+/**
+ * The state of a layer in this node's zone. One node at a time brings it into the zone, or reads it from the first holder there,
+ * because that holder may be behind a slow link too. Each further holder feeds two nodes.
+ */
+function layerIn(cluster: PrefetchCluster, registry: string, digest: Digest) {
+  const holders = cluster.holders(registry, digest).near
+  const rivals = cluster.marked(claimMark(registry, digest)).filter(({ peerId }) => cluster.isNear(peerId))
+  return { holders, rivals, places: 1 + readersPerHolder * Math.max(0, holders - 1) }
+}
+
+/** The peer that has the zone's only turn for a layer. */
+export function soleDownloader(
+  cluster: PrefetchCluster,
+  registry: string,
+  digest: Digest,
+): string | undefined {
+  // Every blob request of a pull comes here, and counting holders costs more than this.
+  if (cluster.marked(claimMark(registry, digest)).length === 0) return undefined
+  const { places, rivals } = layerIn(cluster, registry, digest)
+  return places === 1 ? rivals.map(({ peerId }) => peerId).sort()[0] : undefined
+}
+
+/** One node's wait for its turn to download some layers. */
 export class DownloadTurn {
   readonly #registry: string
   readonly #digests: readonly Digest[]
@@ -36,37 +64,33 @@ export class DownloadTurn {
 
   /** The marks that this node must announce, from a step until its download has ended. */
   claims(): CatalogMark[] {
-    return this.#claimedMs === undefined ? [] : this.#digests.map((digest) => this.#claim(digest))
-  }
-
-  #claim(digest: Digest): CatalogMark {
-    return { value: 1, ...prefetchMark(this.#registry, digestHex(digest), 'download') }
+    if (this.#claimedMs === undefined) return []
+    return [
+      downloadingMark(this.#registry),
+      ...this.#digests.map((digest) => claimMark(this.#registry, digest)),
+    ]
   }
 
   /** Returns whether the download may start. */
   step(cluster: PrefetchCluster, nowMs: number): boolean {
-    const layers = this.#digests.map((digest) => ({
-      holders: cluster.holders(this.#registry, digest).near,
-      rivals: cluster.marked(this.#claim(digest)).filter(({ peerId }) => cluster.isNear(peerId)),
-    }))
-    const crosses = layers.filter(({ holders }) => holders === 0)
+    const layers = this.#digests.map((digest) => layerIn(cluster, this.#registry, digest))
+    const exclusive = layers.filter(({ places }) => places === 1)
     if (this.#claimedMs === undefined) {
-      const places = Math.min(
-        ...layers.map(({ holders, rivals }) => Math.max(1, readersPerHolder * holders) - rivals.length),
-      )
+      const places = Math.min(...layers.map((layer) => layer.places - layer.rivals.length))
       this.#freeSinceMs = places > 0 ? (this.#freeSinceMs ?? nowMs) : undefined
       if (this.#freeSinceMs === undefined) return false
       const gone = Math.min(...layers.map(({ holders, rivals }) => holders + rivals.length))
       const delayMs = turnDelayMs(this.#digests.at(-1) ?? '', cluster.self, cluster.size().near, places, gone)
       if (nowMs - this.#freeSinceMs < delayMs) return false
       this.#claimedMs = nowMs
-    } else if (crosses.some(({ rivals }) => rivals.some(({ peerId }) => peerId < cluster.self))) {
+    } else if (exclusive.some(({ rivals }) => rivals.some(({ peerId }) => peerId < cluster.self))) {
       this.#claimedMs = this.#freeSinceMs = undefined
       return false
     }
     // A rival that does not yield has already begun.
-    return crosses.every(
-      ({ rivals }) => rivals.length === 0 && nowMs - (this.#claimedMs ?? nowMs) >= settleMs,
+    return exclusive.every(
+      ({ holders, rivals }) =>
+        rivals.length === 0 && nowMs - (this.#claimedMs ?? nowMs) >= (holders === 0 ? settleMs : roundMs),
     )
   }
 }

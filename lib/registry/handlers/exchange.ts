@@ -78,6 +78,7 @@ export class Exchange {
       ...(head ? { head } : {}),
       ...(anonymous ? { anonymous } : {}),
       ...(isListedLayer && { isListedLayer }),
+      ...(subject === 'blob' && !head && this.request.isUnfinished && { isUnfinished: true }),
       ...(platform === undefined ? {} : { platform }),
       ...(wanted
         ? {

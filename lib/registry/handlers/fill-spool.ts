@@ -116,6 +116,7 @@ class SpoolWriter implements BodySink {
         path,
         wanted: offset === 0 ? wholeBody : { kind: 'span', start: offset, end: undefined },
         candidates: await orderedSources(services, found, path, offset === 0 ? sizeBytes : undefined),
+        unfinished: found.unfinished,
         name: { registry, repository },
         canFallBack: true,
         isSpooled: true,

@@ -83,6 +83,7 @@ async function transfer(
       path,
       isWhole ? services.cache.likelySize(digest) : undefined,
     ),
+    unfinished: found.unfinished,
     name: { registry: found.registry, repository: name },
     canFallBack: true,
     hasResponded: () => out.headSent,

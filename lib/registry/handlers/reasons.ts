@@ -36,10 +36,12 @@ export function fromPeersReason(found: Found, attempts: readonly TransferAttempt
     attempts.filter(({ outcome }) => outcome !== 'complete' && outcome !== 'cancelled'),
   )
   const from = sourcePeers.length === 0 ? 'from no peer' : `from ${sourcePeers.join(', ')}`
+  const holders = sourcePeers.filter((name) => name !== found.unfinished?.peer.name).length
+  const prefetch = holders < sourcePeers.length ? 'a prefetch and ' : ''
   const of =
     found.source === 'parent'
       ? '(still downloading)'
-      : `(${sourcePeers.length} of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
+      : `(${prefetch}${holders} of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
   return {
     code: found.source === 'parent' ? 'shared-download' : 'peer',
     text: failed.length === 0 ? `${from} ${of}` : `${from} ${of}; failed: ${list(failed)}`,

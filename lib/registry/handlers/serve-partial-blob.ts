@@ -23,9 +23,18 @@ export async function fromOwnDownload(
   services: DownloadDeps,
 ): Promise<void> {
   const target = { kind: 'digest', repository: name, digest: found.digest } as const
-  const { anonymous, isListedLayer = false } = exchange.request
-  const lookup = () =>
-    services.control.lookup({ registry: found.registry, target, fromPeer: true, anonymous, isListedLayer })
+  const { anonymous, isListedLayer = false, isUnfinished } = exchange.request
+  // A prefetch's data moves nowhere, and the node's own download may be waiting for this response.
+  const lookup = async () =>
+    isUnfinished
+      ? found
+      : services.control.lookup({
+          registry: found.registry,
+          target,
+          fromPeer: true,
+          anonymous,
+          isListedLayer,
+        })
   const growth = new PartialBlob(found.digest, services, { found, lookup })
   try {
     await send(exchange, services, found, growth, rangeHeader)

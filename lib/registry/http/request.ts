@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
 import { lastPath } from '../../config/hosts/fresh-tags.ts'
-import { listedLayerParameter } from '../../core/candidate.ts'
+import { listedLayerParameter, unfinishedParameter } from '../../core/candidate.ts'
 import { type Digest, isDigest } from '../../core/digest.ts'
 import type { MirrorEntry } from '../../core/lookup.ts'
 import { secondEntryHeader, secondEntryPath } from '../../core/mirror-header.ts'
@@ -48,6 +48,8 @@ export interface RegistryRequest {
   readonly anonymous: boolean
   /** See `LookupQuery.isListedLayer`. */
   readonly isListedLayer?: true
+  /** See `LookupQuery.isUnfinished`. */
+  readonly isUnfinished?: true
   /** The platform to resolve a tag for. Defaults to this machine's. */
   readonly platform?: Platform
   /** The 0.1.0 node that relayed this request. A failure redirects containerd back to that `host:port`. */
@@ -142,6 +144,7 @@ export function parseRequest(
       back,
       ...(entry && !fromPeer && !anonymous && { entry }),
       ...(headers[hopHeader] === '1' && query.has(listedLayerParameter) && { isListedLayer: true }),
+      ...(fromPeer && !anonymous && query.has(unfinishedParameter) && { isUnfinished: true }),
       ...(platform === undefined || platform === 'all' ? {} : { platform }),
     },
   }

@@ -10,6 +10,7 @@ import { readAhead } from './read-ahead.ts'
 import type { Scheduler } from './scheduler.ts'
 import type { TransferAttempt } from './transfer-attempt.ts'
 import type { RunningDeps, RunningJob } from './transfer-job.ts'
+import { outcomeOf, termsFor } from './unfinished.ts'
 
 /** A chunk of a body and the holder that sent it. */
 export interface ReceivedChunk {
@@ -197,7 +198,7 @@ export class BodyReader {
 
   async #ask(start: number, job: RunningJob): Promise<HolderAnswer> {
     const holder = await this.#holders.next(this.#begun(), job.signal)
-    const answer = new HolderAnswer(holder, this.#holders, job, this.#deps, start)
+    const answer = new HolderAnswer(holder, this.#holders, ...termsFor(holder, job, this.#deps), start)
     this.attempts.push(answer.attempt)
     return answer
   }
@@ -208,7 +209,7 @@ export class BodyReader {
       answer.end('cancelled')
       throw error
     }
-    answer.end(error.outcome, error.message, error.status)
+    answer.end(outcomeOf(answer.holder, error), error.message, error.status)
     this.#holders.failed(answer.holder, error, offset)
   }
 
@@ -216,7 +217,7 @@ export class BodyReader {
   #readAhead(ahead: Part[], end: number, body: BodySpan, job: RunningJob): void {
     const { stripes } = job
     const { now, budget } = this.#deps
-    if (stripes === undefined || !isStriped(body, job)) return
+    if (stripes === undefined || !isStriped(body, job) || this.#holders.readsUnfinished) return
     this.#width.update(now(), stripes.maxHolders, budget?.transfers ?? 1, this.#load)
     const start = (ahead.at(-1)?.end ?? end) + 1
     if (ahead.length >= this.#width.parts || start > body.end || !this.#holders.hasFree()) return

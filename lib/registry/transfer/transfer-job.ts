@@ -41,7 +41,10 @@ export interface ParentWatch {
 }
 
 export interface TransferJob
-  extends Pick<HoldersOptions, 'candidates' | 'refreshHolders' | 'replace' | 'isRelay' | 'isSpooled'> {
+  extends Pick<
+    HoldersOptions,
+    'candidates' | 'unfinished' | 'refreshHolders' | 'replace' | 'isRelay' | 'isSpooled'
+  > {
   readonly digest: Digest
   /** Path and query to ask a peer for. */
   readonly path: string

@@ -199,6 +199,8 @@ class Transfer {
     const holders = new Set([...suspects, last].map(({ holder }) => holder))
     const isAlone = holders.size === 1
     this.#reader.sentCorrupt([...holders])
+    // A prefetch only passes on the data that it has received.
+    for (const holder of holders) if (holder.unfinishedOn) holders.delete(holder)
     for (const holder of holders) {
       const open = attempts.findLast(({ peer, outcome }) => peer === holder.peer && outcome === undefined)
       const attempt = open ?? new TransferAttempt(holder.peer, this.#deps, name && { ...name, digest })
@@ -206,7 +208,7 @@ class Transfer {
       if (proven && isAlone) attempt.markCorrupt({ digest, evidence: 'digest' }, reason)
       else attempt.end('disputed', reason)
     }
-    if (!proven || !isAlone) {
+    if (holders.size > 0 && (!proven || !isAlone)) {
       const peers = [...holders].map(({ peer }) => peer)
       this.#deps.suspect?.({ digest, path, peers, piece: isAlone ? piece : undefined })
     }

@@ -64,8 +64,13 @@ export class PeerRecord {
 
   /** The rate at which the peer has uploaded to all its peers, in this pull or else in an earlier one. */
   get rate(): number | undefined {
-    const rate = this.meter.measured ?? this.earlierRate
+    const rate = this.ownRate
     return rate && rate * this.load.peers
+  }
+
+  /** This node's share of `rate`. */
+  get ownRate(): number | undefined {
+    return this.meter.measured ?? this.earlierRate
   }
 }
 

@@ -62,6 +62,17 @@ export class IngestFolder {
     return found.slice(0, maxListed)
   }
 
+  /**
+   * The file that receives the data of a writer's ref. Containerd prefixes the ref with its namespace and a number.
+   * @throws a system error if the directory is unreadable
+   */
+  async dataPath(ref: string): Promise<string | undefined> {
+    for (const id of await this.#list())
+      if ((await this.#text(id, 'ref'))?.endsWith(`/${ref}`))
+        return join(this.#contentPath, 'ingest', id, 'data')
+    return undefined
+  }
+
   /** Finds the ingests for a digest. Reads run in parallel, because each incurs a scheduling delay on a busy host. */
   async #named(digest: Digest): Promise<string[]> {
     const ids = await this.#list()

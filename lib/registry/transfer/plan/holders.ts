@@ -18,6 +18,7 @@ export interface Holder {
   /** The number of requests in progress. */
   running: number
   readonly roundTripMs: number
+  readonly unfinishedOn?: Candidate['unfinishedOn']
   /** The holder is used only if no other is ready. One that has stalled returns later, like a failed one. */
   slow: 'stalled' | 'reserve' | undefined
   /** When a busy holder may be retried, in monotonic milliseconds. */
@@ -37,6 +38,8 @@ export class NoPeersLeftError extends Error {}
 
 export interface HoldersOptions {
   readonly candidates: readonly Candidate[]
+  /** Serves all requests until its data ends or it fails. It is never retried, and never the last source. */
+  readonly unfinished?: Candidate | undefined
   /** A steward has assigned the first candidate. */
   readonly isRelay?: boolean
   /** The transfer fills a spool, so other nodes are pulling too. */
@@ -73,11 +76,13 @@ export class Holders {
   readonly #all: Holder[]
   /** The holders to which decisions have assigned the next requests. */
   readonly #assigned = new Set<Holder>()
+  readonly #unfinished: Holder | undefined
   #restarts = 0
 
   constructor(options: HoldersOptions) {
     this.#options = options
     this.#all = options.candidates.map((one) => newHolder(one, options.now()))
+    this.#unfinished = options.unfinished && newHolder(options.unfinished, options.now())
     if (options.isSpooled) this.#keepFirst()
   }
 
@@ -90,6 +95,10 @@ export class Holders {
     return this.#all.some(({ state, unavailability }) => state === 'ready' && unavailability === undefined)
   }
 
+  get readsUnfinished(): boolean {
+    return this.#unfinished !== undefined && isPreferred(this.#unfinished)
+  }
+
   /** Whether an idle holder that is not slow is available. */
   hasFree(): boolean {
     this.#wake()
@@ -98,7 +107,7 @@ export class Holders {
 
   /** Whether another holder is this transfer's first choice. */
   isStripe(holder: Holder): boolean {
-    return (this.#all.find(isPreferred) ?? holder) !== holder
+    return holder !== this.#unfinished && (this.#all.find(isPreferred) ?? holder) !== holder
   }
 
   /** A holder has declared its load. In a rollout, a stripe from another holder would slow that holder's own chain. */
@@ -157,6 +166,7 @@ export class Holders {
     for (;;) {
       // A transfer that this node has ended must not report its parent as lost.
       signal.throwIfAborted()
+      if (this.#unfinished && this.readsUnfinished) return this.#unfinished
       this.#wake()
       const ready = this.#all.filter(({ state }) => state === 'ready')
       const preferred = ready.filter(isPreferred)
@@ -276,12 +286,13 @@ function isPreferred({ state, slow }: Holder): boolean {
   return state === 'ready' && slow === undefined
 }
 
-function newHolder({ peer, isReserve, roundTripMs = 0 }: Candidate, nowMs: number): Holder {
+function newHolder({ peer, isReserve, roundTripMs = 0, unfinishedOn }: Candidate, nowMs: number): Holder {
   return {
     peer,
     state: 'ready',
     running: 0,
     roundTripMs,
+    ...(unfinishedOn && { unfinishedOn }),
     slow: isReserve && 'reserve',
     retryAtMs: 0,
     unavailability: undefined,

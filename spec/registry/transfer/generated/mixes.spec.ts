@@ -36,7 +36,11 @@ const including = (holder: HolderPlan, rest = others) =>
 type Run = Awaited<ReturnType<typeof runMix>>
 
 /** Checks the invariants of every transfer, and then `more`. */
-function forEachMix(holders: fc.Arbitrary<HolderPlan[]>, more: (mix: Mix, run: Run) => void = () => {}) {
+function forEachMix(
+  holders: fc.Arbitrary<HolderPlan[]>,
+  more: (mix: Mix, run: Run) => void = () => {},
+  hasUnfinished = false,
+) {
   const plan = fc.record({
     holders,
     sizeBytes: fc.constantFrom(...blobs.keys()),
@@ -53,7 +57,7 @@ function forEachMix(holders: fc.Arbitrary<HolderPlan[]>, more: (mix: Mix, run: R
       beyond: `${sizeBytes}-`,
     }
     const wanted = parseRange(range ? `bytes=${ranges[range]}` : undefined) as RequestedRange
-    const mix = { ...rest, wanted, blob: blobs.get(sizeBytes) as TestBlob }
+    const mix = { ...rest, hasUnfinished, wanted, blob: blobs.get(sizeBytes) as TestBlob }
     const run = await runMix(mix, limitMsOf(mix))
     assertEnded(mix, run)
     assertCarriedOut(run)
@@ -153,6 +157,32 @@ test('a slow holder delivers the blob if the others are intact but unavailable',
     assertDelivered,
   )
 })
+
+test("a healthy holder delivers the blob after a prefetch's unfinished data, whatever its node does", () =>
+  forEachMix(
+    anyHolder.map((first) => [first, healthy]),
+    assertDeliveredInTime,
+    true,
+  ))
+
+for (const copy of ['intact', 'corrupt'] as const)
+  test(`a prefetch is not blamed for unfinished data that is ${copy}`, async () => {
+    const mix: Mix = {
+      blob: blobs.get(13 * mib) as TestBlob,
+      wanted: parseRange(undefined) as RequestedRange,
+      holders: [{ copy, behaviour: 'disconnects', damageAt: 50, stopAt: 75 }, healthy, healthy],
+      isRegistryUp: true,
+      hasUnfinished: true,
+    }
+    const run = await runMix(mix, limitMsOf(mix))
+    assertDelivered(mix, run)
+    assert.deepEqual(run.avoided, [])
+    const rest = run.result?.attempts.reduce(
+      (sum, { peer, bytes }) => sum + (peer.name === '0' ? 0 : bytes),
+      0,
+    )
+    assert.equal(rest, (copy === 'intact' ? 3.25 : 7) * mib)
+  })
 
 test('a resumed blob is verified although the first holder is too slow to supply the start of its piece', async () => {
   const mix: Mix = {

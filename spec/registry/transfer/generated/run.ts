@@ -3,6 +3,7 @@ import { getEventListeners } from 'node:events'
 import { syncBuiltinESMExports } from 'node:module'
 import { mock } from 'node:test'
 import type { BodySpan, RequestedRange } from '../../../../lib/core/byte-range.ts'
+import { toCandidate } from '../../../../lib/core/candidate.ts'
 import type { Found, TransferControl } from '../../../../lib/core/lookup.ts'
 import { AgreedMaps } from '../../../../lib/registry/integrity/agreed-maps.ts'
 import { createMapCheck } from '../../../../lib/registry/integrity/map-check.ts'
@@ -26,6 +27,8 @@ export interface Mix {
   readonly wanted: RequestedRange
   readonly holders: readonly HolderPlan[]
   readonly isRegistryUp: boolean
+  /** The first holder is a prefetch, which the catalog does not list. */
+  readonly hasUnfinished?: boolean
 }
 
 export interface TransferEvent {
@@ -88,7 +91,10 @@ class ComparingSink implements BodySink {
 }
 
 /** The result is undefined if the transfer has not ended after `limitMs`. Needs `useVirtualTime`. */
-export async function runMix({ blob, wanted, holders: plans, isRegistryUp }: Mix, limitMs: number) {
+export async function runMix(
+  { blob, wanted, holders: plans, isRegistryUp, hasUnfinished }: Mix,
+  limitMs: number,
+) {
   const { digest } = blob
   const beganMs = Date.now()
   const now = () => Date.now() - beganMs
@@ -99,7 +105,7 @@ export async function runMix({ blob, wanted, holders: plans, isRegistryUp }: Mix
     membership: fakeMembership(members),
     catalog: fakeCatalog({
       registries: [name.registry],
-      holders: { [`${name.registry} ${digest}`]: members },
+      holders: { [`${name.registry} ${digest}`]: members.slice(hasUnfinished ? 1 : 0) },
     }),
   }
   const selector = testSelector({ ...cluster, isReachable: async () => isRegistryUp })
@@ -155,6 +161,9 @@ export async function runMix({ blob, wanted, holders: plans, isRegistryUp }: Mix
     name,
     wanted,
     candidates,
+    unfinished: hasUnfinished
+      ? { ...toCandidate(fakeMember('0')), unfinishedOn: 'peer' as const }
+      : undefined,
     refreshHolders,
     stripes,
     canFallBack: true,
@@ -178,5 +187,6 @@ export async function runMix({ blob, wanted, holders: plans, isRegistryUp }: Mix
     laterCalls: events.length + progressReports - activity,
   }
   client.abort()
-  return { result, durationMs, sink, events, passes: budget.passes, leaks }
+  const avoided = members.flatMap(({ record }) => (selector.isAvoided(record.peerId) ? record.name : []))
+  return { result, durationMs, sink, events, passes: budget.passes, leaks, avoided }
 }

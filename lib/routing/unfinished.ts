@@ -1,0 +1,28 @@
+import { toCandidate } from '../core/candidate.ts'
+import type { MembershipService } from '../core/cluster.ts'
+import type { BlobName, Found, UnfinishedLayers } from '../core/lookup.ts'
+import type { Endpoint } from '../core/peer.ts'
+import type { PeerRanking } from './peer-ranking.ts'
+
+export interface UnfinishedOptions {
+  /** Undefined while `prefetch` is off. */
+  readonly unfinished?: (() => UnfinishedLayers | undefined) | undefined
+  /** The local address of this node's registry API. */
+  readonly ownEndpoint?: Endpoint | undefined
+  readonly membership: MembershipService
+  readonly selector: Pick<PeerRanking, 'isAvoided' | 'parentOf'>
+}
+
+/** Adds the node whose prefetch may have the start of a blob. This node's own data is read like a peer's, so the same checks cover it. */
+export function withUnfinished(blob: BlobName, answer: Found, options: UnfinishedOptions): Found {
+  const { unfinished, ownEndpoint, membership, selector } = options
+  const peerId = unfinished?.()?.sourceOf(blob)
+  if (peerId === undefined || answer.candidates.some(({ peer }) => peer.peerId === peerId)) return answer
+  const self = membership.self()
+  if (peerId === self.record.peerId && ownEndpoint !== undefined) {
+    const peer = { ...toCandidate(self).peer, addresses: [ownEndpoint.host], registryPort: ownEndpoint.port }
+    return { ...answer, unfinished: { peer, unfinishedOn: 'self' } }
+  }
+  const source = selector.isAvoided(peerId) ? undefined : selector.parentOf(peerId)
+  return source ? { ...answer, unfinished: { ...source, unfinishedOn: 'peer' } } : answer
+}
