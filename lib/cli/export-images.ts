@@ -6,6 +6,7 @@ import { StarlingError } from '../core/errors.ts'
 import { formatPlatform, type Platform } from '../core/platform.ts'
 import { parseReference } from '../core/reference.ts'
 import { formatSize } from '../core/units.ts'
+import { attachedInput } from '../export/attached-input.ts'
 import { openExport } from '../export/open-export.ts'
 import { withoutIndex } from '../export/plan-image.ts'
 import { possiblyPrivate } from '../export/private-images.ts'
@@ -26,6 +27,8 @@ export interface ExportOptions {
   readonly skipMissing?: true
   readonly withoutIndex?: true
   readonly platform?: Platform
+  /** The size of the list on standard input, in bytes. */
+  readonly attached?: number
   readonly config: string
 }
 
@@ -38,15 +41,16 @@ export async function exportImages(
   const { output, filename, inUse, platform = hostPlatform() } = options
   if (output === '-' && process.stdout.isTTY)
     throw new StarlingError('USAGE', 'standard output is a terminal', { hint: 'use --output FILE.tar' })
+  using attached = options.attached === undefined ? undefined : attachedInput(process.stdin, options.attached)
   const given = [
     ...names.map(parseReference),
-    ...(filename === undefined ? [] : await listedImages(filename, context)),
+    ...(filename === undefined ? [] : await listedImages(filename, context, attached?.list)),
   ]
   const isStartup = options.startup || (inUse ? process.env.STARLING_POD_NAME : given.length === 0)
   const pod = isStartup ? ownPod() : undefined
   const config = await readConfig(options.config)
   const node = createOpsClient(config.ops.socket)
-  const references = [...given, ...(inUse ? await imagesInUse(node) : [])]
+  const references = [...given, ...(inUse ? await imagesInUse(node, context) : [])]
   const request = { references, pod, platform, skipsMissing: options.skipMissing }
   await using found = await showWaiting('locating', openExport(config, request))
   const images = options.withoutIndex ? found.images.map(withoutIndex) : found.images
@@ -60,7 +64,10 @@ export async function exportImages(
   )
 
   const archive = Readable.from(writeArchive(images), { objectMode: false })
-  if (output === '-') return await pipeline(archive, process.stdout, { end: false })
+  if (output === '-') {
+    await pipeline(archive, process.stdout, { end: false })
+    return await attached?.acknowledged()
+  }
   const controller = new AbortController()
   const interrupt = () => controller.abort(new StarlingError('USAGE', 'the export was interrupted'))
   process.once('SIGINT', interrupt).once('SIGTERM', interrupt)

@@ -1,16 +1,21 @@
 import { StarlingError } from '../core/errors.ts'
-import { parseReference, type Reference } from '../core/reference.ts'
+import { unlistedReasons } from '../core/outage-readiness.ts'
+import { parseReference, type Reference, tryParseReference } from '../core/reference.ts'
 import { parseImageList, readListFile, referencesInUse } from '../export/image-list.ts'
 import type { OpsClient } from '../ops/client.ts'
 import { parseManifests } from '../spread/manifest-files.ts'
 import { manifestImages } from '../spread/manifest-images.ts'
 import type { CliContext } from './context.ts'
-import { fetchImagePages } from './lists.ts'
+import { fetchImagePages, fetchOutageReadiness } from './lists.ts'
 import { printable } from './output.ts'
 
 /** Reads a list of images, or finds them in Kubernetes manifests. @throws StarlingError USAGE */
-export async function listedImages(path: string, context: CliContext): Promise<Reference[]> {
-  const { file, text } = await readListFile(path)
+export async function listedImages(
+  path: string,
+  context: CliContext,
+  input?: AsyncIterable<Uint8Array>,
+): Promise<Reference[]> {
+  const { file, text } = await readListFile(path, input)
   const references = parseImageList(text, file) ?? imagesOfManifests(text, file, context)
   if (references.length > 0) return references
   throw new StarlingError('USAGE', 'the file names no image', {
@@ -26,9 +31,21 @@ function imagesOfManifests(text: string, file: string, context: CliContext): Ref
   return images.map(({ image }) => parseReference(image))
 }
 
-/** @throws StarlingError NOT_FOUND, OPS_UNAVAILABLE */
-export async function imagesInUse(node: OpsClient): Promise<Reference[]> {
+/**
+ * Includes the images without a holder, so that the export reports them as missing. Warns about those that are not shared.
+ * @throws StarlingError NOT_FOUND, OPS_UNAVAILABLE
+ */
+export async function imagesInUse(node: OpsClient, context: Pick<CliContext, 'note'>): Promise<Reference[]> {
   const references = referencesInUse((await fetchImagePages(node)).items)
+  const outage = await fetchOutageReadiness(node)
+  for (const { reference, reason, fix } of outage?.notReady ?? []) {
+    const lost = reason === 'no-holder' ? tryParseReference(reference) : undefined
+    if (lost !== undefined) references.push(lost)
+    else if (unlistedReasons.some((unlisted) => unlisted === reason))
+      context.note(printable(`warning: --in-use omits ${reference}, which is not shared; ${fix}`))
+  }
+  if (outage === undefined || outage.unreportedNodes)
+    context.note('warning: --in-use may omit the images of older or unresponsive nodes')
   if (references.length > 0) return references
   throw new StarlingError('NOT_FOUND', 'no image is known to be in use', {
     hint: 'enable keepUsed, or pass a list or manifests with --filename',

@@ -9,14 +9,18 @@ import { decodeText } from '../system/decode-text.ts'
 
 const maxSizeBytes = 32 * 2 ** 20
 
-/** @param path `-` is standard input @throws StarlingError USAGE */
-export async function readListFile(path: string): Promise<{ readonly file: string; readonly text: string }> {
+/** @param path `-` is `input`, by default standard input @throws StarlingError USAGE */
+export async function readListFile(
+  path: string,
+  input?: AsyncIterable<Uint8Array>,
+): Promise<{ readonly file: string; readonly text: string }> {
   const file = path === '-' ? 'standard input' : path
   const fail = (reason: string, cause?: unknown) =>
     new StarlingError('USAGE', `the file cannot be read: ${reason}`, { position: { file }, cause })
-  const content = await readAtMost(path === '-' ? process.stdin : createReadStream(path), maxSizeBytes).catch(
-    (cause: unknown) => Promise.reject(fail(describeError(cause), cause)),
-  )
+  const content = await readAtMost(
+    path === '-' ? (input ?? process.stdin) : createReadStream(path),
+    maxSizeBytes,
+  ).catch((cause: unknown) => Promise.reject(fail(describeError(cause), cause)))
   if (content === undefined) throw fail(`it exceeds the limit of ${maxSizeBytes / 2 ** 20} MiB`)
   return { file, text: decodeText(content, file, 'USAGE', maxSizeBytes) }
 }

@@ -60,3 +60,25 @@ it('refuses an unusable output before the export starts', async (test) => {
     assert.equal((await plugin('export', ...args)).code, 2)
   assert.ok(!(await received()).includes('exec'))
 })
+
+it("keeps the pod's command running until the archive has arrived", async (test) => {
+  // Like the stream of kubectl exec, this loses the data that is in transit when the command exits.
+  const { plugin, dir, file } = await withPod(
+    test,
+    `case $* in *--help*) echo '  --attached <bytes>'; exit ;; esac
+    head -c -512 $archive
+    { sleep 1; tail -c 512 $archive; } &
+    case $* in *--attached=6*) cat >$archive.input ;; esac
+    kill $! || true`,
+  )
+  await writeFile(join(dir, 'list'), 'app:1\n')
+  const { code, stderr } = await plugin('export', '-f', join(dir, 'list'), '--output', file)
+  assert.equal(code, 0, stderr)
+  assert.equal(await readFile(file, 'utf8'), archive)
+  assert.equal(await readFile(join(dir, '..', 'archive.input'), 'utf8'), 'app:1\n\n')
+})
+
+it('passes no newer option to a pod of 0.9.0', async (test) => {
+  const { plugin, file } = await withPod(test, 'case $* in *--attached*) exit 2 ;; esac; cat $archive')
+  assert.equal((await plugin('export', '--output', file)).code, 0)
+})

@@ -3,11 +3,12 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import type { CliContext } from '../../lib/cli/context.ts'
-import { listedImages } from '../../lib/cli/export-selection.ts'
+import { imagesInUse, listedImages } from '../../lib/cli/export-selection.ts'
 import type { ImageView } from '../../lib/core/ops-view.ts'
 import { formatReference, parseReference } from '../../lib/core/reference.ts'
 import { archiveNames } from '../../lib/export/archive-names.ts'
 import { referencesInUse } from '../../lib/export/image-list.ts'
+import type { OpsClient } from '../../lib/ops/client.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 
 const [a, b, c] = ['a', 'b', 'c'].map((letter) => `sha256:${letter.repeat(64)}`)
@@ -79,4 +80,28 @@ it('lists the builds in use, each tag first with the build that a pull would get
     `r.test/x:1@${b}`,
     `r.test/x:1@${a}`,
   ])
+})
+
+it('requests an image in use that has no holder, and names each one that is not shared', async () => {
+  const items = [
+    { reference: 'r.test/x:1', registry: 'r.test', repository: 'x', tag: '1', digest: a, inUse: true },
+  ]
+  const notReady = [
+    { reference: 'r.test/x:1', reason: 'private' },
+    { reference: 'r.test/lost:1', reason: 'no-holder' },
+    { reference: 'other.test/y:1', reason: 'not-mirrored' },
+    { reference: 'localhost/x:1', reason: 'loopback' },
+    { reference: 'an excluded image (sha256:bbbb)', reason: 'excluded' },
+  ]
+  const node = {
+    listImages: async () => ({ total: 1, items }),
+    outage: async () => ({ notReady }),
+  } as unknown as OpsClient
+  const notes: string[] = []
+  const references = await imagesInUse(node, { note: (line) => notes.push(line) })
+  assert.deepEqual(references.map(formatReference), [`r.test/x:1@${a}`, 'r.test/lost:1'])
+  assert.deepEqual(
+    notReady.filter(({ reference }) => notes.join().includes(reference)),
+    notReady.slice(2),
+  )
 })

@@ -18,6 +18,11 @@ export function addExportCommand(program: Command, context: CliContext): void {
     .option('--skip-missing', 'omit the images that no node can serve, instead of failing')
     .option('--without-index', 'omit multi-platform indexes, as kind needs; this changes the digests')
     .option('--platform <os/arch>', "platform to export (default: the node's)", parseOnePlatform)
+    .option(
+      '--attached <bytes>',
+      'set by kubectl starling: await input after this many bytes',
+      parseByteCount,
+    )
     .option('--config <file>', 'configuration file', defaultConfigFile)
     .addHelpText(
       'after',
@@ -37,6 +42,11 @@ export function addExportCommand(program: Command, context: CliContext): void {
 function parseOutput(text: string): string {
   if (text === '-' || text.endsWith('.tar')) return text
   throw new InvalidArgumentError('Expected a name that ends in .tar, or -.')
+}
+
+function parseByteCount(text: string): number {
+  if (/^\d+$/.test(text)) return Number(text)
+  throw new InvalidArgumentError('Expected a number of bytes.')
 }
 
 function parseOnePlatform(text: string): Platform {
