@@ -82,3 +82,14 @@ it('passes no newer option to a pod of 0.9.0', async (test) => {
   const { plugin, file } = await withPod(test, 'case $* in *--attached*) exit 2 ;; esac; cat $archive')
   assert.equal((await plugin('export', '--output', file)).code, 0)
 })
+
+it('saves no support bundle that has lost its end', async (test) => {
+  for (const [lostBytes, code] of [
+    [4, 3],
+    [0, 0],
+  ]) {
+    const { plugin, file } = await withPod(test, `gzip <$archive | head -c -${lostBytes}`)
+    assert.equal((await plugin('support-bundle', '--output', file)).code, code)
+    assert.equal((await readFile(file, 'utf8')) === 'previous', code !== 0)
+  }
+})
