@@ -38,7 +38,7 @@ interface Copy extends Build {
   isProtected: boolean
 }
 
-const isLoaded = (build: Outcome) => build === builds.hotfix || build === builds.preloaded
+export const isLoaded = (build: Outcome) => build === builds.hotfix || build === builds.preloaded
 const isPublic = ({ repository, build }: Build) =>
   repository.startsWith('open/') && build !== builds.restricted
 const sameBuild = (a: Build, b: Build) => a.repository === b.repository && a.build === b.build

@@ -3,7 +3,7 @@ import type { ImageView } from '../../../../lib/core/ops-view.ts'
 import { seededRng } from '../../../sim/random.ts'
 import { buildImage, type PlatformImage } from '../../../support/oci-image.ts'
 import { compareFailures, type Failure } from './failures.ts'
-import { Oracle, type Violation } from './oracle.ts'
+import { isLoaded, Oracle, type Violation } from './oracle.ts'
 import {
   type Build,
   buildCount,
@@ -231,7 +231,10 @@ class ContractHistory {
     const closed = repositories
       .flatMap((repository) => Array.from({ length: buildCount }, (_, build) => ({ repository, build })))
       .filter((build) => !oracle.isOpen(build))
+    // An import maintains its own copies, and an archive's build gets none unless its whole repository is public.
     const isKept = (build: Build) =>
+      oracle.isImported(build) ||
+      isLoaded(build.build) ||
       rowsOf(listings[0] ?? [], build).some(({ kept }) => (kept?.by.length ?? 0) >= 2)
     const hasSpread = () =>
       oracle.kept().every(isKept) &&
