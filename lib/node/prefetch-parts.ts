@@ -19,7 +19,6 @@ import { createPodClient } from '../kubernetes/node-api.ts'
 import type { PrefetchCluster } from '../prefetch/plan/cluster.ts'
 import { podReader } from '../prefetch/pod-reader.ts'
 import { PrefetchService } from '../prefetch/service.ts'
-import { IngestFolder } from '../stores/containerd/ingest-folder.ts'
 import { hostPlatform } from '../system/host-platform.ts'
 import { contentDisk } from './disk-watch.ts'
 import { imageParts } from './image-parts.ts'
@@ -92,10 +91,9 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
     claim: marksOf('prefetch-claims'),
     readImage: (build) => readImage(build, network()),
     openPeers: (build, pace, signal) => openBackgroundReader(config(), build, pace, signal),
-    async ingestPath(ref) {
+    contentPath() {
       const source = network()?.store.source()
-      const contentPath = source?.kind === 'containerd' ? source.contentPath : undefined
-      return contentPath && new IngestFolder(contentPath).dataPath(ref)
+      return source?.kind === 'containerd' ? source.contentPath : undefined
     },
     announcePull: marksOf('prefetch-pulls'),
     listDownloads: async () => network()?.flights.list() ?? [],

@@ -15,6 +15,8 @@ import type { Clock } from '../core/ports.ts'
 import { createSpool, type Spool, SpoolState } from '../core/spool.ts'
 import { writeBlob } from '../stores/containerd/blob-write.ts'
 import type { ContainerdClient } from '../stores/containerd/client.ts'
+import { blobPath } from '../stores/containerd/content-folder.ts'
+import { IngestFolder } from '../stores/containerd/ingest-folder.ts'
 import { criNamespace } from '../stores/containerd/timed-pins.ts'
 import type { PrefetchCluster } from './plan/cluster.ts'
 import { PeerPulls } from './plan/peer-pulls.ts'
@@ -28,6 +30,8 @@ const writeBytes = 2 ** 20
 const maxTurnMs = 15_000
 /** The store reports a written blob within this time. */
 const offerMs = 3000
+/** A pull's announcement arrives within this time of its request. */
+const announcedMs = 1000
 const maxReused = 1024
 
 export interface DownloadSources {
@@ -35,8 +39,8 @@ export interface DownloadSources {
   readonly cluster: () => PrefetchCluster | undefined
   readonly claim: (marks: readonly CatalogMark[]) => void
   readonly openPeers: (build: BlobName, pace: DownloadPace, signal: AbortSignal) => Promise<BackgroundReader>
-  /** See `IngestFolder.dataPath`. */
-  readonly ingestPath: (ref: string) => Promise<string | undefined>
+  /** Containerd's content directory, if it is readable. */
+  readonly contentPath: () => string | undefined
   /** A prefetch may stay unused, so it must not cause costs. */
   readonly mayCrossZones: () => boolean
   readonly clock: Clock
@@ -49,13 +53,23 @@ export interface LayerRequest {
   readonly signal: AbortSignal
 }
 
+interface BegunLayer extends BlobName {
+  readonly sizeBytes: number
+  readonly ref: string
+  /** All its data has arrived, and matches its digest. */
+  isReceived?: true
+}
+
 export class LayerDownloads implements UnfinishedLayers {
   /** Why the current download waits for other nodes. */
   waitReason: string | undefined
   readonly #sources: DownloadSources
   /** The layers that the current prefetch is downloading, or has no turn for yet. */
   #wanted: readonly Digest[] = []
-  #writing: (BlobName & { readonly sizeBytes: number; readonly ref: string }) | undefined
+  /** The last one is being written. The others stay, because the catalog lists them only a moment after their commit. */
+  #begun: BegunLayer[] = []
+  /** When a pull has last requested one of the wanted layers. */
+  #requestedMs = -Infinity
   /** Unfinished data is unverified. If it is corrupt, the retry of the pull must not get it again. */
   readonly #reused = createLru<Digest, true>(maxReused)
 
@@ -88,7 +102,8 @@ export class LayerDownloads implements UnfinishedLayers {
 
   release(): void {
     this.#wanted = []
-    this.#writing = this.waitReason = undefined
+    this.#begun = []
+    this.waitReason = undefined
     this.#sources.claim([])
   }
 
@@ -115,10 +130,14 @@ export class LayerDownloads implements UnfinishedLayers {
       await pulls.turn(signal)
       const isNew = !(await client.contentInfo(criNamespace, digest))
       if (isNew) {
-        this.#writing = { ...build, digest, sizeBytes, ref }
+        const begun: BegunLayer = { ...build, digest, sizeBytes, ref }
+        this.#begun.push(begun)
         // Only the mirror decides whether this repository may have a blob, so even a kept one is read through it.
-        const data = peers.read('blobs', digest, sizeBytes)
-        await writeBlob(client, { namespace: criNamespace, lease, ref }, data, labels, writeBytes)
+        async function* data() {
+          yield* peers.read('blobs', digest, sizeBytes)
+          begun.isReceived = true
+        }
+        await writeBlob(client, { namespace: criNamespace, lease, ref }, data(), labels, writeBytes)
       }
       onStored(layer, isNew)
     }
@@ -130,9 +149,14 @@ export class LayerDownloads implements UnfinishedLayers {
 
   #paceOf({ build: { registry }, pulls, signal }: LayerRequest): DownloadPace {
     const { cluster, clock } = this.#sources
-    const peerPulls = new PeerPulls()
+    let peerPulls = new PeerPulls()
     const mustPause = () => {
-      const [view, digest] = [cluster(), this.#writing?.digest]
+      // That pull needs the same layers, so no turn may overlap it.
+      if (clock.monotonicMs() - this.#requestedMs < announcedMs) {
+        peerPulls = new PeerPulls()
+        return true
+      }
+      const [view, digest] = [cluster(), this.#begun.at(-1)?.digest]
       const yields =
         view &&
         digest &&
@@ -164,31 +188,38 @@ export class LayerDownloads implements UnfinishedLayers {
     )
   }
 
-  sourceOf(blob: BlobName): PeerId | undefined {
+  sourceOf(blob: BlobName, includesPeers: boolean): PeerId | undefined {
     const view = this.#reused.has(blob.digest) ? undefined : this.#sources.cluster()
-    const source = view && (this.#named(blob) ? view.self : soleDownloader(view, blob.registry, blob.digest))
+    if (view === undefined) return undefined
+    const peer = includesPeers ? soleDownloader(view, blob.registry, blob.digest) : undefined
+    const source = this.#named(blob) ? view.self : peer
     if (source !== undefined) this.#reused.set(blob.digest, true)
     return source as PeerId | undefined
   }
 
   async spoolOf(blob: BlobName): Promise<Spool | undefined> {
-    const writing = this.#named(blob)
-    const path = writing && (await this.#sources.ingestPath(writing.ref).catch(() => undefined))
-    const file = path && (await stat(path).catch(() => undefined))
-    if (!writing || !path || !file) return undefined
-    const state = new SpoolState(
-      createSpool({ digest: blob.digest, sizeBytes: writing.sizeBytes, start: 0, path }),
-    )
-    state.end = file.size
-    state.phase = 'stopped'
-    return state.spool
+    if (this.#wanted.includes(blob.digest)) this.#requestedMs = this.#sources.clock.monotonicMs()
+    const [layer, contentPath] = [this.#named(blob), this.#sources.contentPath()]
+    if (layer === undefined || contentPath === undefined) return undefined
+    const ingest = await new IngestFolder(contentPath).dataPath(layer.ref).catch(() => undefined)
+    // Unless a peer has served the layer, a committed file may belong to another repository.
+    for (const path of [ingest, layer.isReceived && blobPath(contentPath, layer.digest)]) {
+      const file = path && (await stat(path).catch(() => undefined))
+      if (!file) continue
+      const state = new SpoolState(
+        createSpool({ digest: layer.digest, sizeBytes: layer.sizeBytes, start: 0, path }),
+      )
+      state.end = file.size
+      state.phase = 'stopped'
+      return state.spool
+    }
+    return undefined
   }
 
   /** A peer has authorized the data only for the repository of the prefetch. */
-  #named({ registry, repository, digest }: BlobName) {
-    const writing = this.#writing
-    return writing?.digest === digest && writing.registry === registry && writing.repository === repository
-      ? writing
-      : undefined
+  #named({ registry, repository, digest }: BlobName): BegunLayer | undefined {
+    return this.#begun.find(
+      (one) => one.digest === digest && one.registry === registry && one.repository === repository,
+    )
   }
 }

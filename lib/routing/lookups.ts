@@ -141,9 +141,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const other = shared.found ? undefined : findInOtherRegistries(blob, options)
     const answer = other === undefined ? shared : await selector.withoutAvoided(blob, other)
     if (!claim.isSpooled) selector.answered(blob, claim, answer, other ?? held)
-    return hasCandidates(answer) && answer.source !== 'parent'
-      ? withUnfinished(blob, answer, options)
-      : answer
+    return hasCandidates(answer) ? withUnfinished(blob, answer, options) : answer
   }
 
   function beginPull(image: Omit<BlobName, 'digest'>, answer: Found | Miss): void {

@@ -16,7 +16,8 @@ export interface UnfinishedOptions {
 /** Adds the node whose prefetch may have the start of a blob. This node's own data is read like a peer's, so the same checks cover it. */
 export function withUnfinished(blob: BlobName, answer: Found, options: UnfinishedOptions): Found {
   const { unfinished, ownEndpoint, membership, selector } = options
-  const peerId = unfinished?.()?.sourceOf(blob)
+  // A follower gets a peer's data through its parent.
+  const peerId = unfinished?.()?.sourceOf(blob, answer.source !== 'parent')
   if (peerId === undefined || answer.candidates.some(({ peer }) => peer.peerId === peerId)) return answer
   const self = membership.self()
   if (peerId === self.record.peerId && ownEndpoint !== undefined) {

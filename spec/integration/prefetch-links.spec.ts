@@ -119,6 +119,12 @@ for (const hasZones of [true, false]) {
       await assertOneCopy(t, [downloading])
     })
 
+    it('passes its unfinished layer to two pulls that share a download', { skip: beyondGate }, async (t) => {
+      const { downloading, idle } = await updateUntil(0.6)
+      await Promise.all([lab.runPod(idle, pod()), lab.runPod(downloading, pod())])
+      await assertOneCopy(t, [])
+    })
+
     it('waits for a pull that is bringing the layer', { skip: beyondGate }, async (t) => {
       await publish()
       const first = eventually(() => copies() > 0.1, closely).then(() => lab.runPod(0, pod(), true))

@@ -7,10 +7,10 @@ import { buffer } from 'node:stream/consumers'
 import { after, afterEach, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import type { PrefetchView } from '../../lib/core/ops-view.ts'
+import { SpoolState } from '../../lib/core/spool.ts'
 import { type DownloadSources, LayerDownloads } from '../../lib/prefetch/downloads.ts'
 import { stalledMs, type WantedBuild } from '../../lib/prefetch/plan/planner.ts'
 import { Prefetcher, type PrefetcherOptions } from '../../lib/prefetch/prefetcher.ts'
-import { IngestFolder } from '../../lib/stores/containerd/ingest-folder.ts'
 import { unpackObstacle } from '../../lib/stores/containerd/snapshots.ts'
 import { createLogger } from '../../lib/system/logger.ts'
 import { MarkGossip } from '../prefetch/gossip.ts'
@@ -36,13 +36,17 @@ const documents = [
 
 type Options = Omit<PrefetcherOptions, 'downloads'> & DownloadSources
 
-function prefetcherOn({ socket }: TestContainerd, snapshotter: string, more: Partial<Options> = {}) {
+function prefetcherOn(
+  { socket, contentPath }: TestContainerd,
+  snapshotter: string,
+  more: Partial<Options> = {},
+) {
   const [time, outcomes] = [{ aheadMs: 0 }, [] as unknown[]]
   const options: Options = {
     socket,
     cluster: () => new MarkGossip([0]).view(0),
     claim() {},
-    ingestPath: async () => undefined,
+    contentPath: () => contentPath,
     readImage: async () => documents,
     openPeers: async () => ({ read: (_, digest) => bytesOf(image, digest), [Symbol.dispose]() {} }),
     spareBytes: async () => 2 ** 30,
@@ -188,26 +192,28 @@ for (const release of await testedReleases())
     it('offer an unfinished layer only under its own name, and to one attempt of a pull', async () => {
       const rest = Promise.withResolvers<void>()
       async function* read(_: unknown, digest: Digest) {
-        await rest.promise
+        if (digest !== image.layers[0]?.digest) await rest.promise
         yield* bytesOf(image, digest)
       }
       await using node = start({
         openPeers: async () => ({ read, [Symbol.dispose]() {} }),
-        ingestPath: (ref) => new IngestFolder(containerd.contentPath).dataPath(ref),
       })
       const { downloads } = node
-      const blob = { ...node.wanted, digest: image.layers[0]?.digest ?? assert.fail() }
+      const blob = { ...node.wanted, digest: image.layers[1]?.digest ?? assert.fail() }
       await node.reaches('downloading')
       await eventually(() => downloads.spoolOf(blob), waiting)
+      const { digest, size } = image.layers[0] ?? assert.fail()
+      const committed = await downloads.spoolOf({ ...blob, digest })
+      assert.equal(committed && new SpoolState(committed).end, size)
       for (const other of [
         { repository: 'open/web' },
         { registry: 'other.test' },
         { digest: image.root.digest },
       ]) {
         assert.equal(await downloads.spoolOf({ ...blob, ...other }), undefined)
-        assert.equal(downloads.sourceOf({ ...blob, ...other }), undefined)
+        assert.equal(downloads.sourceOf({ ...blob, ...other }, true), undefined)
       }
-      assert.deepEqual([downloads.sourceOf(blob), downloads.sourceOf(blob)], ['0', undefined])
+      assert.deepEqual([downloads.sourceOf(blob, false), downloads.sourceOf(blob, true)], ['0', undefined])
       rest.resolve()
       await node.reaches('ready')
       assert.equal(await downloads.spoolOf(blob), undefined)
