@@ -5,6 +5,7 @@ import type { Digest } from '../../lib/core/digest.ts'
 import { downloadingRegistries, OwnPulls, PeerPulls } from '../../lib/prefetch/plan/peer-pulls.ts'
 import { DownloadTurn, soleDownloader } from '../../lib/prefetch/plan/turns.ts'
 import { PullYield } from '../../lib/prefetch/pull-yield.ts'
+import { hopHeader, parseRequest } from '../../lib/registry/http/request.ts'
 import { fc } from '../support/fast-check.ts'
 import { MarkGossip } from './gossip.ts'
 
@@ -83,4 +84,16 @@ it('unpacking that pulls keep aborting is repeated at growing intervals', async 
   for (let tick = 0; tick < 50; tick++, t.mock.timers.tick(tickMs)) await new Promise(setImmediate)
   await done
   assert.deepEqual(startsMs, [0, 500, 1500, 3500])
+})
+
+it('only an authenticated peer can request unfinished data', () => {
+  const isUnfinished = (headers: Record<string, string>, isAnonymous: boolean) => {
+    const parsed = parseRequest('GET', `/v2/app/blobs/${digest}?unfinished=1`, headers, isAnonymous)
+    return 'value' in parsed && parsed.value.isUnfinished === true
+  }
+  const fromPeer = { [hopHeader]: '1' }
+  assert.deepEqual(
+    [isUnfinished(fromPeer, false), isUnfinished(fromPeer, true), isUnfinished({}, false)],
+    [true, false, false],
+  )
 })

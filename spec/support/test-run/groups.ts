@@ -40,6 +40,8 @@ const quickSpecs: ReadonlySet<string> = new Set([
 const longestSpecs: readonly string[] = [
   'spec/integration/kubernetes.spec.ts',
   'spec/integration/kubernetes-k3s.spec.ts',
+  'spec/integration/prefetch-contract.spec.ts',
+  'spec/integration/prefetch-faults.spec.ts',
   'spec/integration/kubernetes-import.spec.ts',
   'spec/integration/kubernetes-keep.spec.ts',
   'spec/integration/kubernetes-pressure.spec.ts',
