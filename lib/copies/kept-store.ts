@@ -1,6 +1,13 @@
 import type { NodeConfig } from '../core/config.ts'
 import type { ImageWriter, LabelledImage } from '../core/image-writer.ts'
-import { type KeptStore, keptCopyOf, keptLabels, keptName, tagNameOf } from '../core/kept-image.ts'
+import {
+  type KeptStore,
+  keptCopyOf,
+  keptLabels,
+  keptName,
+  removedMeanwhile,
+  tagNameOf,
+} from '../core/kept-image.ts'
 import { withImportLock } from './lock.ts'
 import { inTransaction, withWriter } from './writer.ts'
 
@@ -25,8 +32,9 @@ function layoutCopies({ store, dataDir }: NodeConfig): KeptStore {
       withWriter(store, async (writer) => work(writer, await writer.images())),
     )
   return {
-    save: (copy, { target, blobs, tags }) =>
+    save: (copy, { target, blobs, tags, isRenewal }) =>
       change(async (writer, stored) => {
+        if (isRenewal && !stored.some(({ name }) => name === keptName(copy))) throw removedMeanwhile(copy)
         const isFree = (name: string) => !stored.some((one) => one.name === name && !ownerOf(one))
         const names = [keptName(copy)]
         const labels = keptLabels(copy)

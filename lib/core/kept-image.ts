@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto'
 import { type Digest, isDigest } from './digest.ts'
+import { StarlingError } from './errors.ts'
 import type { ImageTarget, Labels, StoredBlob } from './image-writer.ts'
 import { isObject } from './is-object.ts'
 import { isUserId } from './pods.ts'
@@ -85,10 +86,16 @@ export interface KeptStore {
   /**
    * Stores or renews a copy under `keptName` and exactly these tags. A failed first attempt leaves nothing. A newer build can appear
    * during the download, so `tags` is called afterwards.
+   * @throws StarlingError NOT_FOUND if `isRenewal` is set and the copy has been removed meanwhile
    */
   save(
     copy: KeptCopy,
-    content: { target: ImageTarget; blobs: readonly KeptBlob[]; tags: () => readonly string[] },
+    content: {
+      target: ImageTarget
+      blobs: readonly KeptBlob[]
+      tags: () => readonly string[]
+      isRenewal?: boolean
+    },
   ): Promise<void>
   /** Deletes copies, and frees their disk space before it resolves. */
   release(images: readonly KeptImage[]): Promise<void>
@@ -98,6 +105,9 @@ export interface KeptStore {
   sweep(): Promise<void>
   close(): void
 }
+
+export const removedMeanwhile = (copy: KeptImage) =>
+  new StarlingError('NOT_FOUND', `the kept copy of ${keptName(copy)} has been removed`)
 
 export const manifestOf = ({ digest, path }: Pick<KeptImage, 'digest' | 'path'>): Digest =>
   path.at(-1) ?? digest

@@ -126,10 +126,13 @@ export class CopyWriter {
     })
     const masks = masksOf(masked)
     const copy = { ...given, ...(masks && { masks }) }
-    await (await this.#open()).save(copy, { target: content.target, blobs, tags }).catch(async (error) => {
-      if (error instanceof StarlingError && error.code === 'STORE_INVALID') await verify(local.partsOf(copy))
-      throw error
-    })
+    await (await this.#open())
+      .save(copy, { target: content.target, blobs, tags, isRenewal: isKept })
+      .catch(async (error) => {
+        if (error instanceof StarlingError && error.code === 'STORE_INVALID')
+          await verify(local.partsOf(copy))
+        throw error
+      })
     await this.#reported(() => isDeepStrictEqual(local.copy(name), copy) && local.contentOf(copy).isComplete)
     // A failed pull may have kept the damaged file from being deleted.
     if (damaged.length > 0) await verify(damaged)

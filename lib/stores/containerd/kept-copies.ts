@@ -14,6 +14,7 @@ import {
   keptLabels,
   keptName,
   keptNamespace as namespace,
+  removedMeanwhile,
   tagNameOf,
 } from '../../core/kept-image.ts'
 import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
@@ -51,7 +52,7 @@ export class ContainerdCopies implements KeptStore {
     }
   }
 
-  save(copy: KeptCopy, { target, blobs, tags }: Parameters<KeptStore['save']>[1]): Promise<void> {
+  save(copy: KeptCopy, { target, blobs, tags, isRenewal }: Parameters<KeptStore['save']>[1]): Promise<void> {
     const [id, lease] = [keptId(copy), leaseOf(copy)]
     const common = { [idLabel]: id, [expiryLabel]: new Date(copy.untilMs).toISOString() }
     const labels = { ...common, ...keptLabels(copy) }
@@ -75,7 +76,14 @@ export class ContainerdCopies implements KeptStore {
       }
       const names = [...tags().map((tag) => tagNameOf(copy, tag)), keptName(copy)]
       for (const { name } of before) if (!names.includes(name)) await deleteName(client, name)
-      for (const name of names) await putName(client, { name, labels, target: descriptor })
+      for (const name of names) {
+        const image = { name, labels, target: descriptor }
+        if (!isRenewal || name !== keptName(copy)) await putName(client, image)
+        else if (!(await updateName(client, image).then(() => true, ignoring(isNotFound)))) {
+          await deleteCopies(client, (other) => other === id)
+          throw removedMeanwhile(copy)
+        }
+      }
       for (const other of isHeld && !isRewritten ? [] : await client.leases(namespace, idLabel, id))
         if (other !== lease) await deleteLease(client, other)
     }).finally(() => this.#saving.delete(id))
@@ -140,8 +148,12 @@ async function putName(client: ContainerdClient, image: ImageMessage): Promise<v
     await client.change('imageCreate', { image }, namespace)
   } catch (error) {
     if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
-    await client.change('imageUpdate', { image, updateMask: { paths: ['target', 'labels'] } }, namespace)
+    await updateName(client, image)
   }
+}
+
+async function updateName(client: ContainerdClient, image: ImageMessage): Promise<void> {
+  await client.change('imageUpdate', { image, updateMask: { paths: ['target', 'labels'] } }, namespace)
 }
 
 async function deleteName(client: ContainerdClient, name: string): Promise<void> {

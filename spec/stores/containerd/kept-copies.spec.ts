@@ -64,6 +64,16 @@ for (const release of containerdAvailable() ? [] : await containerdReleases()) {
     await store.sweep()
     assert.deepEqual(await keptObjects({ containerd }), [])
 
+    // An operator removes the copy while it is renewed.
+    await store.save(copy, downloaded)
+    const removing = contentOf(async function* (blob) {
+      await containerd.ctr('--namespace', keptNamespace, 'images', 'rm', keptName(copy))
+      yield* blob.bytes()
+    })
+    const blobs = removing.blobs.map((blob) => ({ ...blob, isLocal: blob.digest !== digest }))
+    await assert.rejects(store.save(copy, { ...removing, blobs, isRenewal: true }), { code: 'NOT_FOUND' })
+    assert.deepEqual(await keptObjects({ containerd }), [])
+
     await store.save(copy, downloaded)
     await store.save({ ...copy, untilMs: Date.now() - 1000 }, { ...stored, blobs: [] })
     await containerd.ctr('leases', 'create', '--id', 'collect')
