@@ -24,6 +24,9 @@ it('a node of 0.8.0 gets the newest kept build in an outage, and no private one'
     editConfig(lab.node(2).starling, (config) => ({ ...config, ...withoutInstalled, ...installed })),
   )
   const run = async (node: number, name: string) => (node < 2 ? runBriefly(lab.node(node), name) : undefined)
+  // The released program reports every failure as "not found", so only its outcome is compared with the control.
+  const pull: typeof real.pull = (node, name, hasCredentials, more) =>
+    real.pull(node, name, hasCredentials, node === 2 ? { ...more, onError() {} } : more)
   for (const [seed, repository] of (['open/web', 'team/shop'] as const).entries()) {
     const name = { repository, tag: 'latest' }
     const steps: Step[] = [
@@ -38,7 +41,7 @@ it('a node of 0.8.0 gets the newest kept build in an outage, and no private one'
       { type: 'pull', repository, build: 0, node: 2, hasCredentials: false },
     ]
     const finding = await runContractHistory(
-      { ...real, run },
+      { ...real, run, pull },
       { seed, steps, checksPerStep: 0, runsContainers: true },
     )
     if (finding !== undefined) assert.fail(describeFinding('credentials', seed, finding))
