@@ -19,7 +19,7 @@ export interface UseRecords {
   hasRun(build: BlobName, userId?: string): boolean
   /** The builds that live nodes hold in a repository. */
   buildsIn(name: PulledName): readonly Digest[]
-  /** When a tag was last known to name a build. Undefined if it never was. */
+  /** When a tag was last known to name a build. Undefined if it never was, and 0 if the time is unknown. */
   taggedMs(name: PulledName, digest: Digest): number | undefined
 }
 
@@ -28,6 +28,8 @@ export interface NamespaceAccessOptions {
   readonly records: UseRecords
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
+  /** Whether `taggedMs` orders a registry's builds. Otherwise each pull renews a build's time, even in an outage. */
+  readonly isOrdered: (registry: string) => boolean
   readonly silence: Pick<SilentRegistries, 'find'>
   readonly isDeclared: (registry: string) => boolean
   /** The URL of the manifest at the registry's last host. Never rejects. */
@@ -51,6 +53,7 @@ export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared'
  * - `served`: the pull gets `digest`.
  * - `unproven`: it would, if the registry were known to be down.
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
+ * - `other-build`: `pod` waits too, and the build may be newer than all that it has run under the tag.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
  * - `no-pod`: no pod waits for a build that it has run.
  */
@@ -61,11 +64,13 @@ export type NamespaceDecision =
       readonly proof: OutageProof
       readonly namespaces: string[]
     }
-  | { readonly state: 'no-record' | 'not-failing'; readonly pod: string }
+  | { readonly state: Blocking; readonly pod: string }
   | { readonly state: 'unproven' | 'no-pod' }
 
+type Blocking = 'no-record' | 'other-build' | 'not-failing'
+
 const noPod = { state: 'no-pod' } as const
-const blockedBy = (state: 'no-record' | 'not-failing', { namespace, name }: PodFacts) => ({
+const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
   state,
   pod: `${namespace}/${name}`,
 })
@@ -76,6 +81,8 @@ export function adviceOn({ registry }: PulledName, decision: NamespaceDecision):
   switch (decision.state) {
     case 'no-record':
       return `the pod ${decision.pod} blocks it in an outage, because it has no record for the repository; delete that pod`
+    case 'other-build':
+      return `the pod ${decision.pod} blocks it in an outage, because it needs another build; move that pod to another node`
     case 'not-failing':
       return `the pod ${decision.pod} blocks it, because its status has no server error; check that pod's secret, or ${declare}`
     default:
@@ -146,6 +153,8 @@ export class NamespaceAccess {
     const hasRecord = (pod: PodFacts) => ranBy(pod).some((build) => build === digest || isPrivate(build))
     const unknown = naming.find((pod) => !hasRecord(pod))
     if (unknown !== undefined) return blockedBy('no-record', unknown)
+    const exceeded = waiting.find((pod) => this.#mayBeNewer(name, digest, ranBy(pod).filter(isNamed)))
+    if (exceeded !== undefined && isPrivate(digest)) return blockedBy('other-build', exceeded)
 
     const image = { digest, ...name }
     const url = proof === undefined ? await this.#options.manifestUrl(name) : undefined
@@ -171,6 +180,14 @@ export class NamespaceAccess {
     )
     const timeOf = (digest: Digest) => records.taggedMs(name, digest) ?? 0
     return newest.filter((digest) => digest !== undefined).sort((a, b) => timeOf(a) - timeOf(b))[0]
+  }
+
+  /** @param own a user's builds under the tag, including those that no node can serve now */
+  #mayBeNewer(name: PulledName, digest: Digest, own: readonly Digest[]): boolean {
+    if (own.length === 0 || own.includes(digest)) return false
+    const { records, isOrdered } = this.#options
+    const atMs = isOrdered(name.registry) && records.taggedMs(name, digest)
+    return !atMs || own.every((build) => (records.taggedMs(name, build) ?? 0) <= atMs)
   }
 
   async #pods(name: PulledName): Promise<ReturnType<typeof pullingPods>> {

@@ -9,7 +9,7 @@ import type { StateFile } from '../system/state-file.ts'
 import { maxNotes, type OwnNote, type SavedNotes } from './notes-file.ts'
 import { isDeliberate, isOfImport } from './rules/builds.ts'
 import { inheritedNote, keptNote, nextSequence, preloadedNote, servedNote } from './rules/next-note.ts'
-import { nameOf, type TagPulls } from './tag-pulls.ts'
+import { buildKey, nameOf, type TagPulls } from './tag-pulls.ts'
 
 /** Combines the changes of the catalog that may start a dispute. */
 const disputeDelayMs = 250
@@ -27,7 +27,6 @@ export interface TagNotesOptions {
   readonly clock: Clock
 }
 
-const buildKey = (name: TagName, digest: Digest) => `${nameOf(name)}@${digest}`
 const tagOf = ({ registry, repository, reference }: LocalImage): TagName => ({
   registry,
   repository,
@@ -177,7 +176,7 @@ export class TagNotes implements Service {
     } else if (provenance === 'imported' || provenance === 'built') {
       if (isNew || previous?.provenance === 'pulled') this.#imported(image, provenance, previous)
     } else if (isPushed) this.#set(name, key, { kind: 'found', digest, sequence: own.sequence })
-    else if (isNew) this.#pulled(image, own)
+    else if (isNew) this.#pulled(image, own, previous)
   }
 
   /** A copy's arrival is no pull, and it does not prolong the precedence of a name that has gone. */
@@ -200,7 +199,7 @@ export class TagNotes implements Service {
     const replaced = earlier && (isDeliberate(earlier) ? earlier.replaced : statementOf(earlier))
     const isPreloaded = !this.#isListed && atMs < (this.#sinceMs ?? Number.POSITIVE_INFINITY)
     const sequence = nextSequence(this.#isListed ? this.of(name) : [], atMs)
-    this.#options.pulls.finish(name)
+    this.#options.pulls.finish(name, digest, previous?.digest)
     this.#set(
       name,
       key,
@@ -209,11 +208,11 @@ export class TagNotes implements Service {
   }
 
   /** @param own the note of another namespace's name for the build */
-  #pulled(image: LocalImage, own: OwnNote | undefined): void {
+  #pulled(image: LocalImage, own: OwnNote | undefined, previous: LocalImage | undefined): void {
     const { pulls, onPulled, clock } = this.#options
     const { key, digest, stored } = image
     const name = tagOf(image)
-    const pull = this.#isListed ? pulls.finish(name) : undefined
+    const pull = this.#isListed ? pulls.finish(name, digest, previous?.digest) : undefined
     if (own !== undefined && isDeliberate(own)) return
     if (!this.#isListed) {
       // The build has replaced any that this node had when Starling stopped.

@@ -14,11 +14,13 @@ export const retryMs = 360_000
 
 export const nameOf = ({ registry, repository, tag }: TagName): string => `${registry}/${repository}:${tag}`
 
+export const buildKey = (name: TagName, digest: Digest): string => `${nameOf(name)}@${digest}`
+
 export interface RequestedPart extends BlobName {
   readonly isManifest: boolean
 }
 
-/** This node's last pull of a tag, until a new build arrives under it. */
+/** A pull of a tag on this node, until its build arrives. */
 export interface TagPull {
   readonly name: TagName
   readonly startedMs: number
@@ -37,26 +39,44 @@ export interface TagPull {
 
 /** Connects the requests of a pull by tag with each other, with its image and with its retry. */
 export class TagPulls {
+  /** The last pull of each tag. */
   readonly #pulls = createLru<string, TagPull>(maxPulls)
+  /** The pulls that the cluster has resolved, by `buildKey`. The next pull of a tag can begin before the store reports their build. */
+  readonly #fromCluster = createLru<string, TagPull>(maxPulls)
   readonly #clock: Clock
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  begin(pull: Omit<TagPull, 'startedMs'>): void {
-    this.#pulls.set(nameOf(pull.name), { startedMs: this.#clock.monotonicMs(), ...pull })
+  /** @param build the cluster's build, if that is the source */
+  begin(facts: Omit<TagPull, 'startedMs'>, build?: Digest): void {
+    const pull = { startedMs: this.#clock.monotonicMs(), ...facts }
+    this.#pulls.set(nameOf(pull.name), pull)
+    if (build !== undefined) this.#fromCluster.set(buildKey(pull.name, build), pull)
   }
 
   last(name: TagName): TagPull | undefined {
-    const pull = this.#pulls.peek(nameOf(name))
+    return this.#ifRecent(this.#pulls.peek(nameOf(name)))
+  }
+
+  #ifRecent(pull: TagPull | undefined): TagPull | undefined {
     return pull !== undefined && this.#clock.monotonicMs() - pull.startedMs < maxPullMs ? pull : undefined
   }
 
-  /** Call when a build arrives under the tag. */
-  finish(name: TagName): TagPull | undefined {
-    const pull = this.last(name)
-    this.#pulls.delete(nameOf(name))
+  /**
+   * Returns the pull that has brought a build under the tag. A build from the cluster must not pass for the registry's, because it
+   * would become the newest.
+   * @param replaced the tag's previous build, whose pulls have ended without an arrival
+   */
+  finish(name: TagName, digest: Digest, replaced: Digest | undefined): TagPull | undefined {
+    const [last, key] = [this.last(name), buildKey(name, digest)]
+    const fromCluster = last?.digest === digest ? undefined : this.#ifRecent(this.#fromCluster.peek(key))
+    const pull = fromCluster ?? (last?.source === 'cluster' ? undefined : last)
+    this.#fromCluster.delete(key)
+    if (fromCluster === undefined && replaced !== undefined)
+      this.#fromCluster.delete(buildKey(name, replaced))
+    if (fromCluster === undefined || fromCluster === last) this.#pulls.delete(nameOf(name))
     return pull
   }
 

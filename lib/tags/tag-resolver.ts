@@ -119,14 +119,10 @@ export class TagResolver {
     if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
     const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'
     const known = notes.of(name)
-    pulls.begin({
-      name,
-      digest,
-      source: decision?.build?.digest === undefined ? upstream : 'cluster',
-      check: decision?.check,
-      notes: known,
-      sequence: nextSequence(known, clock.wallMs()),
-    })
+    const build = decision?.build?.digest
+    const source = build === undefined ? upstream : 'cluster'
+    const sequence = nextSequence(known, clock.wallMs())
+    pulls.begin({ name, digest, source, check: decision?.check, notes: known, sequence }, build)
   }
 
   /** Whether containerd has timed out at a registry within the time of a retry. */

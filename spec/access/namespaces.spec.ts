@@ -46,6 +46,9 @@ interface Situation {
   readonly isDeclared?: boolean
   readonly silence?: 'silent' | 'page'
   readonly publicBuild?: Digest
+  /** No holder serves its manifest. */
+  readonly unreadable?: Digest
+  readonly isOrdered?: boolean
 }
 
 function decide(pods: readonly object[] | undefined, situation: Situation = {}) {
@@ -73,7 +76,9 @@ function decide(pods: readonly object[] | undefined, situation: Situation = {}) 
       taggedMs: (name, build) =>
         name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
     },
-    newestOf: async (_, builds) => tagged.findLast((build) => builds.includes(build)),
+    newestOf: async (_, builds) =>
+      tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
+    isOrdered: () => situation.isOrdered ?? true,
     silence: { find: async () => situation.silence },
     isDeclared: () => situation.isDeclared === true,
     manifestUrl: async () => new URL(manifestUrl),
@@ -113,6 +118,31 @@ for (const [title, pods, situation, expected] of [
     'namespaces that wait together get the oldest of their builds',
     [pod('bank'), pod('shop')],
     { ran: both },
+    { digest },
+  ],
+  [
+    'a namespace whose build is unavailable gets no newer one',
+    [pod('bank'), pod('shop')],
+    { ran: { shop: [digest], bank: [newer] }, unreadable: digest },
+    { state: 'other-build', pod: 'shop/api' },
+  ],
+  ['but it gets an older one', [pod('bank'), pod('shop')], { ran: both, unreadable: newer }, { digest }],
+  [
+    'a build without a time does not count as older',
+    [pod('bank'), pod('shop')],
+    { ran: { shop: [older], bank: [newer] } },
+    { state: 'other-build', pod: 'bank/api' },
+  ],
+  [
+    'nor does any build, if each pull renews its time',
+    [pod('bank'), pod('shop')],
+    { ran: both, isOrdered: false },
+    { state: 'other-build', pod: 'bank/api' },
+  ],
+  [
+    'a build that both have run needs no order',
+    [pod('bank'), pod('shop')],
+    { ran: { ...both, bank: [digest, newer] }, isOrdered: false },
     { digest },
   ],
   [

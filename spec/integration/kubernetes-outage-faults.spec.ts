@@ -291,8 +291,23 @@ describe('an outage drill with registries that fail in other ways than a closed 
     assert.deepEqual([outcome, fix?.includes('guest/blocking')], ['fails', true])
     await remove('guest', 'blocking')
     const [shop, bank] = await Promise.all([buildOf('shop', 'together'), buildOf('bank', 'together')])
-    assert.ok(shop === digests.shop && [digests.shop, digests.bank].includes(bank))
+    assert.equal(shop, digests.shop)
+    assert.ok([digests.shop, digests.bank].includes(bank), bank)
     await Promise.all([remove('shop', 'together'), remove('bank', 'together')])
+  })
+
+  it('keeps the order of builds if a pull starts as soon as the last one ends', async (test) => {
+    await guarded.stop()
+    test.after(() => guarded.start())
+    const names = ['queued-1', 'queued-2', 'queued-3', 'queued-4']
+    for (let round = 0; round < 6; round++) {
+      await Promise.all(names.map((name) => create('shop', name, spare, api)))
+      for (const name of names) assert.equal(await buildOf('shop', name), digests.shop)
+      const [shop] = await Promise.all([run('shop', home, api), run('bank', home, api)])
+      assert.equal(shop, digests.shop, `round ${round}`)
+      await remove('shop', ...names)
+      assert.equal(await run('bank', spare, api), digests.bank, `round ${round}`)
+    }
   })
 
   it('starts entitled pods despite an expired certificate only while the registry is declared down', async (test) => {

@@ -146,6 +146,12 @@ function createCluster(options: Partial<TagResolverOptions> = {}) {
     )
     return {
       put,
+      /** Begins a private pull. The cluster resolves it to `build`, or else leaves it to the registry. */
+      request(build?: Digest) {
+        state.wallMs += 5_000
+        tags.record(name, 'first')
+        if (build) tags.record(name, 'second', { basis: 'unchecked', detail: '', build: { digest: build } })
+      },
       remove: () => apply({ type: 'image-deleted', ...stored }, undefined),
       /** Returns the basis and the build. `withCredentials` is the build that containerd gets from the registry. */
       async pull(withCredentials?: Digest, entry?: MirrorEntry) {
@@ -161,6 +167,32 @@ function createCluster(options: Partial<TagResolverOptions> = {}) {
   }
   return { state, start, announced, created }
 }
+
+describe('pulls of one tag that overlap on a node', () => {
+  const c = fakeDigest('c')
+  // `?` is a request that is left to the registry, `?a` one that the cluster resolves, and `a` the arrival of that build.
+  for (const [title, steps, expected] of [
+    ['an old build stays old if the next pull has begun', '?a ? a', b],
+    ['an old build stays old if the next pull overtakes it', '?a ?b b a', b],
+    ["an old build stays old if it arrives after the registry's", '?a ? c a', b],
+    ["the registry's build is new although the cluster has resolved a later pull", '? ?b c', c],
+    ['the registry can return to a build from an outage', '?a a ?a ? c ? a', a],
+  ] as const)
+    it(title, async () => {
+      const { start } = createCluster()
+      const [holder, node, other] = [await start(0), await start(1), await start(2)]
+      for (const build of [a, b]) {
+        holder.request()
+        holder.put(build, 'pulled')
+      }
+      for (const step of steps.split(' ')) {
+        const build = { a, b, c }[step.replace('?', '')]
+        if (step.startsWith('?')) node.request(build)
+        else node.put(build as Digest, 'pulled')
+      }
+      assert.deepEqual(await other.pull(), ['unchecked', expected])
+    })
+})
 
 describe('resolveTags: current', () => {
   it('requests no tag that the cluster lacks, and follows the registry otherwise', async () => {

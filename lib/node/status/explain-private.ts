@@ -138,9 +138,10 @@ export async function explainPrivate(
     const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'namespaces'), outage: probe?.problem }
   }
-  if (waiting?.state === 'not-failing' || (waiting?.state === 'no-record' && isFailing))
+  const isBlocked = waiting !== undefined && 'pod' in waiting
+  if (isBlocked && (isFailing || waiting.state === 'not-failing'))
     return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage: probe?.problem }
-  if (waiting?.state === 'no-record' || (waiting?.state === 'unproven' && !isFailing))
+  if (isBlocked || (waiting?.state === 'unproven' && !isFailing))
     return result('warning', who, 'waiting', adviceOn(name, waiting))
   if (isFailing) {
     const isForNamespaces =
