@@ -108,6 +108,54 @@ for (const [nodes, nodeMbit, registryMbit, sizeMib] of [
   })
 }
 
+describe("after all nodes have measured a holder's slow link", () => {
+  const linkRate = 40 * mbit
+
+  async function measured(seed: number): Promise<Cluster> {
+    const cluster = new Cluster(network(3, { seed, nodeMbit: 1000, registry: 'unreachable' }))
+    const fast = uneven(seed + 500, 50e6)
+    await cluster.hold([1], fast).start(fast).finish()
+    cluster.node(0).up.bytesPerSecond = linkRate
+    for (const puller of [1, 2]) {
+      const layers = even(1)(seed + 1000 * puller, 3 * linkRate)
+      await cluster.hold([0], layers).run(5000)
+      await cluster.start(({ index }) => (index === puller ? layers : [])).finish()
+    }
+    await cluster.run(5000)
+    return cluster
+  }
+
+  test('a short rollout crosses it once', () =>
+    assertSweep(seeds, async (seed) => {
+      const [cluster, layers] = [await measured(seed), even(1)(seed, 6 * linkRate)]
+      await cluster
+        .hold([0], layers)
+        .start(({ index }) => (index === 1 ? layers : []))
+        .run(500)
+      let sharedMs = 0
+      const outcome = await cluster
+        .start(({ index }) => (index === 2 ? layers : []))
+        .finish((stepMs) => {
+          if (cluster.node(0).uploads.size > 1) sharedMs += stepMs
+        })
+      // One observation can coincide with the request for the config.
+      return verdictOf({ ...outcome, sharedMs }, { sharedMs: 100 })
+    }))
+
+  test('a long rollout bypasses a relay that is now as slow', () =>
+    assertSweep(seeds, async (seed) => {
+      const [cluster, layers] = [await measured(seed), even(1)(seed, 25 * linkRate)]
+      cluster.node(0).up.bytesPerSecond = 1000 * mbit
+      cluster.node(1).down.bytesPerSecond = linkRate
+      await cluster
+        .hold([0], layers)
+        .start(({ index }) => (index === 1 ? layers : []))
+        .run(500)
+      const outcome = await cluster.start(({ index }) => (index === 2 ? layers : [])).finish()
+      return within(outcome, [1 + lateSeconds, 0])
+    }))
+})
+
 test('a single layer is downloaded once in each slow rollout', async () => {
   const cluster = new Cluster(network(6, { registryMbit: 10, registry: 'private' }))
   for (const round of [0, 1, 2])

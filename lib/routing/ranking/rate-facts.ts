@@ -1,6 +1,6 @@
 import { downloadSlots, ingestStepBytes } from '../../core/lookup.ts'
 import { breakEvenRate, latestRate, type RateEvidence } from './break-even.ts'
-import { fasterHolder, isSlowRelay } from './faster-holder.ts'
+import { equallySlowRoot, fasterHolder, isSlowRelay } from './faster-holder.ts'
 import { sourcePolicy } from './policy.ts'
 import type { Pull } from './pulls.ts'
 import { type Comparison, estimatedPullMs } from './registry-comparison.ts'
@@ -35,11 +35,13 @@ export function rateFacts(situation: Situation, known: Knowledge, nowMs: number)
   const near = Math.max(totalRate, breakEvenRate(evidence, sourcePolicy.nearCostMs))
   const pullRate = Math.max(latestRate(patient), totalRate)
   const pullMs = estimatedPullMs({ ...evidence, waitedMs: situation.pull.total.waitedMs, pullRate })
+  // Equal rates can be a coincidence, on which a pull that could end too late must not rely.
+  const slowRoot = pullMs < sourcePolicy.lateMs ? equallySlowRoot(situation, known) : undefined
   return {
     kind: evidence.kind,
     isLong: near < infinite && progress.canFallBack && pullMs >= sourcePolicy.lateMs,
-    faster: fasterHolder(situation, near, far, known),
-    isSlowRelay: isSlowRelay(situation, near, known),
+    faster: fasterHolder(situation, near, far, known, slowRoot),
+    isSlowRelay: slowRoot === undefined && isSlowRelay(situation, near, known),
     comparison:
       far < infinite && progress.canFallBack
         ? compare(situation, known, patient, far, totalRate, nowMs)
