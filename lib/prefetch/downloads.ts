@@ -191,8 +191,8 @@ export class LayerDownloads implements UnfinishedLayers {
   sourceOf(blob: BlobName, includesPeers: boolean): PeerId | undefined {
     const view = this.#reused.has(blob.digest) ? undefined : this.#sources.cluster()
     if (view === undefined) return undefined
-    const peer = includesPeers ? soleDownloader(view, blob.registry, blob.digest) : undefined
-    const source = this.#named(blob) ? view.self : peer
+    let source = this.#named(blob) && view.self
+    if (includesPeers) source ??= soleDownloader(view, blob.registry, blob.digest)
     if (source !== undefined) this.#reused.set(blob.digest, true)
     return source as PeerId | undefined
   }

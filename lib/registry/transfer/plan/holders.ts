@@ -105,9 +105,9 @@ export class Holders {
     return this.#all.some((holder) => holder.running === 0 && isPreferred(holder))
   }
 
-  /** Whether another holder is this transfer's first choice. */
+  /** Whether another holder is this transfer's first choice. A node with unfinished data never is, because it may be this node's child. */
   isStripe(holder: Holder): boolean {
-    return holder !== this.#unfinished && (this.#all.find(isPreferred) ?? holder) !== holder
+    return (this.#all.find(isPreferred) ?? holder) !== holder
   }
 
   /** A holder has declared its load. In a rollout, a stripe from another holder would slow that holder's own chain. */

@@ -48,6 +48,19 @@ for (const kind of ['failed', 'broke-off', 'busy', 'slow', 'disagrees'] as const
     }
   })
 
+test("a peer with unfinished data does not become the transfer's place in a flight", async () => {
+  const holders = new Holders({
+    candidates: [candidate('holder')],
+    unfinished: { ...candidate('child'), unfinishedOn: 'peer' },
+    deadline: newDeadline(),
+    sleep: async () => {},
+    ceilingMs: 1000,
+    now: () => 0,
+  })
+  const first = await holders.next(false, signal)
+  assert.deepEqual([first.peer.name, holders.isStripe(first)], ['child', true])
+})
+
 test('starts over a limited number of times for a holder that keeps changing its size', async () => {
   const holders = holdersOf('changing')
   const holder = await holders.next(false, signal)
