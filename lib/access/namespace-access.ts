@@ -28,8 +28,6 @@ export interface NamespaceAccessOptions {
   readonly records: UseRecords
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
-  /** Whether `taggedMs` orders a registry's builds. Otherwise each pull renews a build's time, even in an outage. */
-  readonly isOrdered: (registry: string) => boolean
   readonly silence: Pick<SilentRegistries, 'find'>
   readonly isDeclared: (registry: string) => boolean
   /** The URL of the manifest at the registry's last host. Never rejects. */
@@ -169,7 +167,7 @@ export class NamespaceAccess {
 
   /**
    * Each user wants the newest build that it has run. A request names no pod, so users that wait together get the oldest of those
-   * builds: a namespace that has lost its access then sees nothing newer.
+   * builds: a namespace that has lost its access then sees nothing that the tag has named since.
    */
   async #commonBuild(name: PulledName, wanted: readonly (readonly Digest[])[]): Promise<Digest | undefined> {
     const { records, newestOf } = this.#options
@@ -185,8 +183,8 @@ export class NamespaceAccess {
   /** @param own a user's builds under the tag, including those that no node can serve now */
   #mayBeNewer(name: PulledName, digest: Digest, own: readonly Digest[]): boolean {
     if (own.length === 0 || own.includes(digest)) return false
-    const { records, isOrdered } = this.#options
-    const atMs = isOrdered(name.registry) && records.taggedMs(name, digest)
+    const { records } = this.#options
+    const atMs = records.taggedMs(name, digest)
     return !atMs || own.every((build) => (records.taggedMs(name, build) ?? 0) <= atMs)
   }
 

@@ -29,7 +29,6 @@ interface Parts {
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
   readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
-  readonly isCurrent: (registry: string) => boolean
   readonly hasPage: (registry: string, check: TagCheck) => boolean
   readonly hasTimedOut: (registry: string) => boolean
 }
@@ -39,7 +38,7 @@ const isEnabled = (settings: AccessSettings) =>
 
 export function createOutages(
   options: OutageOptions,
-  { catalog, imageAccess, builds, notes, isCurrent, hasPage, hasTimedOut }: Parts,
+  { catalog, imageAccess, builds, notes, hasPage, hasTimedOut }: Parts,
 ) {
   const { config, registryClient: client, listPods, clock, log } = options
   const { images, settings } = imageAccess
@@ -89,7 +88,6 @@ export function createOutages(
     listPods,
     log: log.child({ part: 'registry' }),
     isDeclared: (registry) => declarations.has(registry),
-    isOrdered: isCurrent,
     newestOf: (name, digests) =>
       builds.chooseAmong(
         { tag: name.reference, ...name },

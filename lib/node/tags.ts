@@ -122,7 +122,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     metrics,
   })
   const hasTimedOut = resolver.hasTimedOut.bind(resolver)
-  const outages = createOutages(options, { ...parts, builds, notes, isCurrent, hasPage, hasTimedOut })
+  const outages = createOutages(options, { ...parts, builds, notes, hasPage, hasTimedOut })
   const failures = new FailedPulls({
     pulls,
     filter,

@@ -12,6 +12,7 @@ export async function observePull(
   if (claim !== undefined && target.kind === 'digest') {
     const part = { registry, repository, digest: target.digest, isManifest: claim.isManifest === true }
     if (claim.isPage) pages?.requested(registry)
+    if (part.isManifest) pulls.manifestRequested(part)
     // The first entry has already tried the peers, and has settled this node's role in the download.
     if (entry === 'second') return miss(registry, 'registry-failed', failures.unserved(part))
     const answer = await lookUp()

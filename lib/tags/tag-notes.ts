@@ -16,7 +16,7 @@ const disputeDelayMs = 250
 
 export interface TagNotesOptions {
   readonly catalog: Pick<CatalogService, 'findTag' | 'peerTagNotes' | 'setTagNotes' | 'onChanged'>
-  readonly pulls: Pick<TagPulls, 'finish'>
+  readonly pulls: Pick<TagPulls, 'finish' | 'removed'>
   /** Whether `resolveTags` is `current` for any registry. */
   readonly isEnabled: () => boolean
   /** Whether it is `current` for a tag, and the image is not excluded. */
@@ -119,7 +119,7 @@ export class TagNotes implements Service {
     if (change.type === 'blob-put' || change.type === 'blob-deleted') return
     const before = this.#images
     if (change.type === 'snapshot') this.#images = new Map()
-    if (change.type === 'image-deleted') this.#images.delete(imageKey(change.namespace, change.name))
+    if (change.type === 'image-deleted') this.#deleted(imageKey(change.namespace, change.name))
     for (const image of localImages(change)) {
       if (isDigest(image.reference)) continue
       if (!image.stored.kept) this.#stored(image, before.get(image.key))
@@ -157,6 +157,12 @@ export class TagNotes implements Service {
     if (saved !== this.#saved) void file.save(() => state)
     this.#announced = announced
     this.#saved = saved
+  }
+
+  #deleted(key: string): void {
+    const image = this.#images.get(key)
+    if (image !== undefined && !image.stored.kept) this.#options.pulls.removed(tagOf(image), image.digest)
+    this.#images.delete(key)
   }
 
   /** @param previous the same name in the store's last report */

@@ -7,6 +7,8 @@ import type { TagCheck } from '../core/tag-check.ts'
 
 /** An image that arrives later than this is not attributed to the pull. */
 const maxPullMs = 3_600_000
+/** Containerd's timeout for a response. A later request for a manifest belongs to another pull. */
+const maxResolveMs = 30_000
 const maxPulls = 1_024
 
 /** A pull within this time is a retry. It exceeds the kubelet's longest backoff. */
@@ -41,8 +43,8 @@ export interface TagPull {
 export class TagPulls {
   /** The last pull of each tag. */
   readonly #pulls = createLru<string, TagPull>(maxPulls)
-  /** The pulls that the cluster has resolved, by `buildKey`. The next pull of a tag can begin before the store reports their build. */
-  readonly #fromCluster = createLru<string, TagPull>(maxPulls)
+  /** The pulls whose build is known, by `buildKey`. The next pull of a tag can begin before the store reports that build. */
+  readonly #byBuild = createLru<string, TagPull>(maxPulls)
   readonly #clock: Clock
 
   constructor(clock: Clock) {
@@ -53,7 +55,16 @@ export class TagPulls {
   begin(facts: Omit<TagPull, 'startedMs'>, build?: Digest): void {
     const pull = { startedMs: this.#clock.monotonicMs(), ...facts }
     this.#pulls.set(nameOf(pull.name), pull)
-    if (build !== undefined) this.#fromCluster.set(buildKey(pull.name, build), pull)
+    if (build !== undefined) this.#byBuild.set(buildKey(pull.name, build), pull)
+  }
+
+  /** Containerd's request for a manifest reveals the build that the registry has named, even for a private image. */
+  manifestRequested(manifest: BlobName): void {
+    const pull = this.#pullOf(manifest)
+    if (pull === undefined || pull.source === 'cluster') return
+    const key = buildKey(pull.name, manifest.digest)
+    const isResolving = this.#clock.monotonicMs() - pull.startedMs < maxResolveMs
+    if (isResolving && !this.#ifRecent(this.#byBuild.peek(key))) this.#byBuild.set(key, pull)
   }
 
   last(name: TagName): TagPull | undefined {
@@ -64,28 +75,33 @@ export class TagPulls {
     return pull !== undefined && this.#clock.monotonicMs() - pull.startedMs < maxPullMs ? pull : undefined
   }
 
-  /**
-   * Returns the pull that has brought a build under the tag. A build from the cluster must not pass for the registry's, because it
-   * would become the newest.
-   * @param replaced the tag's previous build, whose pulls have ended without an arrival
-   */
+  /** Returns the pull that has brought a build under the tag. With a later pull's time, an old build would become the newest. */
   finish(name: TagName, digest: Digest, replaced: Digest | undefined): TagPull | undefined {
     const [last, key] = [this.last(name), buildKey(name, digest)]
-    const fromCluster = last?.digest === digest ? undefined : this.#ifRecent(this.#fromCluster.peek(key))
-    const pull = fromCluster ?? (last?.source === 'cluster' ? undefined : last)
-    this.#fromCluster.delete(key)
-    if (fromCluster === undefined && replaced !== undefined)
-      this.#fromCluster.delete(buildKey(name, replaced))
-    if (fromCluster === undefined || fromCluster === last) this.#pulls.delete(nameOf(name))
+    const known = last?.digest === digest ? last : this.#ifRecent(this.#byBuild.peek(key))
+    const pull = known ?? (last?.source === 'cluster' ? undefined : last)
+    this.#byBuild.delete(key)
+    if (known === undefined || known === last) this.#pulls.delete(nameOf(name))
+    if (replaced !== undefined) this.removed(name, replaced, pull?.startedMs)
     return pull
   }
 
+  /** A build has lost the tag. Its pulls up to `untilMs` have ended without an arrival, because the node already had it. */
+  removed(name: TagName, digest: Digest, untilMs = Infinity): void {
+    const key = buildKey(name, digest)
+    if ((this.#byBuild.peek(key)?.startedMs ?? 0) <= untilMs) this.#byBuild.delete(key)
+  }
+
   /** A request by digest names no tag, so it is attributed to the pull of that digest, or else to the repository's latest. */
-  unserved(part: RequestedPart): TagPull | undefined {
+  #pullOf(part: BlobName): TagPull | undefined {
     const pulls = [...this.#pulls.values()].filter(
       ({ name }) => name.repository === part.repository && name.registry === part.registry,
     )
-    const pull = pulls.find(({ digest }) => digest === part.digest) ?? pulls[0]
+    return pulls.find(({ digest }) => digest === part.digest) ?? pulls[0]
+  }
+
+  unserved(part: RequestedPart): TagPull | undefined {
+    const pull = this.#pullOf(part)
     if (pull !== undefined && pull.source !== 'cluster')
       pull.unserved = { atMs: this.#clock.monotonicMs(), ...part }
     return pull

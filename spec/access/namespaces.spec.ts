@@ -48,7 +48,6 @@ interface Situation {
   readonly publicBuild?: Digest
   /** No holder serves its manifest. */
   readonly unreadable?: Digest
-  readonly isOrdered?: boolean
 }
 
 function decide(pods: readonly object[] | undefined, situation: Situation = {}) {
@@ -78,7 +77,6 @@ function decide(pods: readonly object[] | undefined, situation: Situation = {}) 
     },
     newestOf: async (_, builds) =>
       tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
-    isOrdered: () => situation.isOrdered ?? true,
     silence: { find: async () => situation.silence },
     isDeclared: () => situation.isDeclared === true,
     manifestUrl: async () => new URL(manifestUrl),
@@ -134,16 +132,10 @@ for (const [title, pods, situation, expected] of [
     { state: 'other-build', pod: 'bank/api' },
   ],
   [
-    'nor does any build, if each pull renews its time',
-    [pod('bank'), pod('shop')],
-    { ran: both, isOrdered: false },
-    { state: 'other-build', pod: 'bank/api' },
-  ],
-  [
     'a build that both have run needs no order',
     [pod('bank'), pod('shop')],
-    { ran: { ...both, bank: [digest, newer] }, isOrdered: false },
-    { digest },
+    { ran: { shop: [older], bank: [older, newer] } },
+    { digest: older },
   ],
   [
     'a record for another tag does not block',

@@ -152,6 +152,7 @@ function createCluster(options: Partial<TagResolverOptions> = {}) {
         tags.record(name, 'first')
         if (build) tags.record(name, 'second', { basis: 'unchecked', detail: '', build: { digest: build } })
       },
+      fetch: (digest: Digest) => pulls.manifestRequested({ ...name, digest }),
       remove: () => apply({ type: 'image-deleted', ...stored }, undefined),
       /** Returns the basis and the build. `withCredentials` is the build that containerd gets from the registry. */
       async pull(withCredentials?: Digest, entry?: MirrorEntry) {
@@ -170,13 +171,18 @@ function createCluster(options: Partial<TagResolverOptions> = {}) {
 
 describe('pulls of one tag that overlap on a node', () => {
   const c = fakeDigest('c')
-  // `?` is a request that is left to the registry, `?a` one that the cluster resolves, and `a` the arrival of that build.
+  // `?` is a request that is left to the registry, `?a` one that the cluster resolves, `!a` the request for that build's manifest,
+  // `a` its arrival, and `-` its removal.
   for (const [title, steps, expected] of [
     ['an old build stays old if the next pull has begun', '?a ? a', b],
     ['an old build stays old if the next pull overtakes it', '?a ?b b a', b],
     ["an old build stays old if it arrives after the registry's", '?a ? c a', b],
     ["the registry's build is new although the cluster has resolved a later pull", '? ?b c', c],
     ['the registry can return to a build from an outage', '?a a ?a ? c ? a', a],
+    ['also if the outage has replaced that build', '?a a ?a ?b b ? a', a],
+    ['also if that build was removed', '?a a ?a - ? a', a],
+    ['an old build stays old if it returns before its replacement is reported', '?a a ?b ?a b ? a', b],
+    ["the request for its manifest does not make a build the registry's", '?a ? !a a', b],
   ] as const)
     it(title, async () => {
       const { start } = createCluster()
@@ -186,11 +192,26 @@ describe('pulls of one tag that overlap on a node', () => {
         holder.put(build, 'pulled')
       }
       for (const step of steps.split(' ')) {
-        const build = { a, b, c }[step.replace('?', '')]
+        const build = { a, b, c }[step.slice(-1)]
         if (step.startsWith('?')) node.request(build)
+        else if (step.startsWith('!')) node.fetch(build as Digest)
+        else if (step === '-') node.remove()
         else node.put(build as Digest, 'pulled')
       }
       assert.deepEqual(await other.pull(), ['unchecked', expected])
+    })
+
+  for (const arrivals of [[a], [b, a]])
+    it(`a slow download from the registry keeps its age, as arrival ${arrivals.length}`, async () => {
+      const { start } = createCluster()
+      const [holder, node, other] = [await start(0), await start(1), await start(2)]
+      node.request()
+      node.fetch(a)
+      holder.request()
+      holder.put(b, 'pulled')
+      node.request()
+      for (const build of arrivals) node.put(build, 'pulled')
+      assert.deepEqual(await other.pull(), ['unchecked', b])
     })
 })
 
