@@ -19,7 +19,7 @@ export interface UseRecords {
   hasRun(build: BlobName, userId?: string): boolean
   /** The builds that live nodes hold in a repository. */
   buildsIn(name: PulledName): readonly Digest[]
-  /** When a tag was last known to name a build. Undefined if it never was, and 0 if the time is unknown. */
+  /** When a tag was last known to name a build. Undefined if it never was. */
   taggedMs(name: PulledName, digest: Digest): number | undefined
 }
 
@@ -51,7 +51,7 @@ export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared'
  * - `served`: the pull gets `digest`.
  * - `unproven`: it would, if the registry were known to be down.
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
- * - `other-build`: `pod` waits too, and the build may be newer than all that it has run under the tag.
+ * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
  * - `no-pod`: no pod waits for a build that it has run.
  */
@@ -80,7 +80,7 @@ export function adviceOn({ registry }: PulledName, decision: NamespaceDecision):
     case 'no-record':
       return `the pod ${decision.pod} blocks it in an outage, because it has no record for the repository; delete that pod`
     case 'other-build':
-      return `the pod ${decision.pod} blocks it in an outage, because it needs another build; move that pod to another node`
+      return `the pod ${decision.pod} blocks it in an outage, because no node serves its older build; delete that pod`
     case 'not-failing':
       return `the pod ${decision.pod} blocks it, because its status has no server error; check that pod's secret, or ${declare}`
     default:
@@ -151,7 +151,7 @@ export class NamespaceAccess {
     const hasRecord = (pod: PodFacts) => ranBy(pod).some((build) => build === digest || isPrivate(build))
     const unknown = naming.find((pod) => !hasRecord(pod))
     if (unknown !== undefined) return blockedBy('no-record', unknown)
-    const exceeded = waiting.find((pod) => this.#mayBeNewer(name, digest, ranBy(pod).filter(isNamed)))
+    const exceeded = waiting.find((pod) => this.#areOlder(name, ranBy(pod).filter(isNamed), digest))
     if (exceeded !== undefined && isPrivate(digest)) return blockedBy('other-build', exceeded)
 
     const image = { digest, ...name }
@@ -180,12 +180,9 @@ export class NamespaceAccess {
     return newest.filter((digest) => digest !== undefined).sort((a, b) => timeOf(a) - timeOf(b))[0]
   }
 
-  /** @param own a user's builds under the tag, including those that no node can serve now */
-  #mayBeNewer(name: PulledName, digest: Digest, own: readonly Digest[]): boolean {
-    if (own.length === 0 || own.includes(digest)) return false
-    const { records } = this.#options
-    const atMs = records.taggedMs(name, digest)
-    return !atMs || own.every((build) => (records.taggedMs(name, build) ?? 0) <= atMs)
+  #areOlder(name: PulledName, builds: readonly Digest[], than: Digest): boolean {
+    const timeOf = (digest: Digest) => this.#options.records.taggedMs(name, digest) ?? 0
+    return builds.length > 0 && builds.every((digest) => timeOf(digest) < timeOf(than))
   }
 
   async #pods(name: PulledName): Promise<ReturnType<typeof pullingPods>> {

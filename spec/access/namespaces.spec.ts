@@ -126,18 +126,6 @@ for (const [title, pods, situation, expected] of [
   ],
   ['but it gets an older one', [pod('bank'), pod('shop')], { ran: both, unreadable: newer }, { digest }],
   [
-    'a build without a time does not count as older',
-    [pod('bank'), pod('shop')],
-    { ran: { shop: [older], bank: [newer] } },
-    { state: 'other-build', pod: 'bank/api' },
-  ],
-  [
-    'a build that both have run needs no order',
-    [pod('bank'), pod('shop')],
-    { ran: { shop: [older], bank: [older, newer] } },
-    { digest: older },
-  ],
-  [
     'a record for another tag does not block',
     [pod('shop'), pod('bank')],
     { ran: { ...both, bank: [untagged] } },
