@@ -64,7 +64,8 @@ export class TagPulls {
     if (pull === undefined || pull.source === 'cluster') return
     const key = buildKey(pull.name, manifest.digest)
     const isResolving = this.#clock.monotonicMs() - pull.startedMs < maxResolveMs
-    if (isResolving && !this.#ifRecent(this.#byBuild.peek(key))) this.#byBuild.set(key, pull)
+    if (isResolving && this.#ifRecent(this.#byBuild.peek(key))?.source !== 'cluster')
+      this.#byBuild.set(key, pull)
   }
 
   last(name: TagName): TagPull | undefined {

@@ -105,7 +105,7 @@ export class Holders {
     return this.#all.some((holder) => holder.running === 0 && isPreferred(holder))
   }
 
-  /** Whether another holder is this transfer's first choice. A node with unfinished data never is, because it may be this node's child. */
+  /** Whether another holder is this transfer's first choice. That includes a read of unfinished data, which may come from this node's child. */
   isStripe(holder: Holder): boolean {
     return (this.#all.find(isPreferred) ?? holder) !== holder
   }
