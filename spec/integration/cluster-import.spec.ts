@@ -256,6 +256,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await succeed('import', '--repair')
     assert.deepEqual([await readdir(configMap), await localId(joining)], [keys, current.config.digest])
     await eventually(async () => (await problem(holder, 'IMPORT_UNRECORDED')) === '', waiting)
+    await eventually(async () => (await pinnedOn(current)).length === 2, waiting)
   })
 
   it('reports an import as lost when its only copy lacks a layer', { skip: beyondGate }, async () => {
