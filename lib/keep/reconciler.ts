@@ -271,7 +271,8 @@ export class KeepReconciler {
       const tags = image.tags.map(({ tag, atMs }) => ({ tag, atMs: cluster.notedMs(image, tag) ?? atMs }))
       // Like a copy, the record keeps a tag that has moved on to another build.
       const earlier = this.#wanted.get(keptName(image))?.tags ?? []
-      wanted.set(keptName(image), mergeKept({ ...image, tags: [...tags, ...earlier] }))
+      const all = [...tags, ...earlier, ...cluster.formerTags(image)]
+      wanted.set(keptName(image), mergeKept({ ...image, tags: all }))
     })
     this.#wanted = wanted
     this.#unshared = unshared

@@ -2,6 +2,8 @@ import { type LocalImage, localImages } from '../access/imported-images.ts'
 import { type CatalogService, digestsOf, type TagName, type TagNote } from '../core/cluster.ts'
 import type { StoreChange } from '../core/content-store.ts'
 import { type Digest, isDigest } from '../core/digest.ts'
+import { type KeptTag, maxKeptTags } from '../core/kept-image.ts'
+import type { BlobName } from '../core/lookup.ts'
 import { createLru } from '../core/lru.ts'
 import type { Clock, Service } from '../core/ports.ts'
 import { imageKey } from '../core/store-view.ts'
@@ -48,6 +50,8 @@ export class TagNotes implements Service {
   #images = new Map<string, LocalImage>()
   /** The builds that containers can use under their tag, by `buildKey`. That excludes kept copies. */
   #runnable = new Set<string>()
+  /** The last notes on stored builds whose tags have moved on. */
+  readonly #moved = createLru<Digest, readonly OwnNote[]>(maxNotes)
   #sinceMs: number | undefined
   #isListed = false
   #announced = '[]'
@@ -94,6 +98,13 @@ export class TagNotes implements Service {
     return this.#runnable.has(buildKey(name, digest))
   }
 
+  /** The tags that a build has lost on this node. A tag can move before the first container of its build is reported. */
+  formerTags({ registry, repository, digest }: BlobName): KeptTag[] {
+    return (this.#moved.peek(digest) ?? [])
+      .filter((note) => note.registry === registry && note.repository === repository)
+      .map(({ tag, sequence }) => ({ tag, atMs: 1000 * sequence }))
+  }
+
   /** The notes on this node's imports that another tool has created, such as `ctr`. */
   foreignImports(): OwnNote[] {
     return [...this.#notes.values()].filter(
@@ -116,6 +127,7 @@ export class TagNotes implements Service {
   }
 
   storeChanged(change: StoreChange): void {
+    if (change.type === 'blob-deleted') this.#moved.delete(change.digest)
     if (change.type === 'blob-put' || change.type === 'blob-deleted') return
     const before = this.#images
     if (change.type === 'snapshot') this.#images = new Map()
@@ -174,6 +186,7 @@ export class TagNotes implements Service {
     // A push adds a source label to a build's top layer, whereas a pull through the mirror does not.
     const isPushed = own?.kind === 'built' && provenance === 'pulled' && !image.hasUnsourcedTop
 
+    if (previous !== undefined && previous.digest !== digest) this.#replaced(name, previous.digest)
     if (stored.isImportEnded) {
       if (own?.kind !== 'served') this.#set(name, key, { kind: 'found', digest, sequence: 0 })
     } else if (stored.importer === 'k3s') {
@@ -183,6 +196,13 @@ export class TagNotes implements Service {
       if (isNew || previous?.provenance === 'pulled') this.#imported(image, provenance, previous)
     } else if (isPushed) this.#set(name, key, { kind: 'found', digest, sequence: own.sequence })
     else if (isNew) this.#pulled(image, own, previous)
+  }
+
+  #replaced(name: TagName, digest: Digest): void {
+    const note = this.#notes.peek(buildKey(name, digest))
+    if (note === undefined || !this.#options.applies(name)) return
+    const others = (this.#moved.peek(digest) ?? []).filter((one) => nameOf(one) !== nameOf(name))
+    this.#moved.set(digest, [note, ...others].slice(0, maxKeptTags))
   }
 
   /** A copy's arrival is no pull, and it does not prolong the precedence of a name that has gone. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Digest } from '../../lib/core/digest.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
-import { a, b, createCluster } from './tag-cluster.ts'
+import { a, b, createCluster, name } from './tag-cluster.ts'
 
 describe('pulls of one tag that overlap on a node', () => {
   const c = fakeDigest('c')
@@ -50,6 +50,22 @@ describe('pulls of one tag that overlap on a node', () => {
     holder.put(b, 'pulled')
     node.put(a, 'pulled')
     assert.deepEqual(await other.pull(), ['unchecked', a])
+  })
+
+  it('a build keeps its former tag and time, in its repository and while it is stored', async () => {
+    const { start, state } = createCluster()
+    const node = await start(0)
+    await node.pull(a)
+    const atMs = state.wallMs
+    node.request()
+    node.put(b, 'pulled')
+    const tagsOf = (more = {}) => node.notes.formerTags({ ...name, digest: a, ...more })
+    assert.deepEqual(
+      [tagsOf(), tagsOf({ repository: 'other' }), tagsOf({ digest: b })],
+      [[{ tag: name.tag, atMs }], [], []],
+    )
+    node.notes.storeChanged({ type: 'blob-deleted', digest: a })
+    assert.deepEqual(tagsOf(), [])
   })
 
   for (const arrivals of [[a], [b, a]])

@@ -137,6 +137,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
     )
     return {
       put,
+      notes,
       /** Begins a private pull. The cluster resolves it to `build`, or else leaves it to the registry. */
       request(build?: Digest) {
         state.wallMs += 5_000

@@ -23,6 +23,8 @@ export interface KeepCluster {
   builds(image: BlobName, tag: string): readonly Digest[]
   /** The time of the newest tag note on a build, or 0. Undefined if the nodes write no notes for its registry. */
   notedMs(build: BlobName, tag: string): number | undefined
+  /** See `TagNotes.formerTags`. */
+  formerTags(build: BlobName): readonly KeptTag[]
 }
 
 /** The catalog searches the marks of one repository in turn, so they are spread over 4,096 artificial ones. */

@@ -106,6 +106,7 @@ export class SimulatedCluster {
           .map(({ target }) => target)
       },
       notedMs: () => undefined,
+      formerTags: () => [],
     }
   }
 
