@@ -147,6 +147,15 @@ describe('a kept copy', () => {
     assert.deepEqual(copiesOf(...images), [0, 0])
   })
 
+  it('records a tag that its build had lost before the first plan', async (t) => {
+    const { cluster, job } = start(2)
+    const viewOf = cluster.viewOf.bind(cluster)
+    const formerTags = () => [{ tag: 'moved', atMs: 5000 }]
+    t.mock.method(cluster, 'viewOf', (node: SimulatedNode) => ({ ...viewOf(node), formerTags }))
+    const image = await job(cluster.build('app:1'))
+    assert.deepEqual(cluster.keptUnder('r.test/app:moved'), [image.digest])
+  })
+
   it('has its tag only while no node has a newer build', async () => {
     const { cluster, job } = start(3)
     const [old, next] = [await job(cluster.build('app:1')), await job(cluster.build('app:1'))]
