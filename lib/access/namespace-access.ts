@@ -170,19 +170,23 @@ export class NamespaceAccess {
    * builds: a namespace that has lost its access then sees nothing that the tag has named since.
    */
   async #commonBuild(name: PulledName, wanted: readonly (readonly Digest[])[]): Promise<Digest | undefined> {
-    const { records, newestOf } = this.#options
+    const { newestOf } = this.#options
     const newest = await Promise.all(
       wanted.map((builds) =>
         builds[0] === name.reference ? builds[0] : builds[0] && newestOf(name, builds),
       ),
     )
-    const timeOf = (digest: Digest) => records.taggedMs(name, digest) ?? 0
-    return newest.filter((digest) => digest !== undefined).sort((a, b) => timeOf(a) - timeOf(b))[0]
+    return newest.filter((digest) => digest !== undefined).sort((a, b) => this.#byAge(name, a, b))[0]
   }
 
   #areOlder(name: PulledName, builds: readonly Digest[], than: Digest): boolean {
-    const timeOf = (digest: Digest) => this.#options.records.taggedMs(name, digest) ?? 0
-    return builds.length > 0 && builds.every((digest) => timeOf(digest) < timeOf(than))
+    return builds.length > 0 && builds.every((digest) => this.#byAge(name, digest, than) < 0)
+  }
+
+  /** Negative if the tag named `a` before `b`. */
+  #byAge(name: PulledName, a: Digest, b: Digest): number {
+    const { records } = this.#options
+    return (records.taggedMs(name, a) ?? 0) - (records.taggedMs(name, b) ?? 0)
   }
 
   async #pods(name: PulledName): Promise<ReturnType<typeof pullingPods>> {
