@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { readConfiguredHosts } from '../../../../lib/config/hosts/configured-hosts.ts'
 import { renderHostsToml } from '../../../../lib/config/hosts/hosts-toml.ts'
+import { keptNamespace } from '../../../../lib/core/kept-image.ts'
 import { tagCheckMs } from '../../../../lib/upstream/tag-check.ts'
 import { registry } from '../../../integration/containerd-lab.ts'
 import { nameOf, startImportLab } from '../../../integration/import-lab.ts'
@@ -70,6 +71,12 @@ export async function startRealContract(bin?: string, checksTags = true, labOpti
       return id
     },
     run: (node, name) => createContainer(lab.node(node).containerd, name),
+    async keepsName(name, { root }) {
+      const list = ['--namespace', keptNamespace, 'images', 'ls', `name=="${name}"`]
+      for (const { containerd } of lab.nodes)
+        if ((await containerd.ctr(...list)).includes(root.digest)) return true
+      return false
+    },
     async evict(node, { config }) {
       using cri = openCri(lab.node(node).containerd.socket)
       await cri.removeImage(config.digest)

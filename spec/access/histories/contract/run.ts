@@ -35,6 +35,8 @@ export interface ContractWorld {
   ): Promise<string | undefined>
   /** Creates a container, so that the cluster keeps its image. */
   run(node: number, name: string): Promise<void>
+  /** Whether a kept copy of the image has this name. The list of images does not show that while a node has the name too. */
+  keepsName?(name: string, image: PlatformImage): Promise<boolean>
   fillDisk?(node: number): Promise<void>
   evict(node: number, image: PlatformImage): Promise<void>
   import(node: number, name: string, image: PlatformImage, outcome: Import['outcome']): Promise<void>
@@ -106,10 +108,18 @@ class ContractHistory {
     if (violation !== undefined) this.steps.push({ type: 'pull', ...pull })
     const pulled = build === undefined ? undefined : { repository: pull.repository, build }
     if (violation !== undefined || pulled === undefined || this.#oracle.isImported(pulled)) return violation
+    if (this.#runsContainers && 'tag' in pull && !isLoaded(pulled.build))
+      await this.#waitKeptTag(pull, pulled)
     await this.#world.evict(newcomer, this.#imageOf(pulled))
     this.#oracle.apply({ type: 'evict', node: newcomer, ...pulled })
     await this.#settle()
     return undefined
+  }
+
+  /** A build that is already kept gets a further tag only with the next plan. No kubelet collects a used image before that. */
+  async #waitKeptTag(pull: Pull, build: Build): Promise<void> {
+    const { keepsName, until } = this.#world
+    if (keepsName) await until(() => keepsName(this.#nameOf(pull), this.#imageOf(build)), grantMs)
   }
 
   async #perform(step: Exclude<Step, { type: 'pull' }>): Promise<void> {
