@@ -9,9 +9,13 @@ import type { Digest } from '../../lib/core/digest.ts'
 import type { PrefetchView } from '../../lib/core/ops-view.ts'
 import { SpoolState } from '../../lib/core/spool.ts'
 import { type DownloadSources, LayerDownloads } from '../../lib/prefetch/downloads.ts'
+import { chainedLayers } from '../../lib/prefetch/plan/layers.ts'
 import { stalledMs, type WantedBuild } from '../../lib/prefetch/plan/planner.ts'
 import { Prefetcher, type PrefetcherOptions } from '../../lib/prefetch/prefetcher.ts'
-import { unpackObstacle } from '../../lib/stores/containerd/snapshots.ts'
+import { ContainerdClient } from '../../lib/stores/containerd/client.ts'
+import { leasePrefetch } from '../../lib/stores/containerd/prefetch-leases.ts'
+import { Snapshots, unpackObstacle } from '../../lib/stores/containerd/snapshots.ts'
+import { hostPlatform } from '../../lib/system/host-platform.ts'
 import { createLogger } from '../../lib/system/logger.ts'
 import { MarkGossip } from '../prefetch/gossip.ts'
 import { fastestSnapshotter, startContainerd, type TestContainerd } from '../support/containerd.ts'
@@ -187,6 +191,18 @@ for (const release of await testedReleases())
       await snapshots('rm', 'extract-1 sha256:other')
       await node.reaches('ready')
       assert.equal((await stored()).length, 2 * image.layers.length)
+    })
+
+    it('leave no snapshot behind, whenever unpacking is aborted', async (t) => {
+      const client = new ContainerdClient(containerd.socket)
+      t.after(() => client.close())
+      const lease = await leasePrefetch(client, 'aborted', Date.now() + stalledMs, [])
+      // The blob is not stored, so no attempt can succeed.
+      const layer = chainedLayers(...documents, hostPlatform())?.[0] ?? assert.fail()
+      const unpacker = new Snapshots(client, snapshotter)
+      for (let delayMs = 0; delayMs < 20; delayMs++)
+        await assert.rejects(unpacker.unpack(layer, lease, AbortSignal.timeout(delayMs)))
+      assert.deepEqual(await stored(), [])
     })
 
     it('offer an unfinished layer only under its own name, and to one attempt of a pull', async () => {

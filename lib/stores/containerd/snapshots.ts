@@ -101,8 +101,10 @@ export class Snapshots {
       request: object,
     ) => {
       signal.throwIfAborted()
-      const timeoutMs = method.path === methods.apply.path ? applyTimeoutMs : snapshotTimeoutMs
-      return client.unary(method, request, criNamespace, timeoutMs, lease, signal)
+      // Containerd may complete a cancelled Prepare after the removal below, so only Apply is cancelled.
+      return method.path === methods.apply.path
+        ? client.unary(method, request, criNamespace, applyTimeoutMs, lease, signal)
+        : client.unary(method, request, criNamespace, snapshotTimeoutMs, lease)
     }
     try {
       const { mounts } = await call(methods.prepare, { snapshotter, key, parent, labels })
