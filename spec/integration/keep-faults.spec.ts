@@ -152,7 +152,7 @@ describe('kept copies after an upgrade from 0.9.0', {
       open.layers.map(({ size }) => size),
     )
 
-    assert.ok(await hasProblem(first, 'COPIES_MISSING'))
+    await eventually(() => hasProblem(first, 'COPIES_MISSING'), waiting)
     const options = [
       '--hosts-dir',
       join(first.starling.dir, 'certs.d'),
