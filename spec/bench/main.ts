@@ -2,6 +2,7 @@
  * `npm run bench [-- NAME …] [--part PART …] [--rounds N] [--registry open|token] [--quick] [--json FILE]` runs the named
  * benchmarks, or all by default. It prints a table for each, and then all results and the machine's specifications as
  * JSON. `--list` only lists the benchmarks. `--quick` shortens them at the expense of accuracy.
+ * Like the tests, it installs the Debian packages that the selected benchmarks need.
  */
 import { globSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
@@ -11,6 +12,7 @@ import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { formatSize } from '../../lib/core/units.ts'
 import { formatTable } from '../support/table.ts'
+import { installMissingPackages, packagesOf } from '../support/test-run/packages.ts'
 import { registryKinds } from '../support/upstream-registry.ts'
 import type { Benchmark, Table } from './benchmark.ts'
 
@@ -22,7 +24,13 @@ interface BenchmarkResult extends Table {
   readonly loadBefore: number
 }
 
+interface FoundBenchmark extends Benchmark {
+  /** The exporting file, relative to the project. */
+  readonly file: string
+}
+
 const print = (text: string) => process.stdout.write(`${text}\n`)
+const log = (line: string) => process.stderr.write(`  ${line}\n`)
 
 function isBenchmark(value: unknown): value is Benchmark {
   const candidate = value as Partial<Benchmark> | null
@@ -30,16 +38,17 @@ function isBenchmark(value: unknown): value is Benchmark {
 }
 
 /** Loads the benchmarks exported by the files in this directory. */
-async function findBenchmarks(): Promise<Benchmark[]> {
+async function findBenchmarks(): Promise<FoundBenchmark[]> {
   const files = globSync('*.ts', { cwd: import.meta.dirname }).sort()
-  const found: Benchmark[] = []
+  const found: FoundBenchmark[] = []
   for (const file of files) {
     if (file === basename(import.meta.filename) || file.endsWith('.spec.ts')) continue
     const module = (await import(pathToFileURL(join(import.meta.dirname, file)).href)) as Record<
       string,
       unknown
     >
-    found.push(...Object.values(module).filter(isBenchmark))
+    for (const benchmark of Object.values(module).filter(isBenchmark))
+      found.push({ ...benchmark, file: `spec/bench/${file}` })
   }
   return found
 }
@@ -97,21 +106,17 @@ async function main(): Promise<void> {
   const { quick, part: parts } = values
   const rounds =
     values.rounds === undefined ? undefined : Math.max(1, Number.parseInt(values.rounds, 10) || 1)
+  const selected = all.filter(({ name }) => positionals.length === 0 || positionals.includes(name))
+  await installMissingPackages(packagesOf(selected.map(({ file }) => file)), log)
   const machine = machineFacts()
   print(formatTable(['machine', ''], Object.entries(machine)))
   const results: BenchmarkResult[] = []
-  for (const benchmark of all) {
-    if (positionals.length > 0 && !positionals.includes(benchmark.name)) continue
+  for (const benchmark of selected) {
     print(`\n# ${benchmark.name}: ${benchmark.title}\n`)
     const loadBefore = loadavg()[0] ?? 0
     const startedMs = performance.now()
     try {
-      const found = await benchmark.run((line) => process.stderr.write(`  ${line}\n`), {
-        quick,
-        parts,
-        rounds,
-        registryKind,
-      })
+      const found = await benchmark.run(log, { quick, parts, rounds, registryKind })
       const durationMs = Math.round(performance.now() - startedMs)
       for (const table of Array.isArray(found) ? (found as readonly Table[]) : [found as Table]) {
         results.push({ name: benchmark.name, title: benchmark.title, durationMs, loadBefore, ...table })
