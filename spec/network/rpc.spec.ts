@@ -222,6 +222,8 @@ test('a request to an unresponsive handler times out', async (t) => {
     await delay(60_000, undefined, { ref: false })
     yield Uint8Array.of(1)
   })
+  // The timeout also covers a handshake, which can take longer on a busy machine.
+  await a.host.connect(b.endpoint, 5_000)
   await assert.rejects(
     a.host.request(b.peerId, rpcProtocols.probe, new Uint8Array(), { ...options, timeoutMs: 200 }),
     { code: 'PEER_UNREACHABLE', message: /no response within 200 ms/ },
