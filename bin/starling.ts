@@ -10,8 +10,10 @@ for (const stream of [process.stdout, process.stderr]) {
 }
 const argv = process.argv.slice(2)
 function loadMain() {
-  if (argv[0] === 'agent' || argv[0] === 'server') return import('../lib/cli/node-main.ts')
-  return argv[0] === 'installer' ? import('../lib/cli/installer/main.ts') : import('../lib/cli/main.ts')
+  if (argv[0] === 'agent' || argv[0] === 'server') return import('../lib/tools/cli/node-main.ts')
+  return argv[0] === 'installer'
+    ? import('../lib/tools/cli/installer/main.ts')
+    : import('../lib/tools/cli/main.ts')
 }
 const { main } = await loadMain()
 await main(argv, {

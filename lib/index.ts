@@ -8,15 +8,21 @@
  *     await node.stop()
  */
 
-export type { ConfigDocument } from './config/config-document.ts'
-export { type ParseConfigOptions, parseConfig } from './config/config-file.ts'
-export { readConfig } from './config/config-files.ts'
-export { type CreateConfigOptions, createConfig } from './config/create-config.ts'
-export type { RegistriesDocument } from './config/registries-schema.ts'
-export type { RegistrySummary } from './core/cluster.ts'
-export type { NodeConfig } from './core/config.ts'
-export type { StoreStatus } from './core/content-store.ts'
-export { describeError, type ErrorCode, errorCodes, StarlingError, StarlingErrors } from './core/errors.ts'
+export type { ConfigDocument } from './base/config/config-document.ts'
+export { type ParseConfigOptions, parseConfig } from './base/config/config-file.ts'
+export { readConfig } from './base/config/config-files.ts'
+export { type CreateConfigOptions, createConfig } from './base/config/create-config.ts'
+export type { RegistriesDocument } from './base/config/registries-schema.ts'
+export type { RegistrySummary } from './base/core/cluster.ts'
+export type { NodeConfig } from './base/core/config.ts'
+export type { StoreStatus } from './base/core/content-store.ts'
+export {
+  describeError,
+  type ErrorCode,
+  errorCodes,
+  StarlingError,
+  StarlingErrors,
+} from './base/core/errors.ts'
 export type {
   ImageView,
   NodeView,
@@ -26,10 +32,15 @@ export type {
   StatusView,
   WhereCode,
   WhereView,
-} from './core/ops-view.ts'
-export type { Logger } from './core/ports.ts'
-export type { Problem, ProblemCode } from './core/problems.ts'
+} from './base/core/ops-view.ts'
+export type { Logger } from './base/core/ports.ts'
+export type { Problem, ProblemCode } from './base/core/problems.ts'
+export { createLogger } from './base/system/logger.ts'
+export { version } from './base/system/version.ts'
+export {
+  type InitTrustOptions,
+  type InitTrustResult,
+  initTrust,
+  type TrustNode,
+} from './cluster/trust/init.ts'
 export { type RunningNode, startNode } from './node/node.ts'
-export { createLogger } from './system/logger.ts'
-export { version } from './system/version.ts'
-export { type InitTrustOptions, type InitTrustResult, initTrust, type TrustNode } from './trust/init.ts'

@@ -5,10 +5,10 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { configJsonSchema, containerdStore } from '../lib/config/config-schema.ts'
-import { type TextFormatName, textFormats } from '../lib/config/formats.ts'
-import type { Schema } from '../lib/config/schema-parts.ts'
-import { parseDurationMs, parseSizeBytes, sizeUnits } from '../lib/core/units.ts'
+import { configJsonSchema, containerdStore } from '../lib/base/config/config-schema.ts'
+import { type TextFormatName, textFormats } from '../lib/base/config/formats.ts'
+import type { Schema } from '../lib/base/config/schema-parts.ts'
+import { parseDurationMs, parseSizeBytes, sizeUnits } from '../lib/base/core/units.ts'
 import { projectDir } from '../spec/support/project.ts'
 
 export const valuesSchemaFile = join(projectDir, 'deploy', 'helm', 'starling', 'values.schema.json')

@@ -2,9 +2,9 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command } from 'commander'
-import { addNodeOptions } from '../lib/cli/find-node.ts'
-import { createProgram } from '../lib/cli/main.ts'
-import { outputOption } from '../lib/cli/output.ts'
+import { addNodeOptions } from '../lib/tools/cli/find-node.ts'
+import { createProgram } from '../lib/tools/cli/main.ts'
+import { outputOption } from '../lib/tools/cli/output.ts'
 import { projectDir } from '../spec/support/project.ts'
 
 export const commandReferenceFile = join(projectDir, 'docs', 'commands.md')

@@ -1,6 +1,6 @@
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { pausePrograms } from '../lib/kubernetes/pre-pull/pause-program.ts'
+import { pausePrograms } from '../lib/adapters/kubernetes/pre-pull/pause-program.ts'
 
 /** Writes `pause-x64` and `pause-arm64`. Manifests that users have saved from versions up to 0.6.0 copy these files. */
 export async function writePausePrograms(directory: string): Promise<void> {

@@ -1,8 +1,8 @@
-import type { Clock, Service } from '../core/ports.ts'
-import { type Problem, problem } from '../core/problems.ts'
-import { cpuCgroups, cpuLimit, throttledMs } from '../system/cpu-cgroups.ts'
-import { deploymentKind } from '../system/deployment-kind.ts'
-import { Poll } from '../system/poll.ts'
+import type { Clock, Service } from '../base/core/ports.ts'
+import { type Problem, problem } from '../base/core/problems.ts'
+import { cpuCgroups, cpuLimit, throttledMs } from '../base/system/cpu-cgroups.ts'
+import { deploymentKind } from '../base/system/deployment-kind.ts'
+import { Poll } from '../base/system/poll.ts'
 
 const intervalMs = 5_000
 /** Short bursts reach any limit. Throttling for this share of an interval delays pulls noticeably. */

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { isMirrored, type MirrorSet, type RegistrySummary } from '../core/cluster.ts'
-import type { RegistryControl } from '../core/lookup.ts'
+import { isMirrored, type MirrorSet, type RegistrySummary } from '../base/core/cluster.ts'
+import type { RegistryControl } from '../base/core/lookup.ts'
 
 /** The longest time for which the previous network keeps handling lookups. */
 const maxWaitMs = 10_000

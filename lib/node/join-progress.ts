@@ -1,7 +1,7 @@
-import type { RegistrySummary } from '../core/cluster.ts'
-import { isReachable } from '../core/peer.ts'
-import type { Clock } from '../core/ports.ts'
-import type { PeerNetwork } from './peer-network-parts.ts'
+import type { RegistrySummary } from '../base/core/cluster.ts'
+import { isReachable } from '../base/core/peer.ts'
+import type { Clock } from '../base/core/ports.ts'
+import type { PeerNetwork } from '../mirror/wiring/peer-network-parts.ts'
 
 /** For this long after starting, a node waits for a complete catalog and for a peer that is not new itself. */
 const strictMs = 5_000

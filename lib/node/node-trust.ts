@@ -1,17 +1,20 @@
 // Connects a node with the services that issue and rotate its keys.
 
-import type { CredentialSet } from '../core/credentials.ts'
-import { isReachable } from '../core/peer.ts'
-import type { OwnCertificatesOptions } from '../supervisor/own-certificates.ts'
-import type { PeerNetwork } from './peer-network-parts.ts'
+import type { CredentialSet } from '../base/core/credentials.ts'
+import { isReachable } from '../base/core/peer.ts'
+import type { OwnCertificatesOptions } from '../cluster/supervisor/own-certificates.ts'
+import type { PeerNetwork } from '../mirror/wiring/peer-network-parts.ts'
 
 /** Maintains the trust files of a node with `trust.authority` or `trust.kubelet`. */
 export async function keepIssuedFiles(options: OwnCertificatesOptions & { readonly signal: AbortSignal }) {
   const { trustAuthority, trustKubelet } = options.config
   if (trustAuthority !== undefined)
-    return (await import('../supervisor/own-certificates.ts')).keepOwnCertificates(trustAuthority, options)
+    return (await import('../cluster/supervisor/own-certificates.ts')).keepOwnCertificates(
+      trustAuthority,
+      options,
+    )
   if (trustKubelet === undefined) return undefined
-  return (await import('../supervisor/kubelet-certificates.ts')).keepKubeletCertificates(
+  return (await import('../cluster/supervisor/kubelet-certificates.ts')).keepKubeletCertificates(
     trustKubelet,
     options,
   )

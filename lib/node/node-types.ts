@@ -1,6 +1,6 @@
-import type { NodeView } from '../core/ops-view.ts'
-import type { Endpoint, ExpectedNodes } from '../core/peer.ts'
-import type { ListPods } from '../core/pods.ts'
+import type { NodeView } from '../base/core/ops-view.ts'
+import type { Endpoint, ExpectedNodes } from '../base/core/peer.ts'
+import type { ListPods } from '../base/core/pods.ts'
 
 export interface StartOptions {
   /** The configuration file to watch for changes. */

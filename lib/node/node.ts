@@ -1,47 +1,47 @@
 // The composition root. It creates a node's services, connects them, and starts and stops them in order.
 
-import { readConfig } from '../config/config-files.ts'
-import { createHostsTomlSync } from '../config/hosts/hosts-toml-sync.ts'
-import { upstreamHosts } from '../config/hosts/upstream-hosts.ts'
-import { createSettingsWatcher } from '../config/settings-watcher.ts'
-import { createContainerdWatch } from '../containerd-config/containerd-watch.ts'
-import type { NodeConfig } from '../core/config.ts'
-import { StarlingError } from '../core/errors.ts'
-import type { NodeView } from '../core/ops-view.ts'
-import type { Logger } from '../core/ports.ts'
-import { problemsOf } from '../core/problems.ts'
-import { createValue } from '../core/value.ts'
-import { ImportRequests } from '../import/cluster/import-requests.ts'
-import { createImagesFolder } from '../import/images-folder.ts'
-import { createMetrics } from '../ops/metrics.ts'
-import { createProbeServer } from '../ops/probe-server.ts'
-import { createOpsServer } from '../ops/server.ts'
-import { peerActions } from '../routing/quarantine/release.ts'
-import { RecentRequests } from '../routing/recent-requests.ts'
-import { createSystemRng, systemClock } from '../system/clock.ts'
-import { lockDataDir } from '../system/data-dir.ts'
-import { ServiceStack } from '../system/service-stack.ts'
-import { loadCredentials } from '../trust/files.ts'
-import { RegistryClient } from '../upstream/registry-client.ts'
-import { createUpstreamReach } from '../upstream/upstream-reach.ts'
+import { createContainerdWatch } from '../adapters/containerd-config/containerd-watch.ts'
+import { RegistryClient } from '../adapters/upstream/registry-client.ts'
+import { createUpstreamReach } from '../adapters/upstream/upstream-reach.ts'
+import { readConfig } from '../base/config/config-files.ts'
+import { createHostsTomlSync } from '../base/config/hosts/hosts-toml-sync.ts'
+import { upstreamHosts } from '../base/config/hosts/upstream-hosts.ts'
+import { createSettingsWatcher } from '../base/config/settings-watcher.ts'
+import type { NodeConfig } from '../base/core/config.ts'
+import { StarlingError } from '../base/core/errors.ts'
+import type { NodeView } from '../base/core/ops-view.ts'
+import type { Logger } from '../base/core/ports.ts'
+import { problemsOf } from '../base/core/problems.ts'
+import { createValue } from '../base/core/value.ts'
+import { createSystemRng, systemClock } from '../base/system/clock.ts'
+import { lockDataDir } from '../base/system/data-dir.ts'
+import { ServiceStack } from '../base/system/service-stack.ts'
+import { createCopyGuard } from '../cluster/peers/copy-guard.ts'
+import { loadCredentials } from '../cluster/trust/files.ts'
+import { createDiskWatch, watchedDisks } from '../images/copies/disk-watch.ts'
+import { ImportRequests } from '../images/import/cluster/import-requests.ts'
+import { createImagesFolder } from '../images/import/images-folder.ts'
+import { createClusterImports } from '../images/import/imports.ts'
+import { createKeptImages } from '../images/keep/keep.ts'
+import { LazyCopies } from '../images/lazy/lazy-copies.ts'
+import { NodePrefetch } from '../images/prefetch/prefetch.ts'
+import { createNodeSpread } from '../images/spread/spread.ts'
+import { peerActions } from '../mirror/routing/quarantine/release.ts'
+import { RecentRequests } from '../mirror/routing/recent-requests.ts'
+import type { NetworkObserver, PeerNetwork } from '../mirror/wiring/peer-network-parts.ts'
 import { createActivity } from './activity.ts'
-import { createCopyGuard } from './copy-guard.ts'
 import { createCpuWatch } from './cpu-watch.ts'
-import { createDiskWatch, watchedDisks } from './disk-watch.ts'
-import { createClusterImports } from './imports.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
-import { createKeptImages } from './keep.ts'
-import { LazyCopies } from './lazy-copies.ts'
 import { isEmpty, Mirror } from './mirror.ts'
 import { keepIssuedFiles, listsItself, presenceIn } from './node-trust.ts'
 import type { RunningNode, StartOptions } from './node-types.ts'
 import { combineObservers } from './observer.ts'
+import { createMetrics } from './ops/metrics.ts'
+import { createProbeServer } from './ops/probe-server.ts'
+import { createOpsServer } from './ops/server.ts'
 import { outageActions } from './outages.ts'
-import type { NetworkObserver, PeerNetwork } from './peer-network-parts.ts'
 import { createPodWatch } from './pod-watch.ts'
-import { NodePrefetch } from './prefetch.ts'
 import { untilReady } from './readiness.ts'
-import { createNodeSpread } from './spread.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
 import { PullDiagnostics } from './status/pull-diagnostics.ts'
@@ -88,7 +88,7 @@ export async function startNode(
     const common = { config, clock, rng, log, metrics }
     const server =
       role === 'server'
-        ? await (await import('../supervisor/cluster-server.ts')).openClusterServer({
+        ? await (await import('../cluster/supervisor/cluster-server.ts')).openClusterServer({
             ...common,
             metricsText: () => view.metrics(),
             presence: () => presenceIn(network()),
@@ -98,7 +98,7 @@ export async function startNode(
     if (server !== undefined) await running.start(server)
     const agent =
       server !== undefined || config.join !== undefined
-        ? await (await import('../supervisor/cluster-agent.ts')).openClusterAgent({
+        ? await (await import('../cluster/supervisor/cluster-agent.ts')).openClusterAgent({
             ...common,
             connection: server?.connection,
             signal,
@@ -121,7 +121,7 @@ export async function startNode(
       ...common,
       usedRegistries: () => network()?.tags.usedRegistries() ?? [],
       async askHostsSupport(config) {
-        const { askHostsSupport } = await import('../containerd-config/running-containerd.ts')
+        const { askHostsSupport } = await import('../adapters/containerd-config/running-containerd.ts')
         return askHostsSupport(config)
       },
     })

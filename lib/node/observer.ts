@@ -1,6 +1,6 @@
-import { backgroundRequestId } from '../copies/background.ts'
-import { withoutKept } from '../core/store-view.ts'
-import type { NetworkObserver } from './peer-network-parts.ts'
+import { withoutKept } from '../base/core/store-view.ts'
+import { backgroundRequestId } from '../images/copies/background.ts'
+import type { NetworkObserver } from '../mirror/wiring/peer-network-parts.ts'
 
 type Observers = readonly Partial<NetworkObserver>[]
 

@@ -3,14 +3,14 @@
 import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { NodeConfig } from '../core/config.ts'
-import type { StoreChange } from '../core/content-store.ts'
-import { isDigest } from '../core/digest.ts'
-import { describeError } from '../core/errors.ts'
-import type { Logger, Service } from '../core/ports.ts'
-import { type Problem, problem, problemsOf } from '../core/problems.ts'
-import type { PodName } from '../stores/containerd/pod-pins.ts'
-import { Poll } from '../system/poll.ts'
+import type { PodName } from '../adapters/stores/containerd/pod-pins.ts'
+import type { NodeConfig } from '../base/core/config.ts'
+import type { StoreChange } from '../base/core/content-store.ts'
+import { isDigest } from '../base/core/digest.ts'
+import { describeError } from '../base/core/errors.ts'
+import type { Logger, Service } from '../base/core/ports.ts'
+import { type Problem, problem, problemsOf } from '../base/core/problems.ts'
+import { Poll } from '../base/system/poll.ts'
 
 const programIntervalMs = 5_000
 /** A deleted image triggers a check at once. The interval covers moved tags and failed attempts. */
@@ -70,9 +70,9 @@ export function createPodWatch({ store, env, log }: PodWatchOptions): PodWatch {
 
   async function keepImages(socket: string, pod: PodName): Promise<void> {
     isQueued = false
-    const { ContainerdClient } = await import('../stores/containerd/client.ts')
-    const { pinPodImages, restorePodImage } = await import('../stores/containerd/pod-pins.ts')
-    const { readStartupImages } = await import('../kubernetes/startup-images.ts')
+    const { ContainerdClient } = await import('../adapters/stores/containerd/client.ts')
+    const { pinPodImages, restorePodImage } = await import('../adapters/stores/containerd/pod-pins.ts')
+    const { readStartupImages } = await import('../adapters/kubernetes/startup-images.ts')
     if (stopped.signal.aborted) return
     const client = new ContainerdClient(socket)
     const close = () => client.close()

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { NodeView } from '../core/ops-view.ts'
+import type { NodeView } from '../base/core/ops-view.ts'
 
 const readyPollMs = 50
 

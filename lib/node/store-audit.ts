@@ -1,6 +1,6 @@
-import type { ContentStore } from '../core/content-store.ts'
-import { describeError } from '../core/errors.ts'
-import type { Clock, Logger } from '../core/ports.ts'
+import type { ContentStore } from '../base/core/content-store.ts'
+import { describeError } from '../base/core/errors.ts'
+import type { Clock, Logger } from '../base/core/ports.ts'
 
 /** The minimum time between store scans that missing blobs trigger. */
 const minAuditGapMs = 2_000

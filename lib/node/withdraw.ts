@@ -1,11 +1,11 @@
 // Removes the mirror from hosts.toml while this node cannot serve pulls: while it waits for a server at startup, or after a failed start.
 
-import { configureHosts, hasBrokenMirrorEntry } from '../config/hosts/configure.ts'
-import { removeDefaultCopies } from '../config/hosts/stopped-hosts.ts'
-import type { NodeConfig } from '../core/config.ts'
-import { describeError } from '../core/errors.ts'
-import type { Logger } from '../core/ports.ts'
-import { readSharedRegistries } from '../supervisor/shared-registries.ts'
+import { configureHosts, hasBrokenMirrorEntry } from '../base/config/hosts/configure.ts'
+import { removeDefaultCopies } from '../base/config/hosts/stopped-hosts.ts'
+import type { NodeConfig } from '../base/core/config.ts'
+import { describeError } from '../base/core/errors.ts'
+import type { Logger } from '../base/core/ports.ts'
+import { readSharedRegistries } from '../cluster/supervisor/shared-registries.ts'
 
 /** Removes the mirror from the hosts.toml files that the node manages, if its entry makes pulls fail. Never rejects. */
 export async function withdrawIfBroken(config: NodeConfig, log: Logger): Promise<void> {
@@ -28,7 +28,7 @@ export async function withdrawAfterFailedStart(config: NodeConfig, log: Logger):
     return void (await removal.catch(() => {}))
   }
   await withdraw(config, log)
-  const { removeUnusedKeys } = await import('../supervisor/own-certificates.ts')
+  const { removeUnusedKeys } = await import('../cluster/supervisor/own-certificates.ts')
   await removeUnusedKeys(config).catch((error: unknown) =>
     log.warn({ error: describeError(error) }, "cannot remove this node's keys"),
   )
@@ -42,7 +42,7 @@ async function withdraw(config: NodeConfig, log: Logger): Promise<void> {
       registries: await readSharedRegistries(config),
       withoutMirror: true,
       askHostsSupport: async () =>
-        (await import('../containerd-config/running-containerd.ts')).askHostsSupport(config),
+        (await import('../adapters/containerd-config/running-containerd.ts')).askHostsSupport(config),
     })
     if (changes.length > 0) log.info({ certsDir }, 'removed the mirror from hosts.toml')
   } catch (error) {

@@ -1,6 +1,6 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parseReference } from '../../lib/core/reference.ts'
+import { parseReference } from '../../lib/base/core/reference.ts'
 import type { ClusterNode } from '../../spec/support/cluster/node-process.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../../spec/support/containerd.ts'
 import { installedContainerd } from '../../spec/support/containerd-release.ts'

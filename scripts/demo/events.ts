@@ -1,7 +1,7 @@
 import { createInterface } from 'node:readline'
 import { setTimeout as delay } from 'node:timers/promises'
-import { describeError } from '../../lib/core/errors.ts'
-import { formatSize } from '../../lib/core/units.ts'
+import { describeError } from '../../lib/base/core/errors.ts'
+import { formatSize } from '../../lib/base/core/units.ts'
 import type { ClusterNode } from '../../spec/support/cluster/node-process.ts'
 import { publish, type Scene } from './pulls.ts'
 

@@ -1,6 +1,6 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { forwardPage } from '../../lib/ops/page/forward.ts'
+import { forwardPage } from '../../lib/node/ops/page/forward.ts'
 import { Browser } from '../../spec/support/browser.ts'
 import { smallPng } from '../../spec/support/small-png.ts'
 import { publish, type Scene } from './pulls.ts'

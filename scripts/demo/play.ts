@@ -1,5 +1,5 @@
-import type { PeerView } from '../../lib/core/ops-view.ts'
-import { formatSize } from '../../lib/core/units.ts'
+import type { PeerView } from '../../lib/base/core/ops-view.ts'
+import { formatSize } from '../../lib/base/core/units.ts'
 import { waitHolders } from '../../spec/support/cluster/views.ts'
 import type { Cluster } from '../../spec/support/cluster.ts'
 import { eventually } from '../../spec/support/eventually.ts'

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { MirrorClient } from '../../lib/copies/mirror-client.ts'
+import { MirrorClient } from '../../lib/images/copies/mirror-client.ts'
 import type { ClusterNode } from '../../spec/support/cluster/node-process.ts'
 import { plainHost, type SmallContainerd, startSmallContainerd } from '../../spec/support/small-containerd.ts'
 import type { DemoStores } from './stores.ts'

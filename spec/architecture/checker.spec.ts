@@ -36,10 +36,10 @@ describe('the architecture checker', () => {
   })
 
   for (const [from, to] of [
-    ['lib/core/a.ts', '../membership/b.ts'],
-    ['lib/membership/a.ts', '../catalog/b.ts'],
-    ['lib/registry/a.ts', '../network/b.ts'],
-    ['lib/trust/a.ts', '../node/b.ts'],
+    ['lib/base/core/a.ts', '../membership/b.ts'],
+    ['lib/cluster/membership/a.ts', '../catalog/b.ts'],
+    ['lib/mirror/registry/a.ts', '../network/b.ts'],
+    ['lib/cluster/trust/a.ts', '../node/b.ts'],
     ['lib/node/a.ts', '../cli/b.ts'],
     ['lib/node/a.ts', '../index.ts'],
     ['lib/node/a.ts', '../../spec/support/b.ts'],
@@ -53,7 +53,7 @@ describe('the architecture checker', () => {
 
   it('allows imports from lower layers', () => {
     const files = [
-      file('lib/registry/a.ts', "import { x } from '../core/b.ts'\nimport { y } from '../trust/c.ts'"),
+      file('lib/mirror/registry/a.ts', "import { x } from '../core/b.ts'\nimport { y } from '../trust/c.ts'"),
       file('lib/node/a.ts', "import { x } from '../registry/a.ts'\nimport { y } from './c.ts'"),
       file('bin/starling.ts', "import { x } from '../lib/cli/main.ts'"),
     ]
@@ -62,9 +62,9 @@ describe('the architecture checker', () => {
 
   it('finds cycles, including type-only and indirect ones', () => {
     const files = [
-      file('lib/core/a.ts', "import { b } from './b.ts'"),
-      file('lib/core/b.ts', "import type { C } from './c.ts'"),
-      file('lib/core/c.ts', "import { a } from './a.ts'"),
+      file('lib/base/core/a.ts', "import { b } from './b.ts'"),
+      file('lib/base/core/b.ts', "import type { C } from './c.ts'"),
+      file('lib/base/core/c.ts', "import { a } from './a.ts'"),
     ]
     assert.equal(importCycles(files).length, 1)
     assert.deepEqual(importCycles(files.slice(0, 2)), [])
@@ -85,24 +85,24 @@ describe('the architecture checker', () => {
     `const text = \`\${process.pid}\``,
   ]) {
     it(`rejects in a pure directory: ${bad}`, () => {
-      assert.equal(purityViolations([file('lib/catalog/replica/a.ts', bad)]).length, 1)
-      assert.deepEqual(purityViolations([file('lib/network/a.ts', bad)]), [])
+      assert.equal(purityViolations([file('lib/cluster/catalog/replica/a.ts', bad)]).length, 1)
+      assert.deepEqual(purityViolations([file('lib/cluster/network/a.ts', bad)]), [])
     })
   }
 
   it('allows computations, strings and comments in a pure directory', () => {
     const text = "import { hash } from 'node:crypto'\n// Date.now() is not used\nconst text = 'process.env'"
-    assert.deepEqual(purityViolations([file('lib/catalog/replica/a.ts', text)]), [])
+    assert.deepEqual(purityViolations([file('lib/cluster/catalog/replica/a.ts', text)]), [])
   })
 
   it('flags only barrel files', () => {
     const files = [
-      file('lib/core/a.ts', "// all\nexport { b } from './b.ts'\nexport type { C } from './c.ts'\n"),
-      file('lib/core/b.ts', "export * from './b.ts'\nexport const x = 1\n"),
-      file('lib/core/c.ts', "import { b } from './b.ts'\nexport const x = b\n"),
+      file('lib/base/core/a.ts', "// all\nexport { b } from './b.ts'\nexport type { C } from './c.ts'\n"),
+      file('lib/base/core/b.ts', "export * from './b.ts'\nexport const x = 1\n"),
+      file('lib/base/core/c.ts', "import { b } from './b.ts'\nexport const x = b\n"),
       file('lib/index.ts', "export { b } from './core/b.ts'\n"),
     ]
-    assert.deepEqual(barrels(files), ['lib/core/a.ts', 'lib/core/b.ts'])
+    assert.deepEqual(barrels(files), ['lib/base/core/a.ts', 'lib/base/core/b.ts'])
   })
 
   it('finds long files, invalid file names and forbidden text', () => {
@@ -111,10 +111,10 @@ describe('the architecture checker', () => {
       1,
     )
     assert.deepEqual(tooLong([file('c.ts', '/** A comment. */\nx\n'.repeat(maxLines))]), [])
-    assert.deepEqual(badNames(['lib/core/byte-range.ts', 'lib/core/byteRange.ts', 'lib/a_b/c.spec.ts']), [
-      'lib/core/byteRange.ts',
-      'lib/a_b/c.spec.ts',
-    ])
+    assert.deepEqual(
+      badNames(['lib/base/core/byte-range.ts', 'lib/base/core/byteRange.ts', 'lib/a_b/c.spec.ts']),
+      ['lib/base/core/byteRange.ts', 'lib/a_b/c.spec.ts'],
+    )
     const bad = [`// ${'TO'}DO: later`, `const x = '/${'home'}/me/x'`, `/${'work'}/x`]
     assert.equal(textViolations(bad.map((text) => file('a.ts', text))).length, bad.length)
     assert.deepEqual(textViolations([file('a.ts', 'methodology of homework/tests')]), [])

@@ -25,21 +25,21 @@ const layers: readonly (readonly string[])[] = [
 ]
 
 const pureFolders = [
-  'lib/core/',
-  'lib/access/rules/',
-  'lib/tags/rules/',
-  'lib/membership/machine/',
-  'lib/catalog/replica/',
-  'lib/flights/planner/',
-  'lib/registry/transfer/plan/',
-  'lib/routing/ranking/',
-  'lib/copies/plan/',
-  'lib/spread/plan/',
-  'lib/import/desired/',
-  'lib/keep/plan/',
-  'lib/prefetch/plan/',
-  'lib/kubernetes/pre-pull/',
-  'lib/cluster-installer/plan/',
+  'lib/base/core/',
+  'lib/mirror/access/rules/',
+  'lib/mirror/tags/rules/',
+  'lib/cluster/membership/machine/',
+  'lib/cluster/catalog/replica/',
+  'lib/mirror/flights/planner/',
+  'lib/mirror/registry/transfer/plan/',
+  'lib/mirror/routing/ranking/',
+  'lib/images/copies/plan/',
+  'lib/images/spread/plan/',
+  'lib/images/import/desired/',
+  'lib/images/keep/plan/',
+  'lib/images/prefetch/plan/',
+  'lib/adapters/kubernetes/pre-pull/',
+  'lib/tools/cluster-installer/plan/',
 ]
 
 /** `core`, `membership`, …, `bin`. Undefined for lib/index.ts and for files outside the product. */

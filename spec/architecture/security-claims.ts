@@ -2,40 +2,54 @@
 export const securityClaims: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   'private-images': {
     'The registry authorizes each pull, and layers come from peers': ['integration/private-images'],
-    'Each mode follows its rules in any history': ['access/histories', 'integration/private-credentials'],
+    'Each mode follows its rules in any history': [
+      'mirror/access/histories',
+      'integration/private-credentials',
+    ],
     'A pull that fails without Starling succeeds only for a public or imported image': [
-      'access/contract',
+      'mirror/access/contract',
       'integration/pull-contract',
     ],
-    'A kept copy changes no access': ['access/outage-contract', 'integration/keep'],
+    'A kept copy changes no access': ['mirror/access/outage-contract', 'integration/keep'],
     'Private content is served only under its own name': [
-      'routing/private-images',
-      'routing/registry-of-digest',
+      'mirror/routing/private-images',
+      'mirror/routing/registry-of-digest',
     ],
   },
   'why-an-image-is-public': {
-    'Each grant ends with its basis': ['access/bases', 'access/contract', 'integration/pull-contract'],
+    'Each grant ends with its basis': [
+      'mirror/access/bases',
+      'mirror/access/contract',
+      'integration/pull-contract',
+    ],
   },
   'registries-without-endpoints': {
-    'Blocking a registry opens no image that it has refused': ['access/bases', 'integration/pull-contract'],
+    'Blocking a registry opens no image that it has refused': [
+      'mirror/access/bases',
+      'integration/pull-contract',
+    ],
   },
   'shared-layers': {
     'A private layer goes only to private images of its owner': [
-      'access/common-layers',
-      'access/histories',
+      'mirror/access/common-layers',
+      'mirror/access/histories',
       'integration/private-credentials',
     ],
   },
   'imports-and-builds': {
-    "A push ends a build's grant on every node": ['access/grants', 'access/histories', 'integration/docker'],
+    "A push ends a build's grant on every node": [
+      'mirror/access/grants',
+      'mirror/access/histories',
+      'integration/docker',
+    ],
   },
   'automatic-detection': {
     'An image is private without evidence that it is public': [
       'integration/private-auto',
-      'access/open-images',
-      'upstream/registry-client',
+      'mirror/access/open-images',
+      'adapters/upstream/registry-client',
     ],
-    'Held images are classified in the background': ['access/held-images'],
+    'Held images are classified in the background': ['mirror/access/held-images'],
     "Only containerd's hosts are contacted": ['integration/registry-hosts'],
   },
   'images-that-the-registry-lacks': {
@@ -43,60 +57,64 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   'registry-outages': {
     'only namespaces with a record get a private image': [
-      'access/namespaces',
+      'mirror/access/namespaces',
       'integration/kubernetes-outage',
     ],
     'Only a proof of an outage counts, and no text of a tenant': [
-      'access/rules/pull-errors',
-      'access/silent-registries',
-      'access/declared-outages',
+      'mirror/access/rules/pull-errors',
+      'mirror/access/silent-registries',
+      'mirror/access/declared-outages',
       'integration/kubernetes-outage-faults',
     ],
     'Each image shows whether it needs its registry': ['integration/private-auto'],
     'Private images are served only by choice, and only while the registry is down': [
-      'access/public-settings',
-      'upstream/classify',
+      'mirror/access/public-settings',
+      'adapters/upstream/classify',
     ],
   },
   'proxy-and-company-ca': {
-    'Requests trust the same certificates as containerd': ['upstream/certificates'],
-    "Requests follow containerd's proxy rules": ['upstream/proxy-for'],
+    'Requests trust the same certificates as containerd': ['adapters/upstream/certificates'],
+    "Requests follow containerd's proxy rules": ['adapters/upstream/proxy-for'],
   },
   'detecting-misconfiguration': {
     'Status and the metric report each reason': ['integration/private-auto', 'node/status/private-problems'],
-    'Check reports exposed images and open endpoints': ['check/private-check'],
+    'Check reports exposed images and open endpoints': ['tools/check/private-check'],
   },
   'excluding-images': {
-    'Patterns are matched in linear time': ['config/reference-pattern'],
-    'Excluded content is not shared': ['integration/registries-tags', 'routing/excluded-pulls'],
+    'Patterns are matched in linear time': ['base/config/reference-pattern'],
+    'Excluded content is not shared': ['integration/registries-tags', 'mirror/tags/excluded-pulls'],
   },
   'installation-methods': {
-    'Join tokens': ['supervisor/joining', 'integration/revocation'],
-    'Static certificates': ['integration/gates', 'spread/order'],
+    'Join tokens': ['cluster/supervisor/joining', 'integration/revocation'],
+    'Static certificates': ['integration/gates', 'images/spread/order'],
     'The chart': ['packaging/chart', 'integration/kubernetes'],
     'Only kubelets are accepted, under their own names': [
       'integration/kubelet-certificates',
-      'trust/kubelet-names',
+      'cluster/trust/kubelet-names',
     ],
   },
   'what-pods-and-other-unauthenticated-clients-can-reach': {
     'Gossip and the registry API reveal nothing': ['integration/gates'],
-    'The join API reveals only the CA certificates': ['supervisor/endpoint'],
-    'The health port reveals only readiness and metrics': ['ops/probe-server'],
-    'The plain mirror serves no private image': ['routing/private-images'],
-    'Floods lock no member out': ['integration/flood', 'integration/strangers', 'supervisor/slow-clients'],
+    'The join API reveals only the CA certificates': ['cluster/supervisor/endpoint'],
+    'The health port reveals only readiness and metrics': ['node/ops/probe-server'],
+    'The plain mirror serves no private image': ['mirror/routing/private-images'],
+    'Floods lock no member out': [
+      'integration/flood',
+      'integration/strangers',
+      'cluster/supervisor/slow-clients',
+    ],
   },
   'what-stolen-credentials-allow': {
     'The PSK': ['integration/gates'],
-    'A node token': ['supervisor/joining'],
-    "A node's keys": ['integration/gates', 'supervisor/endpoint'],
-    'The CA keys and the PSK': ['spread/order', 'spread/service'],
-    'A server token': ['supervisor/revoked', 'integration/ways-back'],
-    'A backup': ['trust/join-token'],
+    'A node token': ['cluster/supervisor/joining'],
+    "A node's keys": ['integration/gates', 'cluster/supervisor/endpoint'],
+    'The CA keys and the PSK': ['images/spread/order', 'images/spread/service'],
+    'A server token': ['cluster/supervisor/revoked', 'integration/ways-back'],
+    'A backup': ['cluster/trust/join-token'],
   },
   'malicious-members': {
     'Containerd stores no corrupt content': ['integration/lying-containerd'],
-    'Quarantine needs verified evidence': ['registry/integrity/dispute'],
+    'Quarantine needs verified evidence': ['mirror/registry/integrity/dispute'],
     'A failed transfer resumes': ['integration/transfer-faults'],
     "A peer's responses never reach containerd, and peers get no credentials": ['integration/peer-responses'],
   },
@@ -106,7 +124,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   imports: {
     "A peer's tag does not override an entry": ['integration/cluster-import'],
-    'Only the chosen node supplies entries': ['cli/kubectl-plugin'],
+    'Only the chosen node supplies entries': ['tools/cli/kubectl-plugin'],
   },
   'with-join-tokens': {
     'A revoked node cannot return': ['integration/revocation', 'integration/ways-back'],
@@ -118,13 +136,13 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     'Containerd sends no pull secret to Starling': ['integration/private-images'],
     'Secrets appear in no output': ['node/secrets', 'integration/join'],
     'Revocation and expiry apply to open connections': [
-      'registry/http/tls',
-      'ops/tls-listener',
-      'supervisor/revoked',
+      'mirror/registry/http/tls',
+      'node/ops/tls-listener',
+      'cluster/supervisor/revoked',
     ],
-    'A token is sent only to its own CA': ['supervisor/joining'],
-    "Certificates name only the node's own identity": ['trust/signing-request'],
-    'Clocks may differ by five minutes': ['network/gates'],
+    'A token is sent only to its own CA': ['cluster/supervisor/joining'],
+    "Certificates name only the node's own identity": ['cluster/trust/signing-request'],
+    'Clocks may differ by five minutes': ['cluster/network/gates'],
   },
 }
 

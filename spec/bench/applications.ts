@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { initialKeepValues } from '../../lib/cluster-installer/plan/keep-values.ts'
+import { initialKeepValues } from '../../lib/tools/cluster-installer/plan/keep-values.ts'
 import { holdersOf, type Lab, type LabNode, registry } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
 import { sentByUpstream } from '../integration/flights-lab.ts'

@@ -4,7 +4,7 @@
  * `STARLING_KEEP_LOGS=1`, the merged logs are saved under `.tmp/networks`. `STARLING_CPU_REQUEST` replaces the request, in CPUs.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { Lab } from '../integration/containerd-lab.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
 import { chartRequest, saturate } from './busy-node/saturated-node.ts'

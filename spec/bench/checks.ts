@@ -1,8 +1,12 @@
 import { createHash } from 'node:crypto'
-import type { Digest } from '../../lib/core/digest.ts'
-import { type LocalMap, LocalMapBuilder, validPrefixLength } from '../../lib/registry/integrity/local-map.ts'
-import { PieceCheck } from '../../lib/registry/integrity/piece-check.ts'
-import { startDigestCheck } from '../../lib/registry/transfer/transfer-check.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
+import {
+  type LocalMap,
+  LocalMapBuilder,
+  validPrefixLength,
+} from '../../lib/mirror/registry/integrity/local-map.ts'
+import { PieceCheck } from '../../lib/mirror/registry/integrity/piece-check.ts'
+import { startDigestCheck } from '../../lib/mirror/registry/transfer/transfer-check.ts'
 import type { Benchmark } from './benchmark.ts'
 
 const rounds = 5

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { initialKeepValues } from '../../lib/cluster-installer/plan/keep-values.ts'
+import { initialKeepValues } from '../../lib/tools/cluster-installer/plan/keep-values.ts'
 import { registry } from '../integration/containerd-lab.ts'
 import { startKeepLab } from '../integration/keep-lab.ts'
 import { builtBin } from '../support/built.ts'

@@ -1,10 +1,10 @@
 import { generateKeyPairSync, hash } from 'node:crypto'
-import { hashBuckets } from '../../lib/catalog/replica/id-sets.ts'
-import { createReplicaState, type ReplicaState } from '../../lib/catalog/replica/replica-state.ts'
-import { allBuckets, setHashOf } from '../../lib/catalog/replica/set-hash.ts'
-import { type Digest, digestFromBytes } from '../../lib/core/digest.ts'
-import { type PeerId, peerIdFromPublicKey } from '../../lib/core/peer-id.ts'
-import type { Rng } from '../../lib/core/ports.ts'
+import { type Digest, digestFromBytes } from '../../lib/base/core/digest.ts'
+import { type PeerId, peerIdFromPublicKey } from '../../lib/base/core/peer-id.ts'
+import type { Rng } from '../../lib/base/core/ports.ts'
+import { hashBuckets } from '../../lib/cluster/catalog/replica/id-sets.ts'
+import { createReplicaState, type ReplicaState } from '../../lib/cluster/catalog/replica/replica-state.ts'
+import { allBuckets, setHashOf } from '../../lib/cluster/catalog/replica/set-hash.ts'
 
 /** A replica of many nodes' inventories with a realistic overlap. */
 export interface Population {

@@ -1,5 +1,5 @@
-import { holdersOfImage, soleDigests } from '../../lib/catalog/replica/image-holders.ts'
-import { replicaSize } from '../catalog/replica/replica-facts.ts'
+import { holdersOfImage, soleDigests } from '../../lib/cluster/catalog/replica/image-holders.ts'
+import { replicaSize } from '../cluster/catalog/replica/replica-facts.ts'
 import { seededRng } from '../sim/random.ts'
 import type { Benchmark } from './benchmark.ts'
 import { populate } from './lookup-population.ts'

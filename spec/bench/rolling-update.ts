@@ -2,7 +2,7 @@ import { createReadStream, globSync, lstatSync } from 'node:fs'
 import { loadavg } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { parseDurationMs } from '../../lib/core/units.ts'
+import { parseDurationMs } from '../../lib/base/core/units.ts'
 import {
   isServing,
   privateHost,

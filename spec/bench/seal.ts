@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
-import { DatagramCipher, DatagramOpener } from '../../lib/trust/datagram-cipher.ts'
-import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
-import { makePsk } from '../../lib/trust/keyring.ts'
-import { PairSecrets } from '../../lib/trust/pair-secrets.ts'
+import { DatagramCipher, DatagramOpener } from '../../lib/cluster/trust/datagram-cipher.ts'
+import { makeIdentityPem, readIdentity } from '../../lib/cluster/trust/identity.ts'
+import { makePsk } from '../../lib/cluster/trust/keyring.ts'
+import { PairSecrets } from '../../lib/cluster/trust/pair-secrets.ts'
 import type { Benchmark } from './benchmark.ts'
 
 const bodySizeBytes = 300

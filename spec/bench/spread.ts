@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import type { SpreadView } from '../../lib/core/spread.ts'
-import { createOpsClient } from '../../lib/ops/client.ts'
+import { createOpsClient } from '../../lib/adapters/ops-client/client.ts'
+import type { SpreadView } from '../../lib/base/core/spread.ts'
 import { type Lab, registry } from '../integration/containerd-lab.ts'
 import { sentByUpstream, sizeOf } from '../integration/flights-lab.ts'
 import { openCri } from '../support/cri/client.ts'

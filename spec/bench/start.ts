@@ -1,5 +1,5 @@
 import { glob, readFile, stat } from 'node:fs/promises'
-import { unpackLines } from '../../lib/containerd-config/unpack-advice.ts'
+import { unpackLines } from '../../lib/adapters/containerd-config/unpack-advice.ts'
 import { type LazyLab, startLazyLab } from '../integration/lazy-lab.ts'
 import { newestContainerd } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'

@@ -6,7 +6,7 @@ import type {
   ExplainView,
   HistoryView,
   TransfersView,
-} from '../../lib/core/activity-view.ts'
+} from '../../lib/base/core/activity-view.ts'
 import { imageSizeBytes, pullThrough } from '../support/cluster/pull.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'

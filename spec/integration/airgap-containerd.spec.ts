@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { createContainerdImageWriter } from '../../lib/stores/containerd/image-writer.ts'
+import { createContainerdImageWriter } from '../../lib/adapters/stores/containerd/image-writer.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { skippedWithoutContainers } from '../support/container-probe.ts'
 import {

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { type Digest, digestHex } from '../../lib/core/digest.ts'
+import { type Digest, digestHex } from '../../lib/base/core/digest.ts'
 import { namespaceNetwork } from '../support/cluster/namespaces.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'

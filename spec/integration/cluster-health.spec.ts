@@ -1,18 +1,18 @@
 import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
-import type { RecentPull } from '../../lib/cli/recent-pulls.ts'
 import type {
   ClusterActivityView,
   ClusterHealthView,
   PullsView,
   TransfersView,
-} from '../../lib/core/activity-view.ts'
-import { runCli } from '../cli/run-cli.ts'
+} from '../../lib/base/core/activity-view.ts'
+import type { RecentPull } from '../../lib/tools/cli/recent-pulls.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
+import { runCli } from '../tools/cli/run-cli.ts'
 import { type Lab, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 

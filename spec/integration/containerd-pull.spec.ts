@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'

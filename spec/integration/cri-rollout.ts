@@ -1,5 +1,5 @@
 import { readFile, writeFile } from 'node:fs/promises'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import type { Lab, LabNode } from './containerd-lab.ts'

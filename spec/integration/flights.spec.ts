@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { appendFile, readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
-import type { PeerView } from '../../lib/core/ops-view.ts'
+import type { PeerView } from '../../lib/base/core/ops-view.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'

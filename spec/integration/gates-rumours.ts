@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto'
 import { createSocket } from 'node:dgram'
-import type { Keyring } from '../../lib/core/credentials.ts'
-import type { PeerView } from '../../lib/core/ops-view.ts'
-import type { Endpoint, MemberState } from '../../lib/core/peer.ts'
-import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../lib/core/peer-id.ts'
-import { encodeMessage, messageType } from '../../lib/membership/machine/messages.ts'
-import { DatagramCipher } from '../../lib/trust/datagram-cipher.ts'
-import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
+import type { Keyring } from '../../lib/base/core/credentials.ts'
+import type { PeerView } from '../../lib/base/core/ops-view.ts'
+import type { Endpoint, MemberState } from '../../lib/base/core/peer.ts'
+import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../lib/base/core/peer-id.ts'
+import { encodeMessage, messageType } from '../../lib/cluster/membership/machine/messages.ts'
+import { DatagramCipher } from '../../lib/cluster/trust/datagram-cipher.ts'
+import { makeIdentityPem, readIdentity } from '../../lib/cluster/trust/identity.ts'
 
 /** Sends membership updates in datagrams that are encrypted with the PSK and signed, as a node does. */
 export interface RumourSender {

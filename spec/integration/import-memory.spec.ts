@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { formatSize } from '../../lib/core/units.ts'
+import { formatSize } from '../../lib/base/core/units.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { measureImport } from './import-memory.ts'
 

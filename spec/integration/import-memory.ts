@@ -1,7 +1,7 @@
 import { readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
-import type { PeerView, StatusView } from '../../lib/core/ops-view.ts'
+import type { PeerView, StatusView } from '../../lib/base/core/ops-view.ts'
 import {
   createJoinedNodes,
   editConfig,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
-import { restartMs } from '../../lib/keep/plan/memory.ts'
+import { restartMs } from '../../lib/images/keep/plan/memory.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { registry, skipLab } from './containerd-lab.ts'

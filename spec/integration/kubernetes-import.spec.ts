@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { ListedImport } from '../../lib/import/cluster/client.ts'
+import type { ListedImport } from '../../lib/images/import/cluster/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { allShare, inStarling, starlingPodOn } from '../support/kube/chart.ts'
 import {

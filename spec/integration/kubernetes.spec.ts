@@ -3,9 +3,9 @@ import { readdirSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
-import type { CheckLine } from '../../lib/core/check-line.ts'
-import type { StatusView, WhereView } from '../../lib/core/ops-view.ts'
+import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
+import type { CheckLine } from '../../lib/base/core/check-line.ts'
+import type { StatusView, WhereView } from '../../lib/base/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
 import {
   allShare,

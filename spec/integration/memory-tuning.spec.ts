@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import { mayTuneMemory } from '../../lib/system/memory/tuning.ts'
+import { mayTuneMemory } from '../../lib/base/system/memory/tuning.ts'
 import { createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import type { ExplainView } from '../../lib/core/activity-view.ts'
-import { startRealContract } from '../access/histories/contract/real-world.ts'
-import { runContractHistory } from '../access/histories/contract/run.ts'
+import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import { startRealContract } from '../mirror/access/histories/contract/real-world.ts'
+import { runContractHistory } from '../mirror/access/histories/contract/run.ts'
 import {
   failureSamples,
   outageSamples,
   samples,
   slowCacheSample,
   tagSamples,
-} from '../access/histories/contract/samples.ts'
-import type { Step } from '../access/histories/contract/steps.ts'
-import { describeFinding } from '../access/histories/run.ts'
+} from '../mirror/access/histories/contract/samples.ts'
+import type { Step } from '../mirror/access/histories/contract/steps.ts'
+import { describeFinding } from '../mirror/access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'

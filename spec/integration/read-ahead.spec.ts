@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { tmpdir } from 'node:os'
 import { after, before, describe, it } from 'node:test'
-import { createSpoolFile } from '../../lib/node/read-ahead.ts'
+import { createSpoolFile } from '../../lib/mirror/wiring/read-ahead.ts'
 import { readmeSettings } from '../robustness/testbed.ts'
 import { spoolsOf } from '../support/cluster/spools.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'

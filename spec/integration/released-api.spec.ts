@@ -58,7 +58,7 @@ test('strict TypeScript programs that were written for the first release compile
     extends: join(projectDir, 'tsconfig.json'),
     compilerOptions: { typeRoots },
     include: [],
-    files: ['program.mts', join(projectDir, 'lib', 'archive', 'packages.d.ts')],
+    files: ['program.mts', join(projectDir, 'lib', 'base', 'archive', 'packages.d.ts')],
   }
   await writeFile(join(folder.path, 'tsconfig.json'), JSON.stringify(config))
   const { stdout } = await runToEnd(join(projectDir, 'node_modules', '.bin', 'tsc'), ['-p', folder.path])

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { Digest } from '../../lib/core/digest.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
 import { resetPeak, residentBytes } from '../bench/support/process-usage.ts'
 import { median } from '../bench/support/statistics.ts'
 import { builtBin } from '../support/built.ts'

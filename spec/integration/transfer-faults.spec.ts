@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { after, before, describe, it } from 'node:test'
-import type { PeerView } from '../../lib/core/ops-view.ts'
+import type { PeerView } from '../../lib/base/core/ops-view.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import type { CuttableNetwork } from '../support/cluster/network.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'

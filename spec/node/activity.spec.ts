@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { createOpsClient } from '../../lib/adapters/ops-client/client.ts'
 import type {
   EventView,
   ExplainView,
   HistoryView,
   TransfersView,
   TransferView,
-} from '../../lib/core/activity-view.ts'
-import { createOpsClient } from '../../lib/ops/client.ts'
+} from '../../lib/base/core/activity-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { opsGet } from '../support/cluster/ops-client.ts'
 import { imageSizeBytes, pullThrough } from '../support/cluster/pull.ts'

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { createHash, randomBytes } from 'node:crypto'
 import { test } from 'node:test'
-import type { BlobReader, GrowingState } from '../../lib/core/content-store.ts'
-import type { Digest } from '../../lib/core/digest.ts'
-import { Downloads } from '../../lib/flights/downloads.ts'
+import type { BlobReader, GrowingState } from '../../lib/base/core/content-store.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
+import { Downloads } from '../../lib/mirror/flights/downloads.ts'
 
 const bytes = randomBytes(2_500_000)
 const digest = `sha256:${createHash('sha256').update(bytes).digest('hex')}` as Digest

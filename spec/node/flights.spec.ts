@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
-import { toCandidate } from '../../lib/core/candidate.ts'
-import { foundIn, hasCandidates, type LookupQuery, type Miss } from '../../lib/core/lookup.ts'
-import type { PeerId } from '../../lib/core/peer-id.ts'
-import { joinFlight, type LookupFlights } from '../../lib/flights/lookup.ts'
-import { createFlightsService, type FlightsService } from '../../lib/flights/service.ts'
-import { Stewards } from '../../lib/flights/stewards.ts'
+import { toCandidate } from '../../lib/base/core/candidate.ts'
+import { foundIn, hasCandidates, type LookupQuery, type Miss } from '../../lib/base/core/lookup.ts'
+import type { PeerId } from '../../lib/base/core/peer-id.ts'
+import { joinFlight, type LookupFlights } from '../../lib/mirror/flights/lookup.ts'
+import { createFlightsService, type FlightsService } from '../../lib/mirror/flights/service.ts'
+import { Stewards } from '../../lib/mirror/flights/stewards.ts'
 import { eventually } from '../support/eventually.ts'
 import {
   fakeCatalog,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import type { LookupAnswer, LookupQuery, RegistryControl } from '../../lib/core/lookup.ts'
+import type { LookupAnswer, LookupQuery, RegistryControl } from '../../lib/base/core/lookup.ts'
 import { HandOver, interimControl, type KnownCluster } from '../../lib/node/hand-over.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
 

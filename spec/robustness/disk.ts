@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { mkdir, rm, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { systemErrorCode } from '../../lib/core/errors.ts'
+import { systemErrorCode } from '../../lib/base/core/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { onEarlyExit, runOrFail } from '../support/processes.ts'
 

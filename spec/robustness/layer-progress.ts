@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { digestHex } from '../../lib/core/digest.ts'
-import { systemErrorCode } from '../../lib/core/errors.ts'
+import { digestHex } from '../../lib/base/core/digest.ts'
+import { systemErrorCode } from '../../lib/base/core/errors.ts'
 import type { Descriptor } from '../support/oci-image.ts'
 import type { Machine } from './testbed.ts'
 

@@ -1,4 +1,4 @@
-import { shuffled } from '../../lib/core/shuffled.ts'
+import { shuffled } from '../../lib/base/core/shuffled.ts'
 import { seededRng } from '../sim/random.ts'
 import type { RegistryKind } from '../support/upstream-registry.ts'
 import { defaultRoles, type FaultName, faults, type Role, roles } from './faults.ts'

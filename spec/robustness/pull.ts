@@ -1,4 +1,4 @@
-import type { ImageView, WhereView } from '../../lib/core/ops-view.ts'
+import type { ImageView, WhereView } from '../../lib/base/core/ops-view.ts'
 import { waitHolders } from '../integration/containerd-lab.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'

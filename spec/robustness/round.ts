@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { StatusView } from '../../lib/core/ops-view.ts'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { seededRng } from '../sim/random.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'

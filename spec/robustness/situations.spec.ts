@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { PeerView } from '../../lib/core/ops-view.ts'
+import type { PeerView } from '../../lib/base/core/ops-view.ts'
 import { skipLab } from '../integration/containerd-lab.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { measure } from '../support/limits.ts'

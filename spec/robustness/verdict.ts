@@ -1,4 +1,4 @@
-import type { QuarantineView } from '../../lib/core/ops-view.ts'
+import type { QuarantineView } from '../../lib/base/core/ops-view.ts'
 import type { measure } from '../support/limits.ts'
 
 /** A pull through the mirror may take this much longer than its control. */

@@ -1,7 +1,7 @@
 /** Pods saturate the pulling node, so that Starling passes on about 6 MB/s. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { downloadSlots } from '../../lib/core/lookup.ts'
+import { downloadSlots } from '../../lib/base/core/lookup.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { type BusyPull, busyPull, shapedImage, starvedShare } from './rollout/busy-node.ts'
 import { verdictOf } from './verdict.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import type { Digest } from '../../lib/core/digest.ts'
-import { digestOf } from '../catalog/replica/support.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
+import { digestOf } from '../cluster/catalog/replica/support.ts'
 import type { CatalogCluster } from './catalog-cluster.ts'
 import type { SimCatalog } from './sim-catalog.ts'
 

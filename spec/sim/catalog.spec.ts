@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, describe, it } from 'node:test'
-import { digestOf } from '../catalog/replica/support.ts'
+import { digestOf } from '../cluster/catalog/replica/support.ts'
 import { CatalogCluster, type ClusterOptions } from './catalog-cluster.ts'
 import {
   assertConverges,

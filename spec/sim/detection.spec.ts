@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { defaultSettings } from '../../lib/membership/machine/settings.ts'
+import { defaultSettings } from '../../lib/cluster/membership/machine/settings.ts'
 import { quantile } from '../bench/support/statistics.ts'
 import { SimKernel } from './kernel.ts'
 import { type ClusterOptions, SimCluster } from './membership/cluster.ts'

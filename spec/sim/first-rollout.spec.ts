@@ -1,7 +1,7 @@
 /** A new cluster pulls an image that has only large layers, from a registry that needs credentials. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { OwnLink } from '../../lib/routing/capacity/own-link.ts'
+import { OwnLink } from '../../lib/mirror/routing/capacity/own-link.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { layersOf, mbit, type Network, network, sizeOf } from './rollout/network.ts'

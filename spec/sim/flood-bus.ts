@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { decodeDelta, encodeDelta } from '../../lib/catalog/replica/delta.ts'
-import { digestOf } from '../catalog/replica/support.ts'
+import { decodeDelta, encodeDelta } from '../../lib/cluster/catalog/replica/delta.ts'
+import { digestOf } from '../cluster/catalog/replica/support.ts'
 import type { SimKernel } from './kernel.ts'
 import type { Hearer, SimCatalog } from './sim-catalog.ts'
 

@@ -1,5 +1,5 @@
 import { createPrivateKey, createPublicKey, hash, type KeyObject } from 'node:crypto'
-import { type PeerId, peerIdFromPublicKey } from '../../lib/core/peer-id.ts'
+import { type PeerId, peerIdFromPublicKey } from '../../lib/base/core/peer-id.ts'
 
 /** PKCS #8 around the 32 secret bytes of an Ed25519 key (RFC 8410 §7). */
 const pkcs8Prefix = Buffer.from('302e020100300506032b657004220420', 'hex')

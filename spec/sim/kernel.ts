@@ -1,4 +1,4 @@
-import type { Clock, Rng } from '../../lib/core/ports.ts'
+import type { Clock, Rng } from '../../lib/base/core/ports.ts'
 import { EventQueue } from './event-queue.ts'
 import { seededRng } from './random.ts'
 

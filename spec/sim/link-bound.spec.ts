@@ -1,7 +1,7 @@
 /** Rollouts that the nodes' own links limit, and trials after the registry's rate has changed. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { digestOf } from '../flights/planner/support.ts'
+import { digestOf } from '../mirror/flights/planner/support.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'

@@ -1,4 +1,4 @@
-import type { Rng } from '../../lib/core/ports.ts'
+import type { Rng } from '../../lib/base/core/ports.ts'
 
 /** A seeded generator of 32-bit state words (sfc32 by Chris Doty-Humphrey): equal seeds give equal runs. */
 export function seededRng(seed: number): Rng {

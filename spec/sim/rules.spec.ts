@@ -1,8 +1,8 @@
 /** Each rule has a scenario that ends later without it. A rule for which none can be found should be deleted. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type RuleName, rules } from '../../lib/routing/ranking/rules.ts'
-import { idOf, megabyte, pullingNode } from '../routing/ranking/pulling-node.ts'
+import { type RuleName, rules } from '../../lib/mirror/routing/ranking/rules.ts'
+import { idOf, megabyte, pullingNode } from '../mirror/routing/ranking/pulling-node.ts'
 import { runCount } from './misses.ts'
 import { busyPull } from './rollout/busy-node.ts'
 import { Cluster } from './rollout/cluster.ts'

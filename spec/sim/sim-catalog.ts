@@ -1,7 +1,7 @@
-import type { CatalogService } from '../../lib/core/cluster.ts'
-import type { BroadcastVerdict } from '../../lib/core/messaging.ts'
-import type { PeerId } from '../../lib/core/peer-id.ts'
-import type { Identity } from '../catalog/replica/support.ts'
+import type { CatalogService } from '../../lib/base/core/cluster.ts'
+import type { BroadcastVerdict } from '../../lib/base/core/messaging.ts'
+import type { PeerId } from '../../lib/base/core/peer-id.ts'
+import type { Identity } from '../cluster/catalog/replica/support.ts'
 
 /** Delivers a message to a node. Returns undefined if the node is not running or has not joined. */
 export type Hearer = (

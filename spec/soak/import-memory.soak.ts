@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { formatSize } from '../../lib/core/units.ts'
+import { formatSize } from '../../lib/base/core/units.ts'
 import { measureImport } from '../integration/import-memory.ts'
 import { containerdAvailable, startContainerd } from '../support/containerd.ts'
 import { skipWithout } from '../support/requirements.ts'

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { Client, credentials, Metadata } from '@grpc/grpc-js'
 import protobuf from 'protobufjs'
-import type { ImageView } from '../../lib/core/ops-view.ts'
+import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from './cluster/node-process.ts'
 import type { TestContainerd } from './containerd.ts'
 import { eventually } from './eventually.ts'

@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict'
-import type { ErrorReason } from '../../lib/core/error-reason.ts'
-import { type ErrorCode, type FilePosition, StarlingError, systemErrorCode } from '../../lib/core/errors.ts'
+import type { ErrorReason } from '../../lib/base/core/error-reason.ts'
+import {
+  type ErrorCode,
+  type FilePosition,
+  StarlingError,
+  systemErrorCode,
+} from '../../lib/base/core/errors.ts'
 
 /** The facts about an error that a test relies on. Absent fields are not checked. */
 export interface ExpectedError extends Partial<FilePosition> {

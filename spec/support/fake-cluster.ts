@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto'
-import type { CatalogService, MembershipService, TagLookup } from '../../lib/core/cluster.ts'
-import type { Digest } from '../../lib/core/digest.ts'
-import type { Member, MemberState } from '../../lib/core/peer.ts'
-import { type PeerId, peerIdFromPublicKey } from '../../lib/core/peer-id.ts'
-import type { Logger, Metrics } from '../../lib/core/ports.ts'
+import type { CatalogService, MembershipService, TagLookup } from '../../lib/base/core/cluster.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
+import type { Member, MemberState } from '../../lib/base/core/peer.ts'
+import { type PeerId, peerIdFromPublicKey } from '../../lib/base/core/peer-id.ts'
+import type { Logger, Metrics } from '../../lib/base/core/ports.ts'
 
 /** Fake membership and catalog services with fixed responses, for components that only read them. */
 

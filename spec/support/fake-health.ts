@@ -1,10 +1,14 @@
-import { type ClusterFacts, clusterHealthView, summarizeProblems } from '../../lib/activity/cluster-health.ts'
-import type { NodeIdentity, NodeLoad } from '../../lib/activity/load.ts'
-import { noTraffic } from '../../lib/activity/traffic.ts'
-import type { ClusterHealthView } from '../../lib/core/activity-view.ts'
-import type { MemberState } from '../../lib/core/peer.ts'
-import type { PeerId } from '../../lib/core/peer-id.ts'
-import { type ProblemCode, problem } from '../../lib/core/problems.ts'
+import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
+import type { MemberState } from '../../lib/base/core/peer.ts'
+import type { PeerId } from '../../lib/base/core/peer-id.ts'
+import { type ProblemCode, problem } from '../../lib/base/core/problems.ts'
+import {
+  type ClusterFacts,
+  clusterHealthView,
+  summarizeProblems,
+} from '../../lib/mirror/activity/cluster-health.ts'
+import type { NodeIdentity, NodeLoad } from '../../lib/mirror/activity/load.ts'
+import { noTraffic } from '../../lib/mirror/activity/traffic.ts'
 import { fakeMember } from './fake-cluster.ts'
 
 /** The report of a ready node with these problems, which pulled 3 GiB from peers and 1 GiB from registries. */

@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
 import type { TestContext } from 'node:test'
-import { type MirrorAnswer, MirrorClient, type MirrorRequest } from '../../lib/copies/mirror-client.ts'
-import { type Digest, isDigest } from '../../lib/core/digest.ts'
+import { type Digest, isDigest } from '../../lib/base/core/digest.ts'
+import { type MirrorAnswer, MirrorClient, type MirrorRequest } from '../../lib/images/copies/mirror-client.ts'
 import type { TestImage } from './oci-image.ts'
 
 /**

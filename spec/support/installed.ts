@@ -1,5 +1,5 @@
-import { planInstall } from '../../lib/cluster-installer/plan/plan.ts'
-import { readChart } from '../../lib/cluster-installer/release.ts'
+import { planInstall } from '../../lib/tools/cluster-installer/plan/plan.ts'
+import { readChart } from '../../lib/tools/cluster-installer/release.ts'
 
 const { values, effective } = planInstall({
   ...(await readChart()),

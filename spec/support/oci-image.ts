@@ -1,8 +1,8 @@
 import { createCipheriv, createHash } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
-import type { Digest } from '../../lib/core/digest.ts'
-import { mediaTypes } from '../../lib/core/media-types.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
+import { mediaTypes } from '../../lib/base/core/media-types.ts'
 import { type TarFile, tarOf } from './tar.ts'
 
 /** A content descriptor (OCI image specification, "Content Descriptors"). */

@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:tls'
-import { PeerIdentity } from '../../lib/registry/peers/peer-identity.ts'
-import { systemClock } from '../../lib/system/clock.ts'
+import { systemClock } from '../../lib/base/system/clock.ts'
+import { PeerIdentity } from '../../lib/mirror/registry/peers/peer-identity.ts'
 
 const { credentials, peer } = JSON.parse(readFileSync(0, 'utf8'))
 const options = new PeerIdentity(credentials, systemClock).tlsOptions(peer)

@@ -1,6 +1,6 @@
-import type { CheckLine } from '../../lib/core/check-line.ts'
-import type { StatusView } from '../../lib/core/ops-view.ts'
-import type { ProblemCode } from '../../lib/core/problems.ts'
+import type { CheckLine } from '../../lib/base/core/check-line.ts'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import type { ProblemCode } from '../../lib/base/core/problems.ts'
 
 type Status = Pick<StatusView, 'problemDetails'>
 

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import type { Rng } from '../../lib/core/ports.ts'
-import { shuffled } from '../../lib/core/shuffled.ts'
+import type { Rng } from '../../lib/base/core/ports.ts'
+import { shuffled } from '../../lib/base/core/shuffled.ts'
 import { seededRng } from '../sim/random.ts'
 import {
   buildImage,

@@ -9,7 +9,7 @@ import {
   status,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
-import { loadProtocol, type Method } from '../../lib/stores/containerd/protocol.ts'
+import { loadProtocol, type Method } from '../../lib/adapters/stores/containerd/protocol.ts'
 
 /** The content of a scripted containerd. Tests modify it, with or without sending an event. */
 export interface ScriptedState {

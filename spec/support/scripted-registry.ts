@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer, type RequestListener, type ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import { Readable } from 'node:stream'
-import type { Digest } from '../../lib/core/digest.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
 import type { TestBlob, TestImage } from './oci-image.ts'
 
 /** One entry in the request log that the scripted registries share. */

@@ -3,8 +3,8 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { contentRange, parseRangeHeader, rangeLength } from '../../lib/core/byte-range.ts'
-import type { Digest } from '../../lib/core/digest.ts'
+import { contentRange, parseRangeHeader, rangeLength } from '../../lib/base/core/byte-range.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
 import { Bucket } from './bucket.ts'
 import type { TestImage } from './oci-image.ts'
 

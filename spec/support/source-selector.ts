@@ -1,8 +1,8 @@
-import type { Clock } from '../../lib/core/ports.ts'
-import { defaultRegistryLimits } from '../../lib/registry/limits.ts'
-import { RateService, type RateServiceOptions } from '../../lib/routing/rates/service.ts'
-import { SourceSelector, type SourceSelectorOptions } from '../../lib/routing/source-selector.ts'
-import { systemClock } from '../../lib/system/clock.ts'
+import type { Clock } from '../../lib/base/core/ports.ts'
+import { systemClock } from '../../lib/base/system/clock.ts'
+import { defaultRegistryLimits } from '../../lib/mirror/registry/limits.ts'
+import { RateService, type RateServiceOptions } from '../../lib/mirror/routing/rates/service.ts'
+import { SourceSelector, type SourceSelectorOptions } from '../../lib/mirror/routing/source-selector.ts'
 import { seededRng } from '../sim/random.ts'
 import { fakeCatalog, fakeMembership, recordingLog, recordingMetrics } from './fake-cluster.ts'
 

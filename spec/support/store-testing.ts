@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
-import type { BlobReader, ContentStore, StoreChange } from '../../lib/core/content-store.ts'
-import type { Digest } from '../../lib/core/digest.ts'
-import type { Logger, Metrics } from '../../lib/core/ports.ts'
-import { StoreView } from '../../lib/core/store-view.ts'
+import type { BlobReader, ContentStore, StoreChange } from '../../lib/base/core/content-store.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
+import type { Logger, Metrics } from '../../lib/base/core/ports.ts'
+import { StoreView } from '../../lib/base/core/store-view.ts'
 import { eventually } from './eventually.ts'
 import type { TestImage } from './oci-image.ts'
 

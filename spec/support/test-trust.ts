@@ -1,16 +1,16 @@
 import { randomBytes } from 'node:crypto'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { TrustFiles } from '../../lib/core/config.ts'
-import type { CredentialSet, KeyPair, Keyring } from '../../lib/core/credentials.ts'
+import type { TrustFiles } from '../../lib/base/core/config.ts'
+import type { CredentialSet, KeyPair, Keyring } from '../../lib/base/core/credentials.ts'
 import {
   issueClientCertificate,
   issueServingCertificate,
   makeRoot,
   type Validity,
-} from '../../lib/trust/certificates.ts'
-import { makeIdentityPem, readIdentity } from '../../lib/trust/identity.ts'
-import { formatKeyring, makePsk, parseKeyring } from '../../lib/trust/keyring.ts'
+} from '../../lib/cluster/trust/certificates.ts'
+import { makeIdentityPem, readIdentity } from '../../lib/cluster/trust/identity.ts'
+import { formatKeyring, makePsk, parseKeyring } from '../../lib/cluster/trust/keyring.ts'
 
 export interface TestNode {
   readonly name: string

@@ -1,6 +1,6 @@
-import type { NodeConfig } from '../../core/config.ts'
-import { type Problem, problem } from '../../core/problems.ts'
-import { kubeletRenewalHint } from '../../trust/kubelet-files.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { type Problem, problem } from '../../base/core/problems.ts'
+import { kubeletRenewalHint } from '../../cluster/trust/kubelet-files.ts'
 
 const dayMs = 86_400_000
 const soonMs = 14 * dayMs

@@ -1,6 +1,6 @@
-import { registryUrl } from '../../config/hosts/configured-hosts.ts'
-import type { ContainerdWatch } from '../../containerd-config/containerd-watch.ts'
-import { mirrorBypassed } from '../../core/check-line.ts'
+import type { ContainerdWatch } from '../../adapters/containerd-config/containerd-watch.ts'
+import { registryUrl } from '../../base/config/hosts/configured-hosts.ts'
+import { mirrorBypassed } from '../../base/core/check-line.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
 
 /** Corrects the explanation if containerd's `config_path` does not include the hosts.toml directory. */

@@ -1,14 +1,14 @@
+import { isReachable, type Member } from '../../base/core/peer.ts'
+import { type Problem, type ProblemCode, problem, problemsOf } from '../../base/core/problems.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import { type ConnectionFailure, ownIdentity } from '../../cluster/network/connection-failures.ts'
 import {
   type DatedRollCall,
   isDown,
   isRemoved,
   missingProblems,
   stillMissing,
-} from '../../activity/roll-call.ts'
-import { isReachable, type Member } from '../../core/peer.ts'
-import { type Problem, type ProblemCode, problem, problemsOf } from '../../core/problems.ts'
-import { someOf } from '../../core/some-of.ts'
-import { type ConnectionFailure, ownIdentity } from '../../network/connection-failures.ts'
+} from '../../mirror/activity/roll-call.ts'
 
 /** A single failure can come from any client, but a misconfigured node keeps retrying. */
 const minInboundFailures = 3

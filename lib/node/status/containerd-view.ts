@@ -1,10 +1,16 @@
-import type { HostsTomlSync } from '../../config/hosts/hosts-toml-sync.ts'
-import type { SettingsWatcher } from '../../config/settings-watcher.ts'
-import type { ContainerdWatch } from '../../containerd-config/containerd-watch.ts'
-import { type CheckLine, type Cost, mirrorBypassed, type Verdict, warning } from '../../core/check-line.ts'
-import type { Credentials } from '../../core/credentials.ts'
-import type { Clock } from '../../core/ports.ts'
-import { type Problem, problem } from '../../core/problems.ts'
+import type { ContainerdWatch } from '../../adapters/containerd-config/containerd-watch.ts'
+import type { HostsTomlSync } from '../../base/config/hosts/hosts-toml-sync.ts'
+import type { SettingsWatcher } from '../../base/config/settings-watcher.ts'
+import {
+  type CheckLine,
+  type Cost,
+  mirrorBypassed,
+  type Verdict,
+  warning,
+} from '../../base/core/check-line.ts'
+import type { Credentials } from '../../base/core/credentials.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { type Problem, problem } from '../../base/core/problems.ts'
 import type { Mirror } from '../mirror.ts'
 import { mirrorCertificateFault } from './mirror-certificate.ts'
 import type { PullDiagnostics } from './pull-diagnostics.ts'

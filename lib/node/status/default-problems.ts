@@ -1,6 +1,6 @@
-import { resolveTagsOf } from '../../config/tag-policy.ts'
-import type { NodeConfig } from '../../core/config.ts'
-import { type Problem, problem } from '../../core/problems.ts'
+import { resolveTagsOf } from '../../base/config/tag-policy.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { type Problem, problem } from '../../base/core/problems.ts'
 
 /** Warns about the chart's risky defaults. It also tests the values, because a Kustomize patch can change one and keep the chart's comment. */
 export function defaultProblems(config: NodeConfig): Problem[] {

@@ -1,10 +1,10 @@
-import { prefersRegistry } from '../../config/tag-policy.ts'
-import type { CatalogService, CatalogTag } from '../../core/cluster.ts'
-import type { SettingsSet } from '../../core/settings.ts'
-import { someOf } from '../../core/some-of.ts'
-import type { RunningMembership } from '../../membership/options.ts'
-import type { MachineTags } from '../../tags/machine-tags.ts'
-import { majorityDigest } from '../../tags/rules/builds.ts'
+import { prefersRegistry } from '../../base/config/tag-policy.ts'
+import type { CatalogService, CatalogTag } from '../../base/core/cluster.ts'
+import type { SettingsSet } from '../../base/core/settings.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import type { RunningMembership } from '../../cluster/membership/options.ts'
+import type { MachineTags } from '../../mirror/tags/machine-tags.ts'
+import { majorityDigest } from '../../mirror/tags/rules/builds.ts'
 
 const maxShown = 5
 const maxNames = 3

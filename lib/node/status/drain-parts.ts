@@ -1,10 +1,10 @@
-import { parseDescriptor, parseEntries, parseJson } from '../../archive/documents.ts'
-import { forEachBounded } from '../../core/bounded.ts'
-import type { CatalogService, CatalogTag } from '../../core/cluster.ts'
-import type { Digest } from '../../core/digest.ts'
-import { treeBounds } from '../../core/image-tree.ts'
-import { isReachable, type Member } from '../../core/peer.ts'
-import type { ManifestReader } from '../manifest-reader.ts'
+import { parseDescriptor, parseEntries, parseJson } from '../../base/archive/documents.ts'
+import { forEachBounded } from '../../base/core/bounded.ts'
+import type { CatalogService, CatalogTag } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import { treeBounds } from '../../base/core/image-tree.ts'
+import { isReachable, type Member } from '../../base/core/peer.ts'
+import type { ManifestReader } from '../../mirror/wiring/manifest-reader.ts'
 
 /** No further manifest is requested after this time. The digests that would be lost are reported regardless. */
 const budgetMs = 2500

@@ -1,7 +1,7 @@
-import type { Basis } from '../../access/basis.ts'
-import type { ExplainView } from '../../core/activity-view.ts'
-import { isDigest } from '../../core/digest.ts'
-import type { Reference } from '../../core/reference.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import { isDigest } from '../../base/core/digest.ts'
+import type { Reference } from '../../base/core/reference.ts'
+import type { Basis } from '../../mirror/access/basis.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Step = ExplainView['steps'][number]

@@ -1,6 +1,6 @@
-import type { ExplainView } from '../../core/activity-view.ts'
-import type { Reference } from '../../core/reference.ts'
-import { within } from '../../system/within.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import type { Reference } from '../../base/core/reference.ts'
+import { within } from '../../base/system/within.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
 import type { StatusSources } from './status-sources.ts'
 

@@ -1,6 +1,6 @@
-import type { ExplainView } from '../../core/activity-view.ts'
-import type { FlightView } from '../../core/ops-view.ts'
-import { someOf } from '../../core/some-of.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import type { FlightView } from '../../base/core/ops-view.ts'
+import { someOf } from '../../base/core/some-of.ts'
 
 /** Names the leaders whose data this node is waiting for. Such requests occupy containerd's download slots for every image. */
 export function leaderStep(flights: readonly FlightView[]): ExplainView['steps'][number] | undefined {

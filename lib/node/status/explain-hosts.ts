@@ -1,14 +1,14 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ownMirror, registryUrl } from '../../config/hosts/configured-hosts.ts'
-import { isEmbeddedMirror } from '../../config/hosts/embedded-mirror.ts'
-import { foldersOf } from '../../config/hosts/hosts-lookup.ts'
-import { type ConfiguredHosts, readHostsToml } from '../../config/hosts/hosts-read.ts'
-import { isK3sCertsDir } from '../../config/hosts/k3s-rules.ts'
-import type { ExplainView } from '../../core/activity-view.ts'
-import type { NodeConfig } from '../../core/config.ts'
-import type { StepCode } from '../../core/explain-codes.ts'
-import { withoutPassword } from '../../core/secret-text.ts'
+import { ownMirror, registryUrl } from '../../base/config/hosts/configured-hosts.ts'
+import { isEmbeddedMirror } from '../../base/config/hosts/embedded-mirror.ts'
+import { foldersOf } from '../../base/config/hosts/hosts-lookup.ts'
+import { type ConfiguredHosts, readHostsToml } from '../../base/config/hosts/hosts-read.ts'
+import { isK3sCertsDir } from '../../base/config/hosts/k3s-rules.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { StepCode } from '../../base/core/explain-codes.ts'
+import { withoutPassword } from '../../base/core/secret-text.ts'
 
 type Step = ExplainView['steps'][number]
 

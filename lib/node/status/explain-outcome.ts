@@ -1,9 +1,9 @@
-import type { ExplainView } from '../../core/activity-view.ts'
-import { isShareable } from '../../core/cluster.ts'
-import type { ExplainOutcome, StepCode } from '../../core/explain-codes.ts'
-import type { WhereView } from '../../core/ops-view.ts'
-import type { Reference } from '../../core/reference.ts'
-import { someOf } from '../../core/some-of.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import { isShareable } from '../../base/core/cluster.ts'
+import type { ExplainOutcome, StepCode } from '../../base/core/explain-codes.ts'
+import type { WhereView } from '../../base/core/ops-view.ts'
+import type { Reference } from '../../base/core/reference.ts'
+import { someOf } from '../../base/core/some-of.ts'
 
 type Step = ExplainView['steps'][number]
 

@@ -1,7 +1,7 @@
-import type { ExplainView } from '../../core/activity-view.ts'
-import type { CatalogService } from '../../core/cluster.ts'
-import type { PrefetchView } from '../../core/ops-view.ts'
-import { tryParseReference } from '../../core/reference.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import type { CatalogService } from '../../base/core/cluster.ts'
+import type { PrefetchView } from '../../base/core/ops-view.ts'
+import { tryParseReference } from '../../base/core/reference.ts'
 
 /** Adds a step for each prefetch of a build that any node has under the name, because a moved tag may still have its old build here. */
 export function withPrefetches(

@@ -1,8 +1,8 @@
-import type { ExplainView, TransferView } from '../../core/activity-view.ts'
-import { isMirrored } from '../../core/cluster.ts'
-import type { StepCode } from '../../core/explain-codes.ts'
-import type { Reference } from '../../core/reference.ts'
-import { within } from '../../system/within.ts'
+import type { ExplainView, TransferView } from '../../base/core/activity-view.ts'
+import { isMirrored } from '../../base/core/cluster.ts'
+import type { StepCode } from '../../base/core/explain-codes.ts'
+import type { Reference } from '../../base/core/reference.ts'
+import { within } from '../../base/system/within.ts'
 import type { StatusSources } from './status-sources.ts'
 
 /** Keeps the command responsive if several hosts are slow. */

@@ -1,17 +1,17 @@
-import type { Transfers } from '../../activity/transfers.ts'
-import type { ExplainView } from '../../core/activity-view.ts'
-import { isMirrored } from '../../core/cluster.ts'
-import type { Digest } from '../../core/digest.ts'
-import type { BlobName } from '../../core/lookup.ts'
-import type { WhereView } from '../../core/ops-view.ts'
-import { isReachable, type Member } from '../../core/peer.ts'
-import { formatReference, type Reference, tryParseReference } from '../../core/reference.ts'
-import { someOf } from '../../core/some-of.ts'
-import type { SpreadsView } from '../../core/spread.ts'
-import { enforcesRules } from '../../routing/other-registries.ts'
-import { hostPlatform } from '../../system/host-platform.ts'
-import { imageParts } from '../image-parts.ts'
-import type { PeerNetwork } from '../peer-network-parts.ts'
+import { imageParts } from '../../base/archive/image-parts.ts'
+import type { ExplainView } from '../../base/core/activity-view.ts'
+import { isMirrored } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
+import type { WhereView } from '../../base/core/ops-view.ts'
+import { isReachable, type Member } from '../../base/core/peer.ts'
+import { formatReference, type Reference, tryParseReference } from '../../base/core/reference.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import type { SpreadsView } from '../../base/core/spread.ts'
+import { hostPlatform } from '../../base/system/host-platform.ts'
+import type { Transfers } from '../../mirror/activity/transfers.ts'
+import { enforcesRules } from '../../mirror/routing/other-registries.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
 import { withBasis } from './explain-basis.ts'
 import { fallbackStep, recheckOutage } from './explain-fallback.ts'
@@ -240,7 +240,7 @@ function orderedSteps(
   })
 }
 
-/** Explains the ranking of holders (see lib/routing/ranking). */
+/** Explains the ranking of holders (see lib/mirror/routing/ranking). */
 function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step {
   const { catalog, membership, quarantine } = network
   if (catalog.hasLocal(registry, digest)) {

@@ -1,5 +1,5 @@
 import { setImmediate as turn } from 'node:timers/promises'
-import type { Clock } from '../../core/ports.ts'
+import type { Clock } from '../../base/core/ports.ts'
 
 const sliceMs = 10
 

@@ -1,10 +1,10 @@
-import { listPulls, type PullStore } from '../../activity/image-pulls.ts'
-import type { ImagePull } from '../../activity/pull-codec.ts'
-import type { PullRequest } from '../../activity/pull-requests.ts'
-import type { BlobReader, ContentStore } from '../../core/content-store.ts'
-import { parseManifest } from '../../core/manifest.ts'
-import { maxManifestSizeBytes } from '../../core/media-types.ts'
-import type { PeerNetwork } from '../peer-network-parts.ts'
+import type { BlobReader, ContentStore } from '../../base/core/content-store.ts'
+import { parseManifest } from '../../base/core/manifest.ts'
+import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
+import { listPulls, type PullStore } from '../../mirror/activity/image-pulls.ts'
+import type { ImagePull } from '../../mirror/activity/pull-codec.ts'
+import type { PullRequest } from '../../mirror/activity/pull-requests.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 
 /** A store keeps its readers until it stops, and closes them then. */
 const readers = new WeakMap<ContentStore, BlobReader>()

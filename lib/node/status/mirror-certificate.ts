@@ -1,8 +1,13 @@
-import { mirrorUrl } from '../../config/hosts/hosts-toml.ts'
-import { mirrorBypassed, type Verdict, wrong } from '../../core/check-line.ts'
-import type { NodeConfig } from '../../core/config.ts'
-import type { CredentialSet } from '../../core/credentials.ts'
-import { clientAuthUsage, findChainFault, serverAuthUsage, subjectOf } from '../../trust/certificate-chain.ts'
+import { mirrorUrl } from '../../base/config/hosts/hosts-toml.ts'
+import { mirrorBypassed, type Verdict, wrong } from '../../base/core/check-line.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { CredentialSet } from '../../base/core/credentials.ts'
+import {
+  clientAuthUsage,
+  findChainFault,
+  serverAuthUsage,
+  subjectOf,
+} from '../../cluster/trust/certificate-chain.ts'
 import { chainOf } from './own-chains.ts'
 
 const maxShownNamesLength = 200

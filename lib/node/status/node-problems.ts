@@ -1,23 +1,23 @@
 // Collects the problems of a running node. Each is derived from current state, so it disappears with its cause.
 
+import { pinProblem } from '../../adapters/stores/containerd/pins.ts'
 import {
   embeddedMirrorProblem,
   unsharedProblem,
   unsharedRegistries,
-} from '../../config/hosts/embedded-mirror.ts'
-import { ownBlocksProblem } from '../../config/hosts/registry-blocks.ts'
-import { unknownHostsProblem } from '../../config/hosts/upstream-hosts.ts'
-import type { CheckLine } from '../../core/check-line.ts'
-import type { ImportView } from '../../core/ops-view.ts'
-import { formatEndpoint, type Member } from '../../core/peer.ts'
-import { type Problem, problem, problemsOf } from '../../core/problems.ts'
-import { someOf } from '../../core/some-of.ts'
-import { keepProblems } from '../../keep/status.ts'
-import { quarantineProblems } from '../../routing/quarantine/view.ts'
-import { pinProblem } from '../../stores/containerd/pins.ts'
-import { deploymentKind } from '../../system/deployment-kind.ts'
-import { diskProblems } from '../disk-watch.ts'
-import type { PeerNetwork } from '../peer-network-parts.ts'
+} from '../../base/config/hosts/embedded-mirror.ts'
+import { ownBlocksProblem } from '../../base/config/hosts/registry-blocks.ts'
+import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
+import type { CheckLine } from '../../base/core/check-line.ts'
+import type { ImportView } from '../../base/core/ops-view.ts'
+import { formatEndpoint, type Member } from '../../base/core/peer.ts'
+import { type Problem, problem, problemsOf } from '../../base/core/problems.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import { deploymentKind } from '../../base/system/deployment-kind.ts'
+import { diskProblems } from '../../images/copies/disk-watch.ts'
+import { keepProblems } from '../../images/keep/status.ts'
+import { quarantineProblems } from '../../mirror/routing/quarantine/view.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { certificateLines } from './certificate-lines.ts'
 import { contactLines } from './contact-lines.ts'
 import { costProblems } from './containerd-view.ts'

@@ -6,20 +6,25 @@ import {
   type MirrorSet,
   nameOfImage,
   type PeerConnector,
-} from '../../core/cluster.ts'
-import { type Digest, isDigest, parseDigest } from '../../core/digest.ts'
-import type { ImageView, PeerView, WhereCode, WhereView } from '../../core/ops-view.ts'
-import { formatEndpoint, isReachable, type Member } from '../../core/peer.ts'
-import type { PeerId } from '../../core/peer-id.ts'
-import { formatReference, parseReference, type Reference, tryParseReference } from '../../core/reference.ts'
-import { someOf } from '../../core/some-of.ts'
-import type { FlightsService } from '../../flights/service.ts'
-import { flightsByNode } from '../../flights/views.ts'
-import { buildMark, unkeptMark } from '../../keep/plan/cluster.ts'
-import type { QuarantineService } from '../../routing/quarantine/service.ts'
-import { quarantineView } from '../../routing/quarantine/view.ts'
-import type { MachineTags } from '../../tags/machine-tags.ts'
-import type { PeerNetwork } from '../peer-network-parts.ts'
+} from '../../base/core/cluster.ts'
+import { type Digest, isDigest, parseDigest } from '../../base/core/digest.ts'
+import type { ImageView, PeerView, WhereCode, WhereView } from '../../base/core/ops-view.ts'
+import { formatEndpoint, isReachable, type Member } from '../../base/core/peer.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import {
+  formatReference,
+  parseReference,
+  type Reference,
+  tryParseReference,
+} from '../../base/core/reference.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import { buildMark, unkeptMark } from '../../images/keep/plan/cluster.ts'
+import type { FlightsService } from '../../mirror/flights/service.ts'
+import { flightsByNode } from '../../mirror/flights/views.ts'
+import type { QuarantineService } from '../../mirror/routing/quarantine/service.ts'
+import { quarantineView } from '../../mirror/routing/quarantine/view.ts'
+import type { MachineTags } from '../../mirror/tags/machine-tags.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 
 /** The running parts that the views read. */
 export interface ViewSources {

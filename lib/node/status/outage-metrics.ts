@@ -1,6 +1,6 @@
-import type { OutageReadiness } from '../../core/outage-readiness.ts'
-import { isReachable, memberFeatures } from '../../core/peer.ts'
-import type { Metrics } from '../../core/ports.ts'
+import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
+import { isReachable, memberFeatures } from '../../base/core/peer.ts'
+import type { Metrics } from '../../base/core/ports.ts'
 import type { StatusSources } from './status-sources.ts'
 
 const intervalMs = 60_000

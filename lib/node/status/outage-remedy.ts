@@ -1,6 +1,6 @@
-import type { NodeConfig } from '../../core/config.ts'
-import type { ImageView } from '../../core/ops-view.ts'
-import { deploymentKind } from '../../system/deployment-kind.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { ImageView } from '../../base/core/ops-view.ts'
+import { deploymentKind } from '../../base/system/deployment-kind.ts'
 
 /** The one safest step that makes an image available without its registry. */
 export function remedyOf(

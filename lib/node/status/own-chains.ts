@@ -1,6 +1,6 @@
 import type { X509Certificate } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { readCertificates } from '../../trust/certificate-chain.ts'
+import { readCertificates } from '../../cluster/trust/certificate-chain.ts'
 
 type Chain = [X509Certificate, ...X509Certificate[]]
 

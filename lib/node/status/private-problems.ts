@@ -1,12 +1,12 @@
-import type { ImageAccessService } from '../../access/service.ts'
-import { findLikelyTypo, hashPrivate } from '../../config/private-names.ts'
-import { type CatalogService, isMirrored, type MirrorSet } from '../../core/cluster.ts'
-import type { NodeConfig } from '../../core/config.ts'
-import { isReachable, type Member } from '../../core/peer.ts'
-import type { PrivateProblem } from '../../core/private-problem.ts'
-import { someOf } from '../../core/some-of.ts'
-import { obstructionAdvice } from '../../upstream/obstruction-advice.ts'
-import { ignoredProxyProblem } from '../../upstream/proxy-for.ts'
+import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
+import { ignoredProxyProblem } from '../../adapters/upstream/proxy-for.ts'
+import { findLikelyTypo, hashPrivate } from '../../base/config/private-names.ts'
+import { type CatalogService, isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { isReachable, type Member } from '../../base/core/peer.ts'
+import type { PrivateProblem } from '../../base/core/private-problem.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import type { ImageAccessService } from '../../mirror/access/service.ts'
 
 interface Settings {
   readonly config: Pick<NodeConfig, 'private' | 'public'>

@@ -1,5 +1,5 @@
-import type { Logger } from '../../core/ports.ts'
-import type { Problem, ProblemCode } from '../../core/problems.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import type { Problem, ProblemCode } from '../../base/core/problems.ts'
 
 /**
  * Logs each code when it appears and when it clears, so that the log of an unready pod has the reason and the fix.

@@ -1,16 +1,16 @@
 // Infers problems with containerd's configuration from its pulls, because managed platforms hide that configuration from pods.
 
 import { LRUCache } from 'lru-cache'
-import { contentRequestOf } from '../../activity/content-request.ts'
-import { type CheckLine, mirrorBypassed, warning } from '../../core/check-line.ts'
-import { isMirrored, type MirrorSet } from '../../core/cluster.ts'
-import type { StoreBlob, StoreChange, StoreImage } from '../../core/content-store.ts'
-import type { Digest } from '../../core/digest.ts'
-import type { RequestReport } from '../../core/lookup.ts'
-import type { Clock } from '../../core/ports.ts'
-import { parseStoredName } from '../../core/reference.ts'
-import { someOf } from '../../core/some-of.ts'
-import { imageKey, StoreView } from '../../core/store-view.ts'
+import { type CheckLine, mirrorBypassed, warning } from '../../base/core/check-line.ts'
+import { isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
+import type { StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { RequestReport } from '../../base/core/lookup.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { parseStoredName } from '../../base/core/reference.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import { imageKey, StoreView } from '../../base/core/store-view.ts'
+import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 
 /** A request or download that is older than this does not belong to a pull that ends now. */
 const maxPullMs = 3_600_000

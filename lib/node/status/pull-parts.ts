@@ -1,11 +1,11 @@
 import { LRUCache } from 'lru-cache'
-import { type HeldImage, keyOf } from '../../access/verdict.ts'
-import { type Digest, isDigest } from '../../core/digest.ts'
-import { hasExternalUrls } from '../../core/external-urls.ts'
-import type { Clock } from '../../core/ports.ts'
-import { hostPlatform } from '../../system/host-platform.ts'
-import { imageParts } from '../image-parts.ts'
-import type { PeerNetwork } from '../peer-network-parts.ts'
+import { imageParts } from '../../base/archive/image-parts.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { hasExternalUrls } from '../../base/core/external-urls.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { hostPlatform } from '../../base/system/host-platform.ts'
+import { type HeldImage, keyOf } from '../../mirror/access/verdict.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 
 const maxDigests = 65_536
 /** Manifests that no holder has served are requested again after this time. */

@@ -1,5 +1,5 @@
-import { isReachable, type Member } from '../../core/peer.ts'
-import { someOf } from '../../core/some-of.ts'
+import { isReachable, type Member } from '../../base/core/peer.ts'
+import { someOf } from '../../base/core/some-of.ts'
 
 /** Reports live peers whose serving certificate has this node's key. Older K3s and RKE2 versions issue one key to all kubelets. */
 export function sharedKeyLine(members: readonly Member[], ownName: string): string | undefined {

@@ -1,6 +1,6 @@
-import type { ManifestName } from '../../access/verdict.ts'
-import type { NodeConfig } from '../../core/config.ts'
-import { deploymentKind } from '../../system/deployment-kind.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { deploymentKind } from '../../base/system/deployment-kind.ts'
+import type { ManifestName } from '../../mirror/access/verdict.ts'
 import { remedyOf } from './outage-remedy.ts'
 
 type Repository = Pick<ManifestName, 'registry' | 'repository'>

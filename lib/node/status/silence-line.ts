@@ -1,6 +1,6 @@
-import type { MembershipService } from '../../core/cluster.ts'
-import { isReachable } from '../../core/peer.ts'
-import type { SilenceView } from '../../routing/ranking/peer-records.ts'
+import type { MembershipService } from '../../base/core/cluster.ts'
+import { isReachable } from '../../base/core/peer.ts'
+import type { SilenceView } from '../../mirror/routing/ranking/peer-records.ts'
 import type { StatusSources } from './status-sources.ts'
 
 const maxNamed = 3

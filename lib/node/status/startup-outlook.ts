@@ -1,4 +1,4 @@
-import type { ImageView, NodeView } from '../../core/ops-view.ts'
+import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
 
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
 

@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises'
-import { type CatalogService, type CatalogTag, nameOfImage } from '../../core/cluster.ts'
-import type { Clock } from '../../core/ports.ts'
+import { type CatalogService, type CatalogTag, nameOfImage } from '../../base/core/cluster.ts'
+import type { Clock } from '../../base/core/ports.ts'
 import { inSlices } from './in-slices.ts'
 
 /** Reading the clock costs more than processing one tag. */

@@ -1,9 +1,9 @@
-import { offerFilter } from '../../config/tag-policy.ts'
-import { isMirrored, isShareable, type MirrorSet, nameOfImage } from '../../core/cluster.ts'
-import type { NodeConfig } from '../../core/config.ts'
-import type { UnlistedImage } from '../../core/outage-readiness.ts'
-import { expiryOf } from '../../keep/plan/policy.ts'
-import type { KeepState } from '../../keep/status.ts'
+import { offerFilter } from '../../base/config/tag-policy.ts'
+import { isMirrored, isShareable, type MirrorSet, nameOfImage } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { UnlistedImage } from '../../base/core/outage-readiness.ts'
+import { expiryOf } from '../../images/keep/plan/policy.ts'
+import type { KeepState } from '../../images/keep/status.ts'
 
 /** The images in use that only this node may know about, sorted. Peers receive the list, so it names no excluded image. */
 export function unlistedImages(

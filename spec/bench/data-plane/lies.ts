@@ -1,5 +1,5 @@
-import type { Digest } from '../../../lib/core/digest.ts'
-import type { PeerView } from '../../../lib/core/ops-view.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import type { PeerView } from '../../../lib/base/core/ops-view.ts'
 import { makeLiar, mapOnce, mendLiar } from '../../integration/lying/tamper.ts'
 import { blobFile } from '../../integration/transfer/shared-blob.ts'
 import { builtBin } from '../../support/built.ts'

@@ -1,5 +1,5 @@
 import { dirname, join } from 'node:path'
-import type { Digest } from '../../../lib/core/digest.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
 import { readOnce } from '../../integration/lying/tamper.ts'
 import { blobFile } from '../../integration/transfer/shared-blob.ts'
 import { putSparseBlob } from '../../integration/transfer/sparse-blob.ts'

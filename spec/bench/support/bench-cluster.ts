@@ -1,4 +1,4 @@
-import type { WhereView } from '../../../lib/core/ops-view.ts'
+import type { WhereView } from '../../../lib/base/core/ops-view.ts'
 import { builtBin } from '../../support/built.ts'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { putImage } from '../../support/cluster/put-image.ts'

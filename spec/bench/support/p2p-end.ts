@@ -3,10 +3,10 @@
  * its argument, runs the parent's commands, and responds to each with its total CPU time.
  */
 import { createPrivateKey } from 'node:crypto'
-import type { CredentialSet } from '../../../lib/core/credentials.ts'
-import type { Endpoint } from '../../../lib/core/peer.ts'
-import type { PeerId } from '../../../lib/core/peer-id.ts'
-import type { TestHost } from '../../network/test-host.ts'
+import type { CredentialSet } from '../../../lib/base/core/credentials.ts'
+import type { Endpoint } from '../../../lib/base/core/peer.ts'
+import type { PeerId } from '../../../lib/base/core/peer-id.ts'
+import type { TestHost } from '../../cluster/network/test-host.ts'
 
 export type EndOrder =
   | { readonly what: 'start'; readonly set: CredentialSet; readonly identityPem: string }

@@ -1,7 +1,7 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
-import { parseKeyring } from '../../../lib/trust/keyring.ts'
-import { makeDialerPreamble } from '../../../lib/trust/psk-handshake.ts'
+import { parseKeyring } from '../../../lib/cluster/trust/keyring.ts'
+import { makeDialerPreamble } from '../../../lib/cluster/trust/psk-handshake.ts'
 import type { FloodPlan, FrameKind } from './plan.ts'
 
 /** The maximum number of open connections. */

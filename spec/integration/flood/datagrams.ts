@@ -1,7 +1,7 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import { createSocket } from 'node:dgram'
-import { keyIdOf, writeHeader } from '../../../lib/trust/datagram-format.ts'
-import { parseKeyring } from '../../../lib/trust/keyring.ts'
+import { keyIdOf, writeHeader } from '../../../lib/cluster/trust/datagram-format.ts'
+import { parseKeyring } from '../../../lib/cluster/trust/keyring.ts'
 import type { FloodPlan, FrameKind } from './plan.ts'
 
 /** Random, truncated and oversized datagrams, and datagrams with a member's header. */

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { before, it } from 'node:test'
-import type { CheckLine } from '../../../lib/core/check-line.ts'
-import type { KeyPair } from '../../../lib/core/credentials.ts'
-import type { StatusView } from '../../../lib/core/ops-view.ts'
-import { clientAuthUsage } from '../../../lib/trust/certificate-chain.ts'
+import type { CheckLine } from '../../../lib/base/core/check-line.ts'
+import type { KeyPair } from '../../../lib/base/core/credentials.ts'
+import type { StatusView } from '../../../lib/base/core/ops-view.ts'
+import { clientAuthUsage } from '../../../lib/cluster/trust/certificate-chain.ts'
+import { makeForeignCertificate } from '../../cluster/trust/foreign-pki.ts'
 import { fetchRegistry } from '../../support/cluster/registry-client.ts'
 import { eventually } from '../../support/eventually.ts'
 import {
@@ -17,7 +18,6 @@ import {
 import type { KubeCluster } from '../../support/kube/cluster.ts'
 import { importImage, sleepingImage } from '../../support/kube/images.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
-import { makeForeignCertificate } from '../../trust/foreign-pki.ts'
 
 const pki = '/var/lib/kubelet/pki'
 /** Only the first node has this image. */

@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import type { CredentialSet } from '../../../lib/core/credentials.ts'
-import type { Digest } from '../../../lib/core/digest.ts'
-import { LayoutWriter } from '../../../lib/stores/oci-layout/writer.ts'
-import { FileBlobs } from '../../registry/file-blobs.ts'
+import { LayoutWriter } from '../../../lib/adapters/stores/oci-layout/writer.ts'
+import type { CredentialSet } from '../../../lib/base/core/credentials.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import { FileBlobs } from '../../mirror/registry/file-blobs.ts'
 import {
   blobPath,
   candidateOf,
@@ -18,8 +18,8 @@ import {
   SpecControl,
   startPlane,
   type TestPlane,
-} from '../../registry/harness.ts'
-import { type HostilePeer, misbehaviours, startHostilePeer } from '../../registry/hostile-peer.ts'
+} from '../../mirror/registry/harness.ts'
+import { type HostilePeer, misbehaviours, startHostilePeer } from '../../mirror/registry/hostile-peer.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 

@@ -1,6 +1,6 @@
 import { link, mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { type Digest, digestHex } from '../../../lib/core/digest.ts'
+import { type Digest, digestHex } from '../../../lib/base/core/digest.ts'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { putImage } from '../../support/cluster/put-image.ts'
 import { waitHolders } from '../../support/cluster/views.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Member, MemberState } from '../../../lib/core/peer.ts'
-import type { ConnectionFailure } from '../../../lib/network/connection-failures.ts'
+import type { Member, MemberState } from '../../../lib/base/core/peer.ts'
+import type { ConnectionFailure } from '../../../lib/cluster/network/connection-failures.ts'
 import { type Contacts, contactLines } from '../../../lib/node/status/contact-lines.ts'
 
 const nowMs = Date.parse('2026-12-21T21:10:00Z')

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { ok, warning, wrong } from '../../../lib/core/check-line.ts'
+import { ok, warning, wrong } from '../../../lib/base/core/check-line.ts'
 import {
   bypassReason,
   type ContainerdSources,

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { flightViews } from '../../../lib/flights/views.ts'
+import { flightViews } from '../../../lib/mirror/flights/views.ts'
 import { leaderStep } from '../../../lib/node/status/explain-flights.ts'
-import { claimant, parent, verdict, want, watch } from '../../flights/planner/claimant-support.ts'
-import { key, peer } from '../../flights/planner/support.ts'
+import { claimant, parent, verdict, want, watch } from '../../mirror/flights/planner/claimant-support.ts'
+import { key, peer } from '../../mirror/flights/planner/support.ts'
 
 test('a follower without data names the leader at the top of its chain, until data arrives', () => {
   const own = claimant()

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { parseReference } from '../../../lib/core/reference.ts'
+import { parseReference } from '../../../lib/base/core/reference.ts'
 import { conclude } from '../../../lib/node/status/explain-outcome.ts'
 
 for (const [response, holdersCount, outcome] of [

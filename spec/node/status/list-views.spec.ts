@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { systemClock } from '../../../lib/base/system/clock.ts'
 import { listViews } from '../../../lib/node/status/list-views.ts'
 import { imageViews, type ViewSources } from '../../../lib/node/status/node-view.ts'
-import { systemClock } from '../../../lib/system/clock.ts'
 import { catalogOf } from '../../bench/lists.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 

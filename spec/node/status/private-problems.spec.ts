@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { findLikelyTypo, hashPrivate } from '../../../lib/config/private-names.ts'
-import type { NodeConfig } from '../../../lib/core/config.ts'
+import { ignoredProxyProblem } from '../../../lib/adapters/upstream/proxy-for.ts'
+import { findLikelyTypo, hashPrivate } from '../../../lib/base/config/private-names.ts'
+import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { privateProblems } from '../../../lib/node/status/private-problems.ts'
-import { ignoredProxyProblem } from '../../../lib/upstream/proxy-for.ts'
 import { fakeCatalog, fakeMember } from '../../support/fake-cluster.ts'
 
 /** The first setting is this node's. Undefined stands for a node of an earlier release. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import type { Logger } from '../../../lib/core/ports.ts'
-import { problem, problemCatalog, problemsOf } from '../../../lib/core/problems.ts'
+import type { Logger } from '../../../lib/base/core/ports.ts'
+import { problem, problemCatalog, problemsOf } from '../../../lib/base/core/problems.ts'
 import { ProblemLog } from '../../../lib/node/status/problem-log.ts'
 
 it('logs a problem once with its reason and fix, and again when it clears', () => {

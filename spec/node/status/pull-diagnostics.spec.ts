@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type CheckLine, warning, wrong } from '../../../lib/core/check-line.ts'
-import type { StoreBlob } from '../../../lib/core/content-store.ts'
-import type { RequestReport } from '../../../lib/core/lookup.ts'
+import { type CheckLine, warning, wrong } from '../../../lib/base/core/check-line.ts'
+import type { StoreBlob } from '../../../lib/base/core/content-store.ts'
+import type { RequestReport } from '../../../lib/base/core/lookup.ts'
+import { systemClock } from '../../../lib/base/system/clock.ts'
 import { PullDiagnostics } from '../../../lib/node/status/pull-diagnostics.ts'
-import { systemClock } from '../../../lib/system/clock.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
 /** The store changes and requests of one pull, as separate steps. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import type { ImageView } from '../../../lib/core/ops-view.ts'
+import type { ImageView } from '../../../lib/base/core/ops-view.ts'
 import { withStartupImages } from '../../../lib/node/status/startup-outlook.ts'
 
 const digest = `sha256:${'1'.repeat(64)}`

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { parseConfig } from '../../../lib/config/config-file.ts'
+import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import { unlistedImages } from '../../../lib/node/status/unlisted-images.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 

@@ -1,14 +1,14 @@
-import type { MemberState } from '../../../lib/core/peer.ts'
-import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../../lib/core/peer-id.ts'
+import type { MemberState } from '../../../lib/base/core/peer.ts'
+import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../../lib/base/core/peer-id.ts'
 import type {
   Effect,
   MembershipEvent,
   MemberView,
   Observation,
-} from '../../../lib/membership/machine/events.ts'
-import { MembershipMachine } from '../../../lib/membership/machine/machine.ts'
-import { decodeMessage, messageType } from '../../../lib/membership/machine/messages.ts'
-import type { MembershipSettings } from '../../../lib/membership/machine/settings.ts'
+} from '../../../lib/cluster/membership/machine/events.ts'
+import { MembershipMachine } from '../../../lib/cluster/membership/machine/machine.ts'
+import { decodeMessage, messageType } from '../../../lib/cluster/membership/machine/messages.ts'
+import type { MembershipSettings } from '../../../lib/cluster/membership/machine/settings.ts'
 import type { SimKernel } from '../kernel.ts'
 import { SimExchanges } from './exchanges.ts'
 import { SimJoining } from './joining.ts'

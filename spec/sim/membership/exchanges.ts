@@ -1,14 +1,14 @@
-import { HostRates } from '../../../lib/core/host-rates.ts'
+import { HostRates } from '../../../lib/base/core/host-rates.ts'
 import {
   decodeUpdates,
   encodeRequest,
   encodeUpdates,
   exchangeTimeoutMs,
   updatesMissingFrom,
-} from '../../../lib/membership/machine/exchange.ts'
-import type { MembershipMachine } from '../../../lib/membership/machine/machine.ts'
-import type { MemberUpdate } from '../../../lib/membership/machine/messages.ts'
-import { defaultInboundLimits } from '../../../lib/network/inbound-limiter.ts'
+} from '../../../lib/cluster/membership/machine/exchange.ts'
+import type { MembershipMachine } from '../../../lib/cluster/membership/machine/machine.ts'
+import type { MemberUpdate } from '../../../lib/cluster/membership/machine/messages.ts'
+import { defaultInboundLimits } from '../../../lib/cluster/network/inbound-limiter.ts'
 import type { SimKernel } from '../kernel.ts'
 
 /** CPU cost of encoding, or decoding and comparing, one update, measured with 10,000 updates. */

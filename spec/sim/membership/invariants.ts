@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
-import type { MembershipMachine } from '../../../lib/membership/machine/machine.ts'
-import { defaultSettings } from '../../../lib/membership/machine/settings.ts'
+import type { MembershipMachine } from '../../../lib/cluster/membership/machine/machine.ts'
+import { defaultSettings } from '../../../lib/cluster/membership/machine/settings.ts'
 import type { SimCluster } from './cluster.ts'
 import type { Sighting } from './sighting.ts'
 

@@ -1,4 +1,4 @@
-import { shuffled } from '../../../lib/core/shuffled.ts'
+import { shuffled } from '../../../lib/base/core/shuffled.ts'
 import type { SimKernel } from '../kernel.ts'
 
 /** Retry intervals for bootstrap addresses, for a node with and without known peers. */

@@ -1,4 +1,4 @@
-import type { MemberState } from '../../../lib/core/peer.ts'
+import type { MemberState } from '../../../lib/base/core/peer.ts'
 
 /** A change that one node saw in another. */
 export interface Sighting {

@@ -1,8 +1,12 @@
 import type { KeyObject } from 'node:crypto'
-import type { Endpoint } from '../../../lib/core/peer.ts'
-import type { PeerId } from '../../../lib/core/peer-id.ts'
-import type { MembershipMachine } from '../../../lib/membership/machine/machine.ts'
-import { hashRegistries, type SignedRecord, signRecord } from '../../../lib/membership/machine/record.ts'
+import type { Endpoint } from '../../../lib/base/core/peer.ts'
+import type { PeerId } from '../../../lib/base/core/peer-id.ts'
+import type { MembershipMachine } from '../../../lib/cluster/membership/machine/machine.ts'
+import {
+  hashRegistries,
+  type SignedRecord,
+  signRecord,
+} from '../../../lib/cluster/membership/machine/record.ts'
 import { simIdentity } from '../identity.ts'
 
 /** A simulated node: its persistent state and the state machine of its current run. */

@@ -1,6 +1,6 @@
-import type { PeerId } from '../../../lib/core/peer-id.ts'
-import type { Effect, MembershipEvent } from '../../../lib/membership/machine/events.ts'
-import { decodeMessage, messageType } from '../../../lib/membership/machine/messages.ts'
+import type { PeerId } from '../../../lib/base/core/peer-id.ts'
+import type { Effect, MembershipEvent } from '../../../lib/cluster/membership/machine/events.ts'
+import { decodeMessage, messageType } from '../../../lib/cluster/membership/machine/messages.ts'
 
 interface Step {
   readonly atMs: number

@@ -1,5 +1,5 @@
-import type { Digest } from '../../../lib/core/digest.ts'
-import { shuffled } from '../../../lib/core/shuffled.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import { shuffled } from '../../../lib/base/core/shuffled.ts'
 import { Download, type Machine } from './machine.ts'
 import type { Layer } from './network.ts'
 import { MirrorRequest } from './worker.ts'

@@ -1,7 +1,7 @@
 /** A round of the robustness suite (spec/robustness) in virtual time, so that hundreds of seeds take seconds. */
 import assert from 'node:assert/strict'
-import { shuffled } from '../../../lib/core/shuffled.ts'
-import { digestOf } from '../../flights/planner/support.ts'
+import { shuffled } from '../../../lib/base/core/shuffled.ts'
+import { digestOf } from '../../mirror/flights/planner/support.ts'
 import { seededRng } from '../random.ts'
 import { Cluster, type Outcome } from './cluster.ts'
 import type { Fault } from './machine.ts'

@@ -1,6 +1,6 @@
-import { normaliseTransfer } from '../../../lib/config/transfer-section.ts'
-import type { Digest } from '../../../lib/core/digest.ts'
-import { digestOf } from '../../flights/planner/support.ts'
+import { normaliseTransfer } from '../../../lib/base/config/transfer-section.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import { digestOf } from '../../mirror/flights/planner/support.ts'
 import { seededRng } from '../random.ts'
 
 export const mib = 2 ** 20

@@ -1,6 +1,6 @@
 /** The CPU and the disk of a machine. Both are free unless a fault or a test limits them. */
-import type { CpuTimes } from '../../../lib/core/content-store.ts'
-import type { Scheduler } from '../../../lib/registry/transfer/scheduler.ts'
+import type { CpuTimes } from '../../../lib/base/core/content-store.ts'
+import type { Scheduler } from '../../../lib/mirror/registry/transfer/scheduler.ts'
 import { Link } from './links.ts'
 import type { Process, VirtualTime } from './virtual-time.ts'
 

@@ -1,5 +1,5 @@
-import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../../../lib/core/messaging.ts'
-import type { PeerId } from '../../../lib/core/peer-id.ts'
+import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../../../lib/base/core/messaging.ts'
+import type { PeerId } from '../../../lib/base/core/peer-id.ts'
 import type { Machine } from './machine.ts'
 import { receiveSample } from './samples.ts'
 

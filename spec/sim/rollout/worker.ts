@@ -3,21 +3,30 @@
  * code, with modelled sockets and without hashing.
  */
 import { once } from 'node:events'
-import { wholeBody } from '../../../lib/core/byte-range.ts'
-import { type Found, hasCandidates, type LookupAnswer, progressIntervalMs } from '../../../lib/core/lookup.ts'
-import { type Spool, SpoolState } from '../../../lib/core/spool.ts'
+import { wholeBody } from '../../../lib/base/core/byte-range.ts'
+import {
+  type Found,
+  hasCandidates,
+  type LookupAnswer,
+  progressIntervalMs,
+} from '../../../lib/base/core/lookup.ts'
+import { type Spool, SpoolState } from '../../../lib/base/core/spool.ts'
 import {
   type Claimer,
   claimAgain,
   followFlight,
   replaceHolders,
-} from '../../../lib/registry/handlers/follow-flight.ts'
-import { defaultRegistryLimits as limits } from '../../../lib/registry/limits.ts'
-import { ended } from '../../../lib/registry/transfer/ended.ts'
-import { bufferingShare } from '../../../lib/registry/transfer/plan/deadline.ts'
-import { runTransfer } from '../../../lib/registry/transfer/transfer.ts'
-import { DigestCheck, type StartCheck, startNoCheck } from '../../../lib/registry/transfer/transfer-check.ts'
-import type { TransferDeps, TransferJob } from '../../../lib/registry/transfer/transfer-job.ts'
+} from '../../../lib/mirror/registry/handlers/follow-flight.ts'
+import { defaultRegistryLimits as limits } from '../../../lib/mirror/registry/limits.ts'
+import { ended } from '../../../lib/mirror/registry/transfer/ended.ts'
+import { bufferingShare } from '../../../lib/mirror/registry/transfer/plan/deadline.ts'
+import { runTransfer } from '../../../lib/mirror/registry/transfer/transfer.ts'
+import {
+  DigestCheck,
+  type StartCheck,
+  startNoCheck,
+} from '../../../lib/mirror/registry/transfer/transfer-check.ts'
+import type { TransferDeps, TransferJob } from '../../../lib/mirror/registry/transfer/transfer-job.ts'
 import type { Download, Machine } from './machine.ts'
 import { imageName, mib } from './network.ts'
 import { PeerSocket } from './peer-socket.ts'

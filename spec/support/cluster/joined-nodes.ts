@@ -1,7 +1,7 @@
 import { chmod, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import { LayoutWriter } from '../../../lib/stores/oci-layout/writer.ts'
+import { LayoutWriter } from '../../../lib/adapters/stores/oci-layout/writer.ts'
 import { nodeFlags, starlingBin } from '../starling-program.ts'
 import { tempFolder } from '../temp-folder.ts'
 import { type ClusterNetwork, loopbackNetwork } from './network.ts'

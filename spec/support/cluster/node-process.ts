@@ -172,7 +172,7 @@ export class ClusterNode {
     this.#child?.kill('SIGCONT')
   }
 
-  /** The JSON of `GET /api/v1/<path>`; types are in lib/core/ops-view.ts. */
+  /** The JSON of `GET /api/v1/<path>`; types are in lib/base/core/ops-view.ts. */
   ops<T>(path: string): Promise<T> {
     return opsJson<T>(this.opsSocket, path)
   }

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { LayoutWriter } from '../../../lib/stores/oci-layout/writer.ts'
+import { LayoutWriter } from '../../../lib/adapters/stores/oci-layout/writer.ts'
 import type { TestImage } from '../oci-image.ts'
 import type { ClusterNode } from './node-process.ts'
 

@@ -1,4 +1,4 @@
-import { createOpsClient } from '../../../lib/ops/client.ts'
+import { createOpsClient } from '../../../lib/adapters/ops-client/client.ts'
 import { eventually } from '../eventually.ts'
 import type { ClusterNode } from './node-process.ts'
 import { fetchRegistry } from './registry-client.ts'

@@ -1,4 +1,4 @@
-import type { ImageView, PeerView, WhereView } from '../../../lib/core/ops-view.ts'
+import type { ImageView, PeerView, WhereView } from '../../../lib/base/core/ops-view.ts'
 import { eventually } from '../eventually.ts'
 import type { ClusterNode } from './node-process.ts'
 

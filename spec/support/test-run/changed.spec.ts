@@ -36,8 +36,12 @@ describe('the specs affected by a change', () => {
   })
 
   it('run if they are quick or changed themselves, and are otherwise reported as deferred', () => {
-    const changed = ['spec/integration/read-ahead.spec.ts', 'lib/network/bus.ts']
-    const complete = ['spec/a.spec.ts', 'spec/integration/read-ahead.spec.ts', 'spec/network/bus.spec.ts']
+    const changed = ['spec/integration/read-ahead.spec.ts', 'lib/cluster/network/bus.ts']
+    const complete = [
+      'spec/a.spec.ts',
+      'spec/integration/read-ahead.spec.ts',
+      'spec/cluster/network/bus.spec.ts',
+    ]
     const deferred = ['spec/integration/flood.spec.ts', 'spec/integration/spread.spec.ts']
     assert.deepEqual(splitAffected([...complete, ...deferred], changed, 'quick'), { complete, deferred })
     assert.deepEqual(splitAffected(deferred, changed, 'all'), { complete: deferred, deferred: [] })

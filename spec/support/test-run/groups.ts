@@ -78,15 +78,15 @@ const aloneSpecs: ReadonlySet<string> = new Set([
   'spec/integration/page.spec.ts',
   'spec/integration/transfer-clients.spec.ts',
   // These two add an address to the host, for which a node in a light spec would renew its certificate.
-  'spec/network/link-local.spec.ts',
+  'spec/cluster/network/link-local.spec.ts',
   'spec/support/cluster/namespaces.spec.ts',
   // Its real-time process takes a core away from all other files for seconds.
-  'spec/system/watchdog/watchdog.spec.ts',
+  'spec/base/system/watchdog/watchdog.spec.ts',
 ])
 
 /** Simulations use virtual time, so they can wait for the CPU. The exception starts processes with a timeout. */
 function isLongSimulation(file: string): boolean {
-  const isVirtual = folderOf(file) === 'sim' || file.startsWith('spec/registry/transfer/generated/')
+  const isVirtual = folderOf(file) === 'sim' || file.startsWith('spec/mirror/registry/transfer/generated/')
   return isVirtual && longSpecs.has(file) && file !== 'spec/sim/scenarios.spec.ts'
 }
 

@@ -25,8 +25,11 @@ it('prints help, and reports a mistake without a stack trace', async () => {
 })
 
 it('selects only the packages that the specs need', () => {
-  assert.deepEqual(packagesOf(['spec/core/byte-range.spec.ts', 'spec/config/config-file.spec.ts']), [])
-  assert.deepEqual(packagesOf(['spec/kubernetes/pause-program.spec.ts']), ['qemu-user'])
+  assert.deepEqual(
+    packagesOf(['spec/base/core/byte-range.spec.ts', 'spec/base/config/config-file.spec.ts']),
+    [],
+  )
+  assert.deepEqual(packagesOf(['spec/adapters/kubernetes/pause-program.spec.ts']), ['qemu-user'])
   assert.deepEqual(packagesOf(findSpecs('all')), Object.keys(packages))
 })
 

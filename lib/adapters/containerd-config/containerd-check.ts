@@ -1,0 +1,99 @@
+// Checks containerd's own configuration for settings that bypass the mirror or discard layers. cri-settings.ts computes
+// the effective settings, containerd-verdicts.ts evaluates them, and registry-change.ts corrects them.
+
+import { type CheckLine, mirrorBypassed, warning, wrong } from '../../base/core/check-line.ts'
+import type { ContainerdStoreConfig, NodeConfig } from '../../base/core/config.ts'
+import { deploymentKind } from '../../base/system/deployment-kind.ts'
+import { readContainerdFiles, readK0sDropIns } from './containerd-config.ts'
+import {
+  changedSince,
+  containerdConfigFiles,
+  firstReadable,
+  isK0s,
+  k0sFile,
+  readTemplates,
+} from './containerd-files.ts'
+import { type ContainerdFacts, containerdLines } from './containerd-verdicts.ts'
+import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
+import { askCriSettings } from './cri-status.ts'
+import { askContainerd, type RunningContainerd } from './running-containerd.ts'
+
+export interface ContainerdPlace {
+  readonly socket: string
+  /** Undefined if the node does not use hosts.toml files. */
+  readonly certsDir: string | undefined
+  /** The path of config.toml, if it is not in a standard location. */
+  readonly file?: string | undefined
+  /** The value of `transfer.lazyPulls`. */
+  readonly lazyPulls?: boolean | undefined
+}
+
+/** Returns `certsDir`, or undefined if the platform configures mirrors itself, as GKE and Bottlerocket do. */
+export const hostsFolderOf = ({ certsDir, manageHosts, registry }: NodeConfig): string | undefined =>
+  manageHosts !== true && registry.plainListen !== undefined ? undefined : certsDir
+
+/** Whether the node shares the images that CRI pulls. Docker and nerdctl use other namespaces, and none of CRI's settings. */
+export const sharesCriImages = ({ namespaces }: ContainerdStoreConfig): boolean =>
+  namespaces.includes('k8s.io')
+
+/**
+ * Checks that containerd uses the mirror and keeps layers, based on its files and the running daemon.
+ * @throws Error with a one-line message if a file cannot be read
+ */
+export async function containerdCheck(
+  { socket, certsDir, file, lazyPulls }: ContainerdPlace,
+  known?: RunningContainerd,
+): Promise<CheckLine[]> {
+  const running = known ?? (await askContainerd(socket).catch(() => undefined))
+  const lines: CheckLine[] = []
+  if (running?.criProblem !== undefined) {
+    const verdict = wrong(
+      'CONTAINERD_CONFIG_INVALID',
+      `the CRI plugin failed to load: ${running.criProblem}`,
+      mirrorBypassed,
+    )
+    lines.push({ what: 'containerd', ...verdict })
+  }
+  const facts = { certsDir, place: deploymentKind(), lazyPulls, patch: running?.patch }
+  const found = file ?? (await firstReadable(containerdConfigFiles(socket)))
+  if (found === undefined) return [...lines, ...(await linesWithoutFile(socket, facts, running?.version))]
+  const files = await readContainerdFiles(found)
+  const version = running?.version ?? likelyVersion(files[0])
+  const templates = await readTemplates(found)
+  const changed = await changedSince(files, socket)
+  const isLoaded = running !== undefined && changed === undefined
+  const reported = containerdLines({ ...facts, files, version, templates, isLoaded })
+  return [...lines, ...reported.map((line) => (changed === undefined ? line : withRestart(line, changed)))]
+}
+
+/** Falls back to the settings that containerd reports over CRI, when no config.toml is visible. */
+async function linesWithoutFile(
+  socket: string,
+  facts: Pick<ContainerdFacts, 'certsDir' | 'place' | 'lazyPulls' | 'patch'>,
+  version = likelyVersion(undefined),
+): Promise<CheckLine[]> {
+  const isInPod = facts.place === 'pod'
+  const known = { ...facts, version, templates: [] }
+  const reported = await askCriSettings(socket)
+  if (reported !== undefined && (isInPod || criSettings([reported], version).configPath !== undefined))
+    return containerdLines({ ...known, files: [isK0s(socket) ? { ...reported, path: k0sFile } : reported] })
+  if (!isInPod) return containerdLines({ ...known, files: [] })
+  if (facts.certsDir === undefined) return []
+  const dropIns = await readK0sDropIns(socket)
+  if (!criSettings(dropIns, version).isDefault) return containerdLines({ ...known, files: dropIns })
+  const detail = `containerd ${version.join('.')} does not report config_path, and its config.toml is not visible in this pod; check on the host that it is ${facts.certsDir}`
+  return [{ what: 'config_path of CRI', ...warning('CONFIG_PATH_UNCERTAIN', detail) }]
+}
+
+/** Guesses the version from the file format when containerd is unreachable. */
+function likelyVersion(file: ConfigFile | undefined): ContainerdVersion {
+  const version = file?.content.version
+  return typeof version === 'number' && version > 2 ? [2, version > 3 ? 3 : 1] : [1, 7]
+}
+
+/** Turns a good `config_path` into a warning, because containerd has not loaded `file` yet. */
+export function withRestart(line: CheckLine, file: string): CheckLine {
+  if (line.what !== 'config_path of CRI' || line.verdict !== 'ok') return line
+  const detail = `${line.detail}, but ${file} was changed after containerd started; restart containerd`
+  return { what: line.what, ...warning('CONTAINERD_RESTART_REQUIRED', detail, mirrorBypassed) }
+}

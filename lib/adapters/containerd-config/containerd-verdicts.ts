@@ -1,0 +1,126 @@
+import {
+  type CheckLine,
+  mirrorBypassed,
+  ok,
+  type Verdict,
+  warning,
+  wrong,
+} from '../../base/core/check-line.ts'
+import type { Place } from '../../base/system/deployment-kind.ts'
+import { discardedIn, transferConfigPath } from './containerd-config.ts'
+import type { TemplateFacts } from './containerd-files.ts'
+import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
+import { mismatchRemedy, registryVerdict, remedyOf } from './registry-advice.ts'
+import { unpackLines } from './unpack-advice.ts'
+
+export interface ContainerdFacts {
+  /** The main file first. Empty if containerd has no configuration. */
+  readonly files: readonly ConfigFile[]
+  readonly version: ContainerdVersion
+  readonly templates: readonly TemplateFacts[]
+  /** Undefined if the node does not use hosts.toml files. */
+  readonly certsDir: string | undefined
+  readonly place: Place
+  /** Containerd is running, and the files have not changed since it started. */
+  readonly isLoaded?: boolean
+  /** The patch version of the running containerd. */
+  readonly patch?: number | undefined
+  /** The value of `transfer.lazyPulls`. */
+  readonly lazyPulls?: boolean | undefined
+}
+
+/** Evaluates containerd's configuration for `check` and `status`. */
+export function containerdLines({
+  files,
+  version,
+  templates,
+  certsDir,
+  place,
+  isLoaded,
+  patch,
+  lazyPulls = false,
+}: ContainerdFacts): CheckLine[] {
+  const { disabled, discardsLayers, lazySnapshotter } = criSettings(files, version)
+  const file = discardedIn(files) ?? 'its config.toml'
+  const layers = discardsLayers
+    ? discardedLayers(file, remedyOf(place, file, 'discard_unpacked_layers = false', templates))
+    : ok('layers are kept after unpacking')
+  const folders = (folder: string): CheckLine[] => [
+    { what: 'config_path of CRI', ...registryVerdict(files, version, folder, place, isLoaded, templates) },
+    { what: 'config_path of transfers', ...transferPath(transferConfigPath(files), folder) },
+    ...templates.map((template) => ({ what: 'template', ...templateVerdict(template, folder, place) })),
+  ]
+  return [
+    ...(disabled ? [{ what: 'CRI', ...criIsOff(files, place) }] : []),
+    ...(certsDir === undefined ? [] : folders(certsDir)),
+    { what: 'unpacked layers', ...layers },
+    ...(lazySnapshotter === undefined
+      ? []
+      : [{ what: 'snapshotter', ...lazyLayers(lazySnapshotter, lazyPulls) }]),
+    ...unpackLines(files, version, patch, templates),
+  ]
+}
+
+function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
+  const file = files.find(({ content }) => Array.isArray(content.disabled_plugins))?.path
+  const where = place === 'machine' ? file : `${file} on the host`
+  return warning(
+    'CRI_DISABLED',
+    `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. For Docker or nerdctl, set store.namespaces to [moby] or [default] instead`,
+    mirrorBypassed,
+  )
+}
+
+function lazyLayers(name: string, lazyPulls: boolean): Verdict {
+  const unshared = `${name} mounts images without downloading their layers, so this node cannot share them`
+  if (/^(?:nydus|overlaybd)/.test(name)) return warning('LAZY_SNAPSHOTTER', unshared, 'not-shared')
+  if (lazyPulls)
+    return ok(`${name} may mount layers from peers, and its containers then need Starling for their reads`)
+  return warning(
+    'LAZY_SNAPSHOTTER',
+    `${unshared}; set transfer.lazyPulls to mount layers from peers, which makes running containers depend on Starling`,
+    'not-shared',
+  )
+}
+
+function transferPath(configPath: string | undefined, certsDir: string): Verdict {
+  if (configPath === undefined)
+    return ok('not set and not required: the kubelet uses the CRI setting, and ctr uses --hosts-dir')
+  return configPath === certsDir
+    ? ok(`config_path is ${configPath}`)
+    : warning(
+        'CONFIG_PATH_UNCERTAIN',
+        `the transfer service's config_path is ${configPath}, but Starling writes to ${certsDir}; use the same directory, because versions after containerd 2.3 may read it`,
+      )
+}
+
+const discardedLayers = (file: string | undefined, remedy: string): Verdict =>
+  wrong(
+    'LAYERS_DISCARDED',
+    `discard_unpacked_layers is on in ${file}: layers are deleted after unpacking and cannot be shared; ${remedy} and pull again`,
+    'not-shared',
+  )
+
+function templateVerdict(template: TemplateFacts, certsDir: string, place: Place): Verdict {
+  const { file, usesBase, configPath, discardsLayers } = template
+  if (discardsLayers)
+    return discardedLayers(
+      file,
+      `remove the setting${place === 'machine' ? '' : ' on the host'}, restart K3s or RKE2`,
+    )
+  if (configPath !== undefined && configPath !== certsDir && !configPath.includes('{{')) {
+    return wrong(
+      'CONFIG_PATH_WRONG',
+      `${file} sets config_path to ${configPath}, but Starling writes to ${certsDir}; ${mismatchRemedy(place, configPath, 'correct the template on the host, then restart K3s or RKE2')}`,
+      mirrorBypassed,
+    )
+  }
+  if (!usesBase && configPath === undefined) {
+    return wrong(
+      'CONFIG_PATH_WRONG',
+      `${file} neither includes the base template nor sets config_path; add {{ template "base" . }}`,
+      mirrorBypassed,
+    )
+  }
+  return ok(`${file} keeps layers and config_path`)
+}

@@ -1,0 +1,51 @@
+import { type HostsSupport, hostsSupportOf } from '../../base/config/hosts/hosts-support.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { ContainerdClient } from '../stores/containerd/client.ts'
+import { probeSocket, probeVersion } from '../stores/containerd/probe.ts'
+import { type ContainerdVersion, criPlugins } from './cri-settings.ts'
+
+export interface RunningContainerd {
+  readonly version: ContainerdVersion
+  /** The patch version, if containerd reports one. */
+  readonly patch?: number | undefined
+  /** The CRI plugin's initialization error. Undefined if the plugin loaded or is disabled. */
+  readonly criProblem: string | undefined
+}
+
+/** Parses `v2.1.9+unknown` as [2, 1]. Undefined if the text contains no version. */
+export function parseContainerdVersion(text: string): ContainerdVersion | undefined {
+  const match = /(\d+)\.(\d+)/.exec(text)
+  return match === null ? undefined : [Number(match[1]), Number(match[2])]
+}
+
+/** Queries the features of hosts.toml that depend on containerd's version. Undefined if containerd is unreachable. */
+export async function askHostsSupport({
+  store,
+}: Pick<NodeConfig, 'store'>): Promise<HostsSupport | undefined> {
+  if (store.type !== 'containerd') return undefined
+  const running = await askContainerd(store.socket).catch(() => undefined)
+  return running && hostsSupportOf(...running.version, running.patch)
+}
+
+/**
+ * Queries containerd's version and CRI plugin state.
+ * @throws StarlingError STORE_UNAVAILABLE
+ */
+export async function askContainerd(socket: string): Promise<RunningContainerd> {
+  await probeSocket(socket)
+  const client = new ContainerdClient(socket)
+  try {
+    const text = await probeVersion(client, socket)
+    const version = parseContainerdVersion(text)
+    const patch = /\d+\.\d+\.(\d+)/.exec(text)?.[1]
+    const plugins = await client.plugins('io.containerd.cri.v1', 'io.containerd.grpc.v1')
+    const ours = [criPlugins.images, criPlugins.old].flatMap(
+      (name) => plugins.find(({ type, id }) => `${type}.${id}` === name) ?? [],
+    )
+    const criProblem = ours.map(({ initErr }) => initErr?.message ?? '').find((message) => message !== '')
+    // A binary without a version is a custom build, and probably recent.
+    return { version: version ?? [2, 0], patch: patch === undefined ? undefined : Number(patch), criProblem }
+  } finally {
+    client.close()
+  }
+}

@@ -1,0 +1,110 @@
+import type { ListPods, PodFacts } from '../../base/core/pods.ts'
+import { type ApiClient, responseError } from './api-client.ts'
+
+interface Container {
+  readonly name: string
+  readonly image?: string
+  readonly restartPolicy?: string
+  readonly restartPolicyRules?: readonly object[]
+}
+
+interface ContainerStatus {
+  readonly name: string
+  readonly state?: {
+    readonly running?: object
+    readonly terminated?: { readonly exitCode?: number }
+    readonly waiting?: { readonly reason?: string; readonly message?: string }
+  }
+}
+
+type Lists<Key extends string, Item> = { readonly [key in Key]?: readonly Item[] }
+
+interface Pod {
+  readonly metadata: {
+    readonly namespace: string
+    readonly name: string
+    readonly uid: string
+    readonly deletionTimestamp?: string
+    readonly annotations?: Readonly<Record<string, string>>
+  }
+  readonly spec: Lists<'containers' | 'initContainers' | 'ephemeralContainers', Container> &
+    Lists<'imagePullSecrets', { readonly name?: string }> &
+    Lists<'volumes', { readonly image?: { readonly reference?: string } }> & {
+      readonly restartPolicy?: string
+    }
+  readonly status?: { readonly phase?: string } & Lists<
+    'containerStatuses' | 'initContainerStatuses' | 'ephemeralContainerStatuses',
+    ContainerStatus
+  >
+}
+
+/** Each call is a consistent read, because a cached list could lack the pod that is pulling. */
+export function podLister(send: ApiClient, node: string, signal: AbortSignal): ListPods {
+  return async (only) => {
+    const scope = only === undefined ? '' : `/namespaces/${encodeURIComponent(only.namespace)}`
+    const fieldSelector = `spec.nodeName=${node}${only === undefined ? '' : `,metadata.name=${only.name}`}`
+    const response = await send(
+      'GET',
+      `/api/v1${scope}/pods?${new URLSearchParams({ fieldSelector })}`,
+      signal,
+    )
+    if (response.status !== 200) throw responseError(response)
+    return (JSON.parse(response.text) as { items: Pod[] }).items.map(factsOf)
+  }
+}
+
+const pullFailures: readonly unknown[] = ['ErrImagePull', 'ImagePullBackOff']
+
+/** Whether the kubelet may start a container again. It stays `terminated` meanwhile, for example if it is a sidecar that has succeeded. */
+function restarts(
+  { restartPolicy, restartPolicyRules }: Container,
+  podPolicy: string,
+  exitCode = 0,
+): boolean {
+  const policy = restartPolicy ?? podPolicy
+  return policy === 'Always' || (policy === 'OnFailure' && exitCode !== 0) || restartPolicyRules !== undefined
+}
+
+function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
+  const { restartPolicy = 'Always' } = spec
+  const isFinished = status.phase === 'Succeeded' || status.phase === 'Failed'
+  const isActive = !isFinished && metadata.deletionTimestamp === undefined
+  const { initContainerStatuses = [], containerStatuses = [], ephemeralContainerStatuses = [] } = status
+  const states = [...initContainerStatuses, ...containerStatuses, ...ephemeralContainerStatuses]
+  const imagesOf = (containers: readonly Container[] = [], podPolicy: string) =>
+    containers.map((container) => {
+      const { running, terminated, waiting } = states.find(({ name }) => name === container.name)?.state ?? {}
+      const isDue =
+        status.phase === 'Pending' || (isActive && restarts(container, podPolicy, terminated?.exitCode))
+      // The status lags. A container whose pull was refused is reported as waiting before the retry.
+      return {
+        name: container.image ?? '',
+        isAwaited: running === undefined && (terminated === undefined || isDue),
+        ...(pullFailures.includes(waiting?.reason) && { hasFailed: true }),
+      }
+    })
+  // Init containers run again in a new sandbox, as after a reboot.
+  const mayBeReset = restartPolicy !== 'Never' && !states.some(({ state }) => state?.running)
+  const containers = [
+    ...imagesOf(spec.initContainers, mayBeReset ? 'Always' : 'Never'),
+    ...imagesOf(spec.containers, restartPolicy),
+    ...imagesOf(spec.ephemeralContainers, 'Never'),
+  ]
+  const isAwaited = containers.some((container) => container.isAwaited)
+  // A volume has no status, so the kubelet reports its failure on the container.
+  const hasFailed = containers.some((container) => container.hasFailed)
+  const volumes = (spec.volumes ?? []).flatMap(({ image }) =>
+    image?.reference ? { name: image.reference, isAwaited, ...(hasFailed && { hasFailed }) } : [],
+  )
+  return {
+    namespace: metadata.namespace,
+    name: metadata.name,
+    uid: metadata.annotations?.['kubernetes.io/config.mirror'] ?? metadata.uid,
+    pullSecrets: (spec.imagePullSecrets ?? []).flatMap(({ name }) => name || []),
+    isFinished,
+    images: [...containers, ...volumes],
+    pullErrors: states.flatMap(({ state: { waiting } = {} }) =>
+      pullFailures.includes(waiting?.reason) ? (waiting?.message ?? '') : [],
+    ),
+  }
+}

@@ -1,0 +1,148 @@
+import { type BigIntStats, constants } from 'node:fs'
+import { type FileHandle, open } from 'node:fs/promises'
+import type {
+  BlobHandle,
+  BlobReader,
+  BlobSource,
+  GrowingBlob,
+  ListedDownload,
+} from '../../../base/core/content-store.ts'
+import { type Digest, parseDigest } from '../../../base/core/digest.ts'
+import { systemErrorCode } from '../../../base/core/errors.ts'
+import { closedError, trackHandles, unreadable } from '../tracked-reader.ts'
+import { blobPath, folderProblem } from './content-folder.ts'
+import type { GrpcBlobs } from './grpc-blobs.ts'
+import { IngestFolder } from './ingest-folder.ts'
+import { maskBytes, storedDigest } from './masked-blobs.ts'
+
+/** `O_NONBLOCK` prevents a hang if the path is a FIFO. */
+const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
+
+/**
+ * Reads blobs from containerd's content directory. If that is unknown or unreadable, the reader loads gRPC and uses the
+ * API instead.
+ */
+export function createContainerdReader(source: BlobSource & { kind: 'containerd' }): BlobReader {
+  return trackHandles(new ContainerdReader(source))
+}
+
+class ContainerdReader implements BlobReader {
+  readonly #source: BlobSource & { kind: 'containerd' }
+  readonly #ingests: IngestFolder | undefined
+  #remote: Promise<GrpcBlobs> | undefined
+  #isClosed = false
+
+  constructor(source: BlobSource & { kind: 'containerd' }) {
+    this.#source = source
+    this.#ingests = source.contentPath === undefined ? undefined : new IngestFolder(source.contentPath)
+  }
+
+  async open(digest: Digest): Promise<BlobHandle | undefined> {
+    const plain = await this.#openStored(parseDigest(digest))
+    const storedAs = plain === undefined ? storedDigest(this.#source.masks, digest) : undefined
+    const masked = storedAs && (await this.#openStored(storedAs))
+    return masked ? withoutMask(masked) : plain
+  }
+
+  async #openStored(digest: Digest): Promise<BlobHandle | undefined> {
+    const local = await this.#openFile(digest)
+    return local === 'no-folder' ? (await this.#grpc()).open(digest) : local
+  }
+
+  async openGrowing(digest: Digest): Promise<GrowingBlob | undefined> {
+    try {
+      return await this.#ingests?.open(parseDigest(digest))
+    } catch (error) {
+      throw unreadable(digest, error)
+    }
+  }
+
+  async listGrowing(): Promise<readonly ListedDownload[]> {
+    return (await this.#ingests?.downloads().catch(() => undefined)) ?? []
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    const remote = await this.#remote
+    remote?.close()
+    this.#remote = undefined
+  }
+
+  async #openFile(digest: Digest): Promise<BlobHandle | undefined | 'no-folder'> {
+    const { contentPath } = this.#source
+    if (contentPath === undefined) return 'no-folder'
+    let file: FileHandle
+    try {
+      file = await open(blobPath(contentPath, digest), openFlags)
+    } catch (error) {
+      const code = systemErrorCode(error)
+      if (code === 'EACCES') return 'no-folder'
+      if (code === 'ENOENT' || code === 'ENOTDIR')
+        return (await folderProblem(contentPath)) === undefined ? undefined : 'no-folder'
+      // A symbolic link is not a blob.
+      if (code === 'ELOOP') return undefined
+      throw unreadable(digest, error)
+    }
+    return fileBlob(file, digest)
+  }
+
+  #grpc(): Promise<GrpcBlobs> {
+    if (this.#isClosed) throw closedError()
+    this.#remote ??= import('./grpc-blobs.ts').then(({ GrpcBlobs: Blobs }) => new Blobs(this.#source))
+    return this.#remote
+  }
+}
+
+function withoutMask(file: BlobHandle): BlobHandle {
+  const sizeBytes = Math.max(0, file.sizeBytes - maskBytes)
+  return {
+    ...file,
+    sizeBytes,
+    // The file was not necessarily written by a download.
+    writtenInMs: undefined,
+    read: (target, offset) => file.read(target.subarray(0, Math.max(0, sizeBytes - offset)), offset),
+    close: () => file.close(),
+  }
+}
+
+async function fileBlob(file: FileHandle, digest: Digest): Promise<BlobHandle | undefined> {
+  try {
+    const stats = await file.stat({ bigint: true })
+    if (!stats.isFile()) {
+      await file.close()
+      return undefined
+    }
+    return {
+      sizeBytes: Number(stats.size),
+      stamp: String(stats.mtimeNs),
+      isModified: isWrittenAfterCommit(stats),
+      writtenInMs: writeDurationMs(stats),
+      read: async (target, offset) => {
+        if (target.length === 0) return 0
+        try {
+          const { bytesRead } = await file.read(target, 0, target.length, offset)
+          return bytesRead
+        } catch (error) {
+          throw unreadable(digest, error)
+        }
+      },
+      close: () => file.close(),
+    }
+  } catch (error) {
+    await file.close()
+    throw unreadable(digest, error)
+  }
+}
+
+/** The time from the ingest's creation to the commit. Undefined if the file system does not record creation times. */
+function writeDurationMs({ birthtimeMs, mtimeMs }: BigIntStats): number | undefined {
+  return birthtimeMs > 0n && mtimeMs > birthtimeMs ? Number(mtimeMs - birthtimeMs) : undefined
+}
+
+/**
+ * Containerd's commit sets the mtime explicitly and then changes the mode, so mtime and ctime differ. A later write makes them
+ * equal. File systems that store whole seconds cannot show the difference.
+ */
+function isWrittenAfterCommit({ mtimeNs, ctimeNs }: BigIntStats): boolean {
+  return mtimeNs === ctimeNs && mtimeNs % 1_000_000_000n !== 0n
+}

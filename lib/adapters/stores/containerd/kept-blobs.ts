@@ -1,0 +1,88 @@
+// Puts the blobs of a kept copy under its lease, each in the form that the copy requires.
+
+import { randomBytes } from 'node:crypto'
+import type { Digest } from '../../../base/core/digest.ts'
+import { type KeptBlob, keptNamespace as namespace } from '../../../base/core/kept-image.ts'
+import { shareBlob, writeBlob } from './blob-write.ts'
+import { type ContainerdClient, ignoring, isNotFound } from './client.ts'
+import { collectGarbage, labelBlob } from './image-writer.ts'
+import { findMasked, maskBytes, maskLabel } from './masked-blobs.ts'
+
+type Place = Parameters<typeof writeBlob>[1]
+
+/** With one suffix, two copies that are written concurrently still share their common layers. */
+const suffix = randomBytes(maskBytes)
+
+const resourceOf = ({ lease }: Place, id: Digest) => ({
+  id: lease,
+  resource: { id, type: 'content' } as const,
+})
+
+/**
+ * A blob loses its former form only once it has the new one, so an interruption loses nothing.
+ * @param target the blob that the copy's names refer to
+ * @throws StarlingError STORE_UNAVAILABLE, DISK_FULL, or any error from `KeptBlob.read`
+ */
+export async function holdBlobs(
+  client: ContainerdClient,
+  lease: string,
+  blobs: readonly KeptBlob[],
+  target: Digest,
+): Promise<void> {
+  const masked = await findMasked(
+    client,
+    blobs.map(({ digest }) => digest),
+  )
+  let hasGarbage = false
+  // Blobs that need no writing come first, because the kubelet may collect them meanwhile.
+  const costOf = ({ isLocal, isMasked }: KeptBlob) => (isLocal ? Number(isMasked === true) : 2)
+  for (const [index, blob] of blobs.toSorted((a, b) => costOf(a) - costOf(b)).entries()) {
+    const place = { namespace, lease, ref: `starling-keep-${lease}-${index}` }
+    const maskedAs = masked.find(({ digest }) => digest === blob.digest)?.storedAs
+    const held = await (blob.isMasked
+      ? holdMasked(client, place, blob, maskedAs)
+      : holdPlain(client, place, blob))
+    if (Object.keys(blob.labels).length > 0) await labelBlob(client, namespace, held, blob.labels)
+    const former = blob.isMasked ? (await client.contentInfo(namespace, blob.digest))?.digest : maskedAs
+    if (former === undefined) continue
+    await client.change('leaseDrop', resourceOf(place, former), namespace)
+    if (former === target) await deleteBlob(client, former)
+    // A conversion then needs extra space for only one layer.
+    if (blob.isMasked && maskedAs === undefined) await collectGarbage(client, namespace)
+    else hasGarbage = true
+  }
+  if (hasGarbage) await collectGarbage(client, namespace)
+}
+
+async function holdPlain(client: ContainerdClient, place: Place, blob: KeptBlob): Promise<Digest> {
+  if (!blob.isLocal || !(await shareBlob(client, place, blob))) await writeBlob(client, place, blob.read())
+  return blob.digest
+}
+
+async function holdMasked(
+  client: ContainerdClient,
+  place: Place,
+  blob: KeptBlob,
+  storedAs: Digest | undefined,
+): Promise<Digest> {
+  if (blob.isLocal && storedAs !== undefined) {
+    await client.change('leaseAdd', resourceOf(place, storedAs), namespace)
+    if (await client.contentInfo(namespace, storedAs)) return storedAs
+  }
+  async function* withSuffix() {
+    yield* blob.read()
+    yield suffix
+  }
+  return (await writeBlob(client, place, withSuffix(), { [maskLabel]: blob.digest, ...blob.labels })).digest
+}
+
+/** Removes a blob from every kept copy, in both forms. @throws StarlingError STORE_UNAVAILABLE */
+export async function discardBlob(client: ContainerdClient, digest: Digest): Promise<void> {
+  for (const { storedAs } of await findMasked(client, [digest])) await deleteBlob(client, storedAs)
+  await deleteBlob(client, digest)
+  await collectGarbage(client, namespace)
+}
+
+async function deleteBlob(client: ContainerdClient, digest: Digest): Promise<void> {
+  await client.change('contentDelete', { digest }, namespace).catch(ignoring(isNotFound))
+}

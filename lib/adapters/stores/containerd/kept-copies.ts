@@ -1,0 +1,165 @@
+/**
+ * Kept copies in a namespace of their own. Only an expiring lease holds a copy's layers, so containerd deletes them by itself if
+ * Starling is gone. The names expire too from containerd 2.0. Before that, they stay with one manifest each.
+ */
+
+import type { Digest } from '../../../base/core/digest.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
+import {
+  type KeptCopy,
+  type KeptImage,
+  type KeptStore,
+  keptCopyOf,
+  keptId,
+  keptLabels,
+  keptName,
+  keptNamespace as namespace,
+  removedMeanwhile,
+  tagNameOf,
+} from '../../../base/core/kept-image.ts'
+import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { collectGarbage } from './image-writer.ts'
+import { discardBlob, holdBlobs } from './kept-blobs.ts'
+import type { ImageMessage } from './protocol.ts'
+
+/** The `keptId` on each name and lease of a copy. */
+const idLabel = 'starling.io/kept-id'
+const expiryLabel = 'containerd.io/gc.expire'
+
+/** A lease cannot be extended, so each expiry has its own. */
+const leaseOf = (copy: KeptCopy) => `${keptId(copy)}-${copy.untilMs}`
+const idOfLease = (lease: string) => lease.split('-', 1).join()
+
+export class ContainerdCopies implements KeptStore {
+  readonly #socket: string
+  readonly #clients = new Set<ContainerdClient>()
+  /** The copies that have a lease, but may have no name yet. */
+  readonly #saving = new Set<string>()
+
+  constructor(socket: string) {
+    this.#socket = socket
+  }
+
+  /** A new connection for each operation spares the backoff of gRPC after a restart of containerd. */
+  async #connected(work: (client: ContainerdClient) => Promise<void>): Promise<void> {
+    const client = new ContainerdClient(this.#socket)
+    this.#clients.add(client)
+    try {
+      await work(client)
+    } finally {
+      this.#clients.delete(client)
+      client.close()
+    }
+  }
+
+  save(copy: KeptCopy, { target, blobs, tags, isRenewal }: Parameters<KeptStore['save']>[1]): Promise<void> {
+    const [id, lease] = [keptId(copy), leaseOf(copy)]
+    const common = { [idLabel]: id, [expiryLabel]: new Date(copy.untilMs).toISOString() }
+    const labels = { ...common, ...keptLabels(copy) }
+    const descriptor = { mediaType: target.mediaType, digest: target.digest, size: target.sizeBytes }
+    this.#saving.add(id)
+    return this.#connected(async (client) => {
+      const before = await client.images(namespace, `labels."${idLabel}"=="${id}"`)
+      const held = keptCopyOf(before.find(({ name }) => name === keptName(copy))?.labels ?? {})
+      const isHeld = held?.untilMs === copy.untilMs
+      const isRewritten = held?.masks !== copy.masks || blobs.some(({ isLocal }) => !isLocal)
+      if (!isHeld || isRewritten) {
+        await client
+          .change('leaseCreate', { id: lease, labels: common }, namespace)
+          .catch(ignoring(isAlreadyStored))
+        await holdBlobs(client, lease, blobs, target.digest).catch(async (error) => {
+          // The new lease of a converted copy may be the only one that has its manifest.
+          if (held === undefined || !(isHeld || isRewritten))
+            await client.change('leaseDelete', { id: lease, sync: true }, namespace).catch(() => {})
+          throw error
+        })
+      }
+      const names = [...tags().map((tag) => tagNameOf(copy, tag)), keptName(copy)]
+      for (const { name } of before) if (!names.includes(name)) await deleteName(client, name)
+      for (const name of names) {
+        const image = { name, labels, target: descriptor }
+        if (!isRenewal || name !== keptName(copy)) await putName(client, image)
+        else if (!(await updateName(client, image).then(() => true, ignoring(isNotFound)))) {
+          await deleteCopies(client, (other) => other === id)
+          throw removedMeanwhile(copy)
+        }
+      }
+      for (const other of isHeld && !isRewritten ? [] : await client.leases(namespace, idLabel, id))
+        if (other !== lease) await deleteLease(client, other)
+    }).finally(() => this.#saving.delete(id))
+  }
+
+  release(images: readonly KeptImage[]): Promise<void> {
+    const ids = new Set(images.map(keptId))
+    return this.#connected((client) => deleteCopies(client, (id) => ids.has(id)))
+  }
+
+  discard(digest: Digest, copies: readonly KeptCopy[]): Promise<void> {
+    return this.#connected(async (client) => {
+      await discardBlob(client, digest)
+      // Once a pull has downloaded the blob, the copies would look complete without holding it.
+      for (const copy of copies) {
+        const image = await client.image(namespace, keptName(copy))
+        const labels = { ...image?.labels, ...keptLabels({ ...copy, masks: 'outdated' }) }
+        if (image !== undefined) await putName(client, { name: image.name, target: image.target, labels })
+      }
+    })
+  }
+
+  sweep(): Promise<void> {
+    return this.#connected(async (client) => {
+      // In this order, a copy that is being saved appears in one of the two later lists.
+      const leased = (await client.leases(namespace, idLabel)).map(idOfLease)
+      const saving = [...this.#saving]
+      const names = await client.images(namespace)
+      const idsOf = (some: readonly ImageMessage[]) => some.map(({ labels }) => labels[idLabel] ?? '')
+      const alive = new Set([...saving, ...idsOf(names.filter(({ name }) => name.includes('@')))])
+      const orphans = new Set([...leased, ...idsOf(names)]).difference(alive)
+      if (orphans.size > 0) await deleteCopies(client, (id) => orphans.has(id) && !this.#saving.has(id))
+    })
+  }
+
+  close(): void {
+    for (const client of this.#clients) client.close()
+  }
+}
+
+/**
+ * Deletes every kept copy, and then their namespace.
+ * @throws StarlingError STORE_UNAVAILABLE
+ */
+export async function deleteAllCopies(client: ContainerdClient): Promise<void> {
+  if (!(await client.namespaces()).includes(namespace)) return
+  await deleteCopies(client, () => true)
+  // Containerd refuses this while a collection is pending, and an empty namespace does no harm.
+  await client.change('namespaceDelete', { name: namespace }, namespace).catch(() => {})
+}
+
+async function deleteCopies(client: ContainerdClient, isSelected: (id: string) => boolean): Promise<void> {
+  for (const { name, labels } of await client.images(namespace))
+    if (isSelected(labels[idLabel] ?? '')) await deleteName(client, name)
+  for (const lease of await client.leases(namespace, idLabel))
+    if (isSelected(idOfLease(lease))) await deleteLease(client, lease)
+  await collectGarbage(client, namespace)
+}
+
+async function putName(client: ContainerdClient, image: ImageMessage): Promise<void> {
+  try {
+    await client.change('imageCreate', { image }, namespace)
+  } catch (error) {
+    if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
+    await updateName(client, image)
+  }
+}
+
+async function updateName(client: ContainerdClient, image: ImageMessage): Promise<void> {
+  await client.change('imageUpdate', { image, updateMask: { paths: ['target', 'labels'] } }, namespace)
+}
+
+async function deleteName(client: ContainerdClient, name: string): Promise<void> {
+  await client.change('imageDelete', { name }, namespace).catch(ignoring(isNotFound))
+}
+
+async function deleteLease(client: ContainerdClient, id: string): Promise<void> {
+  await client.change('leaseDelete', { id, sync: false }, namespace).catch(ignoring(isNotFound))
+}

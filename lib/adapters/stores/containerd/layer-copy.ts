@@ -1,0 +1,51 @@
+import { type Digest, digestHex } from '../../../base/core/digest.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
+import type { Labels } from '../../../base/core/image-writer.ts'
+import { writeBlob } from './blob-write.ts'
+import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { labelBlob } from './image-writer.ts'
+
+/** The lease's lifetime. If a crash interrupts a copy, containerd removes the partial data after this time. */
+const leaseMs = 86_400_000
+
+export interface LayerCopy {
+  readonly digest: Digest
+  /** A stored manifest that lists the layer. */
+  readonly manifest: Digest
+  readonly labels: Labels
+  /** Must throw if the data does not match the digest. */
+  readonly bytes: AsyncIterable<Uint8Array>
+}
+
+/**
+ * Adds a layer to the content store. Only manifests refer to it, so containerd's garbage collection removes it with the image.
+ * @throws StarlingError STORE_UNAVAILABLE, DISK_FULL, NOT_FOUND if the manifest is gone, or any error from `bytes`
+ */
+export async function storeLayer(
+  { socket, namespaces }: { readonly socket: string; readonly namespaces: readonly string[] },
+  { digest, manifest, labels, bytes }: LayerCopy,
+): Promise<void> {
+  const client = new ContainerdClient(socket)
+  try {
+    const infos = await Promise.all(namespaces.map((name) => client.contentInfo(name, manifest)))
+    const namespace = namespaces.find((_, index) => infos[index] !== undefined)
+    if (namespace === undefined) throw new StarlingError('NOT_FOUND', `the manifest ${manifest} was removed`)
+    const lease = `starling-lazy-${digestHex(digest).slice(0, 16)}`
+    const expiry = { 'containerd.io/gc.expire': new Date(Date.now() + leaseMs).toISOString() }
+    await client
+      .change('leaseCreate', { id: lease, labels: expiry }, namespace)
+      .catch(ignoring(isAlreadyStored))
+    try {
+      // Containerd omits its own reference if it discards unpacked layers.
+      const reference = { [`containerd.io/gc.ref.content.lazy.${digestHex(digest)}`]: digest }
+      await labelBlob(client, namespace, manifest, reference)
+      // Peers can follow a download whose ref ends with its digest.
+      await writeBlob(client, { namespace, lease, ref: `starling-lazy-${digest}` }, bytes)
+      await labelBlob(client, namespace, digest, labels)
+    } finally {
+      await client.change('leaseDelete', { id: lease, sync: false }, namespace).catch(ignoring(isNotFound))
+    }
+  } finally {
+    client.close()
+  }
+}

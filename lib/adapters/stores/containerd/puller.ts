@@ -1,0 +1,129 @@
+import { createHash } from 'node:crypto'
+import type { ServiceError } from '@grpc/grpc-js'
+import type { ContainerdStoreConfig } from '../../../base/core/config.ts'
+import { isDigest } from '../../../base/core/digest.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
+import { imageLabels } from '../../../base/core/image-labels.ts'
+import { formatReference, type Reference } from '../../../base/core/reference.ts'
+import { type ImagePuller, UnresolvedImageError } from '../../../base/core/spread.ts'
+import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { probeSocket } from './probe.ts'
+import { criNamespace as namespace, outdatedLabels, pinImage, savePins, syncPins } from './timed-pins.ts'
+
+const leaseLabel = 'starling.io/spread'
+const leaseMs = 86_400_000
+
+/** This machine's platform, and the directory of its hosts.toml files. */
+type PullHost = Parameters<ContainerdClient['fetchImage']>[2]
+
+/**
+ * Opens a puller that uses CRI. Returns undefined if the CRI plugin is not loaded, or if its namespace is not shared.
+ * @throws StarlingError STORE_UNAVAILABLE
+ */
+export async function openCriPuller(
+  { socket, namespaces }: ContainerdStoreConfig,
+  host?: PullHost,
+): Promise<ImagePuller | undefined> {
+  if (!namespaces.includes(namespace)) return undefined
+  await probeSocket(socket)
+  const client = new ContainerdClient(socket)
+  try {
+    const plugins = await client.plugins('io.containerd.grpc.v1')
+    if (plugins.some(({ id, initErr }) => id === 'cri' && initErr === null))
+      return { ...criPuller(client), ...(host && { fetchLayers: layerFetcher(client, host) }) }
+    client.close()
+    return undefined
+  } catch (error) {
+    client.close()
+    throw error
+  }
+}
+
+function criPuller(client: ContainerdClient): ImagePuller {
+  return {
+    usesRegistry: true,
+
+    async pull(reference, signal) {
+      const name = formatReference(reference)
+      const lease = `starling-spread-${createHash('sha256').update(name).digest('hex').slice(0, 16)}`
+      const expires = new Date(Date.now() + leaseMs).toISOString()
+      const labels = { [leaseLabel]: 'true', 'containerd.io/gc.expire': expires }
+      await client.change('leaseCreate', { id: lease, labels }, namespace).catch(ignoring(isAlreadyStored))
+      const restorePins = await savePins(client)
+      signal.throwIfAborted()
+      await client.criPull(name, lease, signal).catch((error: unknown) => {
+        throw pullError(error, reference)
+      })
+      const digest = (await client.image(namespace, name))?.target?.digest ?? ''
+      if (!isDigest(digest)) throw gone(name)
+      await restorePins(digest)
+      await client.change('leaseDelete', { id: lease, sync: false }, namespace).catch(ignoring(isNotFound))
+      return digest
+    },
+
+    async keep(reference, digest, untilMs) {
+      const name = formatReference({ ...reference, digest: reference.tag === undefined ? digest : undefined })
+      const known = await client.image(namespace, name)
+      const labels = { [imageLabels.managed]: 'managed', ...(known && outdatedLabels(known, digest)) }
+      const [same] = await client.images(namespace, `target.digest==${digest}`)
+      if (same === undefined) throw gone(name)
+      await pinImage(client, digest, same, untilMs)
+      const image = { name, labels, target: same.target }
+      if (known === undefined) {
+        await client.change('imageCreate', { image }, namespace)
+        return
+      }
+      const paths = ['target', ...Object.keys(labels).map((key) => `labels.${key}`)]
+      await client.change('imageUpdate', { image, updateMask: { paths } }, namespace)
+    },
+
+    syncPins: (nowMs, state) => syncPins(client, nowMs, state),
+
+    async close() {
+      client.close()
+    },
+  }
+}
+
+function layerFetcher(client: ContainerdClient, host: PullHost): NonNullable<ImagePuller['fetchLayers']> {
+  return async (reference, signal) => {
+    const version = await client.version()
+    // Containerd 1.x would ignore hosts.toml, and with it the operator's endpoints and credentials.
+    if (/^v?1\./.test(version))
+      throw new StarlingError(
+        'STORE_UNAVAILABLE',
+        `that needs containerd 2.0 or later, but this is ${version}`,
+      )
+    const name = formatReference(reference)
+    const image = await client.image(namespace, name)
+    if (image === undefined) throw gone(name)
+    await client.fetchImage(namespace, image, host, signal).catch((error: unknown) => {
+      throw pullError(error, reference)
+    })
+  }
+}
+
+function gone(name: string): StarlingError {
+  return new StarlingError('STORE_UNAVAILABLE', `${name} was removed from containerd right after the pull`)
+}
+
+/** Strips containerd's repetitive prefixes and decides whether a retry could help. */
+function pullError(error: unknown, { digest }: Reference): unknown {
+  if (!(error instanceof StarlingError)) return error
+  const { details = '' } = (error.cause ?? {}) as Partial<ServiceError>
+  const why = details
+    .replaceAll(
+      /(?:rpc error: code = \w+ desc = |failed to (?:pull and unpack|resolve|copy|pull)[^:]*?"[^"]*": )/g,
+      '',
+    )
+    .replaceAll(/\s+/g, ' ')
+    .trim()
+  if (why === '') return error
+  // A pull by digest is worth retrying, because a peer may announce the image a moment later.
+  const isRefused = digest === undefined && /not found|denied|authori[sz]|\b(?:40[13]|429)\b/i.test(why)
+  const code = isRefused || why.includes('no match for platform') ? 'NOT_FOUND' : 'STORE_UNAVAILABLE'
+  const PullError = details.includes('failed to resolve') ? UnresolvedImageError : StarlingError
+  return new PullError(code, `containerd could not pull the image: ${why.slice(0, 300)}`, {
+    cause: error,
+  })
+}

@@ -1,0 +1,93 @@
+/**
+ * The pins of `starling spread`. Each is an image record of its own, because a CRI pull replaces the labels of every name that it
+ * touches. CRI reports an image as pinned if any of its records is, so these pins are independent of an operator's.
+ */
+import { type Digest, digestHex } from '../../../base/core/digest.ts'
+import { imageLabels } from '../../../base/core/image-labels.ts'
+import type { Labels } from '../../../base/core/image-writer.ts'
+import { type ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import type { ImageMessage } from './protocol.ts'
+
+export const criNamespace = 'k8s.io'
+/** Deliberately not a valid reference, so that neither the kubelet nor the catalog lists it as a name. */
+const recordPrefix = 'starling-pin@'
+
+/** Creates a pin or extends it. A pin is never shortened. */
+export async function pinImage(
+  client: ContainerdClient,
+  digest: Digest,
+  { target }: ImageMessage,
+  untilMs: number,
+): Promise<void> {
+  const name = recordPrefix + digestHex(digest)
+  const expiryMs = Math.max(untilMs, expiryOf(await client.image(criNamespace, name)))
+  const labels = {
+    [imageLabels.managed]: 'managed',
+    [imageLabels.pinned]: 'pinned',
+    [imageLabels.pinnedUntil]: new Date(expiryMs).toISOString(),
+  }
+  const image = { name, target, labels }
+  await client.change('imageCreate', { image }, criNamespace).catch(ignoring(isAlreadyStored))
+  await setLabels(client, image, labels)
+}
+
+/** Implements `ImagePuller.syncPins`. */
+export async function syncPins(
+  client: ContainerdClient,
+  nowMs: number,
+  state: 'active' | 'suspended',
+): Promise<number | undefined> {
+  let nextMs: number | undefined
+  for (const image of await client.images(criNamespace, `labels."${imageLabels.pinnedUntil}"`)) {
+    const expiryMs = expiryOf(image)
+    if (imageLabels.ownPin in image.labels) {
+      // Earlier releases pinned the tag itself. An import has since taken over this pin.
+      await setLabels(client, image, { [imageLabels.pinnedUntil]: '', [imageLabels.ownPin]: 'true' })
+    } else if (expiryMs > nowMs) {
+      nextMs = Math.min(nextMs ?? expiryMs, expiryMs)
+      const pinned = state === 'active' ? 'pinned' : ''
+      if ((image.labels[imageLabels.pinned] ?? '') !== pinned)
+        await setLabels(client, image, { [imageLabels.pinned]: pinned })
+    } else if (image.name.startsWith(recordPrefix)) {
+      await client.change('imageDelete', { name: image.name }, criNamespace).catch(ignoring(isNotFound))
+    } else await setLabels(client, image, { [imageLabels.pinnedUntil]: '', [imageLabels.pinned]: '' })
+  }
+  return nextMs
+}
+
+/**
+ * Records the existing pins before a CRI pull erases them.
+ * @returns a function that restores them on the records of the pulled digest
+ */
+export async function savePins(client: ContainerdClient): Promise<(digest: Digest) => Promise<void>> {
+  const pinned = await client.images(criNamespace, `labels."${imageLabels.pinned}"`)
+  return async (digest) => {
+    for (const image of await client.images(criNamespace, `target.digest==${digest}`)) {
+      const before = pinned.find(({ name }) => name === image.name)
+      if (before === undefined || imageLabels.pinned in image.labels || image.name.startsWith(recordPrefix))
+        continue
+      await setLabels(client, image, { ...before.labels, ...outdatedLabels(before, digest) })
+    }
+  }
+}
+
+/** The label changes for a name that will point to `digest`. A different image did not come from the same archive. */
+export function outdatedLabels(image: ImageMessage, digest: Digest): Labels {
+  return image.target?.digest === digest ? {} : { [imageLabels.importedFrom]: '' }
+}
+
+function expiryOf(image: ImageMessage | undefined): number {
+  return Date.parse(image?.labels[imageLabels.pinnedUntil] ?? '') || 0
+}
+
+/** Changes only the given labels. An empty value removes a label. */
+export async function setLabels(
+  client: ContainerdClient,
+  image: ImageMessage,
+  labels: Labels,
+): Promise<void> {
+  const updateMask = { paths: Object.keys(labels).map((key) => `labels.${key}`) }
+  await client
+    .change('imageUpdate', { image: { ...image, labels }, updateMask }, criNamespace)
+    .catch(ignoring(isNotFound))
+}

@@ -1,0 +1,91 @@
+import type { IncomingMessage } from 'node:http'
+import { addAbortSignal, type Readable } from 'node:stream'
+import { finished } from 'node:stream/promises'
+import type { Digest } from '../../base/core/digest.ts'
+import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
+import type { BodyConsumer } from './connections.ts'
+import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
+
+const request = {
+  method: 'GET',
+  headers: { range: 'bytes=0-0' },
+  stepTimeoutMs: 5_000,
+  maxBodySizeBytes: 1_024,
+} as const
+
+/**
+ * Requests the first byte of a blob from one host. The status is 200 if the host serves it, and 401 for a login page.
+ * @param options `headers` replaces the range
+ */
+export async function requestBlob(
+  session: AnonymousSession,
+  host: UpstreamHost,
+  blob: { readonly repository: string; readonly digest: Digest },
+  options: Pick<AnonymousRequest, 'onRequest' | 'headers' | 'consume'>,
+): Promise<HostResponse> {
+  const repository = host.rewrite?.(blob.repository) ?? blob.repository
+  try {
+    const target = contentUrl(host, `/${repository}/blobs/${blob.digest}`)
+    const { status, headers, url } = await session.request(host, target, {
+      ...request,
+      repository,
+      ...options,
+    })
+    if (status >= 400) return errorResponse(host, status, url)
+    const isBlob = (status === 200 || status === 206) && !/^text\/html/i.test(headers['content-type'] ?? '')
+    return { host, status: isBlob ? 200 : 401 }
+  } catch (error) {
+    return noResponse(host, error)
+  }
+}
+
+export interface SampleLimits {
+  readonly maxBytes: number
+  readonly maxMs: number
+}
+
+export interface BlobSample {
+  readonly bytes: number
+  /** Measured from the response headers. */
+  readonly durationMs: number
+}
+
+/** Discards a body until it ends or reaches a limit, and then closes it. */
+export function measureBody(body: Readable, { maxBytes, maxMs }: SampleLimits): Promise<BlobSample> {
+  const startedMs = performance.now()
+  let bytes = 0
+  return new Promise((resolve) => {
+    const finish = () => {
+      clearTimeout(timer)
+      resolve({ bytes: Math.min(bytes, maxBytes), durationMs: performance.now() - startedMs })
+      body.destroy()
+    }
+    const timer = setTimeout(finish, maxMs)
+    body.on('error', finish).once('end', finish)
+    body.on('data', (chunk: Buffer) => {
+      bytes += chunk.length
+      // A host may ignore the range.
+      if (bytes > maxBytes) finish()
+    })
+  })
+}
+
+const idleTimeoutMs = 60_000
+
+/** Returns the first body that `send` receives, and keeps its request open until the body ends, stalls or is destroyed. */
+export function lendBody(
+  send: (consume: BodyConsumer) => Promise<unknown>,
+  signal: AbortSignal | undefined,
+): Promise<IncomingMessage | undefined> {
+  return new Promise((resolve) => {
+    let isLent = false
+    void send(async (body) => {
+      if (isLent) return void body.destroy()
+      isLent = true
+      body.setTimeout(idleTimeoutMs, () => body.destroy())
+      resolve(signal ? addAbortSignal(signal, body) : body)
+      await finished(body).catch(() => {})
+    }).then(() => resolve(undefined))
+  })
+}

@@ -1,0 +1,216 @@
+import type {
+  Agent,
+  ClientRequest,
+  IncomingHttpHeaders,
+  IncomingMessage,
+  OutgoingHttpHeaders,
+} from 'node:http'
+import { Agent as HttpsAgent, type RequestOptions, request as tlsRequest } from 'node:https'
+import type { SecureContext } from 'node:tls'
+import { readAtMost } from '../../base/core/bounded.ts'
+import { connectionProblem, systemErrorCode } from '../../base/core/errors.ts'
+import { Agent as HttpAgent, request as plainRequest } from '../../base/system/http.ts'
+import { version } from '../../base/system/version.ts'
+import { TimeoutError } from '../../base/system/within.ts'
+import { proxyFor } from './proxy-for.ts'
+
+/** Allows for one retransmitted SYN. */
+const connectTimeoutMs = 3_000
+/** On a slow link, a step may take this multiple of the slowest earlier step. */
+const stepMargin = 4
+/** Containerd's timeout for response headers. */
+export const maxStepTimeoutMs = 30_000
+const tunnelGraceMs = 1_000
+/** The codes of OpenSSL's certificate verification. An alert is the server's complaint about the client instead. */
+export const certificateError =
+  /^(?!.*ALERT).*CERT|^UNABLE_TO_|^INVALID_(?:CA|PURPOSE)$|^PATH_LENGTH_|^UNSPECIFIED$/
+const agentOptions = {
+  keepAlive: true,
+  /** Closes an idle connection before the kubelet's second retry, because a reused connection hides a DNS outage. */
+  timeout: 15_000,
+  maxFreeSockets: 2,
+  /** Node.js abandons an address after this time. Its default is shorter than an intercontinental round trip. */
+  autoSelectFamilyAttemptTimeout: 1_000,
+}
+
+/**
+ * `unreachable`: containerd would fail too, and try its next host. `unresponsive`: the host accepted the connection, and containerd
+ * would wait longer. `tls`: the host is up, but containerd may have a CA or a client certificate that Starling lacks.
+ * `proxy`: Starling's proxy is unreachable or denies the request.
+ */
+export type FailureKind = 'unreachable' | 'unresponsive' | 'tls' | 'proxy'
+
+/** A request without a response. The message names the host or the proxy, and the cause. */
+export class RequestFailure extends Error {
+  readonly kind: FailureKind
+  /** The system error code, or `timeout`. */
+  readonly code: string
+
+  constructor(kind: FailureKind, code: string, message: string) {
+    super(message)
+    this.kind = kind
+    this.code = code
+  }
+}
+
+/** Reads the body of a 200 or 206 response in place of buffering it. It must limit its own duration. */
+export type BodyConsumer = (body: IncomingMessage) => Promise<void>
+
+export interface HttpRequest {
+  readonly method: 'GET' | 'HEAD'
+  readonly headers: OutgoingHttpHeaders
+  readonly tls: Pick<RequestOptions, 'ca' | 'allowPartialTrustChain' | 'rejectUnauthorized'> & {
+    secureContext?: SecureContext
+  }
+  /** The minimum timeout of each step: the DNS lookup, the TLS handshake and the response. */
+  readonly stepTimeoutMs: number
+  readonly maxBodySizeBytes: number
+  readonly consume?: BodyConsumer | undefined
+}
+
+export interface HttpResponse {
+  readonly status: number
+  readonly headers: IncomingHttpHeaders
+  /** Undefined if it exceeds `maxBodySizeBytes`, or if the status is 429 or 5xx. */
+  readonly body: Buffer | undefined
+}
+
+/** Sends requests over persistent connections, through the proxy that containerd would choose in this environment. */
+export class UpstreamConnections {
+  /** By protocol and proxy. An agent keeps its connections apart by host and TLS settings. */
+  readonly #agents = new Map<string, Promise<Agent>>()
+  readonly #closed = new AbortController()
+
+  /** @throws RequestFailure */
+  async send(url: URL, request: HttpRequest): Promise<HttpResponse> {
+    const proxy = proxyFor(url, process.env)
+    const key = `${url.protocol} ${proxy}`
+    const agent = this.#agents.get(key) ?? createAgent(url, proxy)
+    this.#agents.set(key, agent)
+    const { method, headers, tls } = request
+    const options = {
+      ...tls,
+      method,
+      agent: await agent,
+      signal: AbortSignal.any([this.#closed.signal]),
+      // Destroying a request does not close a tunnel that is still being set up, which would keep a command from exiting.
+      timeout: request.stepTimeoutMs + tunnelGraceMs,
+      headers: { 'user-agent': `starling/${version}`, ...headers },
+    }
+    for (;;) {
+      const outgoing = (url.protocol === 'http:' ? plainRequest : tlsRequest)(url, options)
+      try {
+        return await complete(outgoing, request)
+      } catch (error) {
+        // The host may have just closed this idle connection. Each retry discards one idle connection, so the loop ends.
+        if (outgoing.reusedSocket && /^(?:ECONNRESET|EPIPE)$/.test(systemErrorCode(error) ?? '')) continue
+        throw failureOf(error as Error, url, proxy)
+      }
+    }
+  }
+
+  /** Fails all running and later requests. */
+  close(): void {
+    this.#closed.abort()
+    for (const agent of this.#agents.values()) void agent.then((created) => created.destroy())
+  }
+}
+
+/** Names a host in a message, with its proxy if it has one. */
+export function routeTo(url: URL): string {
+  const proxy = proxyFor(url, process.env)
+  return proxy === undefined ? url.host : `${url.host} through the proxy ${proxy.host}`
+}
+
+class ConnectTimeoutError extends TimeoutError {}
+
+/**
+ * Sends the request and reads its response. Every step has its own timeout, which grows with the time that earlier steps took, so a
+ * long round trip fails nothing while an unresponsive host is still noticed within seconds.
+ */
+async function complete(outgoing: ClientRequest, request: HttpRequest): Promise<HttpResponse> {
+  const { promise: failed, reject } = Promise.withResolvers<never>()
+  let timer: NodeJS.Timeout | undefined
+  let stepStartedMs = performance.now()
+  let slowestStepMs = 0
+  let isConnected = false
+  let isFinished = false
+  const nextStep = (minTimeoutMs = request.stepTimeoutMs) => {
+    if (isFinished) return
+    slowestStepMs = Math.max(slowestStepMs, performance.now() - stepStartedMs)
+    stepStartedMs = performance.now()
+    clearTimeout(timer)
+    const timeoutMs = Math.min(Math.max(minTimeoutMs, stepMargin * slowestStepMs), maxStepTimeoutMs)
+    // `setImmediate` lets pending I/O run first, so that a busy event loop causes no timeout.
+    const own = setTimeout(() => setImmediate(() => timer === own && expire()), timeoutMs)
+    timer = own
+  }
+  const expire = () => reject(isConnected ? new TimeoutError() : new ConnectTimeoutError())
+  const connected = () => {
+    isConnected = true
+    nextStep()
+  }
+  nextStep()
+  outgoing.on('error', reject).once('socket', (socket) => {
+    // A tunnel through a proxy, like a reused connection, is complete by now.
+    if (!socket.connecting) return connected()
+    socket.once('connectionAttempt', () => nextStep(connectTimeoutMs)).once('connect', connected)
+    socket.once('secureConnect', connected)
+  })
+  const read = async (response: IncomingMessage) => {
+    const { statusCode: status = 0, headers } = response
+    nextStep()
+    // Closing the connection lets the next request reach another server behind the load balancer.
+    if (status >= 500 || status === 429) return { status, headers, body: void response.socket.destroy() }
+    if (request.consume !== undefined && (status === 200 || status === 206)) {
+      clearTimeout(timer)
+      return { status, headers, body: void (await request.consume(response)) }
+    }
+    return { status, headers, body: await readAtMost(response, request.maxBodySizeBytes) }
+  }
+  try {
+    const response = new Promise<IncomingMessage>((resolve) => outgoing.once('response', resolve).end())
+    return await Promise.race([response.then(read), failed])
+  } catch (error) {
+    outgoing.destroy()
+    throw error
+  } finally {
+    isFinished = true
+    clearTimeout(timer)
+  }
+}
+
+function failureOf(error: Error, url: URL, proxy: URL | undefined): RequestFailure {
+  if (error instanceof TimeoutError) {
+    const kind = error instanceof ConnectTimeoutError ? 'unreachable' : 'unresponsive'
+    return new RequestFailure(kind, 'timeout', `${routeTo(url)} does not respond`)
+  }
+  const code = systemErrorCode(error) ?? 'connection failed'
+  const isProtocolError = /^(?:ERR_SSL_|EPROTO$)/.test(code)
+  if (certificateError.test(code) || (isProtocolError && /alert/i.test(error.message))) {
+    // EPROTO hides the alert, which tells a demand for a client certificate from other failures.
+    const alert = code === 'EPROTO' ? /alert [a-z ]+/.exec(error.message)?.[0] : undefined
+    const cause = alert?.trim().replaceAll(' ', '_').toUpperCase() ?? code
+    return new RequestFailure('tls', cause, `the TLS handshake with ${url.host} failed (${cause})`)
+  }
+  if (isProtocolError) return new RequestFailure('unreachable', 'EPROTO', `${url.host} does not use TLS`)
+  if (proxy === undefined) {
+    const advice = 'if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'
+    return new RequestFailure('unreachable', code, `${url.host} ${connectionProblem(error)}; ${advice}`)
+  }
+  const isRefused = code === 'ERR_PROXY_TUNNEL' && 'statusCode' in error
+  const cause = isRefused ? `responded ${error.statusCode}` : connectionProblem(error)
+  const kind = isRefused && Number(error.statusCode) >= 500 ? 'unreachable' : 'proxy'
+  return new RequestFailure(kind, code, `the proxy ${proxy.host} ${cause}`)
+}
+
+async function createAgent(target: URL, proxy: URL | undefined): Promise<Agent> {
+  if (proxy?.protocol.startsWith('socks')) {
+    const { SocksProxyAgent } = await import('socks-proxy-agent')
+    // The proxy resolves the host name, as it does for containerd.
+    return new SocksProxyAgent(proxy.href.replace(/^socks5:/, 'socks5h:'), agentOptions)
+  }
+  const proxyEnv = proxy && { HTTP_PROXY: proxy.href, HTTPS_PROXY: proxy.href }
+  const options = { ...agentOptions, ...(proxyEnv && { proxyEnv }) }
+  return target.protocol === 'http:' ? new HttpAgent(options) : new HttpsAgent(options)
+}

@@ -1,0 +1,67 @@
+import type { Digest } from '../../base/core/digest.ts'
+import type { ManifestHead } from '../../base/core/lookup.ts'
+import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { type HostStatus, outcomeOf } from './classify.ts'
+import { RequestFailure, routeTo } from './connections.ts'
+
+/** The outcome of an anonymous request to one host. */
+export interface HostResponse extends HostStatus {
+  readonly host: UpstreamHost
+  /** Describes an error status or a failure for the user. */
+  readonly problem?: string
+  /** The manifest's digest, if the status is 200. */
+  readonly digest?: Digest
+  /** Set with `digest`, if the response to a HEAD request states the manifest's size. */
+  readonly head?: ManifestHead
+  /** Whether a redirect led to another repository or reference. */
+  readonly isRenamed?: boolean
+  /** See `AnonymousResponse`. It counts as a refusal. */
+  readonly downgrade?: string
+  /** See `TagCheck`. It counts as a refusal, because it may be a login page. */
+  readonly page?: Digest
+}
+
+export function errorResponse(host: UpstreamHost, status: number, url: URL): HostResponse {
+  return { host, status, problem: `${routeTo(url)} responded ${status}` }
+}
+
+/** @throws `error`, unless it is a RequestFailure */
+export function noResponse(host: UpstreamHost, error: unknown): HostResponse {
+  if (!(error instanceof RequestFailure)) throw error
+  return { host, status: error.code, failure: error.kind, problem: error.message }
+}
+
+export function isRefusal(response: HostResponse): boolean {
+  return outcomeOf(response) === 'refused'
+}
+
+/** Whether containerd may succeed at this host with the node's credentials or TLS settings, which Starling lacks. */
+export function mayServeContainerd(response: HostResponse): boolean {
+  // Some registries hide private repositories behind 404.
+  const isWithheld = isRefusal(response) || outcomeOf(response) === 'missing'
+  return response.failure === 'tls' || (isWithheld && response.host.hasCredentials === true)
+}
+
+/** Whether a status shows that a registry is up. A 407 comes from a proxy, and so may a 5xx. */
+export function isFromRegistry(status: number | string): boolean {
+  return typeof status === 'number' && status < 500 && status !== 407
+}
+
+/**
+ * Sends the request to each host in turn, as containerd's resolver does, and stops at the first that serves it. It also
+ * stops if containerd might succeed where Starling did not: with a longer timeout, another CA or the node's credentials.
+ * @param isServed defaults to a status of 200
+ */
+export async function tryInOrder(
+  hosts: readonly UpstreamHost[],
+  request: (host: UpstreamHost) => Promise<HostResponse>,
+  isServed = (response: HostResponse) => response.status === 200,
+): Promise<HostResponse[]> {
+  const responses: HostResponse[] = []
+  for (const host of hosts) {
+    const response = await request(host)
+    responses.push(response)
+    if (isServed(response) || mayServeContainerd(response) || response.failure === 'unresponsive') break
+  }
+  return responses
+}

@@ -1,0 +1,95 @@
+import { hash } from 'node:crypto'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { parseManifest } from '../../base/core/manifest.ts'
+import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../../base/core/media-types.ts'
+import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
+import { maxStepTimeoutMs } from './connections.ts'
+import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
+import { isBareNotFound, lacksRegistry } from './root-request.ts'
+
+/** A pull-through cache may have to query its own upstream first. */
+const usualStepTimeoutMs = 10_000
+const accept = Object.values(mediaTypes)
+  .filter((type) => type !== mediaTypes.octetStream)
+  .join(', ')
+
+export interface ManifestRequest extends Pick<AnonymousRequest, 'needsNewToken' | 'onResponse'> {
+  readonly repository: string
+  /** A tag or a digest. */
+  readonly reference: string
+  /** Defaults to HEAD, because registries such as Docker Hub count only GET requests as pulls. */
+  readonly method?: 'GET' | 'HEAD'
+  /** Waits as long as containerd would. */
+  readonly isPatient?: boolean | undefined
+  /** Fetches no token, so that a challenge is the response. */
+  readonly stopsAtLogin?: boolean | undefined
+  /** Downloads a web page to report its digest. */
+  readonly readsPages?: boolean
+}
+
+type Name = Pick<ManifestRequest, 'repository' | 'reference'>
+
+function placeAt(host: UpstreamHost, name: Name) {
+  const repository = host.rewrite?.(name.repository) ?? name.repository
+  return { repository, path: `/${repository}/manifests/${name.reference}` }
+}
+
+export const manifestUrl = (host: UpstreamHost, name: Name): URL => contentUrl(host, placeAt(host, name).path)
+
+/** Requests a manifest from one host. The status is 200 only for the requested manifest, and 401 for anything else in its place. */
+export async function requestManifest(
+  session: AnonymousSession,
+  host: UpstreamHost,
+  request: ManifestRequest,
+): Promise<HostResponse> {
+  const { reference, method = 'HEAD' } = request
+  const stepTimeoutMs = request.isPatient ? maxStepTimeoutMs : usualStepTimeoutMs
+  const { repository, path } = placeAt(host, request)
+  let finalPath = path
+  const onRequest = (target: URL) => {
+    finalPath = target.pathname.replaceAll(/%3a/gi, ':')
+  }
+  const refused = { host, status: 401 }
+  // After a redirect to a login service, even its failure means that the registry requires credentials.
+  const unlessLogin = (failed: HostResponse) =>
+    /manifests\/|[0-9a-f]{64}/.test(finalPath) ? failed : refused
+  const download = () => requestManifest(session, host, { ...request, method: 'GET', needsNewToken: false })
+  try {
+    const options = { ...request, repository, method, headers: { accept }, stepTimeoutMs, onRequest }
+    const response = await session.request(host, contentUrl(host, path), {
+      ...options,
+      ...(request.stopsAtLogin && { repository: undefined }),
+      maxBodySizeBytes: maxManifestSizeBytes,
+    })
+    const { status, headers, body, url: at, downgrade } = response
+    if (downgrade !== undefined) return { ...refused, downgrade }
+    const type = headers['content-type']?.replace(/\s*;.*/, '').toLowerCase() ?? ''
+    const declared = String(headers['docker-content-digest'])
+    if (method === 'HEAD' && status === 405) return await download()
+    if (isBareNotFound(response) && (await lacksRegistry(session, host)))
+      return unlessLogin({ ...errorResponse(host, status, at), isUnrouted: true })
+    if (status >= 400) return unlessLogin(errorResponse(host, status, at))
+    if (status !== 200 || (type === 'text/html' && !request.readsPages)) return refused
+    if (method === 'HEAD' && !(isManifestMediaType(type) && isDigest(declared))) return await download()
+    const digest = method === 'HEAD' ? declared : digestOf(body)
+    if (!isDigest(digest)) return { ...refused, ...(body && request.readsPages && { page: hashOf(body) }) }
+    if (isDigest(reference) && digest !== reference) return refused
+    const sizeBytes = Number(headers['content-length'])
+    const hasHead = method === 'HEAD' && sizeBytes > 0 && sizeBytes <= maxManifestSizeBytes
+    const head = hasHead && !headers['content-encoding'] && { head: { mediaType: type, sizeBytes } }
+    return { host, status, digest, isRenamed: !finalPath.endsWith(path), ...head }
+  } catch (error) {
+    return unlessLogin(noResponse(host, error))
+  }
+}
+
+/** Returns an empty string unless the body is a manifest or an index. */
+function digestOf(body: Buffer | undefined): string {
+  if (body === undefined) return ''
+  // JSON may start with white space, which `parseManifest` does not expect.
+  const isManifest = parseManifest(body.subarray(body.findIndex((byte) => byte > 0x20))) !== undefined
+  return isManifest ? hashOf(body) : ''
+}
+
+const hashOf = (body: Buffer) => `sha256:${hash('sha256', body, 'hex')}` as Digest

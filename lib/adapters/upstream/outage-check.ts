@@ -1,0 +1,49 @@
+import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { TimeoutError, within } from '../../base/system/within.ts'
+import type { AnonymousSession } from './anonymous-session.ts'
+import { classify } from './classify.ts'
+import type { HostResponse } from './host-response.ts'
+import { type ManifestRequest, requestManifest } from './manifest-request.ts'
+
+const waitMs = 3_000
+/** A host that has sent a challenge, a redirect or a token within this time is only far away. */
+const silenceMs = 2_000
+
+/** `unclear`: the cause may be Starling's own proxy or CAs. */
+export type OutageCheck = 'up' | 'down' | 'unclear'
+
+/**
+ * Requests a manifest from all hosts concurrently. Containerd would reach each of them in the end, so a failing cache is no outage
+ * of the registry behind it. A cache that lacks the image is no sign of that registry either. Never rejects.
+ * @param isBrief ends as soon as a host has been unresponsive for `silenceMs`, because the result must still reach a peer
+ */
+export async function checkOutage(
+  session: AnonymousSession,
+  hosts: readonly UpstreamHost[],
+  request: ManifestRequest,
+  isBrief: boolean,
+): Promise<OutageCheck> {
+  const check = async (host: UpstreamHost) => {
+    const startedMs = performance.now()
+    let respondedMs = startedMs
+    const onResponse = () => {
+      respondedMs = performance.now()
+    }
+    const pending = requestManifest(session, host, { onResponse, ...request })
+    const remainingMs = () =>
+      Math.min(startedMs + waitMs, respondedMs + (isBrief ? silenceMs : waitMs)) - performance.now()
+    let response: HostResponse | undefined
+    while (response === undefined && remainingMs() > 0)
+      response = await within(Math.ceil(remainingMs()), pending).catch((error: unknown) => {
+        if (!(error instanceof TimeoutError)) throw error
+        return undefined
+      })
+    if (response === undefined) return performance.now() - respondedMs < silenceMs ? 'up' : 'down'
+    const found = classify([response])
+    if (found.outcome !== 'outage') return found.outcome === 'missing' ? 'missing' : 'up'
+    return ({ down: 'down', 'rate-limit': 'up', obstructed: 'unclear' } as const)[found.cause]
+  }
+  const results = await Promise.all(hosts.map((host) => check(host).catch(() => 'unclear')))
+  if (results.includes('up') || results.at(-1) === 'missing') return 'up'
+  return results.length === 0 || results.includes('unclear') ? 'unclear' : 'down'
+}

@@ -1,0 +1,416 @@
+import { hash } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
+import type { TagName } from '../../base/core/cluster.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { TagCheck } from '../../base/core/tag-check.ts'
+import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { within } from '../../base/system/within.ts'
+import { AnonymousSession } from './anonymous-session.ts'
+import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
+import { classify, type OutageCause, outcomeOf } from './classify.ts'
+import type { BodyConsumer } from './connections.ts'
+import {
+  type HostResponse,
+  isFromRegistry,
+  isRefusal,
+  mayServeContainerd,
+  tryInOrder,
+} from './host-response.ts'
+import { type ManifestRequest, requestManifest } from './manifest-request.ts'
+import { checkOutage, type OutageCheck } from './outage-check.ts'
+import { lacksRegistry, probeRoot, requestChallenge, requestRoot } from './root-request.ts'
+import { type TagCheckOptions, TagChecks } from './tag-check.ts'
+
+/** The most digests of a disputed tag that one probe verifies. */
+const maxDisputedDigests = 4
+const followUpMs = 1_000
+const maxRegistries = 1_024
+
+/** A tag or a digest in a repository. */
+export interface ManifestName {
+  readonly registry: string
+  readonly repository: string
+  readonly reference: string
+  /** For a tag: the builds that the pull can get. The default is every build that the cluster holds under it. */
+  readonly builds?: readonly Digest[] | undefined
+}
+
+/**
+ * What an anonymous request shows about an image:
+ *
+ * - `given`: a host serves it.
+ * - `refused`: a host denies the request, or sends something else in place of the manifest, such as a login page.
+ * - `missing`: a host responds 404, and no other is known to have the image.
+ * - `inconclusive`: a host serves the request, which proves nothing about the cluster's image. The host is not trusted to resolve
+ *   tags, or the cluster's manifest may have come from another host.
+ * - `unknown`: an outage, or no host that resolves tags.
+ * - `no-upstream`: containerd has no host at all.
+ * - `hosts-unknown`: Starling cannot tell which hosts containerd uses, and has contacted none.
+ */
+export type AnonymousProbeResult =
+  | 'given'
+  | 'refused'
+  | 'missing'
+  | 'inconclusive'
+  | 'unknown'
+  | 'no-upstream'
+  | 'hosts-unknown'
+
+export interface ImageProbe {
+  readonly result: AnonymousProbeResult
+  /** The tags and digests that the registry has served, and those that it has refused or hidden. */
+  readonly served?: readonly string[]
+  readonly withheld?: readonly string[]
+  /** Identifies the host that has served or refused them. */
+  readonly source?: string | undefined
+  /** The refusal was a 403. */
+  readonly isForbidden?: true
+  /** The refusal was a redirect or token realm from HTTPS to this HTTP origin. */
+  readonly downgrade?: string
+  /** Set for `unknown`. */
+  readonly cause?: OutageCause
+  readonly problem?: string | undefined
+}
+
+/** Updated while a probe runs, for a caller that cannot wait for its end. */
+export interface ProbeProgress {
+  /** The responses of the hosts that have finished. */
+  readonly responses: HostResponse[]
+}
+
+export interface ImageProbeOptions extends Pick<ManifestRequest, 'isPatient'> {
+  /** The digests that the cluster would serve for the name. */
+  readonly held: readonly Digest[]
+  /** Returns the `source` of each held digest. It is called only if one host fails and another responds 404. */
+  readonly sources?: () => Promise<readonly (string | undefined)[]>
+  readonly progress?: ProbeProgress | undefined
+  /** Selects the hosts whose responses must not count. They are not contacted. */
+  readonly skips?: ((host: UpstreamHost) => boolean) | undefined
+}
+
+/** Whether containerd can get a response from a registry's hosts. */
+export type Availability =
+  | { readonly state: 'up' | 'no-upstream' | 'hosts-unknown' }
+  | { readonly state: 'down'; readonly problem: string }
+
+export interface BlobAccess {
+  /**
+   * `denied`: only containerd can find out, because a host requires credentials or TLS settings, or because the hosts are unknown.
+   * `absent`: every host lacks the blob or fails.
+   */
+  readonly access: 'serves' | 'denied' | 'absent'
+  /** The duration of the last request. */
+  readonly durationMs: number
+}
+
+/** Returns the hosts that containerd tries for a registry, in order and without the local mirror, or undefined if they are unknown. */
+export type HostsLookup = (registry: string) => Promise<readonly UpstreamHost[] | undefined>
+
+/**
+ * Sends all of Starling's own requests to registries. They carry no credentials, and go only to the hosts that containerd would
+ * contact for the same request, in the same order.
+ */
+export class RegistryClient implements Disposable {
+  readonly #lookUpHosts: HostsLookup
+  readonly #session = new AnonymousSession()
+  readonly #tagChecks = new TagChecks(this.#session, (registry) =>
+    this.hostsOf(registry).catch(() => undefined),
+  )
+  readonly #responded = createLru<string, true>(maxRegistries)
+  readonly #withUnknownHosts = createLru<string, true>(maxRegistries)
+
+  constructor(lookUpHosts: HostsLookup) {
+    this.#lookUpHosts = lookUpHosts
+  }
+
+  /** The hosts that containerd tries for a reference, or for any tag if it is omitted. Undefined if they are unknown. */
+  async hostsOf(registry: string, reference = ''): Promise<readonly UpstreamHost[] | undefined> {
+    const hosts = await this.allHostsOf(registry)
+    return isDigest(reference) ? hosts : hosts?.filter(({ isPullOnly }) => isPullOnly !== true)
+  }
+
+  /** Includes the hosts that resolve no tags. */
+  async allHostsOf(registry: string): Promise<readonly UpstreamHost[] | undefined> {
+    const hosts = await this.#lookUpHosts(registry)
+    this.#withUnknownHosts.set(registry, hosts === undefined || undefined)
+    return hosts
+  }
+
+  /** The registries whose hosts were unknown at their last lookup, sorted. Repeats those lookups in the background. */
+  registriesWithUnknownHosts(): string[] {
+    const registries = [...this.#withUnknownHosts.keys()].sort()
+    for (const registry of registries) this.hostsOf(registry).catch(() => {})
+    return registries
+  }
+
+  /** Whether a host has responded to a manifest request, even to one that is still running or has failed since. */
+  hasResponded(registry: string): boolean {
+    return this.#responded.has(registry)
+  }
+
+  /** Returns the response of each host that was contacted. */
+  async requestManifest(registry: string, request: ManifestRequest): Promise<HostResponse[]> {
+    return this.#resolve(registry, (await this.hostsOf(registry, request.reference)) ?? [], request)
+  }
+
+  /**
+   * Finds out whether an image is served without credentials.
+   * @param held the digests that the cluster would serve for the reference
+   */
+  async probeAccess(
+    registry: string,
+    repository: string,
+    reference: string,
+    held: readonly Digest[] = [],
+  ): Promise<AnonymousProbeResult> {
+    return (await this.probeImage({ registry, repository, reference }, { held })).result
+  }
+
+  /** Like `probeAccess`, with the evidence for each tag and digest. */
+  async probeImage(name: ManifestName, options: ImageProbeOptions): Promise<ImageProbe> {
+    const { registry, reference } = name
+    const hosts = (await this.hostsOf(registry, reference))?.filter((host) => !options.skips?.(host))
+    if (hosts === undefined) return { result: 'hosts-unknown' }
+    // Hosts that resolve no tags still serve private images by digest.
+    if (hosts.length === 0 && (await this.#lookUpHosts(registry))?.length === 0)
+      return { result: 'no-upstream' }
+    return this.#probeHosts(name, hosts, options)
+  }
+
+  async #probeHosts(
+    name: ManifestName,
+    hosts: readonly UpstreamHost[],
+    options: ImageProbeOptions,
+  ): Promise<ImageProbe> {
+    const { held, sources, progress, isPatient, skips } = options
+    const { registry, repository, reference } = name
+    const responses = await this.#resolve(
+      registry,
+      hosts,
+      { repository, reference, isPatient },
+      (response) => {
+        progress?.responses.push(response)
+        return response.status === 200
+      },
+    )
+    const outcomes = responses.map(outcomeOf)
+    const known =
+      outcomes.includes('missing') && outcomes.includes('outage') ? ((await sources?.()) ?? []) : []
+    // Hosts that differ only in their scheme share an ID, and the source's own 404 is a refusal.
+    const lacking = responses.filter((one) => outcomeOf(one) === 'missing').map(({ host }) => hostId(host))
+    const isSource = (id: string) =>
+      known.length > 0 && known.every((one) => one === id) && !lacking.includes(id)
+    const found = classify(responses, ({ host }) => isSource(hostId(host)))
+    if (found.outcome === 'outage')
+      return { result: 'unknown', cause: found.cause, problem: found.by?.problem }
+    const { outcome, by } = found
+    const source = hostId(by.host)
+    const names = [...new Set([reference, ...held])]
+    if (outcome === 'refused')
+      return {
+        result: outcome,
+        withheld: names,
+        source,
+        ...(by.status === 403 && { isForbidden: true }),
+        ...(by.downgrade && { downgrade: by.downgrade }),
+      }
+    // A manifest that the tag does not resolve to needs its own request.
+    const others = held.filter((digest) => digest !== reference && digest !== by.digest)
+    if (outcome === 'missing') {
+      // Other tags may still name the manifest. The wait is short, so that it cannot turn this 404 into a timeout.
+      const checks = others
+        .slice(0, maxDisputedDigests)
+        .map((digest) => this.probeImage({ ...name, reference: digest }, { held: [], isPatient, skips }))
+      const probes = await (isPatient ? Promise.all(checks) : within(followUpMs, Promise.all(checks))).catch(
+        () => [],
+      )
+      const served = probes.flatMap((probe) => probe.served ?? [])
+      return {
+        result: outcome,
+        served,
+        withheld: names.filter((one) => !served.includes(one)),
+        source: probes[0]?.source,
+      }
+    }
+    if (by.host.isPullOnly) {
+      // Such a mirror may serve private images to any client, so only the hosts that resolve tags can show that this one is public.
+      const trusted = hosts.filter(({ isPullOnly }) => isPullOnly !== true)
+      const probe = await this.#probeHosts(name, trusted, { ...options, progress: undefined })
+      return probe.result === 'given' ? probe : { result: 'inconclusive' }
+    }
+    if (others.length > maxDisputedDigests) return { result: 'inconclusive' }
+    const request = (digest: Digest) =>
+      requestManifest(this.#session, by.host, { repository, reference: digest, isPatient })
+    const results = (await Promise.all(others.map(request))).map(outcomeOf)
+    const {
+      served = [],
+      refused = [],
+      missing = [],
+      outage,
+    } = Object.groupBy(others, (_, index) => results[index] ?? 'outage')
+    const evidence = { served: [reference, by.digest ?? reference, ...served], source }
+    // The tag was pushed again, unless the cluster's manifest came from a private repository of the same name on another host.
+    const withheld = outcomes.includes('refused') ? [...refused, ...missing] : refused
+    if (withheld.length > 0) return { ...evidence, result: 'refused', withheld }
+    if (missing.length > 0 && by.isRenamed) return { result: 'missing', withheld: missing }
+    const isUncertain = outage !== undefined || (missing.length > 0 && hosts.length > 1)
+    return { ...evidence, result: isUncertain ? 'inconclusive' : 'given' }
+  }
+
+  /**
+   * Finds out whether the registry can resolve a tag now. A registry that denies the request or lacks the tag is up.
+   * @param onResponse called for every response, including redirects, challenges and tokens
+   */
+  async probeTag(
+    registry: string,
+    repository: string,
+    tag: string,
+    onResponse?: () => void,
+  ): Promise<Availability> {
+    const hosts = await this.hostsOf(registry)
+    if (hosts === undefined) return { state: 'hosts-unknown' }
+    const responses = await this.#resolve(
+      registry,
+      hosts,
+      {
+        repository,
+        reference: tag,
+        needsNewToken: true,
+        onResponse,
+      },
+      isServedOrRefused,
+    )
+    // The tag's source is unknown. Containerd ranks errors in the same way: another status, then 404, then a failed connection.
+    const found = classify(responses, ({ status }) => typeof status === 'number' && status !== 404)
+    if (found.outcome !== 'outage') return { state: 'up' }
+    const last = responses.at(-1)
+    // An ingress without a route also presents its default certificate.
+    if (last?.failure === 'tls' && !(await lacksRegistry(this.#session, { ...last.host, skipVerify: true })))
+      return availabilityOf([await probeRoot(this.#session, last.host)])
+    return availabilityOf(found.by === undefined ? [] : [found.by])
+  }
+
+  /** Finds out which build the registry serves under a tag. Never rejects. */
+  checkTag(name: TagName, options: TagCheckOptions = {}): Promise<TagCheck> {
+    return this.#tagChecks.check(name, options)
+  }
+
+  /** Finds out within three seconds whether every host fails to respond about an image. Never rejects. */
+  async checkOutage(
+    { registry, repository, reference }: ManifestName,
+    isBrief: boolean,
+  ): Promise<OutageCheck> {
+    const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
+    return checkOutage(this.#session, hosts ?? [], { repository, reference }, isBrief)
+  }
+
+  /** Finds out whether any host of the registry is up, without naming a repository. */
+  async probeRegistry(registry: string): Promise<Availability> {
+    const hosts = await this.hostsOf(registry)
+    if (hosts === undefined) return { state: 'hosts-unknown' }
+    const probe = (host: UpstreamHost) => probeRoot(this.#session, host)
+    return availabilityOf(await tryInOrder(hosts, probe, ({ problem }) => problem === undefined))
+  }
+
+  /** Finds out whether containerd would get a blob from the registry's hosts. Never rejects. */
+  async blobAccess(blob: BlobName): Promise<BlobAccess> {
+    const hosts = await this.hostsOf(blob.registry, blob.digest).catch(() => undefined)
+    if (hosts === undefined) return { access: 'denied', durationMs: 0 }
+    let startedMs = performance.now()
+    const request = (host: UpstreamHost) =>
+      requestBlob(this.#session, host, blob, {
+        onRequest: () => {
+          startedMs = performance.now()
+        },
+      })
+    const last = (await tryInOrder(hosts, request, isServedOrRefused).catch(() => [])).at(-1)
+    const durationMs = performance.now() - startedMs
+    if (last?.status === 200) return { access: 'serves', durationMs }
+    const isDenied = last !== undefined && (isRefusal(last) || mayServeContainerd(last))
+    return { access: isDenied ? 'denied' : 'absent', durationMs }
+  }
+
+  /** Measures a download of the start of a blob. Returns undefined if no host serves it anonymously. Never rejects. */
+  async sampleBlob(blob: BlobName, limits: SampleLimits): Promise<BlobSample | undefined> {
+    let sample: BlobSample | undefined
+    const isServed = await this.#readBlob(blob, `0-${limits.maxBytes - 1}`, async (body) => {
+      sample = await measureBody(body, limits)
+    })
+    return isServed ? sample : undefined
+  }
+
+  /** Starts a download, whose body the caller must read or destroy. Undefined if no host serves it anonymously. Never rejects. */
+  openBlob(blob: BlobName, fromByte: number, signal?: AbortSignal): Promise<IncomingMessage | undefined> {
+    return lendBody((consume) => this.#readBlob(blob, `${fromByte}-`, consume), signal)
+  }
+
+  async #readBlob(blob: BlobName, range: string, consume: BodyConsumer): Promise<boolean> {
+    const hosts = await this.hostsOf(blob.registry, blob.digest).catch(() => undefined)
+    const request = (host: UpstreamHost) =>
+      requestBlob(this.#session, host, blob, { headers: { range: `bytes=${range}` }, consume })
+    return (await tryInOrder(hosts ?? [], request, isServedOrRefused).catch(() => [])).at(-1)?.status === 200
+  }
+
+  /** Requests the manifest, or the API root if there is no image or the host lacks it, until a host serves it anonymously. */
+  async findOpenHost(
+    registry: string,
+    image?: ManifestRequest,
+    hosts?: readonly UpstreamHost[],
+  ): Promise<HostResponse[]> {
+    return tryInOrder(hosts ?? (await this.hostsOf(registry)) ?? [], async (host) => {
+      const response = image && (await requestManifest(this.#session, host, image))
+      return response && (response.status === 200 || isRefusal(response))
+        ? response
+        : requestRoot(this.#session, host)
+    })
+  }
+
+  /** The `WWW-Authenticate` header of one of the hosts that `hostsOf` returned. */
+  challengeOf(host: UpstreamHost): Promise<string | undefined> {
+    return requestChallenge(this.#session, host)
+  }
+
+  [Symbol.dispose](): void {
+    this.#tagChecks[Symbol.dispose]()
+    this.#session.close()
+  }
+
+  #resolve(
+    registry: string,
+    hosts: readonly UpstreamHost[],
+    request: ManifestRequest,
+    isFinal?: (response: HostResponse) => boolean,
+  ): Promise<HostResponse[]> {
+    const onResponse = (status: number) => {
+      if (isFromRegistry(status)) this.#responded.set(registry, true)
+      request.onResponse?.(status)
+    }
+    return tryInOrder(
+      hosts,
+      async (host) => {
+        const response = await requestManifest(this.#session, host, { ...request, onResponse })
+        if (response.failure === 'tls') this.#responded.set(registry, true)
+        return response
+      },
+      isFinal,
+    )
+  }
+}
+
+/** Identifies a host in evidence, without the credentials that its URL may contain. */
+export function hostId({ url }: UpstreamHost): string {
+  const { host, pathname } = new URL(url)
+  return hash('sha256', host + pathname, 'hex').slice(0, 8)
+}
+
+function isServedOrRefused(response: HostResponse): boolean {
+  return response.status === 200 || isRefusal(response)
+}
+
+function availabilityOf(responses: readonly HostResponse[]): Availability {
+  if (responses.length === 0) return { state: 'no-upstream' }
+  const problem = responses.every(({ problem }) => problem !== undefined) ? responses[0]?.problem : undefined
+  return problem === undefined ? { state: 'up' } : { state: 'down', problem }
+}

@@ -1,9 +1,0 @@
-import { InvalidArgumentError } from 'commander'
-import { parseDurationMs } from '../core/units.ts'
-
-/** Parses the value of a duration option to milliseconds. */
-export function parseDuration(text: string): number {
-  const ms = parseDurationMs(text)
-  if (ms !== undefined) return ms
-  throw new InvalidArgumentError('expected a duration such as 30m or 2h')
-}

@@ -1,0 +1,51 @@
+/**
+ * A mark is a node's statement about itself, such as "I have pinned this import". It travels as a grant for the digest of its text.
+ * No manifest has that digest, so it opens nothing, and version 0.6.0 replicates it without showing it.
+ */
+import { hash } from 'node:crypto'
+import type { CatalogMark, CatalogService } from '../../../base/core/cluster.ts'
+import type { Digest } from '../../../base/core/digest.ts'
+import type { PeerId } from '../../../base/core/peer-id.ts'
+import { tagKey } from './elements.ts'
+import { grantTags } from './listed-names.ts'
+import type { ReplicaState } from './replica-state.ts'
+
+/** A value replaces the end of the digest. */
+const valueDigits = 12
+
+const digestOf = (text: string) => `sha256:${hash('sha256', `starling mark 1\n${text}`)}`
+
+export function markGrant({ registry, repository, text, value }: CatalogMark) {
+  const end = value === undefined ? '' : Math.min(value, 16 ** valueDigits - 1).toString(16)
+  const digest = (
+    end === '' ? digestOf(text) : digestOf(text).slice(0, -valueDigits) + end.padStart(valueDigits, '0')
+  ) as Digest
+  return { registry, repository, digest, kind: 'presumed' } as const
+}
+
+/** The live peers that announce a mark. */
+export function markedPeers({ tags, origins }: ReplicaState, mark: CatalogMark): PeerId[] {
+  const { repository, digest, kind } = markGrant(mark)
+  const id = tags.table.find(tagKey({ repository, tag: grantTags[kind], digest }))
+  const holders = id < 0 ? [] : [...tags.postings.holders(id)].map((index) => origins.at(index))
+  return holders.flatMap((origin) => (origin.live && origin !== origins.self ? origin.peerId : []))
+}
+
+/** Implements `CatalogService.markValues`. */
+export function markValues(
+  { tags, origins }: ReplicaState,
+  repository: string,
+): ReturnType<CatalogService['markValues']> {
+  // The index is a snapshot, because the caller may hold it while the replica changes.
+  const marks = [...tags.named(repository, grantTags.presumed)].map((id) => ({
+    digest: tags.pair(id).digest,
+    holders: Array.from(tags.postings.holders(id), (index) => origins.at(index)),
+  }))
+  if (marks.length === 0) return () => []
+  const byPrefix = Map.groupBy(marks, ({ digest }) => digest.slice(0, -valueDigits))
+  return (text) =>
+    (byPrefix.get(digestOf(text).slice(0, -valueDigits)) ?? []).flatMap(({ digest, holders }) => {
+      const value = Number.parseInt(digest.slice(-valueDigits), 16)
+      return holders.flatMap(({ live, peerId }) => (live ? { peerId, value } : []))
+    })
+}

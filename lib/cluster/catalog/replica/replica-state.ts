@@ -1,0 +1,39 @@
+import type { PeerId } from '../../../base/core/peer-id.ts'
+import { compareAge } from './checkpoint.ts'
+import { ElementIndex, TagIndex } from './element-index.ts'
+import { hashBuckets, type IdSets } from './id-sets.ts'
+import { type OriginEntry, OriginTable } from './origin-table.ts'
+import { allBuckets, type BucketHashes } from './set-hash.ts'
+
+/** The known inventories of all origins for one registry. */
+export interface ReplicaState {
+  readonly registry: string
+  readonly origins: OriginTable
+  readonly digests: ElementIndex
+  readonly tags: TagIndex
+}
+
+/** Creates an empty replica. The 32-bit `seed` randomizes its hash tables. */
+export function createReplicaState(registry: string, self: PeerId, seed: number): ReplicaState {
+  return {
+    registry,
+    origins: new OriginTable(self),
+    digests: new ElementIndex(seed),
+    tags: new TagIndex(seed),
+  }
+}
+
+/** Whether any origin has announced an inventory that this replica still lacks. */
+export function hasGap({ origins }: ReplicaState): boolean {
+  for (const { heard, checkpoint } of origins.all())
+    if (heard !== undefined && (checkpoint === undefined || compareAge(heard, checkpoint) > 0)) return true
+  return false
+}
+
+export function countOf(sets: IdSets): number {
+  return sets.digests.length + sets.tags.length
+}
+
+export function bucketsOf(state: ReplicaState, entry: OriginEntry): BucketHashes {
+  return entry.buckets ?? hashBuckets(state, entry.sets, allBuckets)
+}

@@ -1,0 +1,235 @@
+import type { CatalogService, CatalogTag, HolderSample, RegistrySummary } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { CatalogContext, MirroredRegistry } from './context.ts'
+import type { TagPair } from './replica/elements.ts'
+import { completeSets, holdersOfImage, soleDigests } from './replica/image-holders.ts'
+import { isReserved, reservedTags, shownTag } from './replica/listed-names.ts'
+import {
+  findGrants,
+  findHolders,
+  findLatest,
+  findTag,
+  hasLiveTag,
+  liveBuilds,
+  liveDigestCount,
+  liveHolders,
+  livePairs,
+  liveRepositories,
+  liveTags,
+  tagHolders,
+} from './replica/lookups.ts'
+import { markedPeers, markValues } from './replica/marks.ts'
+import type { ReplicaState } from './replica/replica-state.ts'
+import { findTagNotes } from './replica/tag-notes.ts'
+
+/** The query methods of the catalog. They use only local memory. */
+export type CatalogView = Pick<
+  CatalogService,
+  | 'registries'
+  | 'findHolders'
+  | 'findTag'
+  | 'findLatest'
+  | 'tagHolders'
+  | 'builds'
+  | 'hasLocal'
+  | 'hasBlob'
+  | 'localRepositories'
+  | 'localAncestors'
+  | 'localOrigin'
+  | 'peerGrants'
+  | 'markedPeers'
+  | 'markValues'
+  | 'peerTagNotes'
+  | 'lacksParts'
+  | 'expect'
+  | 'registryOf'
+  | 'repositories'
+  | 'tags'
+  | 'allTags'
+  | 'eachTag'
+  | 'summaries'
+  | 'digestCountOf'
+  | 'completeHolders'
+  | 'soleDigests'
+>
+
+const noHolders: HolderSample = { holders: 0, peers: [] }
+
+interface KeptSummary {
+  readonly summary: RegistrySummary
+  readonly version: number
+  /** Earliest time to recompute the summary. This limits counting to a tenth of the elapsed time. */
+  readonly untilMs: number
+}
+
+export function createCatalogView(context: CatalogContext): CatalogView {
+  const { registries, local, options } = context
+  const kept = new WeakMap<MirroredRegistry, KeptSummary>()
+
+  function summaryOf(mirrored: MirroredRegistry): RegistrySummary {
+    const known = kept.get(mirrored)
+    const startedMs = options.clock.monotonicMs()
+    if (known !== undefined && (known.version === mirrored.version || startedMs < known.untilMs)) {
+      return known.summary
+    }
+    const summary = summarise(context, mirrored)
+    const now = options.clock.monotonicMs()
+    kept.set(mirrored, { summary, version: mirrored.version, untilMs: now + 9 * (now - startedMs) })
+    return summary
+  }
+
+  return {
+    registries: () => [...registries.keys()].sort(),
+    findHolders(registry, digest, limit) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? noHolders : findHolders(mirrored.state, digest, limit, options.rng)
+    },
+    findTag(registry, repository, tag) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? { state: 'unknown' } : findTag(mirrored.state, repository, tag)
+    },
+    findLatest(registry, repository) {
+      const mirrored = registries.get(registry)
+      const found = mirrored && findLatest(mirrored.state, repository)
+      if (found !== undefined && found.state !== 'unknown') return found
+      const own = (mirrored === undefined ? [] : local.listings(registry)).find(
+        (pair) => pair.repository === repository && pair.tag === reservedTags.latest,
+      )
+      return own === undefined ? { state: 'unknown' } : { state: 'agreed', digest: own.digest, holders: 1 }
+    },
+    tagHolders(registry, repository, tag) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? [] : tagHolders(mirrored.state, repository, tag)
+    },
+    builds(registry, repository) {
+      const mirrored = registries.get(registry)
+      if (mirrored === undefined) return []
+      // A node without peers announces no listings.
+      const own = local.listings(registry).filter((pair) => pair.repository === repository)
+      return [...new Set([...liveBuilds(mirrored.state, repository), ...own.map(({ digest }) => digest)])]
+    },
+    hasLocal: (registry, digest) => registries.has(registry) && local.hasDigest(registry, digest),
+    hasBlob: (digest) => local.blob(digest) !== undefined,
+    localAncestors: (digest) => [...local.targetsWith(digest)],
+    localRepositories: (registry, digest) => local.repositoriesOf(registry, digest),
+    localOrigin: (registry, digest) => local.originOf(registry, digest),
+    peerGrants({ registry, repository, digest }) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? [] : findGrants(mirrored.state, repository, digest)
+    },
+    markedPeers(mark) {
+      const mirrored = registries.get(mark.registry)
+      return mirrored === undefined ? [] : markedPeers(mirrored.state, mark)
+    },
+    markValues(registry, repository) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? () => [] : markValues(mirrored.state, repository)
+    },
+    peerTagNotes(name, digests) {
+      const mirrored = registries.get(name.registry)
+      return mirrored === undefined ? [] : findTagNotes(mirrored.state, name, digests)
+    },
+    lacksParts(target) {
+      const isIntact = (digest: Digest) => local.blob(digest) !== undefined && !options.isWithheld?.(digest)
+      return !completeSets(target, (digest) => local.blob(digest))?.some((parts) => parts.every(isIntact))
+    },
+    expect: (registry, digest, wanted) => local.expect(registry, digest, wanted),
+    registryOf(repository) {
+      let found: string | undefined
+      for (const { name, state } of registries.values()) {
+        if (!hasLiveTag(state, repository) && !local.hasRepository(name, repository)) continue
+        if (found !== undefined) return 'ambiguous'
+        found = name
+      }
+      return found
+    },
+    repositories(registry) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? [] : liveRepositories(mirrored.state)
+    },
+    tags(registry, repository) {
+      const mirrored = registries.get(registry)
+      return mirrored === undefined ? [] : liveTags(mirrored.state, repository)
+    },
+    allTags: (included) => [...eachTag(context, included)],
+    eachTag: () => eachTag(context),
+    summaries: () =>
+      [...registries.values()].map(summaryOf).sort((a, b) => (a.registry < b.registry ? -1 : 1)),
+    digestCountOf(origin) {
+      let total = 0
+      for (const { state } of registries.values())
+        total += state.origins.get(origin)?.sets.digests.length ?? 0
+      return total
+    },
+    completeHolders(registry, target, parts) {
+      const mirrored = registries.get(registry)
+      const digestSets = parts ? [parts] : completeSets(target, (digest) => local.blob(digest))
+      return mirrored === undefined || digestSets === undefined
+        ? undefined
+        : holdersOfImage(mirrored.state, digestSets)
+    },
+    *soleDigests(holder) {
+      for (const { name, state } of registries.values()) {
+        for (const digest of soleDigests(state, holder)) yield { registry: name, digest }
+      }
+    },
+  }
+}
+
+function summarise(context: CatalogContext, mirrored: MirroredRegistry): RegistrySummary {
+  const { state, name } = mirrored
+  let tags = 0
+  let disputedTags = 0
+  for (const repository of state.tags.repositories()) {
+    for (const tag of state.tags.tagsOf(repository)) {
+      const found = findTag(state, repository, tag)
+      if (found.state !== 'unknown') tags += 1
+      if (found.state === 'disputed') disputedTags += 1
+    }
+  }
+  let origins = 0
+  for (const origin of state.origins.all()) if (origin.checkpoint !== undefined) origins += 1
+  const own = state.origins.self.sets
+  return {
+    registry: name,
+    origins,
+    localDigests: own.digests.length,
+    localTags: [...own.tags].filter((id) => !isReserved(state.tags.pair(id).tag)).length,
+    localImages: context.local.imageCount(name),
+    digests: liveDigestCount(state),
+    tags,
+    disputedTags,
+  }
+}
+
+/** Looks up the holders of a tag lazily, because there may be thousands. */
+class ListedTag implements CatalogTag {
+  readonly registry: string
+  readonly repository: string
+  readonly tag: string
+  readonly digest: Digest
+  declare readonly listedOnly?: true
+  readonly #state: ReplicaState
+
+  constructor(registry: string, { repository, tag, digest }: TagPair, state: ReplicaState) {
+    this.registry = registry
+    this.repository = repository
+    this.tag = shownTag(tag)
+    if (isReserved(tag)) this.listedOnly = true
+    this.digest = digest
+    this.#state = state
+  }
+
+  get holders(): readonly PeerId[] {
+    return [...liveHolders(this.#state, this.digest)]
+  }
+}
+
+function* eachTag(context: CatalogContext, included?: PeerId): Generator<CatalogTag> {
+  const registries = [...context.registries.values()].sort((a, b) => (`${a.name}/` < `${b.name}/` ? -1 : 1))
+  for (const { name, state } of registries) {
+    for (const pair of livePairs(state, context.local.listings(name), included))
+      yield new ListedTag(name, pair, state)
+  }
+}

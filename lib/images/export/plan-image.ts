@@ -1,0 +1,92 @@
+import { parseDescriptor, parseEntries, parseJson } from '../../base/archive/documents.ts'
+import { foreignLayer } from '../../base/archive/image-content.ts'
+import type { ArchiveImage } from '../../base/archive/write-archive.ts'
+import { readAtMost } from '../../base/core/bounded.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import { StarlingError } from '../../base/core/errors.ts'
+import { isIndexMediaType, treeBounds } from '../../base/core/image-tree.ts'
+import type { ImageTarget } from '../../base/core/image-writer.ts'
+import { parseManifest } from '../../base/core/manifest.ts'
+import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
+import { bestFor, formatPlatform, type Platform, readPlatform } from '../../base/core/platform.ts'
+import type { PeerContent } from '../copies/peer-content.ts'
+import { locateBlob } from '../copies/sources.ts'
+
+export function cannotExport(name: string, reason: string): StarlingError {
+  return new StarlingError('NOT_FOUND', `cannot export ${name}: ${reason}`, {
+    hint: 'check the name and --platform, or export it on a node that has the complete image',
+  })
+}
+
+/**
+ * Lists the blobs that containerd needs to run an image on a platform, and checks that each is available. An index stays unchanged,
+ * although its other platforms are omitted, so that the image keeps its digest.
+ * @param sources in order of preference
+ * @throws StarlingError NOT_FOUND, and the errors of the sources
+ */
+export async function planImage(
+  { name, digest: rootDigest }: { readonly name: string; readonly digest: Digest },
+  platform: Platform,
+  sources: readonly PeerContent[],
+): Promise<ArchiveImage> {
+  const wanted = formatPlatform(platform)
+  const readers = new Map<Digest, () => AsyncIterable<Uint8Array>>()
+
+  async function locate(kind: 'manifests' | 'blobs', digest: Digest, sizeBytes?: number): Promise<void> {
+    const reader = readers.get(digest) ?? (await locateBlob({ kind, digest, sizeBytes }, sources))
+    if (reader !== undefined) readers.set(digest, reader)
+  }
+  function readerOf(digest: Digest) {
+    const reader = readers.get(digest)
+    if (reader === undefined) throw cannotExport(name, `no node serves ${digest}, which ${wanted} needs`)
+    return reader
+  }
+  const readSmall = async (digest: Digest) =>
+    (await readAtMost(readerOf(digest)(), maxManifestSizeBytes)) ?? new Uint8Array()
+  const invalid = (digest: Digest) => cannotExport(name, `${digest} is not a valid manifest`)
+
+  const manifests: ImageTarget[] = []
+  let next: { digest: Digest; platform?: Platform | undefined } = { digest: rootDigest }
+  while (manifests.length <= treeBounds.maxDepth) {
+    const { digest } = next
+    await locate('manifests', digest)
+    const bytes = await readSmall(digest)
+    const mediaType = parseManifest(bytes)?.mediaType
+    if (mediaType === undefined) throw invalid(digest)
+    const manifest = { mediaType, digest, sizeBytes: bytes.length }
+    manifests.push(manifest)
+    const document = parseJson(bytes) as Record<string, unknown>
+    if (Array.isArray(document.manifests)) {
+      const entry = bestFor(parseEntries(document.manifests), platform)
+      if (entry === undefined) throw cannotExport(name, `it has no image for ${wanted}`)
+      next = entry
+      continue
+    }
+
+    const parts = [document.config, document.layers].flat().map(parseDescriptor)
+    const [config, ...layers] = parts.filter((part) => part !== undefined)
+    if (config === undefined || parts.includes(undefined)) throw invalid(digest)
+    for (const part of [config, ...layers]) await locate('blobs', part.digest, part.sizeBytes)
+    const actual = next.platform ?? readPlatform(parseJson(await readSmall(config.digest)))
+    if (actual !== undefined && bestFor([{ platform: actual }], platform) === undefined)
+      throw cannotExport(name, `it is for ${formatPlatform(actual)}, not for ${wanted}`)
+    const stored = layers.filter((layer) => readers.has(layer.digest) || !foreignLayer.test(layer.mediaType))
+    const blobs = [...manifests, config, ...stored]
+    for (const blob of blobs) readerOf(blob.digest)
+    return {
+      name,
+      root: manifests[0] ?? manifest,
+      config,
+      layers,
+      blobs,
+      read: (blob) => readerOf(blob.digest)(),
+    }
+  }
+  throw cannotExport(name, `its indexes are nested more than ${treeBounds.maxDepth} levels deep`)
+}
+
+/** Replaces a planned image's indexes with its platform's manifest, for a loader that needs every platform of an index. */
+export function withoutIndex(image: ArchiveImage): ArchiveImage {
+  const blobs = image.blobs.filter(({ mediaType }) => !isIndexMediaType(mediaType))
+  return { ...image, root: blobs[0] ?? image.root, blobs }
+}

@@ -1,0 +1,167 @@
+// Reads and changes the names of imports in a store. Every change needs the import lock.
+
+import { hash } from 'node:crypto'
+import { imageContent } from '../../../base/archive/image-content.ts'
+import {
+  type Build,
+  buildFor,
+  isBuild,
+  parseEntry,
+  platformsOf,
+} from '../../../base/archive/import-entries.ts'
+import { planImages, targetOf } from '../../../base/archive/plan-images.ts'
+import type { Digest } from '../../../base/core/digest.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
+import { imageLabels, pinnedLabels } from '../../../base/core/image-labels.ts'
+import type {
+  ImageTarget,
+  ImageWriter,
+  ImportTransaction,
+  NewImage,
+} from '../../../base/core/image-writer.ts'
+import { type ImportRecord, pluginSource } from '../../../base/core/import-record.ts'
+import { bestFor, formatPlatform, type Platform } from '../../../base/core/platform.ts'
+import { formatReference, parseReference } from '../../../base/core/reference.ts'
+import { defaultMaxDiskPercent } from '../../copies/plan/disk-space.ts'
+import { inTransaction } from '../../copies/writer.ts'
+import type { Change, LocalImports } from '../desired/reconcile.ts'
+import { platformFor } from '../desired/space.ts'
+import { recordOf } from '../name-plan.ts'
+import { unpinning } from '../plan.ts'
+import { relatedNames, releaseReplaced } from '../stored-names.ts'
+import { sizeOfContent } from './stage.ts'
+
+export type StoreBuild = Extract<Change, { isTagged: boolean }>
+type Store = Pick<ImportTransaction, 'sizeOf' | 'readSmall'>
+
+export async function listImports(writer: ImageWriter, host: Platform): Promise<LocalImports> {
+  const images = await writer.images()
+  const tags = new Map(images.map(({ name, target }) => [name, target]))
+  const pins: Build[] = []
+  const legacy = new Map<Build, 'current' | 'superseded'>()
+  for (const image of images) {
+    const record = recordOf(image)
+    if (record === undefined || image.labels[imageLabels.pinned] !== 'pinned') continue
+    const digest = image.target
+    // Version 0.6.0 recorded no size.
+    const stored = record.sizeBytes === undefined ? await contentOf({ digest }, writer, host) : undefined
+    const sizeBytes = stored === undefined ? 0 : await sizeOfContent(stored, writer)
+    const pin = parseEntry({
+      sizeBytes,
+      maxDiskPercent: defaultMaxDiskPercent,
+      ...record,
+      digest,
+      revision: record.importedMs,
+    })
+    if (pin === undefined || !isBuild(pin) || image.name !== pinNames(pin)[0]) continue
+    pins.push(pin)
+    if (record.sizeBytes !== undefined) continue
+    legacy.set(pin, (await hasMoved(pin, tags.get(pin.name), writer, host)) ? 'superseded' : 'current')
+  }
+  return { tags, pins, legacy }
+}
+
+/** Whether a tag no longer gives this node's pods the build. Version 0.6.0 joined a name's platforms in a new index. */
+async function hasMoved(build: Build, tagged: Digest | undefined, store: Store, host: Platform) {
+  const isTag = parseReference(build.name).tag !== undefined
+  if (!isTag || tagged === build.digest || !buildFor([build], formatPlatform(host))) return false
+  // The kubelet deletes the tag only after it has left the pinned build.
+  if (tagged === undefined) return true
+  const idOf = async (digest: Digest) =>
+    bestFor((await contentOf({ digest }, store, host))?.images ?? [], host)?.config ?? digest
+  return (await idOf(tagged)) !== (await idOf(build.digest))
+}
+
+async function contentOf({ digest }: Pick<Build, 'digest'>, store: Store, host: Platform) {
+  const target = await targetOf(digest, store)
+  const content = target && (await imageContent(target, store, 'all', host).catch(() => undefined))
+  return target && content && { target, ...content }
+}
+
+/** A pin needs all platforms of the build, and a tag only this node's. */
+export function neededPlatforms({ type, build }: StoreBuild, host: Platform): readonly string[] {
+  const own = type === 'tag' ? platformFor(build, formatPlatform(host)) : undefined
+  return own === undefined ? build.platforms : [own]
+}
+
+/** Returns the build's target if the store has everything that the change needs. */
+export async function completeTarget(
+  change: StoreBuild,
+  store: Store,
+  host: Platform,
+): Promise<ImageTarget | undefined> {
+  const content = await contentOf(change.build, store, host)
+  const present = platformsOf(content?.images ?? [])
+  return neededPlatforms(change, host).every((one) => present.includes(one)) ? content?.target : undefined
+}
+
+/**
+ * Pins a build or moves its tag, once the build is complete. The tag is updated in place, so it always names a usable image and keeps
+ * the pins of other tools.
+ * @param download adds the missing blobs
+ * @throws StarlingError NOT_FOUND, STORE_UNAVAILABLE, DISK_FULL
+ */
+export async function storeBuild(
+  writer: ImageWriter,
+  change: StoreBuild,
+  host: Platform,
+  download?: (transaction: ImportTransaction) => Promise<void>,
+): Promise<void> {
+  const { build, type, isTagged } = change
+  const { name } = build
+  await inTransaction(writer, async (transaction) => {
+    await download?.(transaction)
+    const target = await completeTarget(change, transaction, host)
+    if (target === undefined) throw new StarlingError('NOT_FOUND', `no node served all of ${name}`)
+    const before = await relatedNames(writer, [name])
+    const options = { path: pluginSource, writer, hostPlatform: host, platform: 'all' } as const
+    const plan = await planImages([{ name, target }], transaction, options)
+    const labels = { [imageLabels.managed]: 'managed', [imageLabels.importedFrom]: pluginSource }
+    // The tag is the first name of the plan, and moves last.
+    const names = isTagged ? plan.images.map((image) => ({ name: image.name, target, labels })).reverse() : []
+    const earlier = before.flatMap(
+      (image) => (image.name === pinNames(build)[0] && recordOf(image)?.platforms) || [],
+    )
+    const platforms = [...new Set([...build.platforms, ...earlier])]
+    await transaction.publish(plan.blobs, [
+      ...(type === 'pin' ? pinsOf({ ...build, platforms }, target) : []),
+      ...names,
+    ])
+    await releaseReplaced(writer, name, before)
+  })
+}
+
+/** Leaves the image to the kubelet's garbage collection. */
+export async function unpinBuild(writer: ImageWriter, build: Build): Promise<void> {
+  const { name } = build
+  const before = await relatedNames(writer, [name])
+  const { labels = {} } = before.find((image) => image.name === name) ?? {}
+  // Version 0.6.0 also pinned the tag.
+  if (imageLabels.ownPin in labels && labels[imageLabels.importedFrom] === pluginSource)
+    await writer.labelImage(name, unpinning(name, before))
+  await writer.removeImages(pinNames(build).reverse())
+  await releaseReplaced(writer, name, before)
+}
+
+/** Keeps a build pinned as an import of its digest, and leaves its tag alone. */
+export async function detachBuild(writer: ImageWriter, build: Build, host: Platform): Promise<void> {
+  const name = formatReference({ ...parseReference(build.name), tag: undefined, digest: build.digest })
+  await storeBuild(writer, { type: 'pin', build: { ...build, name }, isTagged: false, isUpdate: false }, host)
+  await unpinBuild(writer, build)
+}
+
+/** A `localhost` image has a second pin, under which later nodes can copy it. */
+function pinNames({ name, digest, via }: Build): string[] {
+  const reference = parseReference(name)
+  const own = formatReference({ ...reference, tag: reference.tag ?? 'starling-pinned', digest })
+  return via === undefined ? [own] : [own, `${via}:${hash('sha256', name).slice(0, 12)}@${digest}`]
+}
+
+function pinsOf(build: Build, target: ImageTarget): NewImage[] {
+  const { revision, digest: _, ...terms } = build
+  const record: ImportRecord = { ...terms, importedMs: revision, holders: [], missed: [] }
+  const labels = { ...pinnedLabels(pluginSource), [imageLabels.importRecord]: JSON.stringify(record) }
+  return pinNames(build)
+    .reverse()
+    .map((name) => ({ name, target, labels }))
+}

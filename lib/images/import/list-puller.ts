@@ -1,0 +1,74 @@
+import { randomUUID } from 'node:crypto'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { MirrorAccess } from '../../base/config/hosts/registry-hosts.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { StarlingError } from '../../base/core/errors.ts'
+import { imageLabels } from '../../base/core/image-labels.ts'
+import { parseManifest } from '../../base/core/manifest.ts'
+import { formatReference } from '../../base/core/reference.ts'
+import type { ImagePuller } from '../../base/core/spread.ts'
+import { hostPlatform } from '../../base/system/host-platform.ts'
+import { importDir, withImportLock } from '../copies/lock.ts'
+import { openWriter } from '../copies/writer.ts'
+import { runJob } from './run-job.ts'
+
+/**
+ * A puller for stores without CRI. It imports a one-line reference list, so it can fetch only from peers. It pins
+ * nothing, because no kubelet collects images from such a store.
+ */
+export function createListPuller({ store, dataDir }: NodeConfig, mirror: MirrorAccess): ImagePuller {
+  // The labels of an import would pin the image and claim that it came from an archive.
+  const labels = { [imageLabels.managed]: 'managed' }
+
+  const withLock = <T>(work: () => Promise<T>, signal?: AbortSignal) =>
+    withImportLock(dataDir, signal && { signal }, work)
+
+  return {
+    usesRegistry: false,
+
+    pull(reference, signal) {
+      const name = formatReference(reference)
+      const path = join(importDir(dataDir), `spread-${randomUUID()}.txt`)
+      const job = { labels, path, store, platform: hostPlatform(), mirror, known: [], done: [] }
+      return withLock(async () => {
+        try {
+          await mkdir(importDir(dataDir), { recursive: true, mode: 0o700 })
+          await writeFile(path, `${name}\n`, { mode: 0o600 })
+          const outcome = await runJob(job, () => {}, signal)
+          const [image] = outcome.type === 'imported' ? outcome.images : []
+          if (image !== undefined) return image.digest
+          const reason = outcome.type === 'imported' ? outcome.waiting[0]?.reason : undefined
+          throw new StarlingError(
+            'NOT_FOUND',
+            `no peer served the image: ${reason ?? 'the image is unusable'}`,
+          )
+        } finally {
+          await rm(path, { force: true })
+        }
+      }, signal)
+    },
+
+    async keep(reference, digest) {
+      if (reference.tag === undefined) return
+      await withLock(async () => {
+        const writer = await openWriter(store)
+        try {
+          const name = formatReference({ ...reference, digest: undefined })
+          const transaction = await writer.begin()
+          const bytes = await transaction.readSmall(digest)
+          const mediaType = bytes && parseManifest(bytes)?.mediaType
+          if (bytes === undefined || mediaType === undefined) return
+          const target = { mediaType, digest, sizeBytes: bytes.length }
+          await transaction.publish(new Map(), [{ name, target, labels }])
+          await transaction.close()
+        } finally {
+          await writer.close()
+        }
+      })
+    },
+
+    syncPins: async () => undefined,
+    close: async () => {},
+  }
+}

@@ -1,0 +1,124 @@
+import { readAtMost } from '../../base/core/bounded.ts'
+import type { BlobReader } from '../../base/core/content-store.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
+import type { RequestReport } from '../../base/core/lookup.ts'
+import { parseManifest } from '../../base/core/manifest.ts'
+import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
+import type { Clock, Logger } from '../../base/core/ports.ts'
+import { contentRequestOf } from '../../mirror/activity/content-request.ts'
+import { storeContent } from '../copies/store-content.ts'
+import type { LocalImages } from './plan/local-images.ts'
+
+const maxAwaited = 64
+/** Containerd stores a manifest within this time after its request. */
+const manifestWaitMs = 10_000
+
+export interface CopyCheckOptions {
+  readonly local: LocalImages
+  /** Undefined while the node has no store. */
+  readonly reader: () => BlobReader | undefined
+  readonly discard: (digest: Digest) => Promise<void>
+  readonly clock: Clock
+  readonly log: Logger
+}
+
+/**
+ * Containerd reuses a kept blob without a request or a check, so a damaged one would fail every pull of its images. This verifies the
+ * blobs that only kept copies have, after their image is removed and whenever a pull may reuse them, and discards the damaged ones.
+ */
+export class CopyCheck {
+  readonly #options: CopyCheckOptions
+  readonly #suspects = new Set<Digest>()
+  /** The manifests of running pulls, each with the end of the wait for it. */
+  readonly #awaited = new Map<Digest, number>()
+  #running: Promise<void> | undefined
+  #isStopped = false
+
+  constructor(options: CopyCheckOptions) {
+    this.#options = options
+  }
+
+  suspect(digests: readonly Digest[]): void {
+    for (const digest of digests)
+      if (this.#options.local.copiesWith(digest).length > 0) this.#suspects.add(digest)
+  }
+
+  /** Call for each finished request. Returns whether it belongs to the start of a local pull. */
+  requested(report: Pick<RequestReport, 'path' | 'fromPeer'>): boolean {
+    const { local, clock } = this.#options
+    const request = report.fromPeer || this.#isStopped ? undefined : contentRequestOf(report)
+    const copies = request?.kind === 'manifests' ? local.copies() : []
+    if (request === undefined || copies.length === 0) return false
+    const { repository, target } = request
+    const named = copies.filter(
+      (copy) =>
+        copy.digest === target ||
+        (copy.repository === repository && copy.tags.some(({ tag }) => tag === target)),
+    )
+    // The pull gets one build, and no older one than the newest.
+    const [newest] = named.sort((a, b) => b.sinceMs - a.sinceMs)
+    if (newest !== undefined) this.#mayReuse(local.partsOf(newest))
+    else if (isDigest(target) && this.#awaited.size < maxAwaited)
+      this.#awaited.set(target, clock.monotonicMs() + manifestWaitMs)
+    return true
+  }
+
+  #mayReuse(digests: readonly Digest[]): void {
+    this.suspect(digests.filter((digest) => !this.#options.local.blob(digest)?.isMasked))
+  }
+
+  /** Verifies the suspects, one at a time. Never rejects. */
+  async run(): Promise<void> {
+    if (this.#suspects.size + this.#awaited.size > 0) {
+      this.#running ??= this.#verifyAll()
+        .catch((error) =>
+          this.#options.log.debug({ error: describeError(error) }, 'cannot verify the kept copies'),
+        )
+        .finally(() => {
+          this.#running = undefined
+        })
+    }
+    await this.#running
+  }
+
+  async #verifyAll(): Promise<void> {
+    const { local, discard, clock, log } = this.#options
+    const reader = this.#options.reader()
+    if (reader === undefined) return
+    const store = storeContent(reader)
+    try {
+      for (const [digest, untilMs] of this.#awaited) {
+        const bytes = await readAtMost(store.read('manifests', digest), maxManifestSizeBytes).catch(
+          () => undefined,
+        )
+        if (bytes !== undefined || clock.monotonicMs() > untilMs) this.#awaited.delete(digest)
+        this.#mayReuse((bytes && parseManifest(bytes)?.children) ?? [])
+      }
+      for (const digest of this.#suspects) {
+        if (!local.isOwn(digest) && (await this.#isCorrupt(store.read('blobs', digest)))) {
+          await discard(digest)
+          log.warn({ digest }, 'discarded a damaged blob of a kept copy')
+        }
+        this.#suspects.delete(digest)
+      }
+    } finally {
+      await reader.close()
+    }
+  }
+
+  /** A failed read proves nothing. */
+  async #isCorrupt(chunks: AsyncIterable<Uint8Array>): Promise<boolean> {
+    try {
+      for await (const _ of chunks) if (this.#isStopped) break
+      return false
+    } catch (error) {
+      return error instanceof StarlingError && error.code === 'STORE_INVALID'
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#suspects.clear()
+  }
+}

@@ -1,0 +1,164 @@
+// Connects kept images with the catalog, the member list and the access rules.
+
+import { imageParts } from '../../base/archive/image-parts.ts'
+import { type Entry, isBuild, sourceOf } from '../../base/archive/import-entries.ts'
+import { offerFilter } from '../../base/config/tag-policy.ts'
+import type { CatalogService } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { KeptImage } from '../../base/core/kept-image.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import { isReachable, type Member, memberFeatures } from '../../base/core/peer.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { hostPlatform } from '../../base/system/host-platform.ts'
+import { imageAccess } from '../../mirror/access/rules/image-access.ts'
+import { newest } from '../../mirror/tags/rules/builds.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import { type KeepCluster, type KeepNode, userMark } from './plan/cluster.ts'
+import type { LocalBuild, LocalImages } from './plan/local-images.ts'
+import { expiryOf, type KeepPolicy } from './plan/policy.ts'
+import { rulesMark, type ServerRulesOptions } from './server-rules.ts'
+
+const maxIndexes = 4096
+
+const canKeep = ({ self, state, record }: Member) =>
+  self || (isReachable(state) && ((record.features ?? 0) & memberFeatures.keptCopies) !== 0)
+
+function cached<V>(cache: Map<string, V>, key: string, create: () => V): V {
+  const value = cache.get(key) ?? create()
+  cache.set(key, value)
+  return value
+}
+
+export interface ClusterSources {
+  readonly catalog: Pick<CatalogService, 'registries' | 'markValues' | 'completeHolders' | 'tagHolders'>
+  readonly membership: Pick<PeerNetwork['membership'], 'self' | 'members' | 'get' | 'registriesOf'>
+  readonly tags: Pick<PeerNetwork['tags'], 'notes'>
+}
+
+/** Returns the view for one plan, which caches its lookups. */
+export function keepCluster(
+  { catalog, membership, tags }: ClusterSources,
+  hasNotes: (registry: string) => boolean,
+): KeepCluster {
+  const nodes = new Map<string, readonly KeepNode[]>()
+  const marks = new Map<string, ReturnType<CatalogService['markValues']>>()
+  const mirrors = ({ self, record }: Member, registry: string) =>
+    self || membership.registriesOf(record.peerId)?.includes(registry) !== false
+  return {
+    self: membership.self().record,
+    registries: () => catalog.registries(),
+    nodes: (registry) =>
+      cached(nodes, registry, () =>
+        (catalog.registries().includes(registry) ? membership.members() : []).flatMap((member) =>
+          canKeep(member) && mirrors(member, registry) ? member.record : [],
+        ),
+      ),
+    marked({ registry, repository, text }) {
+      const find = cached(marks, `${registry}/${repository}`, () => catalog.markValues(registry, repository))
+      return find(text).flatMap(({ peerId, value }) => {
+        const node = membership.get(peerId)?.record
+        return node === undefined ? [] : { node, value }
+      })
+    },
+    holders: ({ registry, digest }, blobs) => catalog.completeHolders(registry, digest, blobs) ?? [],
+    builds: ({ registry, repository }, tag) =>
+      catalog.tagHolders(registry, repository, tag).map(({ digest }) => digest),
+    formerTags: (build) => (hasNotes(build.registry) ? tags.notes.formerTags(build) : []),
+    notedMs({ registry, repository, digest }, tag) {
+      if (!hasNotes(registry)) return undefined
+      const notes = tags.notes
+        .of({ registry, repository, tag }, digest)
+        .filter((one) => one.digest === digest)
+      return 1000 * newest(notes)
+    },
+  }
+}
+
+/** Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use. */
+export function userRecords(
+  catalog: Pick<CatalogService, 'markValues'>,
+  config: () => Pick<NodeConfig, 'keepUsed' | 'public'>,
+  clock: Clock,
+) {
+  return (build: BlobName, userId?: string): boolean => {
+    const { keepUsed, public: exceptions } = config()
+    if (keepUsed === undefined || !exceptions?.outageNamespaces) return false
+    const { registry, repository, text } = userMark(build, userId)
+    const records = catalog.markValues(registry, repository)(text)
+    return records.some(({ value }) => clock.wallMs() < expiryOf(keepUsed, value))
+  }
+}
+
+export function ruleServers({ catalog, membership }: PeerNetwork): ReturnType<ServerRulesOptions['servers']> {
+  const announced = catalog
+    .registries()
+    .map(rulesMark)
+    .flatMap(({ registry, repository, text }) => catalog.markValues(registry, repository)(text))
+  return membership
+    .members()
+    .flatMap((member) => (member.record.role === 'server' && canKeep(member) ? member.record.peerId : []))
+    .sort()
+    .map((peerId) => ({ peerId, revision: announced.find((one) => one.peerId === peerId)?.value }))
+}
+
+/** The parts of the policy that follow from other settings and from the declared imports. */
+export function imageTests(
+  config: NodeConfig,
+  imports: readonly Entry[],
+  network: () => Pick<PeerNetwork, 'imageAccess'> | undefined,
+): Pick<KeepPolicy, 'isExcluded' | 'isOpen'> {
+  const filter = offerFilter(config)
+  const declared = Map.groupBy(
+    imports.filter(isBuild).map(sourceOf),
+    (one) => `${one.registry}/${one.repository}`,
+  )
+  return {
+    isExcluded({ registry, repository, digest, tags, isImport }) {
+      // A build that a later import has replaced must not outlast the removal of that import either.
+      if (declared.get(`${registry}/${repository}`)?.some((one) => isImport || one.digest === digest))
+        return true
+      if (tags.length === 0) return filter.excludes(registry, repository)
+      return tags.every(({ tag }) => filter.excludes(registry, repository, tag))
+    },
+    isOpen: (image) => imageAccess(network()?.imageAccess.settings() ?? config, image).isOpen,
+  }
+}
+
+/** Returns `KeepReconcilerOptions.describe`. */
+export function buildDescriber(
+  local: LocalImages,
+  network: () => Pick<PeerNetwork, 'catalog' | 'manifests' | 'imageAccess'> | undefined,
+): (build: LocalBuild) => Promise<KeptImage | undefined> {
+  const paths = createLru<Digest, readonly Digest[]>(maxIndexes)
+
+  async function pathOf(build: LocalBuild): Promise<readonly Digest[]> {
+    const stored = local.manifestsIn(build.digest)
+    const known = stored.length === 0 ? stored : paths.get(build.digest)
+    if (known !== undefined) return known
+    const read = async (digest: Digest) =>
+      local.blob(digest) && network()?.manifests.read({ ...build, digest })
+    const parts = await imageParts(build.digest, hostPlatform(), read)
+    // An image of another platform can run in an emulator.
+    if (!parts.some(({ kind }) => kind === 'config')) return stored.slice(0, 1)
+    const path = parts
+      .slice(1)
+      .flatMap(({ kind, digest }) => (kind === 'index' || kind === 'manifest' ? digest : []))
+    paths.set(build.digest, path)
+    return path
+  }
+
+  return async (build) => {
+    const { registry, repository, digest } = build
+    const current = network()
+    if (!current?.catalog.hasLocal(registry, digest)) return undefined
+    const path = await pathOf(build)
+    const { requests, grantsOf } = current.imageAccess
+    // A copy has its repository's source label, so it must not turn a mere name into a right to the content.
+    if (![digest, ...path].every((one) => requests.canServe({ registry, repository, digest: one })))
+      return undefined
+    const { wasServed, importProof } = grantsOf(build)
+    return { ...build, path, isImport: !wasServed && (build.isImport || importProof !== undefined) }
+  }
+}

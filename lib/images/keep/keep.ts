@@ -1,0 +1,327 @@
+import type { ImageUseWatch } from '../../adapters/stores/containerd/image-use.ts'
+import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
+import { parseJson } from '../../base/archive/documents.ts'
+import type { Entry } from '../../base/archive/import-entries.ts'
+import type { NodeSettings } from '../../base/config/settings-watcher.ts'
+import type { StoreChange } from '../../base/core/content-store.ts'
+import type { KeptImage, UseReport } from '../../base/core/kept-image.ts'
+import { keptName, manifestOf } from '../../base/core/kept-image.ts'
+import type { RequestReport } from '../../base/core/lookup.ts'
+import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { ListPods } from '../../base/core/pods.ts'
+import type { Clock, Logger, Metrics, Service, Subscribable } from '../../base/core/ports.ts'
+import { withoutKept } from '../../base/core/store-view.ts'
+import { Poll } from '../../base/system/poll.ts'
+import { every } from '../../base/system/ticker.ts'
+import type { NetworkObserver, PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import type { NodePrefetch } from '../prefetch/prefetch.ts'
+import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
+import { keepStore } from './keep-store.ts'
+import { Losses, lossesFile } from './losses.ts'
+import { MaskedPulls } from './masked-pulls.ts'
+import { type KeepRequest, parseRequest, parseResponse, parseRules, rulesRequest } from './messages.ts'
+import { LocalImages } from './plan/local-images.ts'
+import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from './plan/policy.ts'
+import { PodUsers } from './pod-users.ts'
+import { PullPriority } from './pull-priority.ts'
+import { KeepReconciler } from './reconciler.ts'
+import { revisionOf, rulesMark, ServerRules } from './server-rules.ts'
+import type { KeepState } from './status.ts'
+
+const intervalMs = 2000
+/** A pull can fill the rest of a disk within a second. Unpacking continues after its last request. */
+const duringPull = { intervalMs: 100, forMs: 30_000 }
+const lossesIntervalMs = 10_000
+/** A release may be urgent, so it waits only briefly for another keeper. */
+const confirmTimeoutMs = 2000
+const rulesIntervalMs = 5000
+const maxListingIntervalMs = 600_000
+/** The peer reads the image's manifests before it responds. */
+const rpcOptions = { timeoutMs: 15_000, maxAnswerSizeBytes: 2 ** 18 }
+
+const encode = (value: unknown) => Buffer.from(JSON.stringify(value))
+
+export interface KeptImagesOptions {
+  readonly settings: Subscribable<NodeSettings>
+  readonly network: () => PeerNetwork | undefined
+  readonly imports: () => readonly Entry[]
+  /** Undefined in a cluster without servers. */
+  readonly role: 'server' | 'agent' | undefined
+  readonly listPods?: ListPods | undefined
+  readonly registryClient: RegistryClient
+  readonly prefetch: Pick<NodePrefetch, 'diskForCopies' | 'isBringing'>
+  readonly clock: Clock
+  readonly metrics: Metrics
+  readonly log: Logger
+}
+
+/** The copies of `keepUsed` and `keep`. */
+export interface KeptImages extends Service {
+  state(): KeepState | undefined
+  readonly observer: Omit<NetworkObserver, 'memberChanged'>
+}
+
+export function createKeptImages(options: KeptImagesOptions): KeptImages {
+  let current: ReturnType<typeof keepOnNetwork> | undefined
+  let stopping: Promise<unknown> = Promise.resolve()
+  let stopTimer: (() => void) | undefined
+  let isStopped = false
+  const rules = new Poll(rulesIntervalMs, async () => current?.shareRules())
+  const losses = new Poll(lossesIntervalMs, async () => current?.watchLosses())
+  const tick = () => current?.tick()
+  return {
+    state: () => current?.state(),
+    observer: {
+      stored: (change) => current?.stored(change),
+      requested: (report) => current?.requested(report),
+      answering(_thread, reports) {
+        for (const report of reports) current?.answering(report)
+      },
+      connected(network) {
+        stopping = Promise.all([stopping, current?.stop()])
+        current = isStopped ? undefined : keepOnNetwork(options, network.rpc)
+      },
+    },
+    async start() {
+      tick()
+      stopTimer = every(intervalMs, tick)
+      losses.start()
+      if (options.role !== undefined) rules.start()
+    },
+    async stop() {
+      isStopped = true
+      stopTimer?.()
+      // A request to an unresponsive server is not worth a slower shutdown.
+      void rules.stop()
+      await Promise.all([stopping, current?.stop(), losses.stop()])
+    },
+  }
+}
+
+/** Connects a reconciler to one peer network, whose store and catalog start empty. */
+function keepOnNetwork(
+  { settings, network, imports, role, listPods, registryClient, prefetch, clock, ...rest }: KeptImagesOptions,
+  rpc: PeerRpc,
+) {
+  const log = rest.log.child({ part: 'keep' })
+  const config = () => settings.current().config
+  const local = new LocalImages()
+  const priority = new PullPriority(clock, () => network()?.flights.hasRoles() === true)
+  let known: { readonly inputs: readonly unknown[]; readonly policy: KeepPolicy } | undefined
+  let applied: KeepPolicy | undefined
+  let watched: PeerNetwork | undefined
+  let uses: Promise<ImageUseWatch> | undefined
+  let hasClusterChanged = true
+  let pulling: { untilMs: number; readonly stop: () => void } | undefined
+
+  async function request(
+    peerId: PeerId,
+    message: object,
+    timeoutMs = rpcOptions.timeoutMs,
+  ): Promise<unknown> {
+    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encode(message), {
+      ...rpcOptions,
+      timeoutMs,
+    })
+    return frame && parseJson(frame)
+  }
+
+  const serverRules = new ServerRules({
+    servers: () => (watched === undefined ? [] : ruleServers(watched)),
+    request: async (server) => parseRules(await request(server, rulesRequest)),
+    clock,
+  })
+
+  function policy(): KeepPolicy {
+    const inputs = [settings.current(), imports(), serverRules.current, serverRules.isKnown]
+    if (known?.inputs.every((input, index) => input === inputs[index])) return known.policy
+    const { keep, keepUsed: used, spread } = config()
+    const followsServers = role !== undefined && keep === undefined && spread !== false
+    const rules = followsServers ? serverRules.current : keep
+    const awaitsRules = followsServers && !serverRules.isKnown
+    known = { inputs, policy: { used, rules, awaitsRules, ...imageTests(config(), imports(), network) } }
+    return known.policy
+  }
+
+  function cluster() {
+    const current = network()
+    const isReady = current?.hasInventory() && current.store.status().state === 'connected'
+    if (!isReady || !current?.catalog.carriesGrants()) return undefined
+    return keepCluster(current, (name) => settings.current().tagRules?.(name).resolve === 'current')
+  }
+
+  const maskedPulls = new MaskedPulls(local, clock)
+  const common = { local, cluster, clock, log, isPulled: (image: KeptImage) => maskedPulls.has(image) }
+  const { writer, check, ...facts } = keepStore({
+    ...common,
+    config,
+    network,
+    priority,
+    registryClient,
+    isPrefetching: (registry, digests) => prefetch.isBringing(registry, digests),
+  })
+  const losses = new Losses({
+    ...common,
+    images: () => network()?.catalog.eachTag() ?? [],
+    file: lossesFile(config().dataDir, log),
+  })
+  const isMetered = () => config().transfer?.metered === true
+
+  const reconciler = new KeepReconciler({
+    ...common,
+    ...facts,
+    policy,
+    onLoss: (copy, cause) => losses.released(copy, cause),
+    describe: buildDescriber(local, network),
+    disk: () => prefetch.diskForCopies(),
+    isDamaged: (image) =>
+      !local.contentOf(image).isComplete || network()?.catalog.lacksParts(manifestOf(image)) !== false,
+    announce: (marks) => network()?.catalog.setMarks(marks, 'keep'),
+    announceUse: (marks) => network()?.catalog.setMarks(marks, 'use'),
+    async send({ peerId }, message) {
+      if (message.type !== 'update') priority.placing(local.contentOf(message.image).blobs)
+      const own = { isPulling: priority.isPulling(), isMetered: isMetered() }
+      return parseResponse(
+        await request(peerId, { ...message, ...own }, message.isLeaving ? confirmTimeoutMs : undefined),
+      )
+    },
+    blobsOf: (image) => writer.blobsOf(image),
+    save: (copy, tags, signal) => writer.save(copy, tags, signal),
+    release: (copies) => writer.release(copies),
+    sweep: () => writer.sweep(),
+  })
+
+  /** The node's own rules are its operator's consent. */
+  function mayTake({ image, ...flags }: KeepRequest, sender: PeerId): boolean {
+    if (local.copy(keptName(image)) || local.contentOf(image).isComplete || ruleFor(policy(), image))
+      return true
+    const members = network()?.membership
+    return acceptsDownload(
+      {
+        isMetered: isMetered(),
+        acceptsOrders: config().spread !== false,
+        zone: members?.self().record.zone ?? '',
+      },
+      { isMetered: flags.isMetered === true, zone: members?.get(sender)?.record.zone },
+    )
+  }
+
+  rpc.handle(rpcProtocols.keep, async function* (sender, frame) {
+    const message = parseRequest(parseJson(frame))
+    if (message?.type === 'rules') return yield encode(config().keep ?? {})
+    if (message?.isPulling && message.type !== 'update') priority.sourceIsPulling()
+    yield encode({
+      response: message && mayTake(message, sender) ? await reconciler.receive(message, sender) : 'declined',
+    })
+  })
+
+  const podUsers = listPods && new PodUsers(listPods, log)
+
+  async function onReport(report: UseReport): Promise<boolean> {
+    const found = config().public?.outageNamespaces ? await podUsers?.identify(report.current) : undefined
+    reconciler.used({ ...report, current: found?.uses ?? report.current })
+    return found?.isComplete !== false
+  }
+
+  function watchUses(isOn: boolean): void {
+    const { store } = config()
+    void uses?.then((watch) => (isOn ? watch.listIn(0) : watch.close()))
+    if (store.type !== 'containerd') reconciler.used({ current: [], started: [], collected: undefined })
+    if (!isOn || store.type !== 'containerd') uses = undefined
+    else {
+      uses ??= import('../../adapters/stores/containerd/image-use.ts').then(
+        ({ ImageUseWatch }) =>
+          new ImageUseWatch({
+            ...store,
+            intervalMs: () => Math.min(maxListingIntervalMs, resolutionMs(policy()) / 2),
+            onReport,
+            onFailure: () => reconciler.used(undefined),
+            clock,
+            log,
+          }),
+      )
+    }
+  }
+
+  function watchPull(): void {
+    void check.run()
+    void (maskedPulls.isRunning ? reconciler.step() : reconciler.checkSpace())
+    if (pulling === undefined) return
+    if (priority.isPulling()) pulling.untilMs = clock.monotonicMs() + duringPull.forMs
+    if (clock.monotonicMs() < pulling.untilMs) return
+    pulling.stop()
+    pulling = undefined
+    // The blobs of a failed pull must be masked again.
+    reconciler.clusterChanged()
+  }
+
+  function clusterChanged(): void {
+    hasClusterChanged = true
+    reconciler.clusterChanged()
+  }
+
+  function answering(report: RequestReport): void {
+    priority.requested(report)
+    maskedPulls.requested(report)
+  }
+
+  return {
+    answering,
+    state(): KeepState | undefined {
+      const state = reconciler.state()
+      return state && { ...state, lost: losses.list(), vanished: losses.vanished() }
+    },
+    requested(report: RequestReport): void {
+      answering(report)
+      if (!check.requested(report)) return
+      const stop = pulling?.stop ?? every(duringPull.intervalMs, watchPull)
+      pulling = { untilMs: clock.monotonicMs() + duringPull.forMs, stop }
+      void check.run()
+    },
+    async watchLosses(): Promise<void> {
+      const { used, rules } = policy()
+      if (!hasClusterChanged || (used ?? rules) === undefined) return
+      hasClusterChanged = false
+      const copies = [used, ...(rules?.rules ?? [])].map((terms) => terms?.copies ?? 0)
+      if (await losses.watch(Math.max(...copies))) hasClusterChanged = true
+    },
+    stored(change: StoreChange): void {
+      if (change.type === 'image-deleted' && withoutKept(change))
+        check.suspect(local.blobsUnder(change.namespace, change.name))
+      reconciler.storeChanged(change)
+      // The pull may need the space of each masked layer as soon as it has stored its own.
+      if (maskedPulls.isRunning) reconciler.clusterChanged(true)
+      // Containerd may have restarted, and the first containers follow soon.
+      if (change.type === 'snapshot') void uses?.then((watch) => watch.listIn(0))
+    },
+    tick(): void {
+      if (watched !== network()) {
+        watched = network()
+        watched?.catalog.onChanged(clusterChanged)
+        watched?.membership.onChange(clusterChanged)
+      }
+      if (applied !== policy()) {
+        applied = policy()
+        watchUses(applied.used !== undefined || applied.rules !== undefined)
+        reconciler.settingsChanged()
+      }
+      if (watched !== undefined) void Promise.all([reconciler.step(), check.run()])
+    },
+    async shareRules(): Promise<void> {
+      const { keep } = config()
+      const registries = role === 'server' && keep ? (watched?.catalog.registries() ?? []) : []
+      const marks = registries.flatMap((name) =>
+        keep ? { ...rulesMark(name), value: revisionOf(keep) } : [],
+      )
+      watched?.catalog.setMarks(marks, 'keep-rules')
+      if (keep === undefined) await serverRules.refresh()
+    },
+    async stop(): Promise<void> {
+      watchUses(false)
+      pulling?.stop()
+      check.stop()
+      await Promise.all([reconciler.stop(), writer.close()])
+    },
+  }
+}

@@ -1,0 +1,388 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { Digest } from '../../base/core/digest.ts'
+import { describeError } from '../../base/core/errors.ts'
+import type { StoredBlob } from '../../base/core/image-writer.ts'
+import {
+  type KeptCopy,
+  type KeptImage,
+  keptName,
+  type LossCause,
+  mergeKept,
+} from '../../base/core/kept-image.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { Clock, Logger } from '../../base/core/ports.ts'
+import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { type DiskUsage, diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
+import type { LocalImages } from './plan/local-images.ts'
+import type { MaskFacts } from './plan/masks.ts'
+import type { KeepResponse } from './plan/placement.ts'
+import { type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
+import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
+import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
+import { KeepRefusals } from './refusals.ts'
+import { ReleaseConsent, type ReleaseOptions } from './releases.ts'
+
+/** The limit for each queue. */
+const maxJobs = 32
+/** A last copy moves for this long after the last request for its space. */
+const displacementMs = 30_000
+
+export interface KeeperOptions extends MaskFacts {
+  readonly local: LocalImages
+  readonly policy: () => KeepPolicy
+  readonly disk: () => Promise<DiskUsage | undefined>
+  /** Reads the blobs from the manifests. Undefined if the live nodes lack one of them. */
+  readonly blobsOf: (image: KeptImage) => Promise<readonly StoredBlob[] | undefined>
+  /** Downloads the missing blobs, and then calls `tags`. Like `release`, it resolves once `local` shows the result. */
+  readonly save: (copy: KeptCopy, tags: () => readonly string[], signal: AbortSignal) => Promise<void>
+  readonly release: (copies: readonly KeptCopy[]) => Promise<void>
+  readonly isDamaged: (image: KeptImage) => boolean
+  /** Reports the release of a last copy. */
+  readonly onLoss?: (copy: KeptCopy, cause: LossCause) => void
+  readonly clock: Clock
+  readonly log: Logger
+}
+
+interface Planner extends ReleaseOptions {
+  onChange(): void
+  /** The tags that a new copy may have now. */
+  tagsOf(image: KeptImage): readonly string[]
+}
+
+/** `isStranded`: the copy has tried to move, and no node has space for it. */
+type Planned = Standing & { readonly isStranded?: boolean }
+
+interface Job extends SizedCopy {
+  readonly controller: AbortController
+  readonly isDownload: boolean
+  /** Set once the job has left its queue. */
+  saving?: Promise<void>
+}
+
+/** Adds, renews and releases this node's copies, within its budget and disk space. */
+export class Keeper {
+  /** These three are by `keptName`. */
+  readonly #standings = new Map<string, Planned>()
+  readonly #displacedUntilMs = new Map<string, number>()
+  #excess: ReadonlySet<string> = new Set()
+  readonly #consent: ReleaseConsent
+  readonly #options: KeeperOptions
+  readonly #planner: Planner
+  readonly #jobs = new Map<string, Job>()
+  readonly #releasing = new Set<string>()
+  readonly #refusals: KeepRefusals
+  /** A long download must delay neither a release nor a copy of local blobs. */
+  readonly #queues = { decisions: new SerialQueue(), writes: new SerialQueue(), downloads: new SerialQueue() }
+  #deciding = 0
+  #disk: DiskUsage | undefined
+  /** A failed pull frees its space before its retry, and a full disk can fail a release, so that is repeated with the same measurement. */
+  #peak: DiskUsage | undefined
+  #checked = ''
+  #isStopped = false
+
+  constructor(options: KeeperOptions, planner: Planner) {
+    this.#options = options
+    this.#planner = planner
+    this.#refusals = new KeepRefusals(options.clock)
+    this.#consent = new ReleaseConsent(planner)
+  }
+
+  planned(name: string, standing: Planned): void {
+    if (this.#excess.size > 0 && !isDeepStrictEqual(this.#standings.get(name), standing)) this.#checked = ''
+    this.#standings.set(name, standing)
+  }
+
+  /** Whether this node needs the space of a copy. */
+  isMoving(name: string): boolean {
+    return (
+      this.#excess.has(name) ||
+      this.#options.clock.monotonicMs() < (this.#displacedUntilMs.get(name) ?? -Infinity)
+    )
+  }
+
+  /** See `ReleaseConsent.promise`. */
+  promise(copy: KeptCopy, peerId: PeerId, ownId: PeerId): boolean {
+    const name = keptName(copy)
+    return (
+      !this.#releasing.has(name) &&
+      !this.#options.isDamaged(copy) &&
+      this.#consent.promise(name, peerId, ownId)
+    )
+  }
+
+  isChanging(name: string): boolean {
+    return this.#jobs.has(name) || this.#releasing.has(name)
+  }
+
+  /** Call when a copy has left the store. Returns whether that was not this node's own doing. */
+  noteGone(name: string): boolean {
+    for (const known of [this.#standings, this.#displacedUntilMs]) known.delete(name)
+    if (this.#releasing.has(name)) return false
+    this.#refusals.removed(name)
+    return true
+  }
+
+  /** Decides on a request for a copy, and starts it. Never rejects. */
+  async take(image: KeptImage, standing: Standing, mayDisplace: boolean): Promise<KeepResponse> {
+    const { local, policy, clock, blobsOf } = this.#options
+    const name = keptName(image)
+    const isTaken = () => this.#jobs.has(name) || local.copy(name) !== undefined
+    const terms = termsOf(policy(), image, clock.wallMs())
+    if (terms === undefined || this.#isStopped) return 'declined'
+    if (isTaken()) return 'accepted'
+    const refusal = this.#refusals.of(image)
+    if (refusal !== undefined) return refusal
+    if (this.#deciding >= maxJobs || this.#isBusy(!local.contentOf(image).isComplete)) return 'busy'
+    this.#deciding += 1
+    try {
+      const blobs = await blobsOf(image)
+      if (blobs === undefined) return 'failed'
+      const copy = { ...mergeKept(image), reason: terms.reason, untilMs: terms.untilMs }
+      return await this.#decide(async () =>
+        isTaken() ? 'accepted' : this.#admit({ copy, blobs, ...standing }, mayDisplace),
+      )
+    } catch (error) {
+      this.#options.log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
+      return 'failed'
+    } finally {
+      this.#deciding -= 1
+    }
+  }
+
+  #isBusy(isDownload: boolean): boolean {
+    return [...this.#jobs.values()].filter((job) => job.isDownload === isDownload).length >= maxJobs
+  }
+
+  #decide<T>(decision: () => Promise<T>): Promise<T> {
+    return this.#queues.decisions.run(() => decision().finally(() => this.#consent.end()))
+  }
+
+  /** Returns whether other keepers have confirmed every copy that is not the last. The others become last copies in `holdings`. */
+  async #areConfirmed(chosen: readonly SizedCopy[], holdings: SizedCopy[]): Promise<boolean> {
+    const denied = new Set(
+      await this.#consent.ask(chosen.flatMap(({ copy, role }) => (role === 'last' ? [] : copy))),
+    )
+    for (const [index, holding] of holdings.entries())
+      if (denied.has(holding.copy)) holdings[index] = { ...holding, role: 'last', isUnsure: true }
+    return denied.size === 0
+  }
+
+  /** A last copy first tries to move. */
+  #mayGo({ copy, role, isUnsure }: SizedCopy): boolean {
+    return role !== 'last' || (!isUnsure && this.#standings.get(keptName(copy))?.isStranded === true)
+  }
+
+  async #admit(added: SizedCopy, mayDisplace: boolean): Promise<KeepResponse> {
+    const { local, disk, clock } = this.#options
+    this.#disk = (await disk()) ?? this.#disk
+    if (this.#budgetBytes(0)[added.copy.reason] === 0) return 'full'
+    const arriving = [...this.#jobs].flatMap(([name, job]) => (local.copy(name) ? [] : job))
+    const [holdings, space] = [[...this.#holdings(), ...arriving], this.#space()]
+    for (;;) {
+      const displaced = admit(added, holdings, space)
+      if (displaced === undefined) return 'full'
+      if (!mayDisplace && displaced.some(({ role }) => role !== 'surplus')) return 'crowded'
+      if (displaced.some(({ copy }) => this.#jobs.has(keptName(copy)))) return 'busy'
+      if (!displaced.every((one) => this.#mayGo(one))) {
+        for (const { copy } of displaced)
+          this.#displacedUntilMs.set(keptName(copy), clock.monotonicMs() + displacementMs)
+        this.#planner.onChange()
+        return 'busy'
+      }
+      if (!(await this.#areConfirmed(displaced, holdings))) continue
+      await this.#releaseForSpace(displaced, 'displaced')
+      const isDownload = !local.contentOf(added.copy).isComplete
+      this.#start({ isDownload, ...added }, () => this.#planner.tagsOf(added.copy))
+      return 'accepted'
+    }
+  }
+
+  /**
+   * Rewrites the record and the tags of a copy, and its damaged blobs.
+   * @param masked the blobs that must be masked afterwards
+   * @returns false if the disk has no space for that
+   */
+  update(copy: KeptCopy, tags: readonly string[], masked: readonly Digest[]): boolean {
+    const { local, isDamaged } = this.#options
+    const [isDownload, { write, critical }] = [isDamaged(copy), this.#limits()]
+    const plain = masked.flatMap((digest) => local.blob(digest) ?? []).filter(({ isMasked }) => !isMasked)
+    // A leak weighs more than seconds of disk pressure.
+    const canMask = plain.every(({ sizeBytes }) => sizeBytes <= spareBytes(this.#disk, critical))
+    const fits = canMask && (!isDownload || spareBytes(this.#disk, write) > 0)
+    if (fits && !this.#isBusy(isDownload) && this.#refusals.of(copy) === undefined)
+      this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
+    return canMask
+  }
+
+  #start(holding: Omit<Job, 'controller'>, tags: () => readonly string[]): void {
+    if (this.#isStopped) return
+    const { local, save, log } = this.#options
+    const { copy, blobs } = holding
+    const name = keptName(copy)
+    const isNew = local.copy(name) === undefined
+    const downloadBytes = distinctBytes(blobs.filter(({ digest }) => local.blob(digest) === undefined))
+    const controller = new AbortController()
+    const job: Job = { ...holding, controller }
+    this.#jobs.set(name, job)
+    void this.#queues[holding.isDownload ? 'downloads' : 'writes'].run(async () => {
+      try {
+        controller.signal.throwIfAborted()
+        if (isNew || local.copy(name) !== undefined) job.saving = save(copy, tags, controller.signal)
+        await job.saving
+        if (local.copy(name) !== undefined) this.#refusals.saved(name)
+        if (isNew) log.info({ image: name, reason: copy.reason, downloadBytes }, 'kept a copy of an image')
+      } catch (error) {
+        const { aborted } = controller.signal
+        this.#refusals.failed(name, aborted ? 'full' : 'failed', !isNew)
+        if (!aborted) log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
+      }
+      this.#jobs.delete(name)
+      this.#planner.onChange()
+    })
+  }
+
+  /**
+   * @param surplus these go only if another keeper confirms its copy
+   * @throws StarlingError STORE_UNAVAILABLE
+   */
+  release(unwanted: readonly KeptCopy[], surplus: readonly KeptCopy[]): Promise<void> {
+    return this.#decide(async () => {
+      const denied = await this.#consent.ask(surplus)
+      await this.#release([...unwanted, ...surplus.filter((copy) => !denied.includes(copy))], 'not-needed')
+    })
+  }
+
+  async #releaseForSpace(holdings: readonly SizedCopy[], cause: LossCause): Promise<void> {
+    const { local, onLoss } = this.#options
+    try {
+      await this.#release(
+        holdings.map(({ copy }) => copy),
+        cause,
+      )
+    } finally {
+      for (const { copy, role } of holdings)
+        if (role === 'last' && !local.copy(keptName(copy))) onLoss?.(copy, cause)
+    }
+  }
+
+  async #release(copies: readonly KeptCopy[], cause: string): Promise<void> {
+    if (copies.length === 0) return
+    const names = copies.map(keptName)
+    for (const name of names) this.#releasing.add(name)
+    try {
+      const jobs = names.flatMap((name) => this.#jobs.get(name) ?? [])
+      for (const { controller } of jobs) controller.abort()
+      await Promise.all(jobs.map(({ saving }) => saving?.catch(() => {})))
+      await this.#options.release(copies)
+      for (const image of names) this.#options.log.info({ image, cause }, 'released a kept copy')
+    } finally {
+      this.#releasing.clear()
+      this.#planner.onChange()
+    }
+  }
+
+  /**
+   * Ends the downloads and copies for which the node has no space any more.
+   * @param revision changes with the local images and their use
+   * @throws StarlingError STORE_UNAVAILABLE
+   */
+  checkSpace(revision: number): Promise<void> {
+    return this.#decide(async () => {
+      const { policy, clock } = this.#options
+      const [disk, limits] = [this.#peak ?? (await this.#options.disk()), this.#limits()]
+      // A failed measurement must not look like a budget of zero.
+      if (disk === undefined && this.#disk !== undefined) return
+      this.#disk = disk
+      const isFull = spareBytes(disk, limits.write) === 0
+      for (const { copy, controller, isDownload } of this.#jobs.values())
+        if (isDownload && (isFull || !lastTermsOf(policy(), copy, clock.wallMs()))) controller.abort()
+      const isTight = disk !== undefined && spareBytes(disk, limits.release) === 0
+      const level = isTight && [revision, Math.round((1000 * disk.freeBytes) / disk.sizeBytes)]
+      const state = JSON.stringify([this.#budgetBytes(Infinity), level, this.#isUseKnown()])
+      if (state === this.#checked) return
+      const isRetry = this.#peak !== undefined
+      this.#peak = !isRetry && isCritical(disk, limits) ? disk : undefined
+      this.#checked = state
+      await this.#releaseExcess().catch((error) => {
+        this.#checked = ''
+        throw error
+      })
+      this.#peak = undefined
+    })
+  }
+
+  async #releaseExcess(): Promise<void> {
+    const [holdings, space] = [this.#holdings(), this.#space()]
+    for (;;) {
+      const { urgent, overBudget, pressed } = excess(holdings, space)
+      const all = [...urgent, ...overBudget, ...pressed]
+      if (!(await this.#areConfirmed(all, holdings))) {
+        this.#checked = ''
+        continue
+      }
+      const going = [
+        ...urgent,
+        ...overBudget.filter((one) => this.#mayGo(one)),
+        ...pressed.filter(({ role }) => role !== 'last'),
+      ]
+      const staying = new Set(all).difference(new Set(going))
+      const names = new Set(staying.values().map(({ copy }) => keptName(copy)))
+      if (!isDeepStrictEqual(names, this.#excess)) this.#planner.onChange()
+      this.#excess = names
+      return this.#releaseForSpace(going, 'no-space')
+    }
+  }
+
+  #limits() {
+    return diskLimits(this.#options.policy().used?.evictionPercent)
+  }
+
+  #isUseKnown(): boolean {
+    return this.#options.local.isUseKnown && this.#standings.size > 0 && this.#planner.cluster() !== undefined
+  }
+
+  /** @param unknownBytes stands in for a budget that is unset, or is a share of a disk that the node cannot measure */
+  #budgetBytes(unknownBytes: number): Space['budgetBytes'] {
+    const { used, rules } = this.#options.policy()
+    const budget = used?.budget ?? { bytes: unknownBytes }
+    const diskBytes = this.#disk?.sizeBytes
+    const shareOf = (percent: number) => (diskBytes ? Math.floor((diskBytes * percent) / 100) : unknownBytes)
+    return {
+      use: 'bytes' in budget ? budget.bytes : shareOf(budget.percent),
+      rule: rules?.budgetBytes ?? unknownBytes,
+    }
+  }
+
+  #space(): Space {
+    const { local, policy, clock } = this.#options
+    return {
+      ...local.owners(clock.wallMs()),
+      disk: this.#disk,
+      budgetBytes: this.#budgetBytes(Infinity),
+      limits: this.#limits(),
+      isUseKnown: this.#isUseKnown(),
+      marginMs: marginMs(policy()),
+    }
+  }
+
+  #holdings(): SizedCopy[] {
+    const { local } = this.#options
+    return local.copies().map((copy) => ({
+      copy,
+      blobs: local.contentOf(copy).blobs,
+      isPulled: this.#options.isPulled?.(copy) === true,
+      ...(this.#standings.get(keptName(copy)) ?? unknownStanding),
+    }))
+  }
+
+  get budgetBytes(): number {
+    const { use, rule } = this.#budgetBytes(0)
+    return use + rule
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    for (const { controller } of this.#jobs.values()) controller.abort()
+    await Promise.all(Object.values(this.#queues).map((queue) => queue.settled()))
+  }
+}

@@ -1,0 +1,206 @@
+import { join } from 'node:path'
+import { evictOldest } from '../../base/core/bounded.ts'
+import type { CatalogTag } from '../../base/core/cluster.ts'
+import { isDigest } from '../../base/core/digest.ts'
+import { isObject } from '../../base/core/is-object.ts'
+import { type KeptCopy, type LossCause, lossCauses, manifestOf } from '../../base/core/kept-image.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { Clock, Logger } from '../../base/core/ports.ts'
+import { StateFile } from '../../base/system/state-file.ts'
+import { buildMark, copyMark, type KeepCluster, reportersOf, unkeptMark } from './plan/cluster.ts'
+import { restartMs } from './plan/memory.ts'
+import { keeperOrder } from './plan/placement.ts'
+import { visitInSlices } from './slices.ts'
+
+const maxLosses = 100
+const reportMs = 7 * 86_400_000
+
+export type LostBuild = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
+
+export interface Loss extends LostBuild {
+  /** The platform's manifest, or the build's digest if every platform is lost. */
+  readonly manifest: LostBuild['digest']
+  readonly cause: LossCause
+  readonly atMs: number
+  /** It was in use without a copy, so only the count of images in use includes it. */
+  readonly wasUnkept?: true
+}
+
+interface Watched {
+  readonly build: LostBuild
+  /** Its keepers, or else the nodes that use it. */
+  readonly nodes: readonly PeerId[]
+  readonly wasUnkept?: true
+  missedMs?: number
+}
+
+export interface LossesOptions {
+  readonly cluster: () => KeepCluster | undefined
+  readonly images: () => Iterable<LostBuild>
+  readonly file: Pick<StateFile<readonly Loss[]>, 'load' | 'save'>
+  readonly clock: Clock
+  readonly log: Logger
+}
+
+const keyOf = ({ registry, repository, digest }: LostBuild) => `${registry}/${repository}@${digest}`
+
+/** The images that have lost their last copy. A keeper records its own releases, and the oldest nodes notice keepers that vanish. */
+export class Losses {
+  readonly #options: LossesOptions
+  readonly #losses = new Map<string, Loss>()
+  readonly #watched = new Map<string, Watched>()
+  readonly #loading: Promise<void>
+
+  constructor(options: LossesOptions) {
+    this.#options = options
+    this.#loading = options.file.load().then((saved = []) => {
+      for (const loss of saved) if (!this.#losses.has(keyOf(loss))) this.#losses.set(keyOf(loss), loss)
+    })
+  }
+
+  released(copy: KeptCopy, cause: LossCause): void {
+    this.#add({ tag: copy.tags[0]?.tag ?? '', ...copy }, manifestOf(copy), cause)
+  }
+
+  #add(
+    { registry, repository, tag, digest }: LostBuild,
+    manifest: LostBuild['digest'],
+    cause: LossCause,
+    wasUnkept?: true,
+  ): void {
+    const loss = {
+      registry,
+      repository,
+      tag,
+      digest,
+      manifest,
+      cause,
+      ...(wasUnkept && { wasUnkept }),
+      atMs: Math.floor(this.#options.clock.wallMs()),
+    }
+    if (!wasUnkept)
+      this.#options.log.warn({ image: keyOf(loss), tag, cause }, 'an image has lost its last kept copy')
+    this.#losses.delete(keyOf(loss))
+    this.#losses.set(keyOf(loss), loss)
+    // A full budget displaces old builds all the time, which must not hide rarer losses.
+    const routine = this.#losses.values().find((one) => one.cause === 'displaced' || one.wasUnkept)
+    if (routine !== undefined && this.#losses.size > maxLosses) this.#losses.delete(keyOf(routine))
+    evictOldest(this.#losses, maxLosses)
+    this.#save()
+  }
+
+  #save(): void {
+    void this.#loading.then(() => this.#options.file.save(() => [...this.#losses.values()]))
+  }
+
+  /** The losses of the last week that no new copy has ended, the latest first. */
+  list(): Loss[] {
+    return this.#open().filter(({ wasUnkept }) => !wasUnkept)
+  }
+
+  /** The images in use that have left the cluster with their nodes, even if those may still return. */
+  vanished(): LostBuild[] {
+    const missed = this.#watched
+      .values()
+      .flatMap(({ build, missedMs }) => (missedMs === undefined ? [] : [build]))
+    return [...missed, ...this.#open().filter(({ cause }) => cause === 'nodes-gone')]
+  }
+
+  #open(): Loss[] {
+    const cluster = this.#losses.size > 0 ? this.#options.cluster() : undefined
+    const isBack = (loss: Loss) =>
+      cluster?.marked(copyMark({ path: [loss.manifest], ...loss })).length ||
+      (loss.wasUnkept && cluster?.marked(unkeptMark(loss)).length)
+    return [...this.#losses.values()]
+      .filter((loss) => this.#ageMs(loss) < reportMs && !isBack(loss))
+      .reverse()
+  }
+
+  #ageMs({ atMs }: Loss): number {
+    return this.#options.clock.wallMs() - atMs
+  }
+
+  /**
+   * Compares the cluster's copies with those of the last call. Returns whether it must be repeated even if nothing changes.
+   * @param copies with one more watcher than this, an image's keepers cannot take all of them along
+   */
+  async watch(copies: number): Promise<boolean> {
+    const { images, clock } = this.#options
+    const cluster = this.#options.cluster()
+    if (cluster === undefined) return true
+    const open = new Set(this.#open())
+    // The marks of a released copy remain for a moment.
+    const ended = [...this.#losses.values()].filter(
+      (loss) => !open.has(loss) && this.#ageMs(loss) > restartMs,
+    )
+    for (const loss of ended) this.#losses.delete(keyOf(loss))
+    if (ended.length > 0) this.#save()
+
+    const reporters = reportersOf(cluster)
+    const registries = cluster.registries().filter((registry) =>
+      keeperOrder(cluster.nodes(registry).filter(({ peerId }) => reporters(registry).peers.has(peerId)))
+        .slice(0, copies + 1)
+        .some(({ peerId }) => peerId === cluster.self.peerId),
+    )
+    await visitInSlices(
+      registries.length > 0 ? images() : [],
+      clock,
+      ({ registry, repository, tag, digest }) => {
+        const build = { registry, repository, tag, digest }
+        if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, nodes: [] })
+      },
+    )
+    await visitInSlices(this.#watched, clock, ([key, entry]) => {
+      const { build } = entry
+      const keepers = cluster.marked(buildMark(build))
+      const isKept = keepers.length > 0
+      const nodes = (isKept ? keepers : cluster.marked(unkeptMark(build))).map(({ node }) => node.peerId)
+      const isLive = (peerId: PeerId) => cluster.nodes(build.registry).some((node) => node.peerId === peerId)
+      // The keepers of a running image may vanish too.
+      const hasLostKeepers = !isKept && !entry.wasUnkept && !entry.nodes.every(isLive)
+      if (nodes.length > 0 && !hasLostKeepers && registries.includes(build.registry))
+        this.#watched.set(key, { build, nodes, ...(!isKept && { wasUnkept: true }) })
+      // A live keeper has released its copy on purpose, or has recorded the loss itself.
+      else if (
+        (nodes.length > 0 && !hasLostKeepers) ||
+        entry.nodes.every(isLive) ||
+        !cluster.registries().includes(build.registry)
+      )
+        this.#watched.delete(key)
+      else {
+        entry.missedMs ??= clock.monotonicMs()
+        if (clock.monotonicMs() - entry.missedMs < restartMs) return
+        this.#watched.delete(key)
+        this.#add(build, build.digest, 'nodes-gone', entry.wasUnkept)
+      }
+    })
+    return this.#watched.values().some(({ missedMs }) => missedMs !== undefined)
+  }
+}
+
+export function lossesFile(dataDir: string, log: Logger): StateFile<readonly Loss[]> {
+  const format = {
+    what: 'lost images',
+    maxSizeBytes: maxLosses * 2048,
+    encode: (losses: readonly Loss[]) => `${JSON.stringify({ version: 1, losses })}\n`,
+    decode(bytes: Buffer): readonly Loss[] {
+      const { version, losses } = JSON.parse(bytes.toString('utf8'))
+      if (version !== 1 || !Array.isArray(losses) || !losses.every(isLoss))
+        throw new Error('the file is malformed or has an unknown version')
+      return losses
+    },
+  }
+  return new StateFile(join(dataDir, 'lost-images'), format, log)
+}
+
+function isLoss(value: unknown): value is Loss {
+  if (!isObject(value)) return false
+  const { registry, repository, tag, digest, manifest, cause, atMs } = value
+  return (
+    [registry, repository, tag].every((text) => typeof text === 'string') &&
+    [digest, manifest].every((text) => typeof text === 'string' && isDigest(text)) &&
+    lossCauses.some((known) => known === cause) &&
+    typeof atMs === 'number' &&
+    !Number.isNaN(new Date(atMs).getTime())
+  )
+}

@@ -1,0 +1,42 @@
+import { isDigest } from '../../base/core/digest.ts'
+import { type KeptImage, keptName, manifestOf } from '../../base/core/kept-image.ts'
+import type { RequestReport } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { contentRequestOf } from '../../mirror/activity/content-request.ts'
+import type { LocalImages } from './plan/local-images.ts'
+
+const maxPulls = 64
+/** A pull counts as running for this long after its last request. */
+const quietMs = 20_000
+
+/** The masked copies from which this node's containerd is pulling. Such a pull writes each blob again, and may have no other source. */
+export class MaskedPulls {
+  readonly #local: LocalImages
+  readonly #clock: Clock
+  readonly #requestedMs = createLru<string, number>(maxPulls)
+
+  constructor(local: LocalImages, clock: Clock) {
+    this.#local = local
+    this.#clock = clock
+  }
+
+  /** Call for each running and finished request of a pull. */
+  requested(report: Pick<RequestReport, 'path' | 'fromPeer' | 'status'>): void {
+    const target = report.fromPeer || report.status >= 400 ? undefined : contentRequestOf(report)?.target
+    if (target === undefined || !isDigest(target) || this.#local.blob(target) === undefined) return
+    for (const copy of this.#local.copiesWith(target)) {
+      const isStart = target === manifestOf(copy) && report.status === 200 && copy.masks !== undefined
+      if (isStart || this.has(copy)) this.#requestedMs.set(keptName(copy), this.#clock.monotonicMs())
+    }
+  }
+
+  get isRunning(): boolean {
+    const [latestMs = -Infinity] = this.#requestedMs.values()
+    return this.#clock.monotonicMs() - latestMs < quietMs
+  }
+
+  has(image: KeptImage): boolean {
+    return this.#clock.monotonicMs() - (this.#requestedMs.peek(keptName(image)) ?? -Infinity) < quietMs
+  }
+}

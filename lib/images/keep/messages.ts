@@ -1,0 +1,56 @@
+// The JSON messages of `rpcProtocols.keep`. A reader skips unknown fields.
+
+import type { KeepConfig } from '../../base/core/config.ts'
+import { isObject } from '../../base/core/is-object.ts'
+import { type KeptImage, parseKeptImage } from '../../base/core/kept-image.ts'
+import { type KeepResponse, keepResponses } from './plan/placement.ts'
+
+const maxRules = 256
+const maxRuleCopies = 1000
+
+/**
+ * Version 0.9.0 sets none of these, and ignores them.
+ *
+ * - `isRunning`: a container of the image is running.
+ * - `isLast`: the cluster has no other copy, or only one that is moving.
+ * - `isSure`: the copy replaces no keeper that may return, so it may displace last copies.
+ * - `isLeaving`: with `update`, the sender releases its copy if the response is `accepted`.
+ * - `isMetered`: the sender has `transfer.metered`.
+ */
+const flags = ['isRunning', 'isLast', 'isSure', 'isLeaving', 'isMetered'] as const
+
+export interface KeepRequest extends Readonly<Partial<Record<(typeof flags)[number], boolean>>> {
+  /** `keep` requests a copy, `displace` even in place of less valuable ones, and `update` only amends an existing record. */
+  readonly type: 'keep' | 'displace' | 'update'
+  readonly image: KeptImage
+  /** The sender is serving pulls, so a download from it should pause. */
+  readonly isPulling: boolean
+}
+
+/** A server responds with its `KeepConfig`. */
+export const rulesRequest = { type: 'rules' } as const
+
+export function parseRequest(value: unknown): KeepRequest | typeof rulesRequest | undefined {
+  if (!isObject(value)) return undefined
+  const { type } = value
+  if (type === 'rules') return rulesRequest
+  const image = parseKeptImage(value.image)
+  if (image === undefined || (type !== 'keep' && type !== 'displace' && type !== 'update')) return undefined
+  const set = flags.filter((flag) => value[flag] === true).map((flag) => [flag, true])
+  return { type, image, isPulling: value.isPulling === true, ...Object.fromEntries(set) }
+}
+
+export function parseResponse(value: unknown): KeepResponse {
+  return keepResponses.find((known) => isObject(value) && value.response === known) ?? 'declined'
+}
+
+export function parseRules(value: unknown): KeepConfig | undefined {
+  if (!isObject(value) || !Array.isArray(value.rules) || typeof value.budgetBytes !== 'number')
+    return undefined
+  const rules = value.rules.slice(0, maxRules).flatMap((rule) => {
+    const { images, copies } = isObject(rule) ? rule : {}
+    const isCount = typeof copies === 'number' && Number.isInteger(copies) && copies >= 1
+    return typeof images === 'string' && isCount ? { images, copies: Math.min(copies, maxRuleCopies) } : []
+  })
+  return { rules, budgetBytes: Math.max(0, value.budgetBytes) }
+}

@@ -1,0 +1,275 @@
+import { evictOldest } from '../../../base/core/bounded.ts'
+import type { StoreChange, StoreImage } from '../../../base/core/content-store.ts'
+import { type Digest, isDigest } from '../../../base/core/digest.ts'
+import { treeBounds } from '../../../base/core/image-tree.ts'
+import type { StoredBlob } from '../../../base/core/image-writer.ts'
+import {
+  type ImageUse,
+  type KeptCopy,
+  type KeptImage,
+  keptName,
+  latestUsers,
+  manifestOf,
+  tagNameOf,
+  type UseReport,
+} from '../../../base/core/kept-image.ts'
+import { imageKey, StoreView } from '../../../base/core/store-view.ts'
+import { localImages } from '../../../mirror/access/imported-images.ts'
+import type { BlobOwners } from './space.ts'
+
+/** The kubelet detects new images every five minutes, and its `imageMinimumGCAge` of two minutes starts only then. */
+export const minCollectedAgeMs = 420_000
+/** A container can be created, and even deleted, before the store reports its image. */
+const maxUnresolved = 256
+/** The pods of one image name the repositories of their other containers too. */
+const maxRepositories = 256
+
+/** The names of one build in one repository, apart from those of kept copies. */
+export interface LocalBuild extends Omit<KeptImage, 'path'> {}
+
+/** Tracks a node's kept copies, its other images, and their use by containers. */
+export class LocalImages {
+  /** Changes with every copy. */
+  copiesRevision = 0
+  readonly #view = new StoreView()
+  /** The main name of each copy, by `keptName`. */
+  readonly #copies = new Map<string, { readonly namespace: string; readonly copy: KeptCopy }>()
+  /** By target. */
+  readonly #uses = new Map<Digest, Pick<ImageUse, 'sinceMs' | 'lastUsedMs'>>()
+  /** By target, and then by `registry/repository`. */
+  readonly #users = new Map<Digest, Map<string, Pick<KeptImage, 'users'>>>()
+  /** An image layout records no times, so the first sighting of each target stands in. */
+  readonly #sightedMs = new Map<Digest, number>()
+  #report: UseReport = { current: [], started: [], collected: undefined, isPartial: true }
+  /** Caches that last until the next change of the store. */
+  #own: ReadonlySet<Digest> | undefined
+  #byBlob: ReadonlyMap<Digest, readonly KeptCopy[]> | undefined
+  #unresolved: readonly ImageUse[] = []
+
+  /** Returns the names of the copies that have left the store. */
+  apply(change: StoreChange): string[] {
+    this.#view.apply(change)
+    this.#own = this.#byBlob = undefined
+    if (change.type === 'image-put') this.#index(change.image)
+    if (change.type === 'image-deleted' && this.#copies.delete(change.name)) {
+      this.copiesRevision += 1
+      return [change.name]
+    }
+    if (change.type !== 'snapshot') return []
+    const before = [...this.#copies.keys()]
+    this.#copies.clear()
+    for (const image of change.images) this.#index(image)
+    return before.filter((name) => !this.#copies.has(name))
+  }
+
+  #index({ namespace, name, kept }: StoreImage): void {
+    if (kept === undefined || keptName(kept) !== name) return
+    this.#copies.set(name, { namespace, copy: kept })
+    this.copiesRevision += 1
+  }
+
+  used(report: UseReport): void {
+    this.#report = report
+    this.#resolve([...this.#unresolved, ...report.started, ...report.current])
+  }
+
+  /** Call when the last report may be outdated. */
+  useUnknown(): void {
+    this.#report = { ...this.#report, isPartial: true }
+  }
+
+  get isUseKnown(): boolean {
+    return this.#report.isPartial !== true
+  }
+
+  /** The builds whose containers or pods are running. */
+  running(): Set<Digest> {
+    return new Set(this.#report.current.filter(({ isEnded }) => !isEnded).flatMap(this.#resolver()))
+  }
+
+  /** Whether an image other than a kept copy has the blob. */
+  isOwn(digest: Digest): boolean {
+    this.#own ??= new Set(this.#tree(this.#names().map(({ target }) => target)).keys())
+    return this.#own.has(digest)
+  }
+
+  /** The copies that need a blob. */
+  copiesWith(digest: Digest): readonly KeptCopy[] {
+    if (this.#byBlob === undefined) {
+      const byBlob = new Map<Digest, KeptCopy[]>()
+      for (const copy of this.copies())
+        for (const part of this.partsOf(copy)) if (!byBlob.get(part)?.push(copy)) byBlob.set(part, [copy])
+      this.#byBlob = byBlob
+    }
+    return this.#byBlob.get(digest) ?? []
+  }
+
+  /** The blobs of the image that a name refers to. */
+  blobsUnder(namespace: string, name: string): Digest[] {
+    const target = this.#view.images.get(imageKey(namespace, name))?.target
+    return target === undefined ? [] : [...this.#tree([target]).keys()]
+  }
+
+  #resolve(uses: readonly ImageUse[]): void {
+    if (uses.length === 0) return
+    const targetsOf = this.#resolver()
+    const unresolved: ImageUse[] = []
+    const latestMs = uses.reduce((latest, use) => Math.max(latest, use.lastUsedMs), 0)
+    for (const use of uses) {
+      const targets = targetsOf(use)
+      if (targets.length === 0 && latestMs - use.sinceMs < minCollectedAgeMs) unresolved.push(use)
+      for (const target of targets) {
+        this.#addUser(target, use)
+        const { sinceMs, lastUsedMs } = this.#uses.get(target) ?? use
+        this.#uses.set(target, {
+          sinceMs: Math.min(sinceMs, use.sinceMs),
+          lastUsedMs: Math.max(lastUsedMs, use.lastUsedMs),
+        })
+      }
+    }
+    this.#unresolved = unresolved.slice(-maxUnresolved)
+  }
+
+  #addUser(target: Digest, { user, lastUsedMs }: ImageUse): void {
+    if (user === undefined) return
+    const byName = this.#users.get(target) ?? new Map<string, Pick<KeptImage, 'users'>>()
+    const added = { id: user.id, lastUsedMs: Math.floor(lastUsedMs) }
+    for (const name of user.repositories) {
+      const { users = [] } = byName.get(name) ?? {}
+      byName.delete(name)
+      byName.set(name, latestUsers([added, ...users]))
+      evictOldest(byName, maxRepositories)
+    }
+    this.#users.set(target, byName)
+  }
+
+  /** CRI identifies an image by its configuration, which several manifests can share. */
+  #resolver(): (use: ImageUse) => Digest[] {
+    const configsOf = (digest: Digest, depth: number): Digest[] => {
+      const children = this.#view.blobs.get(digest)?.children ?? []
+      const manifests = depth < treeBounds.maxDepth ? this.manifestsIn(digest) : []
+      return manifests.length > 0
+        ? manifests.flatMap((one) => configsOf(one, depth + 1))
+        : children.slice(0, 1)
+    }
+    const pairs = [...new Set(this.#names().map(({ target }) => target))].flatMap((target) =>
+      [target, ...configsOf(target, 0)].map((id) => ({ id, target })),
+    )
+    const byId = Map.groupBy(pairs, ({ id }) => id)
+    return ({ namespace, image }) => {
+      const named = this.#view.images.get(imageKey(namespace, image))
+      const sharing = isDigest(image) ? (byId.get(image) ?? []) : []
+      return [...sharing, ...(named ? [named] : [])].map(({ target }) => target)
+    }
+  }
+
+  #names(): StoreImage[] {
+    return [...this.#view.images.values().filter(({ kept }) => kept === undefined)]
+  }
+
+  /** The stored manifests that an index lists. */
+  manifestsIn(digest: Digest): Digest[] {
+    const { blobs } = this.#view
+    return blobs.get(digest)?.children?.filter((child) => blobs.get(child)?.children) ?? []
+  }
+
+  blob(digest: Digest) {
+    return this.#view.blobs.get(digest)
+  }
+
+  copy(name: string): KeptCopy | undefined {
+    return this.#copies.get(name)?.copy
+  }
+
+  copies(): KeptCopy[] {
+    return [...this.#copies.values().map(({ copy }) => copy)]
+  }
+
+  /** The tags that name a copy in the store, sorted, and those that an image layout has for its own images. */
+  tagsOf(copy: KeptCopy): { tags: string[]; taken: string[] } {
+    const namespace = this.#copies.get(keptName(copy))?.namespace ?? ''
+    const found = { tags: [] as string[], taken: [] as string[] }
+    for (const tag of copy.tags.map((one) => one.tag).sort()) {
+      const stored = this.#view.images.get(imageKey(namespace, tagNameOf(copy, tag)))
+      if (stored?.kept?.digest === copy.digest) found.tags.push(tag)
+      else if (stored !== undefined && stored.kept === undefined) found.taken.push(tag)
+    }
+    return found
+  }
+
+  /** The blobs that an image needs, as far as its stored manifest shows them. */
+  partsOf(image: KeptImage): Digest[] {
+    return [...new Set([image.digest, ...image.path, ...(this.blob(manifestOf(image))?.children ?? [])])]
+  }
+
+  /** The stored blobs of an image, and whether those are all. A masked blob counts only for the copies that have it. */
+  contentOf(image: KeptImage): { blobs: StoredBlob[]; isComplete: boolean } {
+    const [parts, isKept] = [this.partsOf(image), this.#copies.has(keptName(image))]
+    const blobs = parts
+      .flatMap((digest) => this.blob(digest) ?? [])
+      .filter(({ isMasked }) => isKept || !isMasked)
+    return {
+      blobs,
+      isComplete: this.blob(manifestOf(image))?.children !== undefined && blobs.length === parts.length,
+    }
+  }
+
+  /** Lists the builds that containers have used, or all. It is lazy, so that the caller can yield during a long list. */
+  *builds(selection: 'used' | 'all', wallMs: number): Generator<LocalBuild> {
+    this.#resolve(this.#unresolved)
+    const byTarget = Map.groupBy(this.#names(), ({ target }) => target)
+    for (const known of [this.#uses, this.#users, this.#sightedMs])
+      for (const target of known.keys()) if (!byTarget.has(target)) known.delete(target)
+    for (const [digest, images] of byTarget) {
+      const use = this.#uses.get(digest)
+      if (use === undefined && selection === 'used') continue
+      const sightedMs = this.#sightedMs.get(digest) ?? wallMs
+      this.#sightedMs.set(digest, sightedMs)
+      const names = localImages({ type: 'snapshot', images, blobs: [...this.#tree([digest]).values()] })
+      for (const group of Map.groupBy(names, (one) => `${one.registry}/${one.repository}`).values()) {
+        const [first] = group
+        if (first === undefined || group.some(({ provenance }) => provenance === 'staged')) continue
+        yield {
+          registry: first.registry,
+          repository: first.repository,
+          digest,
+          tags: group.flatMap(({ reference: tag, stored }) =>
+            isDigest(tag) ? [] : { tag, atMs: Math.floor(stored.updatedMs ?? sightedMs) },
+          ),
+          sinceMs: Math.floor(use?.sinceMs ?? first.stored.updatedMs ?? sightedMs),
+          ...this.#users.get(digest)?.get(`${first.registry}/${first.repository}`),
+          lastUsedMs: Math.floor(use?.lastUsedMs ?? 0),
+          isImport: group.some(({ provenance, stored }) => provenance !== 'pulled' || stored.isImportEnded),
+        }
+      }
+    }
+  }
+
+  #tree(targets: Iterable<Digest>) {
+    const found = new Set(targets)
+    for (const digest of found) for (const child of this.blob(digest)?.children ?? []) found.add(child)
+    const blobs = [...found].flatMap((digest) => this.blob(digest) ?? [])
+    return new Map(blobs.filter(({ isMasked }) => !isMasked).map((blob) => [blob.digest, blob]))
+  }
+
+  owners(wallMs: number): BlobOwners {
+    const { current, collected } = this.#report
+    const held = new Set<string>([...current.flatMap(this.#resolver()), ...(collected?.pinned ?? [])])
+    const names = this.#names()
+    const blobsOf = (some: readonly StoreImage[]) => this.#tree(some.map(({ target }) => target))
+    const isFixed = ({ namespace, target }: StoreImage) =>
+      namespace !== collected?.namespace || held.has(target)
+    const fixed = new Set(blobsOf(names.filter(isFixed)).keys())
+    const unused = names.filter(({ target }) => !fixed.has(target))
+    const young = blobsOf(unused.filter(({ updatedMs = 0 }) => wallMs - updatedMs < minCollectedAgeMs))
+    const collectable = new Map<Digest, number>()
+    for (const [digest, { sizeBytes }] of blobsOf(unused))
+      if (!fixed.has(digest)) collectable.set(digest, young.has(digest) ? 0 : sizeBytes)
+    return {
+      fixed,
+      collectable,
+      hasKubelet: collected !== undefined,
+      isStored: (digest) => this.#view.blobs.has(digest),
+    }
+  }
+}

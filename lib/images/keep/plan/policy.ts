@@ -1,0 +1,79 @@
+// The only rule for "is this image kept, and on which terms?".
+
+import type { KeepConfig, KeepUsedConfig } from '../../../base/core/config.ts'
+import type { KeepReason, KeptImage } from '../../../base/core/kept-image.ts'
+import { isUnderPrefix } from '../../../base/core/prefixes.ts'
+
+/** A rule's copy expires this long after a node has last seen the rule. */
+const ruleLeaseMs = 35 * 86_400_000
+const maxResolutionMs = 6 * 3_600_000
+
+export interface KeepPolicy {
+  readonly used: KeepUsedConfig | undefined
+  readonly rules: KeepConfig | undefined
+  /** The node has yet to learn the rules of its servers. */
+  readonly awaitsRules: boolean
+  /** Whether the image must not be shared, or has the copies of a declared import. */
+  isExcluded(image: KeptImage): boolean
+  /** Whether any pod may pull every image of that repository. */
+  isOpen(image: KeptImage): boolean
+}
+
+export interface KeepTerms {
+  readonly reason: KeepReason
+  readonly copies: number
+  readonly crossZones: boolean
+  readonly untilMs: number
+}
+
+/** A copy's last use is updated at this interval, because each update reaches every node. It may lag by twice as much. */
+export function resolutionMs({ used }: Pick<KeepPolicy, 'used'>): number {
+  return Math.ceil(Math.min(maxResolutionMs, (used?.periodMs ?? Infinity) / 32))
+}
+
+/** Two last uses within this time may both stand for an image that is running now. */
+export const marginMs = (policy: Pick<KeepPolicy, 'used'>) => 3 * resolutionMs(policy)
+
+/** When a use stops counting, for the copy and for the record of its user. */
+export function expiryOf(used: KeepUsedConfig, lastUsedMs: number): number {
+  return Math.ceil(lastUsedMs + used.periodMs + 2 * resolutionMs({ used }))
+}
+
+export function ruleFor({ rules }: KeepPolicy, name: Pick<KeptImage, 'registry' | 'repository'>) {
+  return rules?.rules.find(({ images }) => isUnderPrefix([images], name.registry, name.repository))
+}
+
+/** Returns undefined if the image needs no copy. */
+export function termsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): KeepTerms | undefined {
+  const terms = lastTermsOf(policy, image, wallMs)
+  return terms !== undefined && terms.untilMs > wallMs ? terms : undefined
+}
+
+/** Like `termsOf`, but also returns terms whose period has ended. */
+export function lastTermsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): KeepTerms | undefined {
+  if (policy.isExcluded(image)) return undefined
+  const { used } = policy
+  const rule = ruleFor(policy, image)
+  if (rule !== undefined)
+    return { reason: 'rule', copies: rule.copies, crossZones: true, untilMs: wallMs + ruleLeaseMs }
+  if (used === undefined || isUnderPrefix(used.exclude, image.registry, image.repository)) return undefined
+  // Only its import opens such an image, and use must not prolong that.
+  if (image.isImport && !policy.isOpen(image)) return undefined
+  const untilMs = expiryOf(used, image.lastUsedMs)
+  if (image.lastUsedMs === 0) return undefined
+  return { reason: 'use', copies: used.copies, crossZones: used.crossZones, untilMs }
+}
+
+/**
+ * Whether a node downloads a copy at a peer's request. Nodes without zones that differ in `transfer.metered` have different uplinks, so
+ * the copy would cross the metered one.
+ */
+export function acceptsDownload(
+  own: { readonly isMetered: boolean; readonly acceptsOrders: boolean; readonly zone: string },
+  sender: { readonly isMetered: boolean; readonly zone: string | undefined },
+): boolean {
+  return (
+    own.acceptsOrders &&
+    (!own.isMetered || (own.zone === sender.zone && (sender.isMetered || own.zone !== '')))
+  )
+}

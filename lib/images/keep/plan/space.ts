@@ -1,0 +1,169 @@
+// Decides which copies fit on a node, and which go first.
+
+import type { Digest } from '../../../base/core/digest.ts'
+import type { StoredBlob } from '../../../base/core/image-writer.ts'
+import type { KeepReason } from '../../../base/core/kept-image.ts'
+import { type DiskLimits, type DiskUsage, spareBytes } from '../../copies/plan/disk-space.ts'
+import { lesserThan, releaseOrder, type SizedCopy } from './value.ts'
+
+/** Limits a node's memory, and the time of one decision. */
+export const maxCopies = 2000
+
+/** The owners of a store's blobs, apart from kept copies. */
+export interface BlobOwners {
+  /** The blobs of the images that the kubelet cannot collect. Keeping them takes no space. */
+  readonly fixed: ReadonlySet<Digest>
+  /** The other images' blobs, each with the size that a collection would free now. */
+  readonly collectable: ReadonlyMap<Digest, number>
+  /** The node has pods, which a kubelet could evict. */
+  readonly hasKubelet: boolean
+  isStored(digest: Digest): boolean
+}
+
+export interface Space extends BlobOwners {
+  readonly disk: DiskUsage | undefined
+  readonly limits: DiskLimits
+  /** False before the first listing of the containers, and after a failed one. */
+  readonly isUseKnown: boolean
+  readonly budgetBytes: Readonly<Record<KeepReason, number>>
+  /** Two last uses within this time may both stand for an image that is running now. */
+  readonly marginMs: number
+}
+
+/** Sums the sizes of distinct blobs. */
+class BlobSum {
+  bytes = 0
+  readonly #counts = new Map<Digest, number>()
+
+  add({ digest, sizeBytes }: StoredBlob, change: 1 | -1): void {
+    const before = this.#counts.get(digest) ?? 0
+    this.#counts.set(digest, before + change)
+    if (before === 0 || before + change === 0) this.bytes += change * sizeBytes
+  }
+}
+
+export function distinctBytes(blobs: Iterable<StoredBlob>): number {
+  const sum = new BlobSum()
+  for (const blob of blobs) sum.add(blob, 1)
+  return sum.bytes
+}
+
+/** The space that a changing set of copies takes. */
+class Ledger {
+  /** The blobs that would be gone after a collection, if they were not kept. */
+  readonly lasting = new BlobSum()
+  /** Those of them that no other image has even now. */
+  readonly exclusive = new BlobSum()
+  readonly #budgeted = { use: new BlobSum(), rule: new BlobSum() }
+  readonly #space: Space
+  /** The disk usage without any copy, before and after a collection. */
+  readonly #otherBytes: { readonly now: number; readonly collected: number }
+  #count = 0
+
+  constructor(holdings: readonly SizedCopy[], space: Space) {
+    this.#space = space
+    for (const holding of holdings) this.add(holding, 1)
+    const { disk, collectable, isStored } = space
+    const awaited = holdings.flatMap(({ blobs }) => blobs.filter(({ digest }) => !isStored(digest)))
+    const now = (disk ? disk.sizeBytes - disk.freeBytes : 0) - this.exclusive.bytes + distinctBytes(awaited)
+    // A snapshot is at least as large as its layer. A higher estimate could release copies too late.
+    const collected = now - 2 * collectable.values().reduce((sum, bytes) => sum + bytes, 0)
+    this.#otherBytes = { now, collected }
+  }
+
+  add({ copy, blobs }: SizedCopy, change: 1 | -1): void {
+    this.#count += change
+    for (const blob of blobs) {
+      this.#budgeted[copy.reason].add(blob, change)
+      if (this.#space.fixed.has(blob.digest)) continue
+      this.lasting.add(blob, change)
+      if (!this.#space.collectable.has(blob.digest)) this.exclusive.add(blob, change)
+    }
+  }
+
+  /** The bytes that copies may take below a limit, before or after a collection. */
+  limitBytes(limit: keyof DiskLimits, when: 'now' | 'collected'): number {
+    const { disk, limits } = this.#space
+    return spareBytes(disk && { ...disk, freeBytes: disk.sizeBytes - this.#otherBytes[when] }, limits[limit])
+  }
+
+  isWithinBudget(reason: KeepReason): boolean {
+    return this.#count <= maxCopies && this.#budgeted[reason].bytes <= this.#space.budgetBytes[reason]
+  }
+
+  /** Removes the first of `order` until the rest fits, and then restores those that made no difference. Undefined if it never fits. */
+  shrink(order: readonly SizedCopy[], fits: () => boolean): SizedCopy[] | undefined {
+    const removed: SizedCopy[] = []
+    for (const holding of order) {
+      if (fits()) break
+      this.add(holding, -1)
+      removed.push(holding)
+    }
+    if (!fits()) return undefined
+    return removed.reverse().filter((holding) => {
+      this.add(holding, 1)
+      if (fits()) return false
+      this.add(holding, -1)
+      return true
+    })
+  }
+}
+
+/** Whether a disk is too full to wait for the kubelet's collection, or for any unknown fact. */
+export const isCritical = (disk: DiskUsage | undefined, { critical }: DiskLimits) =>
+  spareBytes(disk, critical) === 0
+
+/**
+ * Returns the copies that must go to make space for another, or undefined if it does not fit. A copy whose own standing is unsure may
+ * only replace a keeper that returns, so it displaces no last copy.
+ */
+export function admit(
+  added: SizedCopy,
+  holdings: readonly SizedCopy[],
+  space: Space,
+): SizedCopy[] | undefined {
+  const ledger = new Ledger(holdings, space)
+  const maxLastingBytes = Math.max(ledger.lasting.bytes, ledger.limitBytes('admit', 'collected'))
+  const maxExclusiveBytes = Math.max(ledger.exclusive.bytes, ledger.limitBytes('write', 'now'))
+  const lesser = lesserThan(added, space.isUseKnown ? holdings : [], space.marginMs).filter(
+    ({ role, isUnsure, isPulled }) => role !== 'last' || !(isPulled || isUnsure || added.isUnsure),
+  )
+  ledger.add(added, 1)
+  const displaced = ledger.shrink(
+    lesser,
+    () => ledger.isWithinBudget(added.copy.reason) && ledger.lasting.bytes <= maxLastingBytes,
+  )
+  return ledger.exclusive.bytes <= maxExclusiveBytes ? displaced : undefined
+}
+
+/**
+ * The copies that a node should not have, by the treatment of a last copy among them:
+ *
+ * - `urgent`: it goes immediately, because a pull could fail or the kubelet is about to evict pods.
+ * - `overBudget`: it moves to another node, and goes if none has space.
+ * - `pressed`: it moves to another node, and stays if none has space.
+ */
+export function excess(
+  holdings: readonly SizedCopy[],
+  space: Space,
+): Record<'urgent' | 'overBudget' | 'pressed', SizedCopy[]> {
+  // The release of a pull's only source would fail that pull, whose layers replace the masked ones anyway.
+  const mayGo = ({ isPulled, role }: SizedCopy) => !isPulled || role !== 'last'
+  const left = new Set(releaseOrder(holdings, space.marginMs).filter(mayGo))
+  const ledger = new Ledger([...left], space)
+  const { lasting, exclusive } = ledger
+  const take = (fits: () => boolean) =>
+    (ledger.shrink([...left], fits) ?? []).filter((one) => left.delete(one))
+  const isBelow = (limit: keyof DiskLimits) => lasting.bytes <= ledger.limitBytes(limit, 'collected')
+  const isPressed = !isBelow('release')
+  // The size of a running pull is unknown, so it gets more than the least that ends the condition.
+  const urgent = isCritical(space.disk, space.limits)
+    ? take(() => exclusive.bytes <= ledger.limitBytes('admit', 'now'))
+    : []
+  if (!space.isUseKnown) return { urgent, overBudget: [], pressed: [] }
+  return {
+    urgent: [...urgent, ...take(() => !space.hasKubelet || isBelow('write'))],
+    overBudget: take(() => ledger.isWithinBudget('use') && ledger.isWithinBudget('rule')),
+    pressed: take(() => !isPressed || isBelow('admit')),
+  }
+}

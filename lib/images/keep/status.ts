@@ -1,0 +1,123 @@
+// Presents the state of kept images in `status` and the metrics.
+
+import { nameOfImage } from '../../base/core/cluster.ts'
+import { type KeptImage, type LossCause, type Shortage, shortages } from '../../base/core/kept-image.ts'
+import type { KeepView } from '../../base/core/ops-view.ts'
+import type { Metrics } from '../../base/core/ports.ts'
+import { type Problem, problem } from '../../base/core/problems.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import type { Loss, LostBuild } from './losses.ts'
+import type { LocalBuild } from './plan/local-images.ts'
+import type { KeepTerms } from './plan/policy.ts'
+
+const maxListed = 100
+
+/** An image that lacks a copy, and whose next keeper this node has to find. */
+export interface ShortImage {
+  readonly image: KeptImage
+  readonly terms: KeepTerms
+  readonly copies: number
+  /** Undefined during the first search. */
+  readonly shortage: Shortage | undefined
+}
+
+export interface KeepState {
+  readonly copies: number
+  readonly usedBytes: number
+  readonly budgetBytes: number
+  readonly short: readonly ShortImage[]
+  /** The private copies that the node has no space to mask. */
+  readonly exposed?: readonly KeptImage[]
+  readonly lost?: readonly Loss[]
+  /** The builds that containers of this node have used, and that it does not offer to peers. */
+  readonly unshared?: readonly LocalBuild[]
+  /** See `Losses.vanished`. */
+  readonly vanished?: readonly LostBuild[]
+}
+
+const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
+
+const causes: Readonly<Record<Shortage, string>> = {
+  'no-space': 'no further node has space; raise keepUsed.budget or keepBudget, or free disk space',
+  incomplete:
+    'no node has all layers; run ctr -n k8s.io content fetch --user USER IMAGE on a node that uses it',
+  'other-zones': 'the remaining nodes are in other zones; set keepUsed.crossZones, or lower keepUsed.copies',
+  'no-node': 'no further node accepts a copy; add nodes, or lower the copies in keep',
+}
+
+const lossTexts: Readonly<Record<LossCause, string>> = {
+  displaced: 'other images needed the space; raise keepUsed.budget or keepBudget',
+  'no-space': 'the disk or the budget was full; free disk space, or raise the budget',
+  'nodes-gone': 'every keeper is down; restart them, or raise keepUsed.copies',
+}
+
+const nameOf = ({ image }: Pick<ShortImage, 'image'>) =>
+  nameOfImage({ ...image, tag: image.tags[0]?.tag ?? '' })
+
+export function keepView(node: string, state: KeepState | undefined): KeepView | undefined {
+  if (state === undefined) return undefined
+  const { short, lost = [], copies, usedBytes, budgetBytes } = state
+  const missing = short.flatMap((one) =>
+    one.shortage === undefined
+      ? []
+      : { reference: nameOf(one), copies: one.copies, wanted: one.terms.copies, reason: one.shortage },
+  )
+  return {
+    by: node,
+    short: short.length,
+    copies,
+    usedBytes,
+    budgetBytes,
+    missing: missing.slice(0, maxListed),
+    lost: lost.map((one) => ({
+      reference: nameOfImage(one),
+      digest: one.digest,
+      reason: one.cause,
+      at: new Date(one.atMs).toISOString(),
+    })),
+  }
+}
+
+export function keepProblems({ short, lost = [], exposed = [] }: KeepState = off): Problem[] {
+  const losses = [...Map.groupBy(lost, ({ cause }) => cause)].map(([cause, images]) => {
+    // The tag may name a newer build, which still has its copies.
+    const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
+    return problem('LAST_COPY_LOST', `no kept copy is left of ${someOf(names, 3)}: ${lossTexts[cause]}`)
+  })
+  const names = someOf(
+    exposed.map((image) => nameOf({ image })),
+    3,
+  )
+  const exposure = `pods on this node can read the private copy of ${names}, because hiding it needs disk space for one layer`
+  return [
+    ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
+    ...losses,
+    ...shortageProblems(short),
+  ]
+}
+
+/** A cluster or a zone with fewer nodes than the default number of copies has no problem. */
+function shortageProblems(short: readonly ShortImage[]): Problem[] {
+  const reported = short.filter(
+    ({ shortage, terms }) =>
+      (shortage !== 'no-node' && shortage !== 'other-zones') || terms.reason === 'rule',
+  )
+  return [...Map.groupBy(reported, ({ shortage }) => shortage)].flatMap(([shortage, images]) =>
+    shortage === undefined
+      ? []
+      : problem(
+          'COPIES_MISSING',
+          `too few kept copies of ${someOf(images.map(nameOf), 3)}: ${causes[shortage]}`,
+        ),
+  )
+}
+
+export function setKeepMetrics(metrics: Metrics, state: KeepState = off): void {
+  metrics.set('starling_kept_copies', state.copies)
+  metrics.set('starling_kept_bytes', state.usedBytes)
+  metrics.set('starling_kept_budget_bytes', state.budgetBytes)
+  for (const reason of shortages) {
+    const { length } = state.short.filter(({ shortage }) => shortage === reason)
+    metrics.set('starling_kept_short_images', length, { reason })
+  }
+}

@@ -1,0 +1,225 @@
+// Brings the layers of one prefetch at a time from peers into containerd's content store.
+
+import { stat } from 'node:fs/promises'
+import { setTimeout as delay } from 'node:timers/promises'
+import { writeBlob } from '../../adapters/stores/containerd/blob-write.ts'
+import type { ContainerdClient } from '../../adapters/stores/containerd/client.ts'
+import { blobPath } from '../../adapters/stores/containerd/content-folder.ts'
+import { IngestFolder } from '../../adapters/stores/containerd/ingest-folder.ts'
+import { criNamespace } from '../../adapters/stores/containerd/timed-pins.ts'
+import type { CatalogMark } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import { sourceLabel } from '../../base/core/image-labels.ts'
+import type { StoredBlob } from '../../base/core/image-writer.ts'
+import type { BlobName, UnfinishedLayers } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { createSpool, type Spool, SpoolState } from '../../base/core/spool.ts'
+import type { BackgroundReader } from '../copies/background.ts'
+import type { DownloadPace } from '../copies/download.ts'
+import type { PrefetchCluster } from './plan/cluster.ts'
+import { PeerPulls } from './plan/peer-pulls.ts'
+import { DownloadTurn, soleDownloader } from './plan/turns.ts'
+import type { PullYield } from './pull-yield.ts'
+
+const pollMs = 100
+/** Each write waits for containerd's acknowledgement, which takes milliseconds on a busy node. */
+const writeBytes = 2 ** 20
+/** After this wait for a download's turn, the node's other prefetches may run. */
+const maxTurnMs = 15_000
+/** The store reports a written blob within this time. */
+const offerMs = 3000
+/** A pull's announcement arrives within this time of its request. */
+const announcedMs = 1000
+const maxReused = 1024
+
+export interface DownloadSources {
+  /** Undefined while the node has no peer network. */
+  readonly cluster: () => PrefetchCluster | undefined
+  readonly claim: (marks: readonly CatalogMark[]) => void
+  readonly openPeers: (build: BlobName, pace: DownloadPace, signal: AbortSignal) => Promise<BackgroundReader>
+  /** Containerd's content directory, if it is readable. */
+  readonly contentPath: () => string | undefined
+  /** A prefetch may stay unused, so it must not cause costs. */
+  readonly mayCrossZones: () => boolean
+  readonly clock: Clock
+}
+
+export interface LayerRequest {
+  readonly build: BlobName
+  readonly layers: readonly StoredBlob[]
+  readonly pulls: PullYield
+  readonly signal: AbortSignal
+}
+
+interface BegunLayer extends BlobName {
+  readonly sizeBytes: number
+  readonly ref: string
+  /** All its data has arrived, and matches its digest. */
+  isReceived?: true
+}
+
+export class LayerDownloads implements UnfinishedLayers {
+  /** Why the current download waits for other nodes. */
+  waitReason: string | undefined
+  readonly #sources: DownloadSources
+  /** The layers that the current prefetch is downloading, or has no turn for yet. */
+  #wanted: readonly Digest[] = []
+  /** The last one is being written. The others stay, because the catalog lists them only a moment after their commit. */
+  #begun: BegunLayer[] = []
+  /** When a pull has last requested one of the wanted layers. */
+  #requestedMs = -Infinity
+  /** Unfinished data is unverified. If it is corrupt, the retry of the pull must not get it again. */
+  readonly #reused = createLru<Digest, true>(maxReused)
+
+  constructor(sources: DownloadSources) {
+    this.#sources = sources
+  }
+
+  /** Returns why the download must wait, or undefined once it may start. `release` must follow either way. */
+  async awaitTurn({ build: { registry }, layers, pulls, signal }: LayerRequest): Promise<string | undefined> {
+    const { cluster, claim, mayCrossZones, clock } = this.#sources
+    const digests = this.#remote(registry, layers)
+    if (digests.length === 0) return undefined
+    const turn = new DownloadTurn(registry, digests)
+    this.#wanted = digests
+    await pulls.turn(signal)
+    for (const untilMs = clock.monotonicMs() + maxTurnMs; ; await delay(pollMs, undefined, { signal })) {
+      const view = cluster()
+      const holders = digests.map((digest) => view?.holders(registry, digest))
+      if (view === undefined || holders.some((one) => !one?.all)) return 'no peer has all its layers'
+      if (!mayCrossZones() && holders.some((one) => !one?.near))
+        return 'its layers are only in other zones, and transfer.metered is set'
+      // A node that is pulling would only block the others.
+      if (pulls.isPaused) return 'containerd is pulling an image'
+      const mayStart = turn.step(view, clock.monotonicMs())
+      claim(turn.claims())
+      this.waitReason = mayStart ? undefined : 'other nodes download it first'
+      if (mayStart || clock.monotonicMs() >= untilMs) return this.waitReason
+    }
+  }
+
+  release(): void {
+    this.#wanted = []
+    this.#begun = []
+    this.waitReason = undefined
+    this.#sources.claim([])
+  }
+
+  /**
+   * @param onStored `isNew` is false for a layer that a pull has stored meanwhile
+   * @throws StarlingError NOT_FOUND, PEER_UNREACHABLE, STORE_UNAVAILABLE, DISK_FULL
+   */
+  async download(
+    request: LayerRequest,
+    client: ContainerdClient,
+    lease: string,
+    onStored: (layer: StoredBlob, isNew: boolean) => void,
+  ): Promise<void> {
+    const { build, layers, pulls, signal } = request
+    if (layers.length === 0) return
+    const { openPeers, clock } = this.#sources
+    using peers = await openPeers(build, this.#paceOf(request), signal)
+    // As after a pull, the label limits a private layer to its repository.
+    const labels = Object.fromEntries([sourceLabel({ ...build, tag: undefined })])
+    for (const layer of layers) {
+      const { digest, sizeBytes } = layer
+      // A ref that ends in the digest would look like a pull's download.
+      const ref = `${lease}-${digest.slice(-16)}`
+      await pulls.turn(signal)
+      const isNew = !(await client.contentInfo(criNamespace, digest))
+      if (isNew) {
+        const begun: BegunLayer = { ...build, digest, sizeBytes, ref }
+        this.#begun.push(begun)
+        // Only the mirror decides whether this repository may have a blob, so even a kept one is read through it.
+        async function* data() {
+          yield* peers.read('blobs', digest, sizeBytes)
+          begun.isReceived = true
+        }
+        await writeBlob(client, { namespace: criNamespace, lease, ref }, data(), labels, writeBytes)
+      }
+      onStored(layer, isNew)
+    }
+    // The claim ends only when peers can see the new holder, or another node would cross the zones too.
+    const untilMs = clock.monotonicMs() + offerMs
+    while (this.#remote(build.registry, layers).length > 0 && clock.monotonicMs() < untilMs)
+      await delay(pollMs / 4, undefined, { signal })
+  }
+
+  #paceOf({ build: { registry }, pulls, signal }: LayerRequest): DownloadPace {
+    const { cluster, clock } = this.#sources
+    let peerPulls = new PeerPulls()
+    const mustPause = () => {
+      // That pull needs the same layers, so no turn may overlap it.
+      if (clock.monotonicMs() - this.#requestedMs < announcedMs) {
+        peerPulls = new PeerPulls()
+        return true
+      }
+      const [view, digest] = [cluster(), this.#begun.at(-1)?.digest]
+      const yields =
+        view &&
+        digest &&
+        !view.offers(registry, digest) &&
+        peerPulls.mustPause(view, registry, view.holders(registry, digest).near === 0, clock.monotonicMs())
+      this.waitReason = yields ? 'another node is pulling an image' : undefined
+      return yields || pulls.isPaused
+    }
+    return {
+      mustPause,
+      async before() {
+        while (mustPause()) await delay(pollMs, undefined, { signal })
+      },
+    }
+  }
+
+  #remote(registry: string, layers: readonly StoredBlob[]): Digest[] {
+    const cluster = this.#sources.cluster()
+    return layers.flatMap(({ digest }) => (cluster?.offers(registry, digest) ? [] : digest))
+  }
+
+  /** Whether one of the blobs is on its way to this node, or to the peer that has the zone's only turn. */
+  isBringing(registry: string, digests: readonly Digest[]): boolean {
+    const view = this.#sources.cluster()
+    return digests.some(
+      (digest) =>
+        view?.offers(registry, digest) === false &&
+        (this.#wanted.includes(digest) || soleDownloader(view, registry, digest) !== undefined),
+    )
+  }
+
+  sourceOf(blob: BlobName, includesPeers: boolean): PeerId | undefined {
+    const view = this.#reused.has(blob.digest) ? undefined : this.#sources.cluster()
+    if (view === undefined) return undefined
+    let source = this.#named(blob) && view.self
+    if (includesPeers) source ??= soleDownloader(view, blob.registry, blob.digest)
+    if (source !== undefined) this.#reused.set(blob.digest, true)
+    return source as PeerId | undefined
+  }
+
+  async spoolOf(blob: BlobName): Promise<Spool | undefined> {
+    if (this.#wanted.includes(blob.digest)) this.#requestedMs = this.#sources.clock.monotonicMs()
+    const [layer, contentPath] = [this.#named(blob), this.#sources.contentPath()]
+    if (layer === undefined || contentPath === undefined) return undefined
+    const ingest = await new IngestFolder(contentPath).dataPath(layer.ref).catch(() => undefined)
+    // Unless a peer has served the layer, a committed file may belong to another repository.
+    for (const path of [ingest, layer.isReceived && blobPath(contentPath, layer.digest)]) {
+      const file = path && (await stat(path).catch(() => undefined))
+      if (!file) continue
+      const state = new SpoolState(
+        createSpool({ digest: layer.digest, sizeBytes: layer.sizeBytes, start: 0, path }),
+      )
+      state.end = file.size
+      state.phase = 'stopped'
+      return state.spool
+    }
+    return undefined
+  }
+
+  /** A peer has authorized the data only for the repository of the prefetch. */
+  #named({ registry, repository, digest }: BlobName): BegunLayer | undefined {
+    return this.#begun.find(
+      (one) => one.digest === digest && one.registry === registry && one.repository === repository,
+    )
+  }
+}

@@ -1,0 +1,91 @@
+// Reads the workload of a pod from the Kubernetes API. It needs only the permission to list pods.
+
+import { hash } from 'node:crypto'
+import { type ApiClient, responseError } from '../../adapters/kubernetes/api-client.ts'
+import type { WorkloadPod } from './plan/planner.ts'
+
+interface Container {
+  readonly image?: string
+  readonly imagePullPolicy?: string
+}
+
+interface Pod {
+  readonly metadata: {
+    readonly namespace: string
+    readonly uid: string
+    readonly creationTimestamp: string
+    readonly labels?: Readonly<Record<string, string>>
+    readonly ownerReferences?: readonly {
+      readonly apiVersion: string
+      readonly kind: string
+      readonly name: string
+      readonly uid: string
+      readonly controller?: boolean
+    }[]
+  }
+  readonly spec: {
+    readonly containers?: readonly Container[]
+    readonly initContainers?: readonly Container[]
+    readonly volumes?: readonly {
+      readonly image?: { readonly reference?: string; readonly pullPolicy?: string }
+    }[]
+  }
+  readonly status?: { readonly phase?: string }
+}
+
+export interface PodSpecFacts extends Omit<WorkloadPod, 'builds' | 'snapshotter'> {
+  readonly images: readonly { readonly name: string; readonly isAlwaysPulled: boolean }[]
+}
+
+/**
+ * Returns this node's pods by UID, or only the one with this name. A pod of no covered workload has the value undefined. The
+ * complete list comes from the API server's cache, so it may lack a new pod. Throws if the request fails.
+ */
+export type ReadPods = (only?: {
+  readonly namespace: string
+  readonly name: string
+}) => Promise<Map<string, PodSpecFacts | undefined>>
+
+export function podReader(send: ApiClient, node: string, signal: AbortSignal): ReadPods {
+  return async (only) => {
+    const onNode = `spec.nodeName=${node}`
+    const [path, query] = only
+      ? [
+          `namespaces/${encodeURIComponent(only.namespace)}/pods`,
+          { fieldSelector: `metadata.name=${only.name},${onNode}` },
+        ]
+      : ['pods', { fieldSelector: onNode, resourceVersion: '0' }]
+    const response = await send('GET', `/api/v1/${path}?${new URLSearchParams(query)}`, signal)
+    if (response.status !== 200) throw responseError(response)
+    const { items }: { items: Pod[] } = JSON.parse(response.text)
+    return new Map(items.map((pod) => [pod.metadata.uid, specFactsOf(pod)]))
+  }
+}
+
+/** A pod's author chooses its labels and owners, but not its namespace. So the namespace is part of the workload's identity. */
+function specFactsOf({ metadata, spec, status }: Pod): PodSpecFacts | undefined {
+  const { namespace, uid, labels = {} } = metadata
+  const owner = metadata.ownerReferences?.find(({ controller }) => controller)
+  const createdMs = Date.parse(metadata.creationTimestamp)
+  const isFinished = status?.phase === 'Succeeded' || status?.phase === 'Failed'
+  if (!owner?.apiVersion.startsWith('apps/') || isFinished || !(createdMs >= 0)) return undefined
+  const isDeployment = owner.kind === 'ReplicaSet'
+  const revision = labels[isDeployment ? 'pod-template-hash' : 'controller-revision-hash']
+  // A Deployment names each ReplicaSet after itself and the template's hash.
+  if (!revision || (isDeployment && !owner.name.endsWith(`-${revision}`))) return undefined
+  const workload = isDeployment
+    ? `Deployment ${namespace}/${owner.name.slice(0, -revision.length - 1)}`
+    : `${owner.kind} ${namespace}/${owner.name}`
+  const volumes = (spec.volumes ?? []).map(({ image }) => ({
+    image: image?.reference,
+    imagePullPolicy: image?.pullPolicy,
+  }))
+  const images = [...(spec.initContainers ?? []), ...(spec.containers ?? []), ...volumes].flatMap(
+    ({ image, imagePullPolicy }) =>
+      image && imagePullPolicy !== 'Never'
+        ? { name: image, isAlwaysPulled: imagePullPolicy === 'Always' }
+        : [],
+  )
+  const workloadId = hash('sha256', `${workload} ${isDeployment ? '' : owner.uid}`)
+  return { uid, workloadId, workload, revision, createdMs, images }
+}

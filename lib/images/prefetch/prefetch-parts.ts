@@ -1,0 +1,173 @@
+// Connects prefetching with the catalog, the member list, the access rules, the mirror and the Kubernetes API.
+
+import { createPodClient } from '../../adapters/kubernetes/node-api.ts'
+import { imageParts } from '../../base/archive/image-parts.ts'
+import type { NodeSettings } from '../../base/config/settings-watcher.ts'
+import { offerFilter } from '../../base/config/tag-policy.ts'
+import type { CatalogMark, CatalogService } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { BlobName, RequestReport } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import { isReachable } from '../../base/core/peer.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { ListPods } from '../../base/core/pods.ts'
+import type { Clock, Logger, Metrics, Subscribable } from '../../base/core/ports.ts'
+import { hostPlatform } from '../../base/system/host-platform.ts'
+import { byDigest } from '../../mirror/access/verdict.ts'
+import { contentRequestOf } from '../../mirror/activity/content-request.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import { openBackgroundReader } from '../copies/background.ts'
+import { contentDisk } from '../copies/disk-watch.ts'
+import { diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
+import type { PrefetchCluster } from './plan/cluster.ts'
+import { podReader } from './pod-reader.ts'
+import { PrefetchService } from './service.ts'
+
+/** Covers the time between a pull's request and its first snapshot, and the interval at which running requests are reported. */
+const pullQuietMs = 2000
+/** A search for a build's names reads the complete catalog. */
+const namesValidMs = 30_000
+const maxNamedBuilds = 256
+
+export interface NodePrefetchOptions {
+  readonly settings: Subscribable<NodeSettings>
+  readonly network: () => PeerNetwork | undefined
+  /** Present if the pod may list pods. */
+  readonly listPods?: ListPods | undefined
+  readonly clock: Clock
+  readonly metrics: Metrics
+  readonly log: Logger
+}
+
+export interface RunningPrefetch {
+  readonly service: PrefetchService
+  /** Subscribes to the current peer network, if it is a new one. */
+  follow(): void
+  requested(report: RequestReport): void
+  stop(releases: boolean): Promise<void>
+}
+
+/** @throws StarlingError USAGE outside a pod */
+export function startPrefetch(socket: string, options: NodePrefetchOptions): RunningPrefetch {
+  const { settings, network, clock } = options
+  const config = () => settings.current().config
+  const hasFlights = () => network()?.flights.hasRoles() === true
+  const stopped = new AbortController()
+  const names = createLru<string, { readonly atMs: number; readonly repositories: string[] }>(maxNamedBuilds)
+  let followed: { readonly network: PeerNetwork | undefined; readonly ends: (() => void)[] } | undefined
+  let pulledMs = -Infinity
+
+  /** Replacing one service's marks costs as much as all marks of the node. */
+  function marksOf(service: 'prefetch' | 'prefetch-claims' | 'prefetch-pulls') {
+    let last: readonly [CatalogService | undefined, string] | undefined
+    return (marks: readonly CatalogMark[]) => {
+      const [catalog, text] = [network()?.catalog, JSON.stringify(marks)]
+      if (last?.[0] !== catalog || last?.[1] !== text) catalog?.setMarks(marks, service)
+      last = [catalog, text]
+    }
+  }
+
+  function repositoriesOf(registry: string, digest: Digest): string[] {
+    const [key, atMs] = [`${registry} ${digest}`, clock.monotonicMs()]
+    const known = names.get(key)
+    if (known !== undefined && atMs - known.atMs < namesValidMs) return known.repositories
+    const repositories: string[] = []
+    for (const name of network()?.catalog.eachTag() ?? [])
+      if (name.registry === registry && name.digest === digest) repositories.push(name.repository)
+    names.set(key, { atMs, repositories })
+    return repositories
+  }
+
+  const service = new PrefetchService({
+    ...options,
+    socket,
+    readPods: podReader(createPodClient(process.env), process.env.NODE_NAME ?? '', stopped.signal),
+    cluster() {
+      const current = network()
+      return current?.hasInventory() ? { ...prefetchCluster(current, config()), repositoriesOf } : undefined
+    },
+    announce: marksOf('prefetch'),
+    claim: marksOf('prefetch-claims'),
+    readImage: (build) => readImage(build, network()),
+    openPeers: (build, pace, signal) => openBackgroundReader(config(), build, pace, signal),
+    contentPath() {
+      const source = network()?.store.source()
+      return source?.kind === 'containerd' ? source.contentPath : undefined
+    },
+    announcePull: marksOf('prefetch-pulls'),
+    listDownloads: async () => network()?.flights.list() ?? [],
+    hasFlights,
+    async spareBytes() {
+      const disk = await contentDisk(config(), network()?.store.source())
+      return disk && spareBytes(disk, diskLimits(config().prefetch?.evictionPercent).admit)
+    },
+    mayCrossZones: () => config().transfer?.metered !== true,
+    isInImage: (registry, digest) => network()?.catalog.localOrigin(registry, digest).heldIn.length !== 0,
+    isPulling: () => clock.monotonicMs() - pulledMs < pullQuietMs || hasFlights(),
+  })
+
+  function follow(current = network()): void {
+    if (followed !== undefined && followed.network === current) return
+    for (const end of followed?.ends ?? []) end()
+    const changed = () => service.changed()
+    const ends = current ? [current.catalog.onChanged(changed), current.membership.onChange(changed)] : []
+    followed = { network: current, ends }
+    changed()
+  }
+
+  follow()
+  return {
+    service,
+    follow,
+    requested(report) {
+      if (report.fromPeer || report.lazy || contentRequestOf(report)?.kind !== 'blobs') return
+      pulledMs = clock.monotonicMs()
+      service.prefetcher.pullStarted()
+    },
+    stop(releases) {
+      stopped.abort()
+      for (const end of followed?.ends ?? []) end()
+      return service.stop(releases)
+    },
+  }
+}
+
+async function readImage({ registry, repository, digest: root }: BlobName, network: PeerNetwork | undefined) {
+  const read = async (digest: Digest, kind: 'manifests' | 'blobs' = 'manifests') =>
+    network?.manifests.read({ registry, repository, digest, kind })
+  const parts = await imageParts(root, hostPlatform(), read)
+  const [manifest, config] = ['manifest', 'config'].map((kind) => parts.find((part) => part.kind === kind))
+  if (manifest === undefined || config === undefined) return undefined
+  const [manifestBytes, configBytes] = [await read(manifest.digest), await read(config.digest, 'blobs')]
+  return manifestBytes && configBytes && ([manifestBytes, configBytes] as const)
+}
+
+/** Returns the view for one decision, which caches its lookups. */
+function prefetchCluster(
+  { catalog, membership, imageAccess }: PeerNetwork,
+  config: NodeConfig,
+): Omit<PrefetchCluster, 'repositoriesOf'> {
+  const { peerId: self, zone } = membership.self().record
+  const marks = new Map<string, ReturnType<CatalogService['markValues']>>()
+  const isNear = (peerId: string) => membership.get(peerId as PeerId)?.record.zone === zone
+  const counted = (peers: readonly string[]) => ({ near: peers.filter(isNear).length, all: peers.length })
+  return {
+    self,
+    isNear,
+    registries: () => catalog.registries(),
+    marked({ registry, repository, text }) {
+      const find = marks.get(`${registry}/${repository}`) ?? catalog.markValues(registry, repository)
+      marks.set(`${registry}/${repository}`, find)
+      return find(text).filter(({ peerId }) => peerId !== self)
+    },
+    size: () =>
+      counted(membership.members().flatMap(({ state, record }) => (isReachable(state) ? record.peerId : []))),
+    holders: (registry, digest) =>
+      counted(catalog.findHolders(registry, digest, membership.members().length).peers),
+    offers: (registry, digest) => catalog.hasLocal(registry, digest),
+    // Unlike `down`, that state opens no image through `public.duringOutage`.
+    isPublic: (build) => imageAccess.images.accessOf(byDigest(build, build.digest), 'obstructed').isOpen,
+    isExcluded: ({ registry, repository }) => offerFilter(config).excludes(registry, repository),
+  }
+}

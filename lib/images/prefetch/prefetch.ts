@@ -1,0 +1,129 @@
+// Follows the setting `prefetch`. The feature's code is loaded only while it is on.
+
+import type { StoreChange } from '../../base/core/content-store.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import { describeError } from '../../base/core/errors.ts'
+import type { RequestReport, UnfinishedLayers } from '../../base/core/lookup.ts'
+import type { PrefetchView } from '../../base/core/ops-view.ts'
+import type { Service } from '../../base/core/ports.ts'
+import { type Problem, problemsOf } from '../../base/core/problems.ts'
+import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { every } from '../../base/system/ticker.ts'
+import { contentDisk } from '../copies/disk-watch.ts'
+import type { DiskUsage } from '../copies/plan/disk-space.ts'
+import type { NodePrefetchOptions, RunningPrefetch } from './prefetch-parts.ts'
+
+const intervalMs = 2000
+
+export class NodePrefetch implements Service {
+  readonly #options: NodePrefetchOptions
+  readonly #changes = new SerialQueue()
+  #running: RunningPrefetch | undefined
+  /** The socket of the containerd in which it is running or starting. */
+  #socket: string | undefined
+  #stopTicks: (() => void) | undefined
+  #hasStore = false
+  #isStopped = false
+
+  constructor(options: NodePrefetchOptions) {
+    this.#options = { ...options, log: options.log.child({ part: 'prefetch' }) }
+  }
+
+  #config() {
+    return this.#options.settings.current().config
+  }
+
+  #criSocket(): string | undefined {
+    const { store } = this.#config()
+    return store.type === 'containerd' && store.namespaces.includes('k8s.io') ? store.socket : undefined
+  }
+
+  #change(work: () => Promise<void>): void {
+    const failed = (error: unknown) =>
+      this.#options.log.warn({ error: describeError(error) }, 'cannot apply the setting prefetch')
+    void this.#changes.run(() => work().catch(failed))
+  }
+
+  async start(): Promise<void> {
+    this.#tick()
+    this.#stopTicks = every(intervalMs, () => this.#tick())
+  }
+
+  /** Applies a changed setting, and follows a new peer network. */
+  #tick(): void {
+    const isOn = this.#config().prefetch && this.#options.listPods && !this.#isStopped
+    const socket = isOn ? this.#criSocket() : undefined
+    this.#running?.follow()
+    if (socket === this.#socket) return
+    this.#socket = socket
+    this.#change(async () => {
+      const before = this.#running
+      this.#running = undefined
+      await before?.stop(!this.#isStopped)
+      if (socket === undefined) return
+      const { startPrefetch } = await import('./prefetch-parts.ts')
+      this.#running = startPrefetch(socket, this.#options)
+    })
+  }
+
+  stored({ type }: StoreChange): void {
+    this.#running?.service.changed()
+    if (type !== 'snapshot' || this.#hasStore) return
+    this.#hasStore = true
+    const socket = this.#criSocket()
+    // The chart restarts its pods when it turns the setting off.
+    if (socket === undefined || this.#config().prefetch || !process.env.STARLING_POD_NAME) return
+    this.#change(async () => {
+      const { ContainerdClient } = await import('../../adapters/stores/containerd/client.ts')
+      const { releasePrefetches } = await import('../../adapters/stores/containerd/prefetch-leases.ts')
+      const client = new ContainerdClient(socket)
+      await releasePrefetches(client).finally(() => client.close())
+    })
+  }
+
+  unfinished(): UnfinishedLayers | undefined {
+    return this.#running?.service.downloads
+  }
+
+  /** See `LayerDownloads.isBringing`. */
+  isBringing(registry: string, digests: readonly Digest[]): boolean {
+    return this.#running?.service.downloads.isBringing(registry, digests) === true
+  }
+
+  answering(_thread: string, reports: readonly RequestReport[]): void {
+    for (const report of reports) this.requested(report)
+  }
+
+  requested(report: RequestReport): void {
+    this.#running?.requested(report)
+  }
+
+  /** Measures the image disk for kept copies. Prefetched data leaves first, so it counts as free space. */
+  async diskForCopies(): Promise<DiskUsage | undefined> {
+    const heldBytes = (await this.#running?.service.prefetcher.makeSpace()) ?? 0
+    const disk = await contentDisk(this.#config(), this.#options.network()?.store.source())
+    return disk && { ...disk, freeBytes: Math.min(disk.sizeBytes, disk.freeBytes + heldBytes) }
+  }
+
+  /** Undefined while the setting is off. */
+  views(): PrefetchView[] | undefined {
+    return this.#config().prefetch && (this.#running?.service.prefetcher.views() ?? [])
+  }
+
+  problems(): Problem[] {
+    if (this.#config().prefetch === undefined) return []
+    const failure = this.#running?.service.problem
+    const message =
+      this.#options.listPods && this.#criSocket()
+        ? failure && `prefetch cannot read the workloads of this node's pods: ${failure}`
+        : 'prefetch.enabled needs the containerd namespace k8s.io, and Starling in a Kubernetes pod with --list-pods'
+    return problemsOf('CONFIG_INEFFECTIVE', message)
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    this.#stopTicks?.()
+    this.#tick()
+    await this.#changes.settled()
+  }
+}

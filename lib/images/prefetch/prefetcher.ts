@@ -1,0 +1,260 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { ContainerdClient } from '../../adapters/stores/containerd/client.ts'
+import { releasePrefetches } from '../../adapters/stores/containerd/prefetch-leases.ts'
+import { Snapshots } from '../../adapters/stores/containerd/snapshots.ts'
+import { criNamespace } from '../../adapters/stores/containerd/timed-pins.ts'
+import { backoffMs } from '../../base/core/backoff.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
+import type { PrefetchView } from '../../base/core/ops-view.ts'
+import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
+import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { within } from '../../base/system/within.ts'
+import { type JobSources, jobIdOf, PrefetchJob } from './job.ts'
+import type { WantedBuild } from './plan/planner.ts'
+import { PullYield } from './pull-yield.ts'
+
+const maxJobs = 64
+/** Lets an announcing node restart, or another one take over, before an update counts as abandoned. */
+const abandonedMs = 60_000
+const watchMs = 500
+/** An older unfinished layer is the remainder of an interrupted pull. */
+const extractionMs = 600_000
+/** An unresponsive containerd must not delay a shutdown. */
+const stopMs = 1000
+const waiting = { firstMs: 500, maxMs: 5000 }
+const failing = { firstMs: 2000, maxMs: 300_000 }
+
+export interface PrefetcherOptions extends JobSources {
+  readonly socket: string
+  /** Whether the mirror sees a pull on this node. */
+  readonly isPulling: () => boolean
+  readonly clock: Clock
+  readonly metrics: Metrics
+  readonly log: Logger
+}
+
+interface Entry {
+  readonly job: PrefetchJob
+  /** Set while no update needs the build. */
+  unwantedMs?: number | undefined
+  dueMs: number
+  waits: number
+  failures: number
+}
+
+/** Runs a node's prefetches one at a time, and releases each when it has served its purpose. */
+export class Prefetcher {
+  readonly #options: PrefetcherOptions
+  readonly #entries = new Map<string, Entry>()
+  readonly #changes = new SerialQueue()
+  readonly #pulls = new PullYield()
+  #running:
+    | { readonly job: PrefetchJob; readonly stop: AbortController; readonly done: Promise<void> }
+    | undefined
+  /** An earlier process may have left leases. They wait, so that this one can take over their snapshots. */
+  #sweepMs: number
+  /** The running work also pauses until it first knows of the pulls. */
+  #hasLooked = false
+  #isStopped = false
+
+  constructor(options: PrefetcherOptions) {
+    this.#options = options
+    this.#sweepMs = options.clock.monotonicMs() + abandonedMs
+  }
+
+  views(): PrefetchView[] {
+    return [...this.#entries.values()].map(({ job }) => {
+      const reason = job === this.#running?.job ? this.#waitReason(job) : undefined
+      return reason === undefined ? job.view() : { ...job.view(), state: 'waiting', reason }
+    })
+  }
+
+  #waitReason({ state }: PrefetchJob): string | undefined {
+    if (state === 'ready') return undefined
+    if (this.#pulls.isPaused && this.#hasLooked) return 'containerd is pulling an image'
+    return state === 'unpacking' ? undefined : this.#options.downloads.waitReason
+  }
+
+  /** Whether `apply` has work even if the plan stays the same. */
+  get isActive(): boolean {
+    return this.#entries.size > 0 || this.#options.clock.monotonicMs() >= this.#sweepMs
+  }
+
+  /** Stops the running work immediately. */
+  pullStarted(): void {
+    if (this.#running !== undefined) this.#pulls.set(true)
+  }
+
+  /** Starts, continues and ends prefetches. Never rejects. */
+  async apply(wanted: readonly WantedBuild[]): Promise<void> {
+    if (!this.isActive && wanted.length === 0) return
+    await this.#change(async (client) => {
+      const byId = byJob(wanted, this.#options.clock.wallMs())
+      for (const [id, entry] of this.#entries) await this.#review(client, entry, byId.get(id))
+      for (const [id, build] of byId) {
+        if (!build.mayStart || this.#entries.has(id) || this.#entries.size >= maxJobs) continue
+        const job = new PrefetchJob(build, this.#options)
+        if (!(await client.image(criNamespace, job.reference)))
+          this.#entries.set(id, { job, dueMs: 0, waits: 0, failures: 0 })
+      }
+      await this.#releaseIfFull(client)
+      this.#startNext()
+      if (this.#options.clock.monotonicMs() >= this.#sweepMs) await this.#sweep(client)
+    })
+  }
+
+  async #review(client: ContainerdClient, entry: Entry, wanted: WantedBuild | undefined): Promise<void> {
+    const { clock } = this.#options
+    const { job } = entry
+    job.wanted = wanted ?? job.wanted
+    entry.unwantedMs = wanted ? undefined : (entry.unwantedMs ?? clock.monotonicMs())
+    if (wanted === undefined && job === this.#running?.job) this.#running.stop.abort()
+    const isAbandoned = clock.monotonicMs() - (entry.unwantedMs ?? Infinity) >= abandonedMs
+    if (await client.image(criNamespace, job.reference)) await this.#end(client, job, 'pulled')
+    else if (clock.wallMs() >= job.wanted.untilMs) await this.#end(client, job, 'stalled')
+    else if (isAbandoned) await this.#end(client, job, 'abandoned')
+    // The lease could keep a damaged blob, which the pull would then reuse.
+    else if (job.state === 'skipped' && job.isLeased) await this.#release(client, job, 'failed')
+  }
+
+  async #sweep(client: ContainerdClient): Promise<void> {
+    await releasePrefetches(client, (id) => !this.#entries.get(id)?.job.isLeased)
+    this.#sweepMs = Infinity
+  }
+
+  /** Releases all prefetched data if the disk is above its limit, and returns the size of the remaining data. Never rejects. */
+  async makeSpace(): Promise<number> {
+    if (await this.#mustRelease()) await this.#change((client) => this.#releaseIfFull(client))
+    return this.#entries.values().reduce((sum, { job }) => sum + job.writtenBytes, 0)
+  }
+
+  async #mustRelease(): Promise<boolean> {
+    const mayHoldData = this.#sweepMs < Infinity || this.#entries.values().some(({ job }) => job.isLeased)
+    return mayHoldData && (await this.#options.spareBytes()) === 0
+  }
+
+  /** A new connection for each change spares the backoff of gRPC after a restart of containerd. */
+  #change(work: (client: ContainerdClient) => Promise<void>): Promise<void> {
+    return this.#changes.run(async () => {
+      if (this.#isStopped) return
+      const client = new ContainerdClient(this.#options.socket)
+      await work(client).catch((error) =>
+        // The store reports an outage of containerd.
+        this.#options.log.debug({ error: describeError(error) }, 'cannot update the prefetches'),
+      )
+      client.close()
+    })
+  }
+
+  /** A released build is not prefetched again, because it could fill the disk again. */
+  async #releaseIfFull(client: ContainerdClient): Promise<void> {
+    if (!(await this.#mustRelease())) return
+    for (const { job } of this.#entries.values()) {
+      if (!job.isLeased) continue
+      await this.#release(client, job, 'no-space')
+      job.set('skipped', 'the node needed the disk space')
+    }
+    await this.#sweep(client)
+  }
+
+  async #end(client: ContainerdClient, job: PrefetchJob, cause: 'pulled' | 'stalled' | 'abandoned') {
+    await this.#release(client, job, cause)
+    this.#entries.delete(job.id)
+  }
+
+  async #release(client: ContainerdClient, job: PrefetchJob, cause: string): Promise<void> {
+    const { metrics, log } = this.#options
+    const running = this.#running?.job === job ? this.#running : undefined
+    running?.stop.abort()
+    await running?.done
+    // After a pull, the image holds everything, and a collection would only delay its container.
+    await releasePrefetches(client, (id) => id === job.id, cause !== 'pulled')
+    job.isLeased = false
+    if (job.writtenBytes === 0) return
+    const outcome = cause !== 'pulled' ? 'unused' : job.state === 'ready' ? 'used' : 'partly-used'
+    metrics.count('starling_prefetches_total', { outcome })
+    log.info({ image: job.reference, outcome, cause, sizeBytes: job.writtenBytes }, 'released a prefetch')
+    job.writtenBytes = 0
+  }
+
+  #startNext(): void {
+    const nowMs = this.#options.clock.monotonicMs()
+    const [entry] = [...this.#entries.values()]
+      .filter(({ job, dueMs, unwantedMs }) => job.hasWork && dueMs <= nowMs && unwantedMs === undefined)
+      .sort((a, b) => a.dueMs - b.dueMs)
+    if (entry === undefined || this.#running !== undefined || this.#isStopped) return
+    const stop = new AbortController()
+    const done = this.#run(entry, stop).then(() => {
+      this.#running = undefined
+      // The queue lets a release finish first.
+      void this.#changes.run(async () => this.#startNext())
+    })
+    this.#running = { job: entry.job, stop, done }
+  }
+
+  async #run(entry: Entry, stop: AbortController): Promise<void> {
+    const { socket, isPulling, clock, log } = this.#options
+    const { job } = entry
+    const [client, { signal }] = [new ContainerdClient(socket), stop]
+    const snapshots = new Snapshots(client, job.wanted.snapshotter)
+    // Only containerd knows of a pull that is unpacking, or that bypasses the mirror. If it does not respond, the work pauses too.
+    const look = async () => {
+      const startedMs = await snapshots.lastExtractionMs().catch(() => Infinity)
+      const isPulled = await client.image(criNamespace, job.reference).catch(() => true)
+      if (signal.aborted) return
+      this.#hasLooked = true
+      this.#pulls.set(isPulling() || Boolean(isPulled) || clock.wallMs() - startedMs < extractionMs)
+    }
+    this.#pulls.set(true)
+    this.#hasLooked = false
+    const watching = (async () => {
+      for (; !signal.aborted; await delay(watchMs, undefined, { signal }).catch(() => {})) await look()
+    })()
+    const [wasReady, fields] = [
+      job.state === 'ready',
+      { image: job.reference, workload: job.wanted.workload },
+    ]
+    let hasFailed = false
+    try {
+      await job.run(client, this.#pulls, signal)
+      if (job.state === 'skipped') log.info({ ...fields, reason: job.reason }, 'skipped a prefetch')
+      if (job.state === 'ready' && !wasReady)
+        log.info({ ...fields, sizeBytes: job.writtenBytes }, 'prefetched an image')
+    } catch (error) {
+      const reason = describeError(error)
+      if (signal.aborted) job.set('waiting', 'no update needs it')
+      else if (error instanceof StarlingError && error.code === 'STORE_INVALID') job.set('skipped', reason)
+      else job.failed(reason)
+      hasFailed = !signal.aborted
+      if (hasFailed) log.warn({ ...fields, error: reason }, 'cannot prefetch an image')
+    }
+    entry.dueMs =
+      clock.monotonicMs() +
+      (hasFailed ? backoffMs(entry.failures++, failing) : backoffMs(entry.waits++, waiting))
+    stop.abort()
+    client.close()
+    await watching
+  }
+
+  /** @param releases false at a shutdown, because the update may be that of Starling itself */
+  async stop(releases: boolean): Promise<void> {
+    if (releases) {
+      await this.#change(async (client) => {
+        this.#isStopped = true
+        for (const { job } of this.#entries.values()) await this.#release(client, job, 'disabled')
+        await releasePrefetches(client)
+      })
+    }
+    this.#isStopped = true
+    this.#running?.stop.abort()
+    if (this.#running !== undefined) await within(stopMs, this.#running.done).catch(() => {})
+  }
+}
+
+/** Several pods can want one build. The one that justifies most counts. */
+function byJob(wanted: readonly WantedBuild[], wallMs: number): Map<string, WantedBuild> {
+  const ordered = wanted
+    .filter(({ untilMs }) => untilMs > wallMs)
+    .sort((a, b) => Number(a.mayStart) - Number(b.mayStart) || a.untilMs - b.untilMs)
+  return new Map(ordered.map((build) => [jobIdOf(build), build]))
+}

@@ -1,0 +1,106 @@
+import { createReadStream, existsSync } from 'node:fs'
+import { glob, readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { readYamlStream } from '../../base/config/yaml-stream.ts'
+import { readAtMost } from '../../base/core/bounded.ts'
+import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { decodeText } from '../../base/system/decode-text.ts'
+
+/** For all inputs together. Large charts render a few MiB, mostly schemas of custom resources. */
+const maxSizeBytes = 32 * 2 ** 20
+const manifestName = /\.(?:json|ya?ml)$/i
+
+/** One Kubernetes object. Nothing about its fields has been validated. */
+export interface ManifestDocument {
+  /** The path, or `standard input`. */
+  readonly file: string
+  /** The line on which the object, or the list that contains it, starts. */
+  readonly line: number
+  readonly value: Readonly<Record<string, unknown>>
+}
+
+/**
+ * Reads the objects of all `-f` inputs in order. As with kubectl, an input is a file, a directory, a glob pattern, a
+ * comma-separated list of those, or `-` for standard input.
+ * @throws StarlingError USAGE naming the file
+ */
+export async function readManifests(
+  inputs: readonly string[],
+  { recursive = false }: { readonly recursive?: boolean | undefined } = {},
+): Promise<ManifestDocument[]> {
+  const paths = new Set<string>()
+  for (const input of inputs.flatMap((text) => (existsSync(text) ? text : text.split(',')))) {
+    for (const path of await expandInput(input, recursive).catch(rethrowFor(input))) paths.add(path)
+  }
+  const documents: ManifestDocument[][] = []
+  let remainingBytes = maxSizeBytes
+  for (const path of paths) {
+    const file = path === '-' ? 'standard input' : path
+    const stream = path === '-' ? process.stdin : createReadStream(path)
+    const content = await readInput(stream, remainingBytes, file).catch(rethrowFor(file))
+    remainingBytes -= content.length
+    documents.push(parseManifests(content, file))
+  }
+  return documents.flat()
+}
+
+/**
+ * Parses the YAML or JSON of one file. Lists, such as the output of `kubectl get`, are replaced by their items.
+ * @throws StarlingError USAGE with the position of the problem
+ */
+export function parseManifests(content: string | Uint8Array, file: string): ManifestDocument[] {
+  const text = decodeText(content, file, 'USAGE', maxSizeBytes)
+  return readYamlStream(text, file).flatMap(({ line, value }) =>
+    listItems(value).map((item) => ({ file, line, value: item })),
+  )
+}
+
+function listItems(value: unknown): ManifestDocument['value'][] {
+  if (Array.isArray(value)) return value.flatMap(listItems)
+  if (typeof value !== 'object' || value === null) return []
+  if ('items' in value && Array.isArray(value.items)) return listItems(value.items)
+  return [value as ManifestDocument['value']]
+}
+
+async function expandInput(input: string, recursive: boolean): Promise<string[]> {
+  if (input === '-') return [input]
+  if (/^https?:\/\//i.test(input)) {
+    throw new StarlingError('USAGE', '--filename does not download URLs', {
+      hint: 'use curl -fsSL URL | starling spread -f -',
+    })
+  }
+  const matches = existsSync(input) ? [] : await Array.fromAsync(glob(input))
+  const files: string[][] = []
+  for (const path of matches.length === 0 ? [input] : matches.toSorted()) {
+    files.push((await stat(path)).isDirectory() ? await manifestsIn(path, recursive) : [path])
+  }
+  if (files.some(({ length }) => length > 0)) return files.flat()
+  throw new StarlingError('USAGE', 'the directory contains no .yaml, .yml or .json file', {
+    hint: recursive ? undefined : 'use --recursive to read subdirectories',
+    position: { file: input },
+  })
+}
+
+async function manifestsIn(directory: string, recursive: boolean): Promise<string[]> {
+  return (await readdir(directory, { recursive, withFileTypes: true }))
+    .filter((entry) => (entry.isFile() || entry.isSymbolicLink()) && manifestName.test(entry.name))
+    .map(({ parentPath, name }) => join(parentPath, name))
+    .toSorted()
+}
+
+async function readInput(stream: AsyncIterable<Buffer>, limitBytes: number, file: string): Promise<Buffer> {
+  const content = await readAtMost(stream, limitBytes)
+  if (content !== undefined) return content
+  throw new StarlingError('USAGE', `the manifests exceed the limit of ${maxSizeBytes / 2 ** 20} MiB`, {
+    hint: 'pass only the manifests of the workloads',
+    position: { file },
+  })
+}
+
+function rethrowFor(file: string): (cause: unknown) => never {
+  return (cause) => {
+    if (cause instanceof StarlingError) throw cause
+    const reason = systemErrorCode(cause) === 'ENOENT' ? 'it does not exist' : describeError(cause)
+    throw new StarlingError('USAGE', `the file cannot be read: ${reason}`, { position: { file }, cause })
+  }
+}

@@ -1,0 +1,24 @@
+// The reasons for which a node refuses an image of an order.
+
+import type { Digest } from '../../../base/core/digest.ts'
+import { formatSize } from '../../../base/core/units.ts'
+import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../copies/plan/disk-space.ts'
+
+/** @throws Error if the missing bytes of an image would exceed the disk limit, once unpacked */
+export function checkDiskSpace(
+  missingBytes: number,
+  disk: DiskUsage | undefined,
+  maxDiskPercent: number,
+): void {
+  const neededBytes = estimateDiskBytes(missingBytes)
+  if (neededBytes <= spareBytes(disk, maxDiskPercent)) return
+  throw new Error(
+    `the image needs about ${formatSize(neededBytes)}, which would raise disk usage above ${maxDiskPercent}%; free disk space or increase --max-disk`,
+  )
+}
+
+/** @throws Error if the node would move the tag back to an imported build */
+export function checkImport(name: string, digest: Digest, imported: Digest | undefined): void {
+  if (imported === undefined || imported === digest) return
+  throw new Error(`an import points this tag to ${imported}; to end it, run kubectl starling remove ${name}`)
+}

@@ -1,0 +1,203 @@
+import type { Digest } from '../../base/core/digest.ts'
+import { describeError } from '../../base/core/errors.ts'
+import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
+import { type ListPods, type PodFacts, userIdOf } from '../../base/core/pods.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import { within } from '../../base/system/within.ts'
+import type { OpenImages } from './open-images.ts'
+import type { ImageAccess } from './rules/image-access.ts'
+import { podsWithoutServerError } from './rules/pull-errors.ts'
+import { isRetry, type PulledName, pullingPods } from './rules/pulling-pods.ts'
+import type { SilentRegistries } from './silent-registries.ts'
+import { byDigest, type HeldImage } from './verdict.ts'
+
+/** Together with the confirmation of the outage, this stays below the ten seconds of a lookup. */
+const listingMs = 3_000
+
+export interface UseRecords {
+  /** Whether this user, or by default any, has run a build. */
+  hasRun(build: BlobName, userId?: string): boolean
+  /** The builds that live nodes hold in a repository. */
+  buildsIn(name: PulledName): readonly Digest[]
+  /** When a tag was last known to name a build. Undefined if it never was. */
+  taggedMs(name: PulledName, digest: Digest): number | undefined
+}
+
+export interface NamespaceAccessOptions {
+  readonly images: Pick<OpenImages, 'accessOf' | 'confirmOutage'>
+  readonly records: UseRecords
+  /** The newest of these builds that a pull on this node can complete. Never rejects. */
+  readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
+  readonly silence: Pick<SilentRegistries, 'find'>
+  readonly isDeclared: (registry: string) => boolean
+  /** The URL of the manifest at the registry's last host. Never rejects. */
+  readonly manifestUrl: (name: PulledName) => Promise<URL | undefined>
+  /** Undefined outside a pod. */
+  readonly listPods: ListPods | undefined
+  readonly log: Logger
+}
+
+/**
+ * How Starling knows that a registry is down:
+ *
+ * - `confirmed`: it fails for this node and its peers.
+ * - `reported`: the status of each waiting pod has its server error.
+ * - `page`: it sends a page in place of the manifest, to Starling and to containerd.
+ * - `declared`: an operator has declared the outage.
+ */
+export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared'
+
+/**
+ * - `served`: the pull gets `digest`.
+ * - `unproven`: it would, if the registry were known to be down.
+ * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
+ * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
+ * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
+ * - `no-pod`: no pod waits for a build that it has run.
+ */
+export type NamespaceDecision =
+  | {
+      readonly state: 'served'
+      readonly digest: Digest
+      readonly proof: OutageProof
+      readonly namespaces: string[]
+    }
+  | { readonly state: Blocking; readonly pod: string }
+  | { readonly state: 'unproven' | 'no-pod' }
+
+type Blocking = 'no-record' | 'other-build' | 'not-failing'
+
+const noPod = { state: 'no-pod' } as const
+const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
+  state,
+  pod: `${namespace}/${name}`,
+})
+
+/** The operator's next step for a pull that the cluster has not served. */
+export function adviceOn({ registry }: PulledName, decision: NamespaceDecision): string | undefined {
+  const declare = `if the registry is broken, run kubectl starling outage ${registry}`
+  switch (decision.state) {
+    case 'no-record':
+      return `the pod ${decision.pod} blocks it in an outage, because it has no record for the repository; delete that pod`
+    case 'other-build':
+      return `the pod ${decision.pod} blocks it in an outage, because no node serves its older build; delete that pod`
+    case 'not-failing':
+      return `the pod ${decision.pod} blocks it, because its status has no server error; check that pod's secret, or ${declare}`
+    default:
+      return decision.state === 'unproven' ? declare : undefined
+  }
+}
+
+/** Gathers the facts for `public.duringOutage: namespaces`, and chooses the build. `imageAccess` decides. */
+export class NamespaceAccess {
+  readonly #options: NamespaceAccessOptions
+
+  constructor(options: NamespaceAccessOptions) {
+    this.#options = options
+  }
+
+  /** Predicts a pull in an outage, by a pod like one that has run the image. Never waits. */
+  inOutage(image: HeldImage): ImageAccess {
+    const { images, records, listPods } = this.#options
+    const forAny = images.accessOf(image, 'down')
+    // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
+    const isSettled = forAny.isOpen || forAny.reason === 'unverified' || listPods === undefined
+    return isSettled ? forAny : images.accessOf(image, 'down', { podRecords: [records.hasRun(image)] })
+  }
+
+  /** Like `decide`, for a pull that the registry would otherwise have to authorize. */
+  async authorize(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
+    const { log } = this.#options
+    const decision = await this.decide(name, entry)
+    if (decision.state === 'served')
+      log.warn({ ...decision, ...name }, 'a private image is served to its namespaces: its registry is down')
+    else if ('pod' in decision)
+      log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
+    return decision
+  }
+
+  /**
+   * Never rejects.
+   * @param entry `second` means that containerd has just failed at the registry
+   */
+  async decide(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
+    const { images, records, listPods, silence, isDeclared } = this.#options
+    const builds = listPods === undefined ? [] : records.buildsIn(name)
+    const buildsOf = (userId?: string) =>
+      builds.filter((digest) => records.hasRun({ digest, ...name }, userId))
+    const isNamed = (digest: Digest) =>
+      digest === name.reference || records.taggedMs(name, digest) !== undefined
+    const any = builds.find((digest) => isNamed(digest) && records.hasRun({ digest, ...name }))
+    if (any === undefined) return noPod
+
+    // The registry gets the first attempt of every pull, so a working one decides despite a declaration.
+    let proof: OutageProof | undefined
+    if (isDeclared(name.registry) && (entry === 'second' || isRetry((await this.#pods(name)).waiting, name)))
+      proof = 'declared'
+    else if (entry === 'first') {
+      const found = await silence.find({ digest: any, ...name })
+      if (found === undefined) return { state: 'unproven' }
+      proof = found === 'silent' ? 'confirmed' : found
+    }
+
+    const { naming, waiting } = await this.#pods(name)
+    const ran = new Map([...new Set(naming.map(userIdOf))].map((id) => [id, buildsOf(id)]))
+    const ranBy = (pod: PodFacts) => ran.get(userIdOf(pod)) ?? []
+    const wanted = [...new Set(waiting.map(ranBy))].map((all) => all.filter(isNamed))
+    const digest = await this.#commonBuild(name, wanted)
+    if (digest === undefined) return noPod
+    // A public build in the same repository needed no credentials.
+    const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
+    const hasRecord = (pod: PodFacts) => ranBy(pod).some((build) => build === digest || isPrivate(build))
+    const unknown = naming.find((pod) => !hasRecord(pod))
+    if (unknown !== undefined) return blockedBy('no-record', unknown)
+    const exceeded = waiting.find((pod) => this.#areOlder(name, ranBy(pod).filter(isNamed), digest))
+    if (exceeded !== undefined && isPrivate(digest)) return blockedBy('other-build', exceeded)
+
+    const image = { digest, ...name }
+    const url = proof === undefined ? await this.#options.manifestUrl(name) : undefined
+    const others = url && podsWithoutServerError(waiting, name, url)
+    if (others?.length === 0) proof = 'reported'
+    proof ??= (await images.confirmOutage(image)) ? 'confirmed' : undefined
+    const podRecords = naming.map(hasRecord)
+    if (proof && images.accessOf(image, 'down', { podRecords, isOutageProven: proof !== 'confirmed' }).isOpen)
+      return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
+    return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }
+  }
+
+  /**
+   * Each user wants the newest build that it has run. A request names no pod, so users that wait together get the oldest of those
+   * builds: a namespace that has lost its access then sees nothing that the tag has named since.
+   */
+  async #commonBuild(name: PulledName, wanted: readonly (readonly Digest[])[]): Promise<Digest | undefined> {
+    const { newestOf } = this.#options
+    const newest = await Promise.all(
+      wanted.map((builds) =>
+        builds[0] === name.reference ? builds[0] : builds[0] && newestOf(name, builds),
+      ),
+    )
+    return newest.filter((digest) => digest !== undefined).sort((a, b) => this.#byAge(name, a, b))[0]
+  }
+
+  #areOlder(name: PulledName, builds: readonly Digest[], than: Digest): boolean {
+    return builds.length > 0 && builds.every((digest) => this.#byAge(name, digest, than) < 0)
+  }
+
+  /** Negative if the tag named `a` before `b`. */
+  #byAge(name: PulledName, a: Digest, b: Digest): number {
+    const { records } = this.#options
+    return (records.taggedMs(name, a) ?? 0) - (records.taggedMs(name, b) ?? 0)
+  }
+
+  async #pods(name: PulledName): Promise<ReturnType<typeof pullingPods>> {
+    const { listPods, log } = this.#options
+    const all = await within(listingMs, listPods?.() ?? Promise.resolve([])).catch((error: unknown) => {
+      log.warn(
+        { error: describeError(error) },
+        "cannot list this node's pods, so a private image is not served",
+      )
+      return []
+    })
+    return pullingPods(all, name)
+  }
+}

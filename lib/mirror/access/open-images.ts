@@ -1,0 +1,396 @@
+import type { ImageProbe, RegistryClient } from '../../adapters/upstream/registry-client.ts'
+import type { CatalogService } from '../../base/core/cluster.ts'
+import { isDigest } from '../../base/core/digest.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import { within } from '../../base/system/within.ts'
+import { AccessProbes, type AccessProbesOptions, isDecisive } from './access-probes.ts'
+import { heldDigests } from './held-digests.ts'
+import type { EvidenceQuery, EvidenceReport } from './messages.ts'
+import { OutageWitnesses } from './outage-witnesses.ts'
+import {
+  type ImageAccess,
+  type ImageFacts,
+  imageAccess,
+  modeOf,
+  type RegistryState,
+} from './rules/image-access.ts'
+import { type Audience, SharedEvidence, type SharedEvidenceOptions } from './shared-evidence.ts'
+import { UnverifiedRegistries } from './unverified-registries.ts'
+import { byDigest, denialIn, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
+
+const maxEntries = 1_024
+/** Limits concurrent probes that no pull is waiting for, and the digests of a disputed tag that peers are queried for. */
+const maxBackgroundRequests = 16
+/** Further tags of a repository that has refused an image wait for their daily check. */
+const maxRecheckedTags = 64
+/** A decision stays below the five seconds that the data plane allows for a lookup. */
+const decisionMs = 4_500
+/** Holders are queried this long before the registry, which then never sees the name of a shared import. */
+const holdersHeadStartMs = 500
+/** A slow holder delays a private pull by this much at most. If it reports an import later, the kubelet's retry succeeds. */
+const importWaitMs = 1_500
+/** If the registry has not responded this long after a decision began, peers are queried concurrently. */
+const registryHeadStartMs = 1_000
+/** How long peers may take to contradict evidence that would open an image. */
+const peerEvidenceWaitMs = 2_000
+
+export interface OpenImagesOptions extends SharedEvidenceOptions {
+  readonly client: AccessProbesOptions['client'] &
+    Pick<RegistryClient, 'blobAccess' | 'checkOutage' | 'allHostsOf'>
+  readonly catalog: Pick<
+    CatalogService,
+    'findTag' | 'findHolders' | 'hasLocal' | 'localAncestors' | 'tags' | 'carriesGrants'
+  >
+  readonly log: Logger
+}
+
+export interface PullDecision extends ImageAccess {
+  /** The registry was queried, and gave no verdict. */
+  readonly hasProbeFailed?: true
+}
+
+/** Waits for a promise, but no longer than the timeout. */
+const upTo = <T>(timeoutMs: number, work: Promise<T>) =>
+  within(Math.max(0, timeoutMs), work).catch(() => undefined)
+
+/** Gathers the facts for `imageAccess` from the grants, the evidence, the peers and, if the mode requires it, the registry. */
+export class OpenImages {
+  readonly peers: SharedEvidence
+  readonly unverified: UnverifiedRegistries
+  readonly #options: OpenImagesOptions
+  readonly #probes: AccessProbes
+  readonly #witnesses: OutageWitnesses
+  /** Only registries without usable hosts. */
+  readonly #hosts = createLru<string, 'none' | 'unknown'>(maxEntries)
+  /** Registries whose imports were served because they had never responded. */
+  readonly #airGapped = createLru<string, true>(maxEntries)
+  /** Names whose last pull was left to a registry that gave Starling no verdict. */
+  readonly #leftToRegistry = createLru<string, true>(maxEntries)
+  readonly #rechecking = new Set<string>()
+
+  constructor(options: OpenImagesOptions) {
+    this.#options = options
+    this.peers = new SharedEvidence(options)
+    this.unverified = new UnverifiedRegistries(options.clock, options.evidence)
+    this.#witnesses = new OutageWitnesses(options.client, this.peers)
+    this.#probes = new AccessProbes({
+      ...options,
+      onResult: (registry, { result }) => {
+        this.#hosts.set(
+          registry,
+          result === 'no-upstream' ? 'none' : result === 'hosts-unknown' ? 'unknown' : undefined,
+        )
+        if (result !== 'unknown') this.unverified.delete(registry)
+      },
+      onWithdrawn: (image) => {
+        if (this.#mode === 'credentials') return
+        void this.peers.learn(image, 'cluster', 'withdraw')
+        void this.#recheckTags(image)
+      },
+    })
+  }
+
+  /** Registries that count as air-gapped, sorted. */
+  absent(): readonly string[] {
+    const unreached = [...this.#airGapped.keys()].filter((name) => !this.#options.evidence.wasReached(name))
+    const alone = [...this.#hosts].flatMap(([name, hosts]) => (hosts === 'none' ? [name] : []))
+    return [...new Set([...unreached, ...alone])].sort()
+  }
+
+  /**
+   * Judges an image by this node's present knowledge. Never waits.
+   * @param registryState `down` predicts a pull in an outage
+   */
+  accessOf(
+    image: HeldImage,
+    registryState?: RegistryState,
+    pods?: Pick<ImageFacts, 'podRecords' | 'isOutageProven'>,
+  ): ImageAccess {
+    const { evidence, grants, settings } = this.#options
+    const { registry } = image
+    return imageAccess(settings(), image, {
+      registryState,
+      ...pods,
+      verdict: evidence.verdictOfImage(image),
+      hosts: this.#hosts.peek(registry),
+      hasNeverResponded: !evidence.wasReached(registry),
+      isAbsent: this.#airGapped.has(registry),
+      isUpForContainerd: this.unverified.isUpForContainerd(registry),
+      ...grants.of(image),
+    })
+  }
+
+  /** The registry's recorded response about an image that is not open. */
+  responseAbout(image: HeldImage) {
+    return denialIn(this.#options.evidence.verdictOfImage(image))
+  }
+
+  /** Like `accessOf`, for the least accessible digest that the cluster holds for a name. */
+  accessOfName(name: ManifestName, registryState?: RegistryState): ImageAccess {
+    const all = this.#imagesOf(name).map((image) => this.accessOf(image, registryState))
+    const found =
+      all.find(({ isOpen }) => !isOpen) ??
+      all.find(({ reason }) => reason === 'public-during-outage') ??
+      all.find(({ reason }) => reason !== 'public-import') ??
+      all[0]
+    // The cluster lacks the image, so only a response about the name itself counts.
+    const isDecided = registryState === 'serves' || registryState === 'withholds'
+    const verdict = isDecided ? { isPublic: registryState === 'serves', isVerified: true } : undefined
+    return (
+      found ??
+      imageAccess(this.#options.settings(), name, { verdict, hosts: this.#hosts.peek(name.registry) })
+    )
+  }
+
+  /** Whether access to a tag may depend on the build that a pull gets. Never waits. */
+  dependsOnBuild(name: ManifestName): boolean {
+    const open = this.#held(name).map((image) => this.accessOf(image, 'down').isOpen)
+    // Under `auto`, the decision itself may still find a build to be public.
+    return open.length > 1 && open.includes(false) && (open.includes(true) || this.#mode === 'auto')
+  }
+
+  /** Whether the registry has ever responded to Starling. */
+  wasReached(registry: string): boolean {
+    return this.#options.evidence.wasReached(registry)
+  }
+
+  /** Call when the registry has refused any anonymous request, so that it never counts as air-gapped. */
+  refusedBy(registry: string): void {
+    if (this.#mode !== 'list') this.#options.grants.withheld(registry)
+  }
+
+  /** Whether the registry is down for this node and its peers. Never rejects. */
+  async confirmOutage(image: HeldImage): Promise<boolean> {
+    const [isDown] = await Promise.all([
+      this.#witnesses.isDown(image, decisionMs),
+      this.#readHosts(image.registry),
+    ])
+    return isDown
+  }
+
+  /** Has the repository open tags, and no private ones? Never waits; `auto` requests tags without a verdict in the background. */
+  isOpenRepository(registry: string, repository: string): boolean {
+    const { evidence } = this.#options
+    const images = this.#tagged(registry, repository)
+    const closed = images.filter((image) => !this.accessOf(image).isOpen)
+    // Under `credentials`, only the holders may know of a refusal.
+    if (closed.some((image) => this.#mode !== 'auto' || evidence.verdictOfImage(image)?.source)) return false
+    if (closed.length === images.length) for (const image of closed) this.#probeInBackground(image)
+    return closed.length < images.length
+  }
+
+  /** May a client without a certificate download this manifest or layer? `public.duringOutage` does not extend to it. */
+  async isOpenToAnyClient(name: ManifestName): Promise<boolean> {
+    const endMs = performance.now() + decisionMs
+    if (this.#mode === 'list') return this.accessOfName(name).isOpen
+    if (this.#isPartOfOpenImage(name)) return true
+    if (this.#mode === 'credentials') {
+      if ((await this.#decideByGrants(name)).isOpen) return true
+      await upTo(importWaitMs, this.#learn(isDigest(name.reference) ? this.#held(name) : [], 'holders'))
+      return this.#isPartOfOpenImage(name)
+    }
+    const { isOpen, reason } = await this.decide(name)
+    if (isOpen && reason !== 'public-during-outage') return true
+    // No image contains a layer while its first pull is running, so the registry must serve the layer itself.
+    if (!isDigest(name.reference) || this.#options.evidence.verdict(name)?.source !== undefined) return false
+    const access = this.#options.client.blobAccess({ ...name, digest: name.reference })
+    return (await upTo(endMs - performance.now(), access))?.access === 'serves'
+  }
+
+  /** A read of a mounted layer must not wait for the registry. */
+  #isPartOfOpenImage(name: ManifestName): boolean {
+    const image = this.peers.imageOf(name)
+    const isOpen =
+      image.reference !== name.reference && this.#held(image).some((one) => this.accessOf(one).isOpen)
+    if (isOpen && this.#mode === 'auto') this.#probeInBackground(image)
+    return isOpen
+  }
+
+  /** May any pod pull this tag or digest? Waits a few seconds at most, and never rejects. */
+  async isOpen(name: ManifestName): Promise<boolean> {
+    const { grants, log } = this.#options
+    const { isOpen, reason, hasProbeFailed } = await this.decide(name)
+    const isException = isOpen && reason === 'public-during-outage'
+    if (isException)
+      log.warn({ ...name }, 'a private image is served without authorization: its registry is down')
+    this.#leftToRegistry.set(keyOf(name), isOpen ? undefined : hasProbeFailed)
+    if (!isOpen || isException) grants.pullDeclined(name)
+    for (const image of isOpen ? this.#held(name) : []) {
+      if (!isException) grants.pullGranted(image)
+      // CRI also names the pulled image by its digest.
+      this.#leftToRegistry.delete(keyOf(byDigest(name, image.digest)))
+    }
+    return isOpen
+  }
+
+  /** Like `isOpen`, but records no pull. */
+  async decide(name: ManifestName): Promise<PullDecision> {
+    const settings = this.#options.settings()
+    const known =
+      this.#mode === 'credentials' ? await this.#decideByGrants(name) : imageAccess(settings, name)
+    const needsProbe = !known.isOpen && (this.#mode === 'auto' || settings.public?.duringOutage)
+    return needsProbe ? this.#decideByProbe(name) : known
+  }
+
+  /** Updates the facts about an image without a request to its registry. Never rejects. */
+  async refresh(name: ManifestName, images = this.#held(name)): Promise<void> {
+    await Promise.all([this.#readHosts(name.registry), this.#learn(images, 'holders')])
+  }
+
+  async #decideByGrants(name: ManifestName): Promise<ImageAccess> {
+    const known = this.accessOfName(name)
+    // The hosts may have changed since a registry counted as air-gapped.
+    if (known.isOpen && known.reason !== 'air-gapped') return known
+    await this.#readHosts(name.registry)
+    if (!this.#options.catalog.carriesGrants() || known.reason === 'air-gapped')
+      await upTo(importWaitMs, this.#learn(this.#held(name), 'holders'))
+    return this.accessOfName(name)
+  }
+
+  /** Evidence arrives and tags move during the waits, so every test reads the current state. */
+  async #decideByProbe(name: ManifestName): Promise<PullDecision> {
+    const exceptions = this.#options.settings().public
+    const startedMs = performance.now()
+    const endMs = startedMs + decisionMs
+    const unknown = this.#imagesOf(name).filter((image) => !this.accessOf(image).isOpen)
+    const learning = this.#learn(unknown, 'holders')
+    const importReports = upTo(importWaitMs, learning)
+    await upTo(holdersHeadStartMs, learning)
+    if (this.accessOfName(name).reason === 'public-import') return this.accessOfName(name)
+
+    const needsCurrent = exceptions?.duringOutage === true
+    const held = this.#imagesOf(name).map(({ digest }) => digest)
+    const probing = this.#probes.probe(this.#rootOf(name), { held, learning, needsCurrent })
+    const early = await upTo(startedMs + registryHeadStartMs - performance.now(), probing)
+    const queried = early === undefined || early.result === 'unknown' ? this.#imagesOf(name) : []
+    const [first] = queried
+    const needsOutage = needsCurrent && first !== undefined && !this.accessOfName(name, 'obstructed').isOpen
+    const outage = needsOutage ? this.#witnesses.confirm(first, endMs - performance.now()) : undefined
+    const peerQuery = this.#learn(queried, 'cluster', 'outage')
+    const peerEvidence = upTo(peerEvidenceWaitMs, peerQuery)
+    const { result, cause, problem } = await probing
+    if (result !== 'unknown') {
+      const state = result === 'given' ? 'serves' : result === 'no-upstream' ? undefined : 'withholds'
+      const mayBeImport = exceptions?.imports && !this.#options.catalog.carriesGrants()
+      if (mayBeImport && !this.accessOfName(name, state).isOpen) await importReports
+      return this.accessOfName(name, state)
+    }
+    await peerEvidence
+    if (!this.accessOfName(name, 'down').isOpen) await upTo(endMs - performance.now(), peerQuery)
+    const checked = await outage
+    const state = cause === 'rate-limit' ? cause : checked === 'down' ? checked : 'obstructed'
+    const access = this.accessOfName(name, state)
+    if (first !== undefined && (access.reason === 'unverified' || checked === 'up-for-peer'))
+      this.unverified.add(first, problem)
+    if (access.isOpen && access.reason === 'air-gapped') this.#noteAirGap(name.registry)
+    return { hasProbeFailed: true, ...access }
+  }
+
+  /** Queries the registry about a local image, and reports the registry if the image remains without a verdict. */
+  async verify(image: HeldImage): Promise<ImageProbe> {
+    const probe = await this.#probes.verify(image, { held: [image.digest], isPatient: true })
+    const isAffected = probe.cause === 'obstructed' || this.accessOf(image).reason === 'unverified'
+    if (probe.result === 'unknown' && isAffected) this.unverified.add(image, probe.problem)
+    return probe
+  }
+
+  /** Call when containerd has pulled an image. If the mirror had declined the pull, containerd has reached the registry. */
+  async pulled(image: HeldImage): Promise<void> {
+    if (!this.#leftToRegistry.delete(keyOf(image))) return
+    const { result, cause, problem } = await this.#probes.verify(image, { held: [image.digest] })
+    // The embedded mirror may have served the pull instead of the registry.
+    const isProof = this.#options.settings().hasEmbeddedMirror?.(image.registry) !== true
+    if (result === 'unknown' && cause !== 'rate-limit') this.unverified.add(image, problem, isProof)
+  }
+
+  /** Probes one unverified registry again, if any is due. Never rejects. */
+  async recheckUnverified(): Promise<void> {
+    const name = this.unverified.takeDue()
+    if (name !== undefined)
+      await this.#probes.verify(name, { held: heldDigests(this.#options.catalog, name) })
+  }
+
+  /** Responds to a peer's query. */
+  async report(query: EvidenceQuery): Promise<EvidenceReport> {
+    const { registry, digest, purpose } = query
+    // A verdict must not be passed on after its endpoint was removed.
+    if (digest !== undefined && this.#options.evidence.verdict(byDigest(query, digest))?.isPublic)
+      await this.#options.endpoints.refresh(registry)
+    // The peer has failed to reach the registry, and is about to request the layers.
+    if (
+      purpose !== 'read' &&
+      digest !== undefined &&
+      this.accessOf({ ...query, digest }).reason === 'air-gapped'
+    )
+      this.#noteAirGap(registry)
+    if (purpose !== 'recheck' || heldDigests(this.#options.catalog, query).length === 0)
+      return this.peers.report(query)
+    const state = this.unverified.isUpForContainerd(registry)
+      ? 'up'
+      : await this.#witnesses.check(query, { isForPeer: true })
+    return { ...this.peers.report(query), isRegistryUp: state === 'up', isRegistryDown: state === 'down' }
+  }
+
+  get #mode() {
+    return modeOf(this.#options.settings())
+  }
+
+  async #readHosts(registry: string): Promise<void> {
+    const hosts = await this.#options.client.allHostsOf(registry).catch(() => undefined)
+    this.#hosts.set(registry, hosts === undefined ? 'unknown' : hosts.length === 0 ? 'none' : undefined)
+  }
+
+  #learn(images: readonly HeldImage[], audience: Audience, purpose?: EvidenceQuery['purpose']) {
+    const some = images.slice(0, maxBackgroundRequests)
+    return Promise.all(some.map((image) => this.peers.learn(image, audience, purpose)))
+  }
+
+  /** The whole repository may have become private. The holders' evidence shows which refusals are news to them. */
+  async #recheckTags({ registry, repository }: ManifestName): Promise<void> {
+    const key = `${registry}/${repository}`
+    if (this.#rechecking.has(key)) return
+    this.#rechecking.add(key)
+    for (const image of this.#tagged(registry, repository).slice(0, maxRecheckedTags)) {
+      await this.peers.learn(image, 'holders')
+      if (this.accessOf(image).reason !== 'public') continue
+      if (!isDecisive(await this.#probes.verify(image, { held: [image.digest] }))) break
+    }
+    this.#rechecking.delete(key)
+  }
+
+  #tagged(registry: string, repository: string): HeldImage[] {
+    return this.#options.catalog
+      .tags(registry, repository)
+      .flatMap((reference) => this.#held({ registry, repository, reference }))
+  }
+
+  #probeInBackground(name: ManifestName): void {
+    const held = heldDigests(this.#options.catalog, name)
+    const isImport = held.some((digest) => this.#options.grants.of(byDigest(name, digest)).importProof)
+    if (!isImport && this.#probes.runningCount < maxBackgroundRequests)
+      void this.#probes.probe(name, { held })
+  }
+
+  #noteAirGap(registry: string): void {
+    if (this.#airGapped.has(registry)) return
+    this.#airGapped.set(registry, true)
+    this.#options.log.warn(
+      { registry },
+      'a registry has never responded: any pod can pull its imported images',
+    )
+  }
+
+  /** Under `credentials`, a layer must not resolve as an image: it could be a manifest that the registry has never validated. */
+  #rootOf(name: ManifestName): ManifestName {
+    return this.#mode === 'credentials' ? name : this.peers.imageOf(name)
+  }
+
+  #imagesOf(name: ManifestName): HeldImage[] {
+    return this.#held(this.#rootOf(name))
+  }
+
+  #held(name: ManifestName): HeldImage[] {
+    return heldDigests(this.#options.catalog, name).map((digest) => ({ ...name, digest }))
+  }
+}

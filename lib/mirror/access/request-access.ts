@@ -1,0 +1,164 @@
+import type { CatalogService } from '../../base/core/cluster.ts'
+import type { BlobName, LookupQuery } from '../../base/core/lookup.ts'
+import type { AccessSettings } from '../../base/core/settings.ts'
+import type { OpenImages } from './open-images.ts'
+import { type ManifestStore, PulledManifests } from './pulled-manifests.ts'
+import { type BlobFacts, blobAccess, mayShareLayers } from './rules/blob-access.ts'
+import { imageAccess, isGuarded, isListedPrivate, modeOf, type RepositoryName } from './rules/image-access.ts'
+import { byDigest, type ManifestName } from './verdict.ts'
+
+export interface RequestAccessOptions extends ManifestStore {
+  readonly catalog: Pick<CatalogService, 'hasLocal' | 'localOrigin'>
+  readonly settings: () => AccessSettings
+  /** The original repositories that a rewritten name may stand for. */
+  readonly originalsOf: (registry: string, asked: string) => readonly string[]
+  readonly images: Pick<OpenImages, 'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf'>
+  /** Whether a live node has imported the image under this repository, or this node is importing it. */
+  readonly isImport: (image: BlobName) => boolean
+  /** Adopts the refusals of holders that run 0.7.0 or earlier, which do not announce them. Never rejects. */
+  readonly askOlderHolders?: (name: ManifestName) => Promise<void>
+}
+
+/**
+ * Applies the access rules to requests. Containerd begins every pull with `HEAD manifests/…`. For a private image, the mirror
+ * declines that request, so containerd sends it to the registry with the pod's credentials. It then fetches the content from the
+ * mirror by digest, without credentials.
+ */
+export class RequestAccess {
+  readonly #options: RequestAccessOptions
+  readonly #manifests: PulledManifests
+
+  constructor(options: RequestAccessOptions) {
+    this.#options = options
+    this.#manifests = new PulledManifests(options)
+  }
+
+  /** Can the registry have private images? */
+  guards(registry: string): boolean {
+    return isGuarded(this.#options.settings(), registry)
+  }
+
+  isListed(name: RepositoryName): boolean {
+    return isListedPrivate(this.#options.settings(), name)
+  }
+
+  /** Returns why a local client's request is declined, or undefined if it may be served. */
+  async refusal(
+    registry: string,
+    query: LookupQuery,
+    builds?: ManifestName['builds'],
+  ): Promise<string | undefined> {
+    const { target, fromPeer, exact = false, head = false, anonymous = false } = query
+    const asksFirst = !fromPeer && !exact && (head || target.kind === 'tag')
+    if (!(asksFirst || anonymous)) return undefined
+    const { settings, askOlderHolders } = this.#options
+    if (!this.guards(registry) && modeOf(settings()) !== 'list') {
+      const reference = target.kind === 'tag' ? target.tag : target.digest
+      await Promise.all(
+        this.#options
+          .originalsOf(registry, target.repository)
+          .map((repository) => askOlderHolders?.({ registry, repository, reference })),
+      )
+    }
+    if (!this.guards(registry)) return undefined
+    if (await this.#isOpen(registry, query, builds)) return undefined
+    const name = `${registry}/${target.repository}`
+    return asksFirst
+      ? `${name} may be private, so ${registry} must authorize the pull`
+      : `${name} is private, and the client presented no certificate`
+  }
+
+  async #isOpen(
+    registry: string,
+    { target, anonymous = false }: LookupQuery,
+    builds: ManifestName['builds'],
+  ): Promise<boolean> {
+    const { images, settings, originalsOf } = this.#options
+    const reference = target.kind === 'tag' ? target.tag : target.digest
+    const isOpen = async (repository: string) => {
+      const name = { registry, repository, reference, ...(builds && { builds }) }
+      if (imageAccess(settings(), name).isOpen) return true
+      return anonymous ? images.isOpenToAnyClient(name) : images.isOpen(name)
+    }
+    const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))
+    return results.length > 0 && results.every(Boolean)
+  }
+
+  /**
+   * Whether the client is pulling a private image that has the requested blob as an ordinary layer. A peer has checked that itself.
+   * Call this for every request that is not declined, because it also notes the manifests.
+   */
+  async isListedLayer(registry: string, query: LookupQuery): Promise<boolean> {
+    const { target, fromPeer, head, claim, anonymous = false } = query
+    if (fromPeer) return query.isListedLayer === true
+    if (target.kind !== 'digest' || head) return false
+    const blob = { registry, repository: target.repository, digest: target.digest }
+    if (!mayShareLayers(this.#options.settings(), this.#requestOf(blob, anonymous))) return false
+    if (!claim?.isManifest) return this.#manifests.listsLayer(blob)
+    this.#manifests.requested(blob)
+    return false
+  }
+
+  /**
+   * May stored or partly downloaded content be served under this name?
+   * @param spooledFrom the repository for which this node has read the blob ahead
+   */
+  canServe(
+    blob: BlobName,
+    { isListedLayer = false, anonymous = false }: Pick<LookupQuery, 'isListedLayer' | 'anonymous'> = {},
+    spooledFrom?: RepositoryName,
+  ): boolean {
+    const settings = this.#options.settings()
+    // Without private images, the facts are not worth collecting for every request.
+    if (!settings.private?.length) return true
+    const request = { isListedLayer, ...this.#requestOf(blob, anonymous) }
+    return blobAccess(settings, request, this.#factsOf(blob, spooledFrom)).isAllowed
+  }
+
+  /** A name that is ambiguous after rewrites counts as private. */
+  isPrivate(registry: string, asked: string): boolean {
+    const { images, settings, originalsOf } = this.#options
+    if (!this.guards(registry)) return false
+    const isOpen = (repository: string) =>
+      imageAccess(settings(), { registry, repository }).isOpen ||
+      images.isOpenRepository(registry, repository)
+    const originals = originalsOf(registry, asked)
+    return originals.length === 0 || !originals.every(isOpen)
+  }
+
+  #requestOf({ registry, repository }: BlobName, isAnonymous: boolean) {
+    return { registry, repository, originals: this.#options.originalsOf(registry, repository), isAnonymous }
+  }
+
+  #factsOf({ registry, digest }: BlobName, spooledFrom: RepositoryName | undefined): BlobFacts {
+    const { catalog, images, isImport, originalsOf } = this.#options
+    const manifests = this.#manifests
+    const { labelled, heldIn, roles, requestedFrom } = catalog.localOrigin(registry, digest)
+    // A name alone confers nothing: root may tag a private image, and an index may list another repository's manifest.
+    const owned = heldIn.filter((image) => image.isSource || isImport(image))
+    // A spool narrows the audience, but cannot vouch for a download of unknown source.
+    const sources =
+      spooledFrom && (requestedFrom.length > 0 || !this.guards(registry))
+        ? [...requestedFrom, spooledFrom]
+        : requestedFrom
+    return {
+      isStored: catalog.hasLocal(registry, digest),
+      heldUnder: [...new Set([...labelled, ...owned.map(({ repository }) => repository)])],
+      requestedFrom: sources.map((source) => ({
+        ...source,
+        originals: originalsOf(source.registry, source.repository),
+        isPublicPull: manifests.isInPublicPull({ ...source, digest }),
+      })),
+      // Most requests name one of those repositories, and never need these two facts.
+      get isInOpenImage() {
+        const itself = labelled.map((repository) => ({ registry, repository, digest }))
+        if (itself.some((blob) => manifests.isInPublicPull(blob))) return true
+        return [...owned, ...itself].some((image) => images.accessOf(byDigest(image, image.digest)).isOpen)
+      },
+      get isLayer() {
+        const all = [...roles, ...manifests.rolesOf(registry, digest)]
+        return all.length > 0 && !all.includes('other')
+      },
+    }
+  }
+}

@@ -1,0 +1,160 @@
+// The only rule for "may this image be pulled without its registry's consent?". Serving, `images`, `explain`, `check` and `spread` all call it.
+
+import { isUnderPrefix } from '../../../base/core/prefixes.ts'
+import type { AccessSettings } from '../../../base/core/settings.ts'
+
+export interface RepositoryName {
+  readonly registry: string
+  readonly repository: string
+}
+
+/**
+ * From the strongest to the weakest. `built`: a node holds a build that it has not pushed. `presumed`: an earlier release recorded the
+ * import, and may have mistaken a pulled or pushed image for one.
+ */
+export const importProofs = ['confirmed', 'built', 'presumed'] as const
+export type ImportProof = (typeof importProofs)[number]
+
+/**
+ * The registry's present response about an image. `withholds` is any response that does not serve it. `down` is an outage for every
+ * client, whereas `obstructed` may concern only Starling or this node.
+ */
+export type RegistryState = 'serves' | 'withholds' | 'down' | 'rate-limit' | 'obstructed'
+
+/** The known facts about one manifest under one repository. An absent fact never opens an image. */
+export interface ImageFacts {
+  readonly importProof?: ImportProof | undefined
+  /** A live holder has recorded that the registry served the manifest anonymously. */
+  readonly wasServed?: boolean
+  /** The registry's latest response to an anonymous request. */
+  readonly verdict?: { readonly isPublic: boolean; readonly isVerified: boolean } | undefined
+  /** Containerd has no host for the registry, or Starling cannot read the hosts. */
+  readonly hosts?: 'none' | 'unknown' | undefined
+  readonly hasNeverResponded?: boolean
+  /** A request to a registry that has never responded has failed. */
+  readonly isAbsent?: boolean
+  /** Containerd has completed a pull from the registry since Starling lost contact. */
+  readonly isUpForContainerd?: boolean
+  /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
+  readonly podRecords?: readonly boolean[] | undefined
+  /** Containerd's own result or an operator establishes the outage, so Starling's view of the registry does not matter. */
+  readonly isOutageProven?: boolean
+  /** Absent if the registry was not queried for this decision. */
+  readonly registryState?: RegistryState | undefined
+}
+
+export type ImageReason =
+  | 'unrestricted'
+  | 'public-repository'
+  | 'public-import'
+  | 'public'
+  | 'air-gapped'
+  | 'public-during-outage'
+  | 'namespaces'
+  | 'private'
+  | 'import-not-shared'
+  | 'unverified'
+  | 'hosts-unknown'
+
+export interface ImageAccess {
+  /** Any pod may pull the image, or with the reason `namespaces` those of `podRecords`. Otherwise the registry must authorize the pull. */
+  readonly isOpen: boolean
+  readonly reason: ImageReason
+}
+
+export type AccessMode = 'list' | 'auto' | 'credentials'
+
+/** The default is an empty list. */
+export function modeOf(settings: AccessSettings): AccessMode {
+  return settings.private === 'auto' ? (settings.privateMode ?? 'auto') : 'list'
+}
+
+/** Whether a registry can have private images. One that has withheld an image keeps them, even if all its endpoints are removed. */
+export function isGuarded(settings: AccessSettings, registry: string): boolean {
+  const { private: names = [], hasNoUpstream, hasWithheld } = settings
+  if (names === 'auto') return hasNoUpstream?.(registry) !== true || hasWithheld?.(registry) === true
+  return names.some((name) => `${name}/`.startsWith(`${registry}/`))
+}
+
+const open = (reason: ImageReason, isOpen = true): ImageAccess => ({ isOpen, reason })
+const closed = (reason: ImageReason): ImageAccess => ({ isOpen: false, reason })
+
+/** Decides whether an image may be pulled. Without facts, the result holds for every image of the repository, and for any pod. */
+export function imageAccess(
+  settings: AccessSettings,
+  name: RepositoryName,
+  facts: ImageFacts = {},
+): ImageAccess {
+  const access = forAnyPod(settings, name, facts)
+  return !access.isOpen && settings.public?.outageNamespaces && isRunByNamespaces(facts)
+    ? open('namespaces')
+    : access
+}
+
+/** A registry that only Starling cannot reach may have refused the pod's secret. */
+function isRunByNamespaces(facts: ImageFacts): boolean {
+  const { podRecords = [], registryState, hosts, hasNeverResponded = true, isUpForContainerd } = facts
+  const isOutage = registryState === 'down' && hosts === undefined && !hasNeverResponded && !isUpForContainerd
+  return (isOutage || facts.isOutageProven === true) && podRecords.length > 0 && podRecords.every(Boolean)
+}
+
+function forAnyPod(
+  settings: AccessSettings,
+  { registry, repository }: RepositoryName,
+  facts: ImageFacts,
+): ImageAccess {
+  const { private: names = [], public: exceptions } = settings
+  const isDeclared = isUnderPrefix(exceptions?.repositories ?? [], registry, repository)
+  if (names !== 'auto') {
+    if (isDeclared || !isUnderPrefix(names, registry, repository)) return open('unrestricted')
+    return exceptions?.duringOutage ? duringOutage(facts) : closed('private')
+  }
+  if (!isGuarded(settings, registry)) return open('unrestricted')
+  if (isDeclared) return open('public-repository')
+  const sharesImports = exceptions?.imports === true
+  const isImport = facts.importProof === 'confirmed' || facts.importProof === 'built'
+  if (isImport && sharesImports) return open('public-import')
+  const isAirGap = facts.hosts === 'none' && settings.hasWithheld?.(registry) !== true
+  const proven =
+    modeOf(settings) === 'auto' ? byLatestResponse(facts, isAirGap) : byGrant(facts, isAirGap, sharesImports)
+  if (proven !== undefined) return proven
+  if (facts.verdict !== undefined && exceptions?.duringOutage) return duringOutage(facts)
+  if (facts.importProof !== undefined && !sharesImports) return closed('import-not-shared')
+  return closed(facts.verdict === undefined ? 'unverified' : 'private')
+}
+
+/** Whether the operator's list makes a repository private. In the other modes, the registry's responses decide. */
+export function isListedPrivate(settings: AccessSettings, name: RepositoryName): boolean {
+  return modeOf(settings) === 'list' && !imageAccess(settings, name).isOpen
+}
+
+/** `private: credentials`, the kubelet's rule (KEP-2535). The registry's present state makes no difference. */
+function byGrant(facts: ImageFacts, isAirGap: boolean, sharesImports: boolean): ImageAccess | undefined {
+  if (facts.wasServed) return open('public')
+  if (isAirGap || (sharesImports && isAirGappedImport(facts))) return open('air-gapped')
+  return facts.hosts === 'unknown' ? closed('hosts-unknown') : undefined
+}
+
+/** `private: auto`. */
+function byLatestResponse(facts: ImageFacts, isAirGap: boolean): ImageAccess | undefined {
+  const { hosts, verdict, registryState } = facts
+  // Starling could never learn that its evidence is outdated.
+  if (hosts === 'unknown') return closed('hosts-unknown')
+  // Weak evidence counts only in a failure that no pod can provoke, which excludes a rate limit.
+  const holds = (isStrong = false) =>
+    isStrong ? registryState !== 'withholds' : registryState === 'down' || registryState === 'obstructed'
+  if (verdict?.isPublic) return open('public', holds(verdict.isVerified || hosts === 'none'))
+  if (isAirGap) return open('air-gapped')
+  return isAirGappedImport(facts) ? open('air-gapped', holds(facts.isAbsent)) : undefined
+}
+
+function isAirGappedImport({ importProof, verdict, hasNeverResponded = false }: ImageFacts): boolean {
+  return importProof !== undefined && verdict === undefined && hasNeverResponded
+}
+
+function duringOutage({ hosts, verdict, isUpForContainerd, registryState }: ImageFacts): ImageAccess {
+  if (hosts === 'unknown') return closed('hosts-unknown')
+  // A verdict shows that Starling could reach the registry since the image appeared.
+  if (verdict === undefined || isUpForContainerd) return closed('unverified')
+  return open('public-during-outage', registryState === 'down')
+}

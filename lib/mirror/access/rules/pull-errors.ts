@@ -1,0 +1,50 @@
+// Reads containerd's error from a pod's status. It is the only sign of a registry that fails after it has accepted the pod's secret.
+
+import { type PodFacts, userIdOf } from '../../../base/core/pods.ts'
+import { isSameName, mentions, type PulledName } from './pulling-pods.ts'
+
+const maxMessageLength = 4_096
+/** The other statuses from 500 concern the client or its rate. */
+const serverErrors = /^(?:50[0234]|52[0-7]|530)$/
+
+/**
+ * A pod's author controls the image's name, and the responses of any other registry that the pod has named before. So the pattern
+ * covers the message from its start, and no free text precedes the status. The last alternative is that of containerd 1.6.
+ */
+const failedResolution = new RegExp(
+  [
+    '^(?:Back-off pulling image "[^"\\s]+": ErrImagePull: )?(?:rpc error: code = \\w+ desc = )?',
+    'failed to pull and unpack image "(?<image>[^"\\s]+)": (?:rpc error: code = \\w+ desc = )?',
+    'failed to resolve (?:image|reference "[^"\\s]+"): ',
+    '(?:unexpected status from HEAD request to (?<url>\\S+)|pulling from host (?<host>\\S+) failed with status code \\[manifests \\S+\\])',
+    ': (?<status>\\d{3})(?: [\\w ]*)?$',
+  ].join(''),
+)
+
+/** @param manifestUrl the image's manifest at the registry's last host. A cache's error does not show what the registry responds. */
+export function isServerError(message: string, name: PulledName, manifestUrl: URL): boolean {
+  const parts = message.length > maxMessageLength ? undefined : failedResolution.exec(message)?.groups
+  if (parts === undefined || !serverErrors.test(parts.status ?? '')) return false
+  const url = URL.parse(parts.url ?? `${manifestUrl.protocol}//${parts.host}${manifestUrl.pathname}`)
+  const isRegistry = url?.host === manifestUrl.host && url.pathname === manifestUrl.pathname
+  return isRegistry && isSameName(parts.image ?? '', name) === true
+}
+
+/**
+ * The waiting pods for which the registry is not known to fail, although it does for another. A pod without an error counts like its
+ * siblings, which have the same secrets. Undefined if no pod reports a server error.
+ */
+export function podsWithoutServerError(
+  waiting: readonly PodFacts[],
+  name: PulledName,
+  manifestUrl: URL,
+): PodFacts[] | undefined {
+  const failing = waiting.filter((pod) =>
+    pod.pullErrors.some((text) => isServerError(text, name, manifestUrl)),
+  )
+  const users = new Set(failing.map(userIdOf))
+  const isCovered = (pod: PodFacts) =>
+    failing.includes(pod) ||
+    (users.has(userIdOf(pod)) && !pod.pullErrors.some((text) => mentions(text, name)))
+  return failing.length === 0 ? undefined : waiting.filter((pod) => !isCovered(pod))
+}

@@ -1,0 +1,42 @@
+import type { PodFacts } from '../../../base/core/pods.ts'
+import { tryParseReference } from '../../../base/core/reference.ts'
+import type { RepositoryName } from './image-access.ts'
+
+/** A tag or a digest in a repository. */
+export type PulledName = RepositoryName & { readonly reference: string }
+
+/** Whether an image, as a pod or containerd spells it, is the pulled one. Undefined if Starling cannot parse it. */
+export function isSameName(image: string, name: PulledName): boolean | undefined {
+  const parsed = tryParseReference(image)
+  if (parsed === undefined) return undefined
+  const { registry, repository, digest, tag = 'latest' } = parsed
+  return registry === name.registry && repository === name.repository && (digest ?? tag) === name.reference
+}
+
+/** Whether a text contains the repository in any of its spellings. */
+export const mentions = (text: string, { repository }: RepositoryName): boolean =>
+  text.includes(repository.replace(/^library\//, ''))
+
+/**
+ * The pods on whose behalf containerd may be pulling a tag or digest. Its request names none, and their status lags, so each pod that is
+ * `naming` it needs a record. A pod that hides its pull, by changing its image, must not benefit from another that only runs, so one
+ * must also be `waiting`.
+ */
+export function pullingPods(
+  pods: readonly PodFacts[],
+  name: PulledName,
+): Record<'naming' | 'waiting', PodFacts[]> {
+  // Containerd may accept a spelling that Starling does not.
+  const isRequested = (image: PodFacts['images'][number]) =>
+    isSameName(image.name, name) ?? mentions(image.name, name)
+  const naming = pods.filter(({ isFinished, images }) => !isFinished && images.some(isRequested))
+  const waiting = naming.filter(({ images }) => images.some((image) => image.isAwaited && isRequested(image)))
+  return { naming, waiting }
+}
+
+/** Whether the pull has already failed for every waiting pod. */
+export function isRetry(waiting: readonly PodFacts[], name: PulledName): boolean {
+  const hasFailed = ({ images }: PodFacts) =>
+    images.some((image) => image.hasFailed && isSameName(image.name, name))
+  return waiting.length > 0 && waiting.every(hasFailed)
+}

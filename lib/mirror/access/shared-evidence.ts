@@ -1,0 +1,155 @@
+import type { CatalogService } from '../../base/core/cluster.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import type { AccessSettings } from '../../base/core/settings.ts'
+import type { Endpoints } from './endpoints.ts'
+import type { Evidence } from './evidence.ts'
+import type { Grants } from './grants.ts'
+import type { EvidenceQuery, EvidenceReport, ReportedVerdict } from './messages.ts'
+import { modeOf } from './rules/image-access.ts'
+import { isProvisional } from './rules/verdict-basis.ts'
+import {
+  type AccessVerdict,
+  byDigest,
+  type HeldImage,
+  keyOf,
+  type ManifestName,
+  supersedes,
+} from './verdict.ts'
+
+const maxParts = 4_096
+/** How long `private: auto` uses a public verdict from an endpoint that this node lacks. */
+const borrowMs = 60_000
+
+/**
+ * `holders` know how they obtained an image. `cluster` adds other members, which may have a newer verdict. The `leader` is the holder
+ * that queries the registry for all holders.
+ */
+export type Audience = 'holders' | 'cluster' | 'leader'
+
+export interface SharedEvidenceOptions {
+  /** Sends a query, and returns one promise for each recipient. */
+  readonly askPeers: (
+    query: EvidenceQuery & HeldImage,
+    audience: Audience,
+  ) => readonly Promise<EvidenceReport>[]
+  readonly catalog: Pick<CatalogService, 'localAncestors'>
+  readonly endpoints: Pick<Endpoints, 'refresh' | 'stateOf' | 'probeImage'>
+  readonly evidence: Evidence
+  readonly grants: Grants
+  readonly settings: () => AccessSettings
+  readonly clock: Clock
+}
+
+/** Exchanges evidence with peers, and maps layers and platform manifests to the image that has the evidence. */
+export class SharedEvidence {
+  readonly #options: SharedEvidenceOptions
+  /** The images that holders have reported for parts, by `keyOf`. */
+  readonly #imageOfPart = createLru<string, Digest>(maxParts)
+
+  constructor(options: SharedEvidenceOptions) {
+    this.#options = options
+  }
+
+  /** Returns the public or imported image that contains a digest, or else the name itself. */
+  imageOf(name: ManifestName): ManifestName {
+    const { catalog, evidence, grants } = this.#options
+    if (!isDigest(name.reference)) return name
+    const own = evidence.verdict(name)
+    // Only a manifest is served or refused in its own right. A 404 is also the response for a layer.
+    if (own?.source !== undefined) return name
+    const images = [...catalog.localAncestors(name.reference), this.#imageOfPart.get(keyOf(name)) ?? []]
+      .flat()
+      .map((digest) => byDigest(name, digest))
+    return (
+      images.find((image) => evidence.verdict(image)?.isPublic) ??
+      images.find((image) => Object.values(grants.of(image)).some(Boolean)) ??
+      name
+    )
+  }
+
+  /**
+   * Adopts each peer's evidence as it arrives. Never rejects.
+   * @returns the number of recipients
+   */
+  async learn(
+    image: HeldImage,
+    audience: Audience,
+    purpose: EvidenceQuery['purpose'] = 'read',
+    onReport?: (report: EvidenceReport) => void,
+  ): Promise<number> {
+    const askedMs = this.#options.clock.wallMs()
+    let refreshing: Promise<void> | undefined
+    const reports = this.#options.askPeers({ ...image, purpose }, audience).map(async (pending) => {
+      const report = await pending
+      if (report.verdict?.isPublic || report.tagVerdict?.isPublic) {
+        refreshing ??= this.#options.endpoints.refresh(image.registry)
+        await refreshing
+      }
+      // The recipient of a refusal only repeats it.
+      if (purpose !== 'withdraw') this.#adopt(image, report, askedMs)
+      onReport?.(report)
+    })
+    return (await Promise.allSettled(reports)).length
+  }
+
+  /** Reports this node's evidence, after recording a refusal that the query announces. */
+  report(query: EvidenceQuery): EvidenceReport {
+    const { evidence, grants, settings, clock } = this.#options
+    const { registry, digest, reference } = query
+    const wasReached = evidence.wasReached(registry)
+    if (digest === undefined) return { wasReached }
+    if (query.purpose === 'withdraw')
+      grants.record(query, { isPublic: false, isVerified: true, atMs: clock.wallMs() })
+    const reported = (name: ManifestName): ReportedVerdict | undefined => {
+      const known = evidence.verdict(name)
+      if (known === undefined || known.standing === 'borrowed') return undefined
+      const ageMs = Math.max(0, Math.ceil(clock.wallMs() - known.atMs))
+      // Another holder must find out for itself, or one blocked node would keep an image from its grant.
+      const mayBeOwn = known.isForbidden === true && modeOf(settings()) === 'credentials'
+      if (mayBeOwn) return { isPublic: false, isVerified: false, ageMs }
+      return { ...known, ageMs, source: isProvisional(known) ? undefined : known.source }
+    }
+    const isTag = reference !== '' && !isDigest(reference)
+    const root = isTag ? digest : (this.imageOf(byDigest(query, digest)).reference as Digest)
+    return {
+      wasReached,
+      importProof: grants.own(byDigest(query, root)).importProof,
+      verdict: reported(byDigest(query, root)),
+      tagVerdict: isTag ? reported(query) : undefined,
+      // Version 0.4.0 and earlier accept only 64 bytes.
+      partOf: root === digest || reference === '' ? undefined : root,
+    }
+  }
+
+  #adopt(image: HeldImage, report: EvidenceReport, askedMs: number): void {
+    const { evidence, grants } = this.#options
+    const { wasReached, importProof, partOf } = report
+    const digest = partOf ?? image.digest
+    if (partOf !== undefined) this.#imageOfPart.set(keyOf(image), partOf)
+    if (wasReached) evidence.addReached(image.registry)
+    const wasServed = report.verdict?.isPublic === true && report.verdict.isVerified
+    grants.reported(byDigest(image, digest), { importProof, wasServed })
+    // Ages count from before the request, so that passing a verdict around never makes it newer.
+    const merge = (name: ManifestName, { ageMs, ...reported }: ReportedVerdict) =>
+      this.#merge(name, { ...reported, atMs: askedMs - ageMs })
+    if (report.verdict !== undefined) merge(byDigest(image, digest), report.verdict)
+    if (report.tagVerdict !== undefined) merge(image, report.tagVerdict)
+  }
+
+  /** A public verdict becomes this node's own only if it has the same endpoint, and so notices the end of the basis. */
+  #merge(name: ManifestName, verdict: AccessVerdict): void {
+    const { endpoints, evidence, grants, settings, clock } = this.#options
+    const known = evidence.verdict(name)
+    const isFinal = modeOf(settings()) === 'credentials'
+    const isNewer = supersedes(verdict, known)
+    if (!verdict.isPublic) {
+      // Only this node's own request ends a provisional grant.
+      if (isNewer && !grants.isProvisional(name)) grants.record(name, verdict)
+    } else if (endpoints.stateOf(name.registry, verdict.source) === 'shared') {
+      if (isNewer || (verdict.isVerified && (isFinal || isProvisional(known)))) grants.record(name, verdict)
+    } else if (!isFinal && (known?.standing === 'borrowed' || (isNewer && !known?.isPublic)))
+      grants.record(name, { ...verdict, standing: 'borrowed', untilMs: clock.monotonicMs() + borrowMs })
+  }
+}

@@ -1,0 +1,55 @@
+import { headStartMs } from '../../adapters/upstream/tag-check.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import type { TagCheck } from '../../base/core/tag-check.ts'
+import { within } from '../../base/system/within.ts'
+import type { HeldImage } from './verdict.ts'
+
+/** As long as Starling tracks a silent host without a pull. */
+const confirmedMs = 600_000
+const maxRegistries = 1_024
+
+export interface SilentRegistriesOptions {
+  /** Requests an image up to the registry's login. Never rejects. */
+  readonly check: (image: HeldImage) => Promise<TagCheck>
+  /** Whether the registry is down for this node and its peers. Never rejects. */
+  readonly confirmOutage: (image: HeldImage) => Promise<boolean>
+  /** Whether containerd has received the page that a check has found. */
+  readonly hasPage: (registry: string, check: TagCheck) => boolean
+  readonly clock: Clock
+}
+
+/** Finds the outages from which containerd returns to the mirror late or never: silence, and a page in place of the manifest. */
+export class SilentRegistries {
+  readonly #options: SilentRegistriesOptions
+  /** When peers have last confirmed a registry's silence. */
+  readonly #confirmedAtMs = createLru<string, number>(maxRegistries)
+
+  constructor(options: SilentRegistriesOptions) {
+    this.#options = options
+  }
+
+  /** Waits for one response of a working registry, and otherwise for up to eight seconds. Never rejects. */
+  async find(image: HeldImage): Promise<'silent' | 'page' | undefined> {
+    const { check, hasPage } = this.#options
+    const checking = check(image)
+    const isSilent = checking.then((result) => 'isSilent' in result)
+    const mayBeSilent = await within(headStartMs, isSilent).catch(() => true)
+    const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
+    if ((await Promise.race(outcomes)) && (await Promise.all(outcomes)).every(Boolean)) return 'silent'
+    this.#confirmedAtMs.delete(image.registry)
+    const result = await Promise.race([checking, undefined])
+    return result !== undefined && hasPage(image.registry, result) ? 'page' : undefined
+  }
+
+  /** Peers take seconds to confirm silence, so a pull relies on their last response and renews it for the next one. */
+  async #isConfirmed(image: HeldImage): Promise<boolean> {
+    const { confirmOutage, clock } = this.#options
+    const lastMs = this.#confirmedAtMs.get(image.registry) ?? Number.NEGATIVE_INFINITY
+    const confirming = confirmOutage(image).then((isDown) => {
+      this.#confirmedAtMs.set(image.registry, isDown ? clock.monotonicMs() : undefined)
+      return isDown
+    })
+    return clock.monotonicMs() - lastMs < confirmedMs || confirming
+  }
+}

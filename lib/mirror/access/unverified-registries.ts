@@ -1,0 +1,80 @@
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import type { Evidence } from './evidence.ts'
+import type { ManifestName } from './verdict.ts'
+
+const maxRegistries = 1_024
+/** A registry is reported for this long after the last affected image, unless containerd has reached it. */
+const reportMs = 3_600_000
+const recheckMs = 60_000
+
+interface Entry {
+  readonly image: ManifestName
+  readonly problem: string | undefined
+  readonly atMs: number
+  probedMs: number
+}
+
+export interface UnverifiedRegistry {
+  readonly registry: string
+  readonly problem: string | undefined
+  /** Containerd has completed a pull that the registry had to authorize, so the registry is not down. */
+  readonly isUpForContainerd: boolean
+}
+
+/** The registries whose images count as private because Starling gets no verdict from them. */
+export class UnverifiedRegistries {
+  readonly #clock: Clock
+  readonly #entries = createLru<string, Entry>(maxRegistries)
+  readonly #evidence: Evidence
+
+  constructor(clock: Clock, evidence: Evidence) {
+    this.#clock = clock
+    this.#evidence = evidence
+  }
+
+  add(image: ManifestName, problem: string | undefined, wasPulled = false): void {
+    const atMs = this.#clock.monotonicMs()
+    if (wasPulled) this.#evidence.setUpForContainerd(image.registry, image)
+    this.#entries.set(image.registry, { image, problem, atMs, probedMs: atMs })
+  }
+
+  delete(registry: string): void {
+    this.#entries.delete(registry)
+    this.#evidence.setUpForContainerd(registry, undefined)
+  }
+
+  isUpForContainerd(registry: string): boolean {
+    return this.#evidence.upForContainerd.has(registry)
+  }
+
+  /** Sorted by name. */
+  list(): UnverifiedRegistry[] {
+    return this.#current()
+      .map(({ image, problem }) => ({
+        registry: image.registry,
+        problem,
+        isUpForContainerd: this.isUpForContainerd(image.registry),
+      }))
+      .sort((a, b) => (a.registry < b.registry ? -1 : 1))
+  }
+
+  /** Returns an image to request again, because there may be no further pull that notices the registry's return. */
+  takeDue(): ManifestName | undefined {
+    const nowMs = this.#clock.monotonicMs()
+    const due = this.#current().find(({ probedMs }) => nowMs - probedMs >= recheckMs)
+    if (due !== undefined) due.probedMs = nowMs
+    return due?.image
+  }
+
+  #current(): Entry[] {
+    const sinceMs = this.#clock.monotonicMs() - reportMs
+    // These registries are persistent, and due for a request after a restart.
+    for (const [registry, image] of this.#evidence.upForContainerd)
+      if (!this.#entries.has(registry))
+        this.#entries.set(registry, { image, problem: undefined, atMs: sinceMs, probedMs: sinceMs })
+    return [...this.#entries.values()].filter(
+      ({ image, atMs }) => this.isUpForContainerd(image.registry) || atMs > sinceMs,
+    )
+  }
+}

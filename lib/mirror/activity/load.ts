@@ -1,0 +1,277 @@
+// The messages with which a node queries the traffic and health of its peers.
+
+import { maxDatagramBodySizeBytes } from '../../base/core/messaging.ts'
+import { type UnlistedImage, unlistedReasons } from '../../base/core/outage-readiness.ts'
+import type { Severity } from '../../base/core/problems.ts'
+import { type Field, FieldWriter, readVersioned } from '../../base/core/wire.ts'
+import { type ImagePull, maxPullsPerNode, readPull, writePull } from './pull-codec.ts'
+import type { MissingNode, RollCall } from './roll-call.ts'
+import { noTraffic, type TrafficBytes, type TrafficTotals, trafficKinds } from './traffic.ts'
+
+/** All occurrences of one problem code on a node. */
+export interface ProblemSummary {
+  readonly code: string
+  readonly severity: Severity
+  readonly count: number
+  readonly message: string
+}
+
+export type NodeIdentity = Readonly<Record<(typeof identityFields)[number], string>>
+
+export interface HealthReport {
+  /** Errors come first, so that truncation cannot hide the node's severity. */
+  readonly problems: readonly ProblemSummary[]
+  readonly totals: TrafficTotals
+  /** Some of the failed peers. A node that started after a failure does not have that peer in its member list. */
+  readonly downPeers: readonly NodeIdentity[]
+  /** See `NodeConfig.revision`. */
+  readonly configRevision?: string | undefined
+  /** The space of the node's kept copies. Absent if it keeps none by its settings, and up to 0.8.0. */
+  readonly kept?: { readonly usedBytes: number; readonly budgetBytes: number }
+}
+
+export interface NodeLoad {
+  readonly lastHour: TrafficBytes
+  readonly uploadBytesPerSecond: number
+  /** Absent unless it was requested. Versions up to 0.4.0 ignore that request. */
+  readonly health?: HealthReport
+  /** The number of running pulls, if it was requested. */
+  readonly pullCount?: number
+  /** Their details, which only a stream carries. */
+  readonly pulls?: readonly ImagePull[]
+  /** Identifies the list of unlisted images, if it was requested. Nodes with the same list have the same ID, which is never 0. */
+  readonly unlistedId?: number
+  /** The list, which only a stream carries. */
+  readonly unlisted?: readonly UnlistedImage[]
+}
+
+/** Versions up to 0.5.0 ignore the optional fields. */
+export interface LoadQuery {
+  readonly withHealth: boolean
+  readonly withPulls?: boolean
+  /** Versions up to 0.9.0 ignore it. */
+  readonly withUnlisted?: boolean
+  /** Requests a check of the sender's registry port before the response. */
+  readonly checkPort?: boolean
+  /** The sender's roll call, which the response acknowledges. */
+  readonly rollCall?: RollCall
+}
+
+export type LoadMessage =
+  | ({ readonly type: 'query'; readonly id: number } & LoadQuery)
+  | { readonly type: 'response'; readonly id: number; readonly load: NodeLoad }
+
+/** Distinguishes load messages from membership and flight messages on the same UDP port. */
+export const loadVersion = 0xf2
+
+const messageType = { query: 1, response: 2 } as const
+/** `lastHour` and `totals` each start a run of fields in the order of `trafficKinds`. */
+const field = {
+  type: 1,
+  id: 2,
+  lastHour: 3,
+  rate: 7,
+  withHealth: 8,
+  sinceMs: 9,
+  totals: 10,
+  problem: 14,
+  downPeer: 15,
+  rollCall: 16,
+  pull: 17,
+  withPulls: 18,
+  checkPort: 19,
+  pullCount: 20,
+  configRevision: 21,
+  keptBytes: 30,
+  keptBudgetBytes: 31,
+  withUnlisted: 40,
+  unlistedId: 41,
+  unlisted: 42,
+} as const
+const unlistedField = { reference: 1, reason: 2 } as const
+export const maxUnlisted = 1_000
+const maxReferenceLength = 800
+const rollCallField = { source: 1, expected: 2, unnamed: 3, missing: 4 } as const
+const missingField = { name: 1, forMs: 2 } as const
+const problemField = { code: 1, isError: 2, count: 3, message: 4 } as const
+/** Numbered from 1. */
+const identityFields = ['name', 'peerId', 'version', 'zone'] as const
+/** The list of failed peers is truncated like a message, with this length per entry. */
+const downPeerLength = 128
+/** This many codes fit into a datagram without their messages. */
+const maxProblems = 20
+/** The latest time that a `Date` can hold. */
+const maxTimeMs = 8.64e15
+
+/** Encodes a message. Unless it lists pulls or images, its texts and lists of nodes are truncated until it fits into one datagram. */
+export function encodeLoadMessage(message: LoadMessage): Uint8Array {
+  for (let maxLength = maxDatagramBodySizeBytes; ; maxLength = Math.floor(maxLength * 0.8)) {
+    const writer = new FieldWriter().uint(field.type, messageType[message.type]).uint(field.id, message.id)
+    if (message.type === 'query') writeQuery(writer, message, maxLength)
+    else writeLoad(writer, message.load, maxLength)
+    const body = writer.finishVersioned(loadVersion)
+    if (message.type === 'response' && (message.load.pulls ?? message.load.unlisted)) return body
+    if (body.length <= maxDatagramBodySizeBytes || maxLength === 0) return body
+  }
+}
+
+function writeQuery(writer: FieldWriter, query: LoadQuery, maxNames: number): void {
+  const { withHealth, withPulls, checkPort, rollCall } = query
+  writer.bool(field.withHealth, withHealth).bool(field.withPulls, withPulls).bool(field.checkPort, checkPort)
+  writer.bool(field.withUnlisted, query.withUnlisted)
+  writer.messages(
+    field.rollCall,
+    rollCall === undefined ? [] : [rollCall],
+    (entry, { source, expected, missing, unnamed }) => {
+      const named = missing.slice(0, maxNames)
+      entry.string(rollCallField.source, source).uint(rollCallField.expected, expected)
+      entry.uint(rollCallField.unnamed, unnamed + missing.length - named.length)
+      entry.messages(rollCallField.missing, named, (node, { name, forMs }) => {
+        node.string(missingField.name, name).uint(missingField.forMs, forMs)
+      })
+    },
+  )
+}
+
+function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number): void {
+  const { lastHour, uploadBytesPerSecond, health } = load
+  for (const [index, kind] of trafficKinds.entries()) {
+    writer.uint(field.lastHour + index, lastHour[kind]).uint(field.totals + index, health?.totals[kind])
+  }
+  writer.uint(field.rate, Math.round(uploadBytesPerSecond)).uint(field.sinceMs, health?.totals.sinceMs)
+  writer.uint(field.pullCount, load.pullCount).messages(field.pull, load.pulls ?? [], writePull)
+  writer.uint(field.unlistedId, load.unlistedId)
+  writer.messages(field.unlisted, load.unlisted ?? [], (entry, { reference, reason }) => {
+    entry.string(unlistedField.reference, reference.slice(0, maxReferenceLength))
+    entry.uint(unlistedField.reason, unlistedReasons.indexOf(reason))
+  })
+  writer.string(field.configRevision, health?.configRevision)
+  writer.uint(field.keptBytes, health?.kept?.usedBytes).uint(field.keptBudgetBytes, health?.kept?.budgetBytes)
+  const downPeers = health?.downPeers.slice(0, Math.ceil(maxMessageLength / downPeerLength)) ?? []
+  writer.messages(field.downPeer, downPeers, (entry, peer) => {
+    for (const [index, key] of identityFields.entries()) entry.string(index + 1, peer[key])
+  })
+  writer.messages(field.problem, health?.problems.slice(0, maxProblems) ?? [], (entry, problem) => {
+    const text = problem.message.slice(0, maxMessageLength)
+    entry
+      .string(problemField.code, problem.code)
+      .bool(problemField.isError, problem.severity === 'error')
+      .uint(problemField.count, problem.count)
+      .string(problemField.message, text === problem.message ? text : `${text}…`)
+  })
+}
+
+/**
+ * Returns undefined for an unknown message type.
+ * @throws StarlingError WIRE_MALFORMED
+ */
+export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
+  const numbers = new Map<number, number>()
+  const problems: ProblemSummary[] = []
+  const downPeers: NodeIdentity[] = []
+  const pulls: ImagePull[] = []
+  const unlisted: UnlistedImage[] = []
+  let rollCall: RollCall | undefined
+  const revision: { configRevision?: string } = {}
+  readVersioned(
+    body,
+    (part) => {
+      const isNumber =
+        part.number < field.problem ||
+        (part.number >= field.withPulls && part.number <= field.pullCount) ||
+        part.number === field.withUnlisted ||
+        part.number === field.unlistedId ||
+        part.number === field.keptBytes ||
+        part.number === field.keptBudgetBytes
+      if (isNumber) numbers.set(part.number, part.uint())
+      else if (part.number === field.rollCall) rollCall = readRollCall(part)
+      else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
+      else if (part.number === field.unlisted && unlisted.length < maxUnlisted)
+        unlisted.push(readUnlisted(part))
+      else if (part.number === field.configRevision) revision.configRevision = part.string()
+      else if (part.number === field.downPeer) downPeers.push(readIdentity(part))
+      else if (part.number === field.problem && problems.length < maxProblems)
+        problems.push(readProblem(part))
+    },
+    loadVersion,
+  )
+  const read = (number: number): number => numbers.get(number) ?? 0
+  const readTraffic = (first: number): TrafficBytes => {
+    const bytes = noTraffic()
+    for (const [index, kind] of trafficKinds.entries()) bytes[kind] = read(first + index)
+    return bytes
+  }
+  const id = read(field.id)
+  if (read(field.type) === messageType.query)
+    return {
+      type: 'query',
+      id,
+      withHealth: read(field.withHealth) !== 0,
+      withPulls: read(field.withPulls) !== 0,
+      checkPort: read(field.checkPort) !== 0,
+      ...(numbers.has(field.withUnlisted) && { withUnlisted: true }),
+      ...(rollCall && { rollCall }),
+    }
+  if (read(field.type) !== messageType.response) return undefined
+  const totals = { ...readTraffic(field.totals), sinceMs: Math.min(read(field.sinceMs), maxTimeMs) }
+  const space = numbers.has(field.keptBudgetBytes) && {
+    kept: { usedBytes: read(field.keptBytes), budgetBytes: read(field.keptBudgetBytes) },
+  }
+  const load = {
+    lastHour: readTraffic(field.lastHour),
+    uploadBytesPerSecond: read(field.rate),
+    ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers, ...revision, ...space } }),
+    ...(numbers.has(field.pullCount) && { pullCount: read(field.pullCount), pulls }),
+    ...(numbers.has(field.unlistedId) && { unlistedId: read(field.unlistedId), unlisted }),
+  }
+  return { type: 'response', id, load }
+}
+
+function readRollCall(entry: Field): RollCall {
+  const rollCall = { source: '', expected: 0, unnamed: 0, missing: [] as MissingNode[] }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === rollCallField.source) rollCall.source = part.string()
+    else if (part.number === rollCallField.expected) rollCall.expected = part.uint()
+    else if (part.number === rollCallField.unnamed) rollCall.unnamed = part.uint()
+    else if (part.number === rollCallField.missing) rollCall.missing.push(readMissing(part))
+  })
+  return rollCall
+}
+
+function readUnlisted(entry: Field): UnlistedImage {
+  const image = { reference: '', reason: unlistedReasons[0] as UnlistedImage['reason'] }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === unlistedField.reference) image.reference = part.string(maxReferenceLength)
+    else if (part.number === unlistedField.reason) image.reason = unlistedReasons[part.uint()] ?? 'no-holder'
+  })
+  return image
+}
+
+function readMissing(entry: Field): MissingNode {
+  const node = { name: '', forMs: 0 }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === missingField.name) node.name = part.string()
+    else if (part.number === missingField.forMs) node.forMs = part.uint()
+  })
+  return node
+}
+
+function readIdentity(entry: Field): NodeIdentity {
+  const peer = { name: '', peerId: '', version: '', zone: '' }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    const key = identityFields[part.number - 1]
+    if (key !== undefined) peer[key] = part.string()
+  })
+  return peer
+}
+
+function readProblem(entry: Field): ProblemSummary {
+  const problem = { code: '', severity: 'warning' as Severity, count: 1, message: '' }
+  entry.fields(maxDatagramBodySizeBytes, (part) => {
+    if (part.number === problemField.code) problem.code = part.string()
+    else if (part.number === problemField.isError) problem.severity = part.bool() ? 'error' : 'warning'
+    else if (part.number === problemField.count) problem.count = part.uint()
+    else if (part.number === problemField.message) problem.message = part.string()
+  })
+  return problem
+}

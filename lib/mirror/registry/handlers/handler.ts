@@ -1,0 +1,227 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { threadId } from 'node:worker_threads'
+import { describeError } from '../../../base/core/errors.ts'
+import type { RequestReport } from '../../../base/core/lookup.ts'
+import { mirrorOnlyHeader } from '../../../base/core/mirror-header.ts'
+import type { Logger } from '../../../base/core/ports.ts'
+import type { ClientVerdict } from '../../../cluster/trust/client-check.ts'
+import { ClientResponse } from '../http/client-response.ts'
+import { askAgain, type OciFailure } from '../http/oci-error.ts'
+import { hopHeader, parseRequest, type RegistryRequest, requestIdOf } from '../http/request.ts'
+import { snapshotterRequestOf } from '../http/snapshotter.ts'
+import { formatUploadLoad, uploadLoadHeader } from '../transfer/plan/upload-load.ts'
+import { abortReason, Exchange, sendFailure, unavailable } from './exchange.ts'
+import { peerNames } from './reasons.ts'
+import { serveBlob } from './serve-blob.ts'
+import { serveList } from './serve-list.ts'
+import { serveManifest } from './serve-manifest.ts'
+import { serveChunkMap } from './serve-map.ts'
+import type { RegistryServices } from './services.ts'
+
+const maxReportedPathLength = 300
+/** The limit on running requests in one progress report. The oldest come first. */
+const maxReportedRequests = 256
+
+interface ActiveRequest {
+  readonly exchange: Exchange | undefined
+  readonly report: () => RequestReport
+  /** Assigned at the first progress report. Most requests finish before that. */
+  key: string | undefined
+}
+
+/** A parsed request, which has either an exchange or a refusal. */
+interface ReceivedRequest {
+  readonly request: IncomingMessage
+  readonly response: ServerResponse
+  readonly client: ClientVerdict
+  readonly startedMs: number
+  readonly out: ClientResponse
+  readonly exchange: Exchange | undefined
+  readonly refusal: OciFailure | undefined
+}
+
+/** Routes a worker's requests and reports each one when it ends. */
+export class RegistryHandler {
+  readonly #services: RegistryServices
+  readonly #log: Logger
+  readonly #active = new Map<ClientResponse, ActiveRequest>()
+  #lastKey = 0
+  #onIdle: (() => void) | undefined
+  #stopping = false
+
+  constructor(services: RegistryServices, log: Logger) {
+    this.#services = services
+    this.#log = log
+  }
+
+  /** The number of running requests. */
+  get inFlight(): number {
+    return this.#active.size
+  }
+
+  /** Returns the current progress of the running requests. */
+  running(): RequestReport[] {
+    return [...this.#active.values()].slice(0, maxReportedRequests).map((active) => {
+      active.key ??= `${threadId}-${++this.#lastKey}`
+      const sourcePeers = peerNames(active.exchange?.attempts ?? [])
+      return {
+        ...active.report(),
+        ...(sourcePeers.length === 0 ? {} : { source: 'peer', peers: sourcePeers }),
+      }
+    })
+  }
+
+  /** Never rejects. */
+  async handle(request: IncomingMessage, response: ServerResponse, client: ClientVerdict): Promise<void> {
+    const startedMs = this.#services.now()
+    const out = new ClientResponse(response, this.#services.limits.clientTimeoutMs, (event) =>
+      this.#services.metrics.count('starling_parked_slots_total', { direction: 'upload', event }),
+    )
+    const isAnonymous = client.ok && client.isAnonymous === true
+    const parsed = parseRequest(request.method ?? '', request.url ?? '', request.headers, isAnonymous)
+    const exchange =
+      client.ok && 'value' in parsed ? new Exchange(parsed.value, request.headers, out) : undefined
+    let refusal: OciFailure | undefined
+    if (!client.ok) refusal = refusedClient(client.reason)
+    else if ('failure' in parsed) refusal = parsed.failure
+    this.#reportAtEnd({ request, response, client, startedMs, out, exchange, refusal })
+    if (refusal !== undefined || exchange === undefined) {
+      sendFailure(out, refusal ?? refusedClient(''), request.method === 'HEAD')
+      return
+    }
+    if (this.#stopping) response.setHeader('connection', 'close')
+    if (!this.#takeUploadSlot(exchange, client)) return
+    this.#declareUploadLoad(exchange, response, client)
+    try {
+      await this.#route(exchange, exchange.request)
+    } catch (error) {
+      this.#failed(exchange, error)
+    }
+  }
+
+  /** Tracks the request until its response closes, and then reports it. */
+  #reportAtEnd(received: ReceivedRequest): void {
+    const { request, response, client, startedMs, out, exchange, refusal } = received
+    const id = requestIdOf(request.headers)
+    const startedAtMs = Date.now()
+    const report = (): RequestReport => ({
+      method: (request.method ?? '').slice(0, 20),
+      path: (request.url ?? '').slice(0, maxReportedPathLength),
+      registry: exchange?.registry,
+      status: out.status,
+      source: exchange?.source ?? 'none',
+      reason: exchange?.reason.text ?? refusal?.message ?? '',
+      reasonCode: exchange?.reason.code ?? refusal?.reason ?? 'pending',
+      peers: exchange?.peers ?? [],
+      bytes: out.sentBytes,
+      startedAtMs,
+      durationMs: this.#services.now() - startedMs,
+      incomplete: out.headSent && !response.writableFinished && !out.hasLeft,
+      fromPeer: exchange?.request.fromPeer ?? false,
+      ...(exchange?.local === undefined ? {} : { local: exchange.local }),
+      ...(exchange && snapshotterRequestOf(exchange.request, exchange.headers) && { lazy: true }),
+      client: client.ok ? client.bearer.name : undefined,
+      ...(id === undefined ? {} : { id, shares: exchange?.shares ?? [] }),
+      ...(out.expectedBytes === 0 ? {} : { sizeBytes: out.expectedBytes }),
+      ...(active.key === undefined ? {} : { running: active.key }),
+    })
+    const active: ActiveRequest = { exchange, report, key: undefined }
+    this.#active.set(out, active)
+    response.once('close', () => {
+      this.#active.delete(out)
+      if (out.isAbandoned) exchange?.endedEarly(abortReason(out.signal))
+      if (this.#active.size === 0) this.#onIdle?.()
+      this.#services.control.requested(report())
+    })
+  }
+
+  /** Reserves an upload slot for a peer's blob request. Returns false after responding that none is free. */
+  #takeUploadSlot(exchange: Exchange, client: ClientVerdict): boolean {
+    const { out, headers, request } = exchange
+    if (!request.fromPeer || request.head || request.route.kind !== 'blob') return true
+    const name = client.ok ? (client.bearer.name ?? '') : ''
+    const slot = this.#services.uploads.take(name)
+    if (slot === undefined) {
+      // Containerd retries a 429 five times without waiting, so it gets a 503 instead.
+      exchange.fail(headers[hopHeader] === '1' ? tooBusy : tooBusyForContainerd)
+      return false
+    }
+    out.slot = slot
+    out.pace = (bytes) => this.#services.uploads.delayMs(name, bytes, this.#services.now())
+    return true
+  }
+
+  /** Lets a peer tell a busy or rate-limited holder from one with a bad link. */
+  #declareUploadLoad({ request }: Exchange, response: ServerResponse, client: ClientVerdict): void {
+    if (!client.ok || !request.fromPeer || request.route.kind !== 'blob') return
+    const { uploads, limits } = this.#services
+    const load = uploads.loadWith(client.bearer.name ?? '')
+    response.setHeader(uploadLoadHeader, formatUploadLoad(load, limits.transfer.upload))
+  }
+
+  /** Resolves when no request is left. */
+  idle(): Promise<void> {
+    if (this.#active.size === 0) return Promise.resolve()
+    return new Promise((resolve) => {
+      this.#onIdle = resolve
+    })
+  }
+
+  /** Makes later responses close their connections. */
+  beginStop(): void {
+    this.#stopping = true
+  }
+
+  /** Aborts all running responses. */
+  abortRequests(): void {
+    for (const out of this.#active.keys()) out.shutDown()
+  }
+
+  async #route(exchange: Exchange, { route }: RegistryRequest): Promise<void> {
+    switch (route.kind) {
+      case 'base':
+        if (exchange.headers[mirrorOnlyHeader] !== undefined) return exchange.fail(noLogin)
+        exchange.source = 'memory'
+        exchange.reason = { code: 'metadata', text: 'the registry API is here' }
+        exchange.json({})
+        return
+      case 'catalog':
+        return serveList(exchange, this.#services, undefined, route.page)
+      case 'tags':
+        return serveList(exchange, this.#services, route.name, route.page)
+      case 'manifest':
+        return serveManifest(exchange, this.#services, route)
+      case 'chunk-map':
+        return serveChunkMap(exchange, this.#services, route.name, route.digest)
+      case 'blob':
+        return serveBlob(exchange, this.#services, route.name, route.digest)
+    }
+  }
+
+  #failed(exchange: Exchange, error: unknown): void {
+    const message = describeError(error)
+    this.#log.error({ error: message, path: exchange.request.route.kind }, 'a request failed')
+    if (exchange.out.headSent) exchange.out.finish()
+    else exchange.fail(unavailable({ code: 'internal', text: message }))
+  }
+}
+
+const tooBusy: OciFailure = {
+  ...askAgain,
+  reason: 'busy',
+  message: 'this node has reached its limit of concurrent uploads',
+}
+
+/** A redirected containerd tries its next host after this response. */
+const noLogin: OciFailure = {
+  status: 404,
+  code: 'UNSUPPORTED',
+  reason: 'metadata',
+  message: 'a mirror cannot verify credentials; log in at the registry',
+}
+
+const tooBusyForContainerd: OciFailure = unavailable({ code: 'busy', text: tooBusy.message })
+
+function refusedClient(reason: string): OciFailure {
+  return { status: 403, code: 'DENIED', reason: 'denied', message: reason, headers: { connection: 'close' } }
+}

@@ -1,0 +1,136 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { normaliseTransfer } from '../../../base/config/transfer-section.ts'
+import type { NodeConfig } from '../../../base/core/config.ts'
+import type { BlobSource } from '../../../base/core/content-store.ts'
+import type { Credentials } from '../../../base/core/credentials.ts'
+import type { Digest } from '../../../base/core/digest.ts'
+import type { RegistryControl } from '../../../base/core/lookup.ts'
+import type { Endpoint } from '../../../base/core/peer.ts'
+import type { Logger, Metrics, Service } from '../../../base/core/ports.ts'
+import type { RegistryTuning } from '../limits.ts'
+import { createRegistryHost, type RegistryHost } from './host.ts'
+
+export interface RegistryServiceOptions {
+  readonly config: NodeConfig
+  readonly credentials: Credentials
+  readonly source: BlobSource
+  readonly control: RegistryControl
+  /** The directory of chunk maps. */
+  readonly mapsPath: string
+  readonly log: Logger
+  readonly metrics: Metrics
+}
+
+/**
+ * Keeps the registry API available while its address or its control plane changes. A running pull knows only the old
+ * address, so the old listener stays open for a grace period and finishes its responses.
+ */
+export interface RegistryService extends Service {
+  /** Addresses that are listened on; empty before `start`. */
+  addresses(): Endpoint[]
+  /** Switches lookups to a new control plane. */
+  setControl(control: RegistryControl): void
+  /** Switches to a new content store location. */
+  setSource(source: BlobSource): void
+  tune(config: NodeConfig): void
+  /** Verifies a local blob, and reports the result to `RegistryControl.damaged` or `verified`. */
+  inspect(digest: Digest): void
+  /**
+   * Moves to the addresses and worker count of a new configuration.
+   * @throws StarlingError PORT_IN_USE, leaving the current listener unchanged
+   */
+  move(config: NodeConfig): Promise<void>
+}
+
+/** Limits on the drain time and the number of old listeners. */
+const maxTransferMs = 3_600_000
+const maxRetiring = 2
+
+function tuningOf({ registry, transfer }: NodeConfig): RegistryTuning {
+  return { stallTimeoutMs: registry.stallTimeoutMs, transfer: transfer ?? normaliseTransfer() }
+}
+
+/** Nothing is opened before `start`, which throws StarlingError PORT_IN_USE. */
+export function createRegistryService(options: RegistryServiceOptions): RegistryService {
+  // Avoid capturing a replaced control plane, which would keep its catalog in memory.
+  const { config: first, credentials, mapsPath, log, metrics } = options
+  let { control, source } = options
+  const answering = new Proxy({} as RegistryControl, { get: (_, name) => Reflect.get(control, name) })
+  const ending = new AbortController()
+  const retiring = new Map<RegistryHost, Promise<void>>()
+  /** Receives every change from the time that its first worker starts. */
+  let startingHost: RegistryHost | undefined
+  const isEnding = () => ending.signal.aborted
+  let current = hostFor(first)
+  let started: Promise<void> | undefined
+
+  function hostFor(config: NodeConfig, held?: readonly Endpoint[]): RegistryHost {
+    const { registry, shutdownGraceMs } = config
+    return createRegistryHost({
+      listen: [
+        ...registry.listen,
+        ...(registry.plainListen === undefined ? [] : [{ ...registry.plainListen, plain: true }]),
+      ],
+      ...(held === undefined ? {} : { held }),
+      workers: registry.workers,
+      credentials,
+      source,
+      control: answering,
+      mapsPath,
+      limits: { ...tuningOf(config), maxConnections: registry.maxConnections },
+      graceMs: shutdownGraceMs,
+      log,
+      metrics,
+    })
+  }
+
+  const serving = () => [current, ...retiring.keys()]
+  const all = () => (startingHost === undefined ? serving() : [startingHost, ...serving()])
+
+  async function retire(host: RegistryHost, graceMs: number): Promise<void> {
+    host.retire()
+    await delay(graceMs, undefined, { signal: ending.signal, ref: false }).catch(() => {})
+    await host.stop(isEnding() ? graceMs : maxTransferMs)
+    retiring.delete(host)
+  }
+
+  return {
+    start() {
+      started ??= current.start()
+      return started
+    },
+    async stop() {
+      ending.abort()
+      await Promise.all(all().map((host) => host.stop()))
+      await Promise.all(retiring.values())
+    },
+    addresses: () => current.addresses().filter(({ plain }) => plain !== true),
+    setControl(next) {
+      control = next
+    },
+    setSource(next) {
+      if (JSON.stringify(next) === JSON.stringify(source)) return
+      source = next
+      for (const host of all()) host.setSource(next)
+    },
+    tune(config) {
+      for (const host of all()) host.tune(tuningOf(config))
+    },
+    inspect: (digest) => current.inspect(digest),
+    async move(config) {
+      const held = serving().flatMap((host) => host.addresses())
+      const moved = hostFor(config, held)
+      startingHost = moved
+      try {
+        await moved.start()
+      } finally {
+        startingHost = undefined
+      }
+      const [oldest] = retiring.keys()
+      if (retiring.size >= maxRetiring) void oldest?.stop()
+      const old = current
+      current = moved
+      retiring.set(old, retire(old, config.shutdownGraceMs))
+    },
+  }
+}

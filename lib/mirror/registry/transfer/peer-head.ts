@@ -1,0 +1,42 @@
+import type { Digest } from '../../../base/core/digest.ts'
+import type { Candidate } from '../../../base/core/lookup.ts'
+import { readAnswerHead } from '../peers/answer-head.ts'
+import { TransferAttempt } from './transfer-attempt.ts'
+import type { TransferDeps } from './transfer-job.ts'
+
+export interface SizeQuestion {
+  readonly digest: Digest
+  readonly path: string
+  readonly candidates: readonly Candidate[]
+  readonly signal: AbortSignal
+}
+
+/** Sends HEAD to each candidate until one reports the blob's size. The size is undefined if none does. */
+export async function askPeersForSize(
+  question: SizeQuestion,
+  deps: TransferDeps,
+): Promise<{ sizeBytes: number | undefined; attempts: readonly TransferAttempt[] }> {
+  const { digest, path, signal } = question
+  const attempts: TransferAttempt[] = []
+  const deadline = deps.now() + deps.limits.openBudgetMs
+  for (const { peer, roundTripMs = 0 } of question.candidates) {
+    if (signal.aborted || deps.now() >= deadline) break
+    const attempt = new TransferAttempt(peer, deps)
+    attempts.push(attempt)
+    const timeoutMs = Math.round(deps.limits.stallTimeoutMs + roundTripMs)
+    const answer = await deps.peers.open({ peer, method: 'HEAD', path, range: undefined, timeoutMs, signal })
+    if (!answer.ok) {
+      attempt.end(answer.outcome, answer.reason)
+      continue
+    }
+    const { status, headers } = answer.head
+    answer.body.end()
+    const head = readAnswerHead(status, headers, { ranged: false, digest })
+    if (head.type === 'body') {
+      attempt.end('complete', '')
+      return { sizeBytes: head.sizeBytes, attempts }
+    }
+    attempt.end('refused', head.type === 'refused' ? head.reason : 'returned 416', status)
+  }
+  return { sizeBytes: undefined, attempts }
+}

@@ -1,0 +1,43 @@
+import { join } from 'node:path'
+import { isDigest } from '../../../base/core/digest.ts'
+import { isPeerId } from '../../../base/core/peer-id.ts'
+import type { Logger } from '../../../base/core/ports.ts'
+import { StateFile } from '../../../base/system/state-file.ts'
+import { evidences } from './evidence.ts'
+import { maxRecords, type QuarantineRecord } from './list.ts'
+
+const maxFileSizeBytes = 2 ** 20
+const maxNameLength = 256
+
+/** The list of peers in quarantine on disk. */
+export function quarantineFile(dataDir: string, log: Logger): StateFile<readonly QuarantineRecord[]> {
+  const format = {
+    what: 'peers in quarantine',
+    maxSizeBytes: maxFileSizeBytes,
+    encode: (peers: readonly QuarantineRecord[]) => `${JSON.stringify({ version: 1, peers })}\n`,
+    decode(bytes: Buffer): readonly QuarantineRecord[] {
+      const { version, peers } = JSON.parse(bytes.toString('utf8')) as Record<string, unknown>
+      if (version !== 1 || !Array.isArray(peers) || peers.length > maxRecords || !peers.every(isRecord)) {
+        throw new Error('the file is malformed or has an unknown version')
+      }
+      return peers
+    },
+  }
+  return new StateFile(join(dataDir, 'quarantine'), format, log)
+}
+
+function isRecord(value: unknown): value is QuarantineRecord {
+  const record = (value ?? {}) as Partial<Record<keyof QuarantineRecord, unknown>>
+  const { peerId, name, sinceMs, untilMs, digest, evidence, times } = record
+  return (
+    typeof peerId === 'string' &&
+    isPeerId(peerId) &&
+    typeof name === 'string' &&
+    name.length <= maxNameLength &&
+    [sinceMs, untilMs, times].every((number) => Number.isSafeInteger(number) && Number(number) > 0) &&
+    Number(untilMs) >= Number(sinceMs) &&
+    typeof digest === 'string' &&
+    isDigest(digest) &&
+    evidences.some((known) => known === evidence)
+  )
+}

@@ -1,0 +1,56 @@
+import type { AccusationView, QuarantineView } from '../../../base/core/ops-view.ts'
+import { type Problem, problemsOf } from '../../../base/core/problems.ts'
+import type { Accusation } from './accusations.ts'
+import { describeEvidence } from './evidence.ts'
+import type { QuarantineRecord } from './list.ts'
+import type { QuarantineService } from './service.ts'
+
+const maxLines = 5
+
+const iso = (ms: number): string => new Date(ms).toISOString()
+
+export function accusationView(accusation: Accusation): AccusationView {
+  const { name, peerId, sinceMs, untilMs, digest, evidence } = accusation
+  return {
+    name,
+    peerId,
+    digest,
+    since: iso(sinceMs),
+    until: iso(untilMs),
+    reason: describeEvidence(evidence),
+  }
+}
+
+export function quarantineView(record: QuarantineRecord): QuarantineView {
+  return { ...accusationView(record), times: record.times }
+}
+
+/** A problem for each peer in quarantine, and for each node that has put this one there. */
+export function quarantineProblems(
+  quarantine: Pick<QuarantineService, 'current' | 'accusations'>,
+  ownName: string,
+): Problem[] {
+  const peers = quarantine
+    .current()
+    .map(quarantineView)
+    .map(
+      ({ name, until, digest, reason }) =>
+        `${name} is in quarantine until ${until}: it sent corrupt data for ${digest} (${reason}); after repairing it, run: starling peers release ${name}`,
+    )
+  const by = quarantine
+    .accusations()
+    .map(accusationView)
+    .map(
+      ({ name, digest, reason }) =>
+        `${name} has quarantined this node for sending corrupt data for ${digest} (${reason}); after repairing this node, run on ${name}: starling peers release ${ownName}`,
+    )
+  return [
+    ...problemsOf('PEER_QUARANTINED', ...bounded(peers, 'peers are in quarantine')),
+    ...problemsOf('NODE_QUARANTINED', ...bounded(by, 'nodes have quarantined this node')),
+  ]
+}
+
+function bounded(lines: readonly string[], what: string): string[] {
+  const more = lines.length - maxLines
+  return more > 0 ? [...lines.slice(0, maxLines), `${more} more ${what}: see starling peers`] : [...lines]
+}

@@ -1,0 +1,25 @@
+import type { CatalogService } from '../../base/core/cluster.ts'
+
+/**
+ * Returns a catalog that also resolves `latest` for the given registries. Every node already lists that name, whatever its version and
+ * its `shareLatest`, so nothing new is announced that an older node could serve without a check.
+ */
+export function withLatestTags(
+  catalog: CatalogService,
+  resolvesLatest: (registry: string) => boolean,
+): CatalogService {
+  return {
+    ...catalog,
+    findTag(registry, repository, tag) {
+      if (tag !== 'latest' || !resolvesLatest(registry)) return catalog.findTag(registry, repository, tag)
+      const byDigest = Map.groupBy(catalog.tagHolders(registry, repository, tag), ({ digest }) => digest)
+      const sides = [...byDigest]
+        .map(([digest, all]) => ({ digest, holders: new Set(all.flatMap(({ holders }) => holders)).size }))
+        .sort((a, b) => b.holders - a.holders)
+      const [first] = sides
+      // A node without peers announces no listings.
+      if (first === undefined) return catalog.findLatest(registry, repository)
+      return sides.length === 1 ? { state: 'agreed', ...first } : { state: 'disputed', sides }
+    },
+  }
+}

@@ -1,0 +1,260 @@
+import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
+import type { CatalogService, TagName } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import { type LookupQuery, type ManifestHead, type Miss, miss } from '../../base/core/lookup.ts'
+import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
+import { formatReference, type OfferFilter, type Reference } from '../../base/core/reference.ts'
+import type { TagRules } from '../../base/core/settings.ts'
+import { within } from '../../base/system/within.ts'
+import { adviceOn, type NamespaceAccess } from '../access/namespace-access.ts'
+import type { RequestAccess } from '../access/request-access.ts'
+import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
+import { ExcludedPulls } from './excluded-pulls.ts'
+import type { FailedPulls } from './failed-pulls.ts'
+import { originalNamesIn } from './original-names.ts'
+import type { RegistryPages } from './registry-pages.ts'
+import type { TagPulls } from './tag-pulls.ts'
+import type { TagResolution, TagResolver } from './tag-resolver.ts'
+import type { TagSource } from './tag-source.ts'
+
+/** If the decision on access takes longer, it is waiting for the registry, and the check of the tag runs concurrently. */
+const accessHeadStartMs = 250
+
+/** The digest to serve. See `Found` for the other fields. */
+export interface Resolved {
+  readonly digest: Digest
+  readonly unchecked?: string
+  readonly head?: ManifestHead | undefined
+}
+
+/** A local client's request for a tag under `resolveTags: current`. */
+type CurrentRequest = TagResolution & { readonly name: TagName }
+
+export interface TagServices {
+  readonly builds: ClusterBuilds
+  /** Decides who resolves a tag under `resolveTags: current`. */
+  readonly resolver: TagResolver
+  readonly pulls: TagPulls
+  readonly failures: FailedPulls
+  readonly pages?: Pick<RegistryPages, 'requested'>
+  readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
+}
+
+export interface ReferencesOptions {
+  readonly catalog: CatalogService
+  readonly tagRules: (registry: string) => TagRules
+  readonly access: RequestAccess
+  /** Used by `resolveTags: fresh`. */
+  readonly upstream: Pick<UpstreamReach, 'decidesTag'>
+  readonly tags: TagServices
+  readonly tagSource: Pick<TagSource, 'whyRegistry'>
+  /** Tags that `starling spread` is resolving at the registry right now. */
+  readonly bypassedTags: ReadonlySet<Reference>
+  readonly filter: OfferFilter
+  readonly clock: Clock
+  readonly log: Logger
+  readonly metrics: Metrics
+}
+
+/** Whether peers may resolve a tag. `latest` needs no `shareLatest` if it is checked, or if an import defines it. */
+export function isSharedTag(
+  filter: OfferFilter,
+  catalog: Pick<CatalogService, 'findTag'>,
+  { registry, repository, tag }: TagName,
+  resolve: TagRules['resolve'],
+): boolean {
+  if (resolve === 'current') return !filter.excludes(registry, repository, tag)
+  if (filter.offers(registry, repository, tag)) return true
+  return (
+    !filter.excludes(registry, repository, tag) && 'isImport' in catalog.findTag(registry, repository, tag)
+  )
+}
+
+/** Resolves references by the rules for tags, exclusions and private images. Resolving a tag may first read its manifest. */
+export function createReferences(options: ReferencesOptions) {
+  const { catalog, access, filter, clock, log, metrics } = options
+  const { builds, resolver } = options.tags
+  const pulls = new ExcludedPulls(filter, clock)
+  const originalsOf = originalNamesIn(catalog, options.tagRules)
+
+  /** Returns the two steps of a request: `leftToUpstream`, and unless that declines it, `resolve`. */
+  function begin(registry: string, query: LookupQuery) {
+    const current = currentRequestOf(registry, query)
+    let granted: Resolved | undefined
+
+    async function decline(): Promise<Miss | undefined> {
+      if (current === undefined) return leftToUpstream(registry, query)
+      const deciding = current.builds.then((only) => leftToUpstream(registry, query, only))
+      within(accessHeadStartMs, deciding).catch(current.prepare)
+      return deciding
+    }
+
+    return {
+      async leftToUpstream(): Promise<Miss | undefined> {
+        const declined = await decline()
+        if (declined === undefined) return undefined
+        const { digest, advice } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
+        const detail = `${registry} is down, and the pod's namespace has run this build`
+        granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
+        const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
+        if (current !== undefined) resolver.record(current.name, query.entry, decision)
+        return granted ? undefined : { ...declined, advice }
+      },
+      async resolve(): Promise<Resolved | Miss> {
+        const { target } = query
+        if (granted !== undefined) return granted
+        if (target.kind === 'digest') return { digest: target.digest }
+        return findTag(registry, target.repository, target.tag, query, current)
+      },
+    }
+  }
+
+  /** The build that a private pull gets in an outage, or else any advice for the operator. */
+  async function forNamespaces(
+    registry: string,
+    { target, entry }: LookupQuery,
+  ): Promise<{ digest?: Digest; advice?: string | undefined }> {
+    const { namespaces } = options.tags
+    const [repository, other] = originalsOf(registry, target.repository)
+    if (!namespaces || entry === undefined || repository === undefined || other !== undefined) return {}
+    const tag = target.kind === 'tag' ? target.tag : undefined
+    if (filter.excludes(registry, repository, tag) || isBypassed(registry, target.repository, tag)) return {}
+    const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
+    const decision = await namespaces.authorize(name, entry)
+    return decision.state === 'served' ? decision : { advice: adviceOn(name, decision) }
+  }
+
+  function isBypassed(registry: string, asked: string, tag: string | undefined): boolean {
+    const isRequested = (other: Reference) =>
+      other.registry === registry &&
+      other.tag === tag &&
+      originalsOf(registry, asked).includes(other.repository)
+    return options.bypassedTags.values().some(isRequested)
+  }
+
+  function currentRequestOf(registry: string, query: LookupQuery): CurrentRequest | undefined {
+    const { target, fromPeer, exact } = query
+    if (target.kind !== 'tag' || fromPeer || exact) return undefined
+    if (options.tagRules(registry).resolve !== 'current') return undefined
+    const [repository, ...others] = originalsOf(registry, target.repository)
+    if (repository === undefined || others.length > 0) return undefined
+    const name = { registry, repository, tag: target.tag }
+    return { name, ...resolver.begin(name, query) }
+  }
+
+  /**
+   * Returns a miss if the registry must handle the request: to authorize a private image, or to resolve a fresh tag.
+   */
+  async function leftToUpstream(
+    registry: string,
+    query: LookupQuery,
+    only?: readonly Digest[],
+  ): Promise<Miss | undefined> {
+    const { target, fromPeer, exact = false } = query
+    const isLocalTag = target.kind === 'tag' && !fromPeer && !exact
+    // Both checks may wait for the registry, so they run concurrently.
+    const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
+    const refusal = await access.refusal(registry, query, only)
+    if (refusal !== undefined) return miss(registry, 'private', refusal)
+    if (!isLocalTag) return undefined
+    if (isBypassed(registry, target.repository, target.tag)) {
+      return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)
+    }
+    if (!(await isFresh)) return undefined
+    const detail = `${registry} resolves its tags unless it is known to be down: resolveTags is fresh`
+    return miss(registry, 'upstream-decides', detail)
+  }
+
+  /** With `resolveTags: fresh`, the cluster resolves a tag only if the registry cannot. */
+  async function registryDecidesFreshTag(registry: string, asked: string, tag: string): Promise<boolean> {
+    if (options.tagRules(registry).resolve !== 'fresh') return false
+    const [repository, ...others] = originalsOf(registry, asked)
+    if (repository === undefined || others.length > 0) return true
+    // Other rules decline such a tag in an outage too, so a request would only delay the pull.
+    if (access.isListed({ registry, repository }) || !filter.offers(registry, repository, tag)) return false
+    return options.upstream.decidesTag(registry, repository, tag)
+  }
+
+  async function findTag(
+    registry: string,
+    asked: string,
+    tag: string,
+    query: LookupQuery,
+    current: CurrentRequest | undefined,
+  ): Promise<Resolved | Miss> {
+    const { fromPeer, exact = false, platform, entry } = query
+    const rules = options.tagRules(registry)
+    const [repository, ...others] = fromPeer || exact ? [asked] : originalsOf(registry, asked)
+    if (repository === undefined || others.length > 0) {
+      const which =
+        repository === undefined ? 'no known image' : `more than one image (${repository}, ${others[0]})`
+      return miss(registry, 'unknown-tag', `after the rewrites for ${registry}, ${asked} matches ${which}`)
+    }
+    const name = { registry, repository, tag }
+    pulls.asked(registry, repository, tag)
+    if (!isSharedTag(filter, catalog, name, rules.resolve)) {
+      const why = filter.excludes(registry, repository, tag)
+        ? 'it matches excludeReferences'
+        : 'shareLatest is off'
+      const detail = `${formatReference(name)} is never resolved by peers: ${why}`
+      return miss(registry, 'excluded', detail)
+    }
+    if (rules.resolve === false) {
+      return miss(registry, 'excluded', `tags of ${registry} are not resolved by peers: resolveTags is off`)
+    }
+    const startedMs = clock.monotonicMs()
+    const ifServable = async (chosen: Resolved | Miss) => {
+      if ('miss' in chosen || entry === 'second') return chosen
+      const why = await options.tagSource.whyRegistry({ ...name, digest: chosen.digest, platform, startedMs })
+      return why === undefined ? chosen : miss(registry, 'upstream-decides', why)
+    }
+    if (fromPeer) return served(name, builds.announced(name))
+    if (current === undefined) {
+      const chosen = served(name, await builds.choose(name, { platform }))
+      // With `fresh`, this point is reached only during an outage of the registry.
+      return exact || rules.resolve === 'fresh' ? chosen : ifServable(chosen)
+    }
+    const decision = await current.decide()
+    resolver.record(name, entry, decision)
+    if (decision.basis === 'unchanged') return { digest: decision.digest, head: decision.head }
+    if (decision.basis === 'moved') {
+      const { digest, head, detail } = decision
+      // Containerd would ask its next host, which may be another mirror with the old build.
+      return { ...miss(registry, 'upstream-decides', detail), ...(head && { resolved: { ...head, digest } }) }
+    }
+    if (decision.build === undefined) return miss(registry, 'upstream-decides', decision.detail)
+    const chosen = served(name, decision.build)
+    if (decision.basis === 'import') return ifServable(chosen)
+    return 'miss' in chosen || decision.basis === 'cluster'
+      ? chosen
+      : { ...chosen, unchecked: decision.detail }
+  }
+
+  /** The cluster's build, or the reason why it has none. */
+  function served(tagName: TagName, { found, digest }: ClusterBuild): Resolved | Miss {
+    const { registry } = tagName
+    const name = formatReference(tagName)
+    if (found.state === 'agreed') return { digest: found.digest }
+    if (found.state === 'foreign' && found.isUnread)
+      return { ...miss(registry, 'no-holder', found.detail), cause: 'holders-failed' }
+    if (found.state === 'foreign') return miss(registry, 'other-platform', found.detail)
+    if (found.state === 'unknown') {
+      return miss(registry, 'unknown-tag', `no live node of the cluster announces ${name}`)
+    }
+    const sides = found.sides.map((side) => `${side.digest} on ${side.holders}`).join(', ')
+    if (digest === undefined)
+      return miss(registry, 'tag-disputed', `the nodes disagree on ${name} (${sides}), so upstream decides`)
+    metrics.count('starling_disputed_tags_answered_total')
+    log.warn({ reference: name, sides, digest }, 'the nodes disagree on a tag; the majority is served')
+    return { digest }
+  }
+
+  /** Whether the blob may belong to an excluded image. An ambiguous repository counts as excluded. */
+  function isExcluded(registry: string, asked: string): boolean {
+    if (!filter.excludesAny) return false
+    const [repository, ...others] = originalsOf(registry, asked)
+    return repository === undefined || others.length > 0 || pulls.has(registry, repository)
+  }
+
+  return { begin, isExcluded }
+}

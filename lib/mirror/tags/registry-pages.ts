@@ -1,0 +1,40 @@
+import type { Digest } from '../../base/core/digest.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import type { TagCheck } from '../../base/core/tag-check.ts'
+import { retryMs } from './tag-pulls.ts'
+
+const maxRegistries = 1_024
+
+/**
+ * Finds out whether containerd gets the web page that a registry sends to Starling in place of a manifest. Containerd accepts any
+ * status 200, so it fails without a request to the second entry. The page may also come from a filter that only Starling meets.
+ */
+export class RegistryPages {
+  /** The registries whose last check has found a page, with the time at which containerd has last requested one. */
+  readonly #known = createLru<string, { requestedMs: number }>(maxRegistries)
+  readonly #isStored: (registry: string, page: Digest) => boolean
+  readonly #clock: Clock
+
+  constructor(isStored: (registry: string, page: Digest) => boolean, clock: Clock) {
+    this.#isStored = isStored
+    this.#clock = clock
+  }
+
+  /** Containerd downloads the page as a blob, and names its type in that request. */
+  requested(registry: string): void {
+    this.#known.set(registry, { requestedMs: this.#clock.monotonicMs() })
+  }
+
+  /** Records a check, and returns whether containerd has met its page. The first pull after a page appears is left to containerd. */
+  checked(registry: string, check: TagCheck): boolean {
+    const known = this.#known.get(registry)
+    this.#known.set(
+      registry,
+      'page' in check ? (known ?? { requestedMs: Number.NEGATIVE_INFINITY }) : undefined,
+    )
+    if (known === undefined || !('page' in check)) return false
+    // Containerd does not download a page again that it has stored.
+    return this.#clock.monotonicMs() - known.requestedMs < retryMs || this.#isStored(registry, check.page)
+  }
+}

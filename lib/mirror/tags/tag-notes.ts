@@ -1,0 +1,276 @@
+import { type CatalogService, digestsOf, type TagName, type TagNote } from '../../base/core/cluster.ts'
+import type { StoreChange } from '../../base/core/content-store.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { type KeptTag, maxKeptTags } from '../../base/core/kept-image.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock, Service } from '../../base/core/ports.ts'
+import { imageKey } from '../../base/core/store-view.ts'
+import type { StateFile } from '../../base/system/state-file.ts'
+import { type LocalImage, localImages } from '../access/imported-images.ts'
+import { maxNotes, type OwnNote, type SavedNotes } from './notes-file.ts'
+import { isDeliberate, isOfImport } from './rules/builds.ts'
+import { inheritedNote, keptNote, nextSequence, preloadedNote, servedNote } from './rules/next-note.ts'
+import { buildKey, nameOf, type TagPulls } from './tag-pulls.ts'
+
+/** Combines the changes of the catalog that may start a dispute. */
+const disputeDelayMs = 250
+
+export interface TagNotesOptions {
+  readonly catalog: Pick<CatalogService, 'findTag' | 'peerTagNotes' | 'setTagNotes' | 'onChanged'>
+  readonly pulls: Pick<TagPulls, 'finish' | 'removed'>
+  /** Whether `resolveTags` is `current` for any registry. */
+  readonly isEnabled: () => boolean
+  /** Whether it is `current` for a tag, and the image is not excluded. */
+  readonly applies: (name: TagName) => boolean
+  /** Called when a build arrives that the registry has resolved for containerd. */
+  readonly onPulled: (name: TagName, digest: Digest) => void
+  readonly file: Pick<StateFile<SavedNotes>, 'load' | 'save' | 'settled'>
+  readonly clock: Clock
+}
+
+const tagOf = ({ registry, repository, reference }: LocalImage): TagName => ({
+  registry,
+  repository,
+  tag: reference,
+})
+const statementOf = ({ kind, digest, sequence }: TagNote): TagNote => ({ kind, digest, sequence })
+
+/**
+ * Records where this node's tags came from, and announces that in the catalog. Containerd's store cannot tell: it does not order the
+ * builds of different nodes, and a pull erases the signs of an import.
+ *
+ * Invariant: a note exists while the store has its build under its tag. A pull that fails therefore changes none.
+ */
+export class TagNotes implements Service {
+  readonly #options: TagNotesOptions
+  /** By `buildKey`. */
+  readonly #notes = createLru<string, OwnNote>(maxNotes)
+  /** The store's tags, by `imageKey`. */
+  #images = new Map<string, LocalImage>()
+  /** The builds that containers can use under their tag, by `buildKey`. That excludes kept copies. */
+  #runnable = new Set<string>()
+  /** The last notes on stored builds whose tags have moved on. */
+  readonly #moved = createLru<Digest, readonly OwnNote[]>(maxNotes)
+  #sinceMs: number | undefined
+  #isListed = false
+  #announced = '[]'
+  #saved = JSON.stringify({ notes: [] })
+  /** The notes that wait for a dispute. */
+  #unannounced: readonly OwnNote[] = []
+  #timer: NodeJS.Timeout | undefined
+  #unsubscribe: (() => void) | undefined
+
+  constructor(options: TagNotesOptions) {
+    this.#options = options
+  }
+
+  async start(): Promise<void> {
+    const { sinceMs, notes = [] } = (await this.#options.file.load()) ?? {}
+    this.#sinceMs = sinceMs
+    // Version 0.8.0 may have two notes on one build.
+    for (const note of notes.toSorted((a, b) => a.sequence - b.sequence))
+      this.#notes.set(buildKey(note, note.digest), note)
+    this.#unsubscribe = this.#options.catalog.onChanged(() => {
+      if (this.#unannounced.length === 0) return
+      this.#timer ??= setTimeout(() => {
+        this.#timer = undefined
+        if (this.#unannounced.some((note) => this.#held(note).length > 1)) this.update()
+      }, disputeDelayMs).unref()
+    })
+  }
+
+  stop(): Promise<void> {
+    this.#unsubscribe?.()
+    clearTimeout(this.#timer)
+    return this.#options.file.settled()
+  }
+
+  /** The notes of all live nodes on the builds that the cluster holds under a tag, and on `other`. */
+  of(name: TagName, other?: Digest): TagNote[] {
+    const digests = [...new Set([...this.#held(name), ...(other === undefined ? [] : [other])])]
+    const own = digests.flatMap((digest) => this.#notes.peek(buildKey(name, digest)) ?? [])
+    return [...own.flatMap(withPublic), ...this.#options.catalog.peerTagNotes(name, digests)]
+  }
+
+  /** Whether this node has the build under the tag. */
+  isOwn(name: TagName, digest: Digest): boolean {
+    return this.#runnable.has(buildKey(name, digest))
+  }
+
+  /** The tags that a build has lost on this node. A tag can move before the first container of its build is reported. */
+  formerTags({ registry, repository, digest }: BlobName): KeptTag[] {
+    return (this.#moved.peek(digest) ?? [])
+      .filter((note) => note.registry === registry && note.repository === repository)
+      .map(({ tag, sequence }) => ({ tag, atMs: 1000 * sequence }))
+  }
+
+  /** The notes on this node's imports that another tool has created, such as `ctr`. */
+  foreignImports(): OwnNote[] {
+    return [...this.#notes.values()].filter(
+      (note) =>
+        note.kind === 'imported' &&
+        this.#options.applies(note) &&
+        !this.#images.get(note.key)?.stored.importer,
+    )
+  }
+
+  /** Records that the registry serves a build now, if this node has it. */
+  served(name: TagName, digest: Digest, isPublic: boolean): void {
+    const own = this.#notes.peek(buildKey(name, digest))
+    if (own === undefined) return
+    const notes = this.of(name, digest)
+    const next = servedNote(digest, notes, nextSequence(notes, this.#options.clock.wallMs()))
+    if (own.kind === next.kind && own.sequence === next.sequence && (own.isPublic || !isPublic)) return
+    this.#set(name, own.key, { isPublic, ...next })
+    this.update()
+  }
+
+  storeChanged(change: StoreChange): void {
+    if (change.type === 'blob-deleted') this.#moved.delete(change.digest)
+    if (change.type === 'blob-put' || change.type === 'blob-deleted') return
+    const before = this.#images
+    if (change.type === 'snapshot') this.#images = new Map()
+    if (change.type === 'image-deleted') this.#deleted(imageKey(change.namespace, change.name))
+    for (const image of localImages(change)) {
+      if (isDigest(image.reference)) continue
+      if (!image.stored.kept) this.#stored(image, before.get(image.key))
+      this.#images.set(image.key, image)
+    }
+    this.#isListed ||= change.type === 'snapshot'
+    if (!this.#isListed) return
+    const keyOf = (image: LocalImage) => buildKey(tagOf(image), image.digest)
+    const { kept = [], other = [] } = Object.groupBy(this.#images.values(), (one) =>
+      one.stored.kept ? 'kept' : 'other',
+    )
+    this.#runnable = new Set(other.map(keyOf))
+    for (const image of kept) if (!this.#runnable.has(keyOf(image))) this.#kept(image)
+    const stored = this.#runnable.union(new Set(kept.map(keyOf)))
+    for (const key of [...this.#notes.keys()]) if (!stored.has(key)) this.#notes.delete(key)
+    this.update()
+  }
+
+  /** Announces and saves the notes if they have changed. Call it after a change of the settings. */
+  update(): void {
+    const { catalog, isEnabled, applies, file, clock } = this.#options
+    if (!this.#isListed) return
+    this.#sinceMs = isEnabled() ? (this.#sinceMs ?? clock.wallMs()) : undefined
+    const notes = [...this.#notes.values()].filter(applies).sort((a, b) => (a.key < b.key ? -1 : 1))
+    // Each node has its own times from before the installation, which would multiply the catalog's tags by the number of nodes.
+    const isNeedless = (note: OwnNote) =>
+      note.kind === 'found' &&
+      note.sequence * 1000 <= (this.#sinceMs ?? 0) &&
+      this.#held(note).every((digest) => digest === note.digest)
+    const { waiting = [], due = [] } = Object.groupBy(notes, (note) => (isNeedless(note) ? 'waiting' : 'due'))
+    this.#unannounced = waiting
+    const state = { sinceMs: this.#sinceMs, notes }
+    const [announced, saved] = [JSON.stringify(due), JSON.stringify(state)]
+    if (announced !== this.#announced) catalog.setTagNotes(due.flatMap(withPublic))
+    if (saved !== this.#saved) void file.save(() => state)
+    this.#announced = announced
+    this.#saved = saved
+  }
+
+  #deleted(key: string): void {
+    const image = this.#images.get(key)
+    if (image !== undefined && !image.stored.kept) this.#options.pulls.removed(tagOf(image), image.digest)
+    this.#images.delete(key)
+  }
+
+  /** @param previous the same name in the store's last report */
+  #stored(image: LocalImage, previous: LocalImage | undefined): void {
+    const { key, digest, provenance, stored } = image
+    const name = tagOf(image)
+    const own = this.#notes.peek(buildKey(name, digest))
+    const isNew = own === undefined || (this.#isListed && previous?.digest !== digest)
+    // A push adds a source label to a build's top layer, whereas a pull through the mirror does not.
+    const isPushed = own?.kind === 'built' && provenance === 'pulled' && !image.hasUnsourcedTop
+
+    if (previous !== undefined && previous.digest !== digest) this.#replaced(name, previous.digest)
+    if (stored.isImportEnded) {
+      if (own?.kind !== 'served') this.#set(name, key, { kind: 'found', digest, sequence: 0 })
+    } else if (stored.importer === 'k3s') {
+      // K3s adds its label only after the import.
+      if (own === undefined || isDeliberate(own)) this.#set(name, key, preloadedNote(digest, own?.replaced))
+    } else if (provenance === 'imported' || provenance === 'built') {
+      if (isNew || previous?.provenance === 'pulled') this.#imported(image, provenance, previous)
+    } else if (isPushed) this.#set(name, key, { kind: 'found', digest, sequence: own.sequence })
+    else if (isNew) this.#pulled(image, own, previous)
+  }
+
+  #replaced(name: TagName, digest: Digest): void {
+    const note = this.#notes.peek(buildKey(name, digest))
+    if (note === undefined || !this.#options.applies(name)) return
+    const others = (this.#moved.peek(digest) ?? []).filter((one) => nameOf(one) !== nameOf(name))
+    this.#moved.set(digest, [note, ...others].slice(0, maxKeptTags))
+  }
+
+  /** A copy's arrival is no pull, and it does not prolong the precedence of a name that has gone. */
+  #kept(image: LocalImage): void {
+    const { key, digest, stored } = image
+    const { updatedMs = 0 } = stored
+    const name = tagOf(image)
+    const own = this.#notes.peek(buildKey(name, digest))
+    if (own !== undefined && !isOfImport(own) && own.sequence >= Math.floor(updatedMs / 1000)) return
+    const notes = this.of(name, digest)
+    const isPublic = notes.some((note) => note.kind === 'public' && note.digest === digest)
+    this.#set(name, key, { isPublic, ...keptNote(digest, notes, updatedMs) })
+  }
+
+  #imported(image: LocalImage, kind: 'imported' | 'built', previous: LocalImage | undefined): void {
+    const { key, digest, stored } = image
+    const name = tagOf(image)
+    const atMs = this.#isListed ? this.#options.clock.wallMs() : (stored.updatedMs ?? 0)
+    const earlier = previous && this.#notes.peek(buildKey(name, previous.digest))
+    const replaced = earlier && (isDeliberate(earlier) ? earlier.replaced : statementOf(earlier))
+    const isPreloaded = !this.#isListed && atMs < (this.#sinceMs ?? Number.POSITIVE_INFINITY)
+    const sequence = nextSequence(this.#isListed ? this.of(name) : [], atMs)
+    this.#options.pulls.finish(name, digest, previous?.digest)
+    this.#set(
+      name,
+      key,
+      isPreloaded ? preloadedNote(digest, undefined) : { kind, digest, sequence, replaced },
+    )
+  }
+
+  /** @param own the note of another namespace's name for the build */
+  #pulled(image: LocalImage, own: OwnNote | undefined, previous: LocalImage | undefined): void {
+    const { pulls, onPulled, clock } = this.#options
+    const { key, digest, stored } = image
+    const name = tagOf(image)
+    const pull = this.#isListed ? pulls.finish(name, digest, previous?.digest) : undefined
+    if (own !== undefined && isDeliberate(own)) return
+    if (!this.#isListed) {
+      // The build has replaced any that this node had when Starling stopped.
+      const earlier = [...this.#notes.values()].filter(
+        (note) => note.tag === name.tag && nameOf(note) === nameOf(name),
+      )
+      const sequence = stored.updatedMs === undefined ? 0 : nextSequence(earlier, stored.updatedMs)
+      this.#set(name, key, { kind: 'found', digest, sequence })
+      return
+    }
+    const notes = this.of(name, digest)
+    const isPublic = notes.some((note) => note.kind === 'public' && note.digest === digest)
+    const isCopy = pull?.source === 'cluster' || this.#held(name).includes(digest)
+    if (pull?.source === 'registry' && (pull.digest ?? digest) === digest) {
+      this.#set(name, key, { isPublic, ...servedNote(digest, notes, pull.sequence) })
+      if (!isPublic) onPulled(name, digest)
+    } else if (isCopy)
+      this.#set(name, key, { isPublic, ...inheritedNote(digest, [...notes, ...(pull?.notes ?? [])]) })
+    else this.#set(name, key, { kind: 'found', digest, sequence: nextSequence(notes, clock.wallMs()) })
+  }
+
+  #set(name: TagName, storeKey: string, note: Omit<OwnNote, keyof TagName | 'key'>): void {
+    const { registry, repository, tag } = name
+    const key = note.kind === 'served' ? nameOf(name) : storeKey
+    this.#notes.set(buildKey(name, note.digest), { key, registry, repository, tag, ...note })
+  }
+
+  #held({ registry, repository, tag }: TagName): readonly Digest[] {
+    return digestsOf(this.#options.catalog.findTag(registry, repository, tag))
+  }
+}
+
+function withPublic(note: OwnNote): OwnNote[] {
+  return note.isPublic ? [note, { ...note, kind: 'public', sequence: 0 }] : [note]
+}

@@ -1,0 +1,115 @@
+import type { TagName, TagNote } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import type { TagCheck } from '../../base/core/tag-check.ts'
+
+/** An image that arrives later than this is not attributed to the pull. */
+const maxPullMs = 3_600_000
+/** Containerd's timeout for a response. A later request for a manifest belongs to another pull. */
+const maxResolveMs = 30_000
+const maxPulls = 1_024
+
+/** A pull within this time is a retry. It exceeds the kubelet's longest backoff. */
+export const retryMs = 360_000
+
+export const nameOf = ({ registry, repository, tag }: TagName): string => `${registry}/${repository}:${tag}`
+
+export const buildKey = (name: TagName, digest: Digest): string => `${nameOf(name)}@${digest}`
+
+export interface RequestedPart extends BlobName {
+  readonly isManifest: boolean
+}
+
+/** A pull of a tag on this node, until its build arrives. */
+export interface TagPull {
+  readonly name: TagName
+  readonly startedMs: number
+  /** `unknown`: another mirror may respond in place of the registry. */
+  readonly source: 'registry' | 'cluster' | 'unknown'
+  /** The registry's build, if Starling has seen it. */
+  readonly digest: Digest | undefined
+  readonly check: TagCheck | undefined
+  /** The cluster's notes at the start, because a holder may leave before the image is unpacked. */
+  readonly notes: readonly TagNote[]
+  /** The place of the registry's response among those notes. */
+  readonly sequence: number
+  /** The last part that containerd has requested in vain. */
+  unserved?: RequestedPart & { readonly atMs: number }
+}
+
+/** Connects the requests of a pull by tag with each other, with its image and with its retry. */
+export class TagPulls {
+  /** The last pull of each tag. */
+  readonly #pulls = createLru<string, TagPull>(maxPulls)
+  /** The pulls whose build is known, by `buildKey`. The next pull of a tag can begin before the store reports that build. */
+  readonly #byBuild = createLru<string, TagPull>(maxPulls)
+  readonly #clock: Clock
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** @param build the cluster's build, if that is the source */
+  begin(facts: Omit<TagPull, 'startedMs'>, build?: Digest): void {
+    const pull = { startedMs: this.#clock.monotonicMs(), ...facts }
+    this.#pulls.set(nameOf(pull.name), pull)
+    if (build !== undefined) this.#byBuild.set(buildKey(pull.name, build), pull)
+  }
+
+  /** Containerd's request for a manifest reveals the build that the registry has named, even for a private image. */
+  manifestRequested(manifest: BlobName): void {
+    const pull = this.#pullOf(manifest)
+    if (pull === undefined || pull.source === 'cluster') return
+    const key = buildKey(pull.name, manifest.digest)
+    const isResolving = this.#clock.monotonicMs() - pull.startedMs < maxResolveMs
+    if (isResolving && this.#ifRecent(this.#byBuild.peek(key))?.source !== 'cluster')
+      this.#byBuild.set(key, pull)
+  }
+
+  last(name: TagName): TagPull | undefined {
+    return this.#ifRecent(this.#pulls.peek(nameOf(name)))
+  }
+
+  #ifRecent(pull: TagPull | undefined): TagPull | undefined {
+    return pull !== undefined && this.#clock.monotonicMs() - pull.startedMs < maxPullMs ? pull : undefined
+  }
+
+  /** Returns the pull that has brought a build under the tag. With a later pull's time, an old build would become the newest. */
+  finish(name: TagName, digest: Digest, replaced: Digest | undefined): TagPull | undefined {
+    const [last, key] = [this.last(name), buildKey(name, digest)]
+    const known = last?.digest === digest ? last : this.#ifRecent(this.#byBuild.peek(key))
+    const pull = known ?? (last?.source === 'cluster' ? undefined : last)
+    this.#byBuild.delete(key)
+    if (known === undefined || known === last) this.#pulls.delete(nameOf(name))
+    if (replaced !== undefined) this.removed(name, replaced, pull?.startedMs)
+    return pull
+  }
+
+  /** A build has lost the tag. Its pulls up to `untilMs` have ended without an arrival, because the node already had it. */
+  removed(name: TagName, digest: Digest, untilMs = Infinity): void {
+    const key = buildKey(name, digest)
+    if ((this.#byBuild.peek(key)?.startedMs ?? 0) <= untilMs) this.#byBuild.delete(key)
+  }
+
+  /** A request by digest names no tag, so it is attributed to the pull of that digest, or else to the repository's latest. */
+  #pullOf(part: BlobName): TagPull | undefined {
+    const pulls = [...this.#pulls.values()].filter(
+      ({ name }) => name.repository === part.repository && name.registry === part.registry,
+    )
+    return pulls.find(({ digest }) => digest === part.digest) ?? pulls[0]
+  }
+
+  unserved(part: RequestedPart): TagPull | undefined {
+    const pull = this.#pullOf(part)
+    if (pull !== undefined && pull.source !== 'cluster')
+      pull.unserved = { atMs: this.#clock.monotonicMs(), ...part }
+    return pull
+  }
+
+  /** The registries of recent pulls, the latest first. */
+  registries(): string[] {
+    return [...new Set(this.#pulls.values().map(({ name }) => name.registry))]
+  }
+}

@@ -1,0 +1,227 @@
+import type { TagCheckOptions } from '../../adapters/upstream/tag-check.ts'
+import type { TagName } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { MirrorEntry } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Platform } from '../../base/core/platform.ts'
+import type { Clock, Metrics } from '../../base/core/ports.ts'
+import type { TagCheck } from '../../base/core/tag-check.ts'
+import type { OpenImages } from '../access/open-images.ts'
+import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
+import { isOfImport } from './rules/builds.ts'
+import { nextSequence } from './rules/next-note.ts'
+import { decideTag, type PublicBasis, type TagDecision, type TagFacts } from './rules/tag-decision.ts'
+import type { TagNotes } from './tag-notes.ts'
+import { type RequestedPart, retryMs, type TagPulls } from './tag-pulls.ts'
+
+/** A failure that took containerd this long was a timeout. */
+const timeoutMs = 7_000
+/** The following pulls skip that wait. Starling may be unable to see the registry's return, so containerd soon tries again. */
+const timeoutValidMs = 12_000
+const maxRegistries = 1_024
+
+export interface TagResolverOptions {
+  readonly builds: Pick<ClusterBuilds, 'held' | 'imports' | 'choose'>
+  readonly notes: Pick<TagNotes, 'of' | 'served'>
+  readonly pulls: TagPulls
+  readonly images: Pick<OpenImages, 'dependsOnBuild' | 'wasReached'>
+  /** Never rejects. */
+  readonly check: (name: TagName, options: TagCheckOptions) => Promise<TagCheck>
+  /** Whether neither a node nor the registry serves a part to Starling now. Never rejects. */
+  readonly isUnavailable: (part: RequestedPart) => Promise<boolean>
+  /** Whether containerd has received the page that a check has found. */
+  readonly hasPage?: (registry: string, check: TagCheck) => boolean
+  /** The builds that nodes of 0.7.0 or earlier, which announce no notes, have imported. Never rejects. */
+  readonly olderImports: (name: TagName) => Promise<readonly Digest[]>
+  /** Returns undefined unless the access rules have a reason of their own to open the build. */
+  readonly publicBy: (name: TagName, digest: Digest) => PublicBasis | undefined
+  /** Whether `private` does not cover the repository, so that no grant records an anonymous response. */
+  readonly isUnrestricted: (name: TagName) => boolean
+  /** Whether another mirror may respond to containerd in place of the registry. */
+  readonly hasOtherMirror: (registry: string) => boolean
+  /** Observes each decision on a build that is no import. */
+  readonly onDecision?: (name: TagName, decision: RecordedTag, wasPublic: boolean) => void
+  readonly clock: Clock
+  readonly metrics: Metrics
+}
+
+export interface TagRequest {
+  readonly entry?: MirrorEntry | undefined
+  readonly platform?: Platform | undefined
+}
+
+/** `build` is set if the cluster resolves the tag. */
+export type ResolvedTag<Build = ClusterBuild> = TagDecision & {
+  readonly build?: Build
+  readonly check?: TagCheck | undefined
+}
+
+export type RecordedTag = ResolvedTag<Pick<ClusterBuild, 'digest'>>
+
+/** The resolution of one request. Its steps share one check of the registry, and record nothing. */
+export interface TagResolution {
+  /** Starts the check early, unless the tag needs none. */
+  prepare(): void
+  /** The builds that access must be checked for. The cluster serves no other, even if one arrives meanwhile. */
+  readonly builds: Promise<readonly Digest[]>
+  /** Call it only if any pod may pull `builds`. */
+  decide(): Promise<ResolvedTag>
+  /** The decision that follows if containerd fails at the registry. Undefined if containerd does not return to the mirror. */
+  afterFailure(): Promise<ResolvedTag | undefined>
+}
+
+/** Gathers the facts for `decideTag`, each only when the decision needs it, and records the result. */
+export class TagResolver {
+  readonly #options: TagResolverOptions
+  /** Containerd's last timeout at a registry, and whether none of its hosts responded to Starling either. */
+  readonly #timeouts = createLru<string, { atMs: number; wasUnreachable: boolean }>(maxRegistries)
+
+  constructor(options: TagResolverOptions) {
+    this.#options = options
+  }
+
+  begin(name: TagName, { entry, platform }: TagRequest = {}): TagResolution {
+    const { builds } = this.#options
+    const candidates = this.#candidates(name, { entry, platform })
+    let running: Promise<TagCheck> | undefined
+    const check = () => {
+      running ??= this.#check(name, entry)
+      return running
+    }
+    const decideAt = async (at: MirrorEntry | undefined) =>
+      this.#decide(name, { entry: at, platform }, await candidates, check)
+    return {
+      builds: candidates,
+      prepare() {
+        if (builds.held(name).length > 0 && builds.imports(name).length === 0) void check()
+      },
+      decide: () => decideAt(entry),
+      afterFailure: async () => entry && decideAt('second'),
+    }
+  }
+
+  /** Records the decision for a pull. Without one, the pull is left to the registry for another reason. */
+  record(name: TagName, entry: MirrorEntry | undefined, decision?: RecordedTag): void {
+    const { notes, pulls, hasOtherMirror, isUnrestricted, clock, metrics } = this.#options
+    if (decision !== undefined) metrics.count('starling_tag_decisions_total', { basis: decision.basis })
+    const first = entry === 'second' ? pulls.last(name) : undefined
+    const publicBy = this.#publicBy(name, decision?.build?.digest)
+    if (decision !== undefined && publicBy !== 'import')
+      this.#options.onDecision?.(
+        name,
+        { ...decision, check: decision.check ?? first?.check },
+        publicBy === 'served',
+      )
+    const atMs = clock.monotonicMs()
+    if (first !== undefined && atMs - first.startedMs > timeoutMs)
+      this.#timeouts.set(name.registry, { atMs, wasUnreachable: isUnreachable(first.check) })
+    const digest = decision !== undefined && 'digest' in decision ? decision.digest : undefined
+    if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
+    const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'
+    const known = notes.of(name)
+    const build = decision?.build?.digest
+    const source = build === undefined ? upstream : 'cluster'
+    const sequence = nextSequence(known, clock.wallMs())
+    pulls.begin({ name, digest, source, check: decision?.check, notes: known, sequence }, build)
+  }
+
+  /** Whether containerd has timed out at a registry within the time of a retry. */
+  hasTimedOut(registry: string): boolean {
+    const last = this.#timeouts.peek(registry)
+    return last !== undefined && this.#options.clock.monotonicMs() - last.atMs < retryMs
+  }
+
+  /** The choice may wait for a holder's manifest, so it precedes the decision on access only if it can change that. */
+  async #candidates(name: TagName, { entry, platform }: TagRequest): Promise<readonly Digest[]> {
+    const { builds, images } = this.#options
+    const held = builds.held(name)
+    if (entry !== 'second' && !images.dependsOnBuild({ reference: name.tag, ...name })) return held
+    const { digest } = await builds.choose(name, { platform })
+    return digest === undefined ? held : [digest]
+  }
+
+  async #decide(
+    name: TagName,
+    { entry, platform }: TagRequest,
+    only: readonly Digest[],
+    startCheck: () => Promise<TagCheck>,
+  ): Promise<ResolvedTag> {
+    const { builds, olderImports } = this.#options
+    // The manifests are read during the check, so that an outage adds no second wait, and a confirmed tag needs no holder.
+    const choosing = builds.choose(name, { platform, only })
+    const early = entry === 'second' || builds.imports(name).length > 0 ? await choosing : undefined
+    const held = only.length === 0 ? only : builds.held(name)
+    let facts: TagFacts = {
+      held,
+      entry,
+      isUnrestricted: this.#options.isUnrestricted(name),
+      isImport: early?.isImport === true,
+      publicBy: this.#publicBy(name, early?.digest),
+    }
+    if (decideTag(name.registry, facts).basis === 'registry') {
+      const [older, lastPull] = [olderImports(name), this.#lastPull(name, entry, startCheck())]
+      const check = await startCheck()
+      const isUnchanged = check.state === 'served' && held.includes(check.digest)
+      const imported = isUnchanged || check.state === 'no-upstream' ? [] : await older
+      // The age of an older node's import is unknown, so any pulled build leaves the decision to the registry.
+      const isImport =
+        held.every((digest) => imported.includes(digest)) && (await choosing).digest !== undefined
+      const hasPage = this.#options.hasPage?.(name.registry, check) === true
+      const needsBasis =
+        hasPage || (await lastPull).hasDownloadFailed || (entry !== 'first' && check.state !== 'served')
+      const publicBy = needsBasis ? this.#publicBy(name, (await choosing).digest) : undefined
+      facts = { ...facts, check, isImport, publicBy, hasPage, ...(await lastPull) }
+    }
+    const decision = { check: facts.check, ...decideTag(name.registry, facts) }
+    return decision.basis === 'registry' || 'digest' in decision
+      ? decision
+      : { build: await choosing, ...decision }
+  }
+
+  async #check(name: TagName, entry: MirrorEntry | undefined): Promise<TagCheck> {
+    const { builds, pulls, images, check, clock } = this.#options
+    const { registry } = name
+    const first = entry === 'second' ? pulls.last(name)?.check : undefined
+    if (first !== undefined) return first
+    const last = this.#timeouts.peek(registry)
+    if (last?.wasUnreachable && clock.monotonicMs() - last.atMs < timeoutValidMs)
+      return { state: 'down', problem: `containerd has just timed out at ${registry}`, isSilent: true }
+    const wasReached =
+      images.wasReached(registry) ||
+      builds.held(name).some((digest) => this.#publicBy(name, digest) === 'served')
+    const hasContainerdTimedOut = this.hasTimedOut(registry)
+    return check(name, { hasSecondEntry: entry !== undefined, wasReached, hasContainerdTimedOut })
+  }
+
+  /** Each failed download counts for one retry, because the next pod may have credentials with a quota of their own. */
+  async #lastPull(name: TagName, entry: MirrorEntry | undefined, checking: Promise<TagCheck>) {
+    const { pulls, isUnavailable, clock } = this.#options
+    const pull = pulls.last(name)
+    if (pull === undefined || pull.source === 'cluster') return {}
+    const { unserved, digest, startedMs } = pull
+    if (clock.monotonicMs() - (unserved?.atMs ?? startedMs) > retryMs) return {}
+    if (unserved === undefined) return { isRetry: digest === undefined }
+    const [check, isStillUnavailable] = await Promise.all([checking, isUnavailable(unserved)])
+    // Without a second entry, the part may still be downloading with credentials.
+    const isSameBuild =
+      check.state === 'served'
+        ? check.digest === (digest ?? check.digest)
+        : entry !== undefined && check.state === pull.check?.state
+    return { hasDownloadFailed: isStillUnavailable && isSameBuild }
+  }
+
+  #publicBy(name: TagName, digest: Digest | undefined): PublicBasis | undefined {
+    if (digest === undefined) return undefined
+    const notes = this.#options.notes.of(name).filter((note) => note.digest === digest)
+    if (notes.some(isOfImport)) return 'import'
+    return (
+      this.#options.publicBy(name, digest) ??
+      (notes.some(({ kind }) => kind === 'public') ? 'served' : undefined)
+    )
+  }
+}
+
+function isUnreachable(check: TagCheck | undefined): boolean {
+  if (check !== undefined && 'isPartial' in check) return false
+  return check?.state === 'down' || (check?.state === 'undecided' && check.late === 'unresponsive')
+}

@@ -1,0 +1,42 @@
+import type { TagName } from '../../base/core/cluster.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { type Problem, problem } from '../../base/core/problems.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import type { RecordedTag } from './tag-resolver.ts'
+
+const maxTags = 256
+const reportMs = 86_400_000
+
+const textOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
+
+/** The tags that the cluster has served in the past day, although their registry is up and has deleted or closed them. */
+export class WithdrawnTags {
+  readonly #held: (name: TagName) => readonly Digest[]
+  readonly #clock: Clock
+  readonly #served = createLru<string, { readonly name: TagName; readonly atMs: number }>(maxTags)
+
+  constructor(held: (name: TagName) => readonly Digest[], clock: Clock) {
+    this.#held = held
+    this.#clock = clock
+  }
+
+  /** @param wasPublic the registry has served the chosen build without credentials, so a refusal is news */
+  decided(name: TagName, { basis, build, check }: RecordedTag, wasPublic: boolean): void {
+    const isWithdrawn = check?.state === 'missing' || (check?.state === 'refused' && wasPublic)
+    if (check?.state === 'served') this.#served.delete(textOf(name))
+    else if (isWithdrawn && basis === 'unchecked' && build?.digest !== undefined)
+      this.#served.set(textOf(name), { name, atMs: this.#clock.monotonicMs() })
+  }
+
+  problems(): Problem[] {
+    const names = [...this.#served].flatMap(([text, { name, atMs }]) =>
+      this.#clock.monotonicMs() - atMs < reportMs && this.#held(name).length > 0 ? text : [],
+    )
+    if (names.length === 0) return []
+    const cause =
+      'the registry no longer serves without credentials; to withdraw it, run remove with --all-builds'
+    return [problem('IMAGE_WITHDRAWN', `the cluster has served ${someOf(names.sort(), 3)}, which ${cause}`)]
+  }
+}

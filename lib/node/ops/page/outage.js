@@ -1,0 +1,36 @@
+import { h } from './dom.js'
+import { counted, shortDigests } from './words.js'
+
+/** @import { OutageReadiness } from '../../../base/core/outage-readiness.ts' */
+
+const maxListed = 5
+
+/**
+ * Shows how many images in use could start without their registry, and the fixes for the others.
+ * @param {OutageReadiness | null} outage
+ */
+export function outageCount(outage) {
+  if (outage === null || outage.inUse === 0) return null
+  const { inUse, ready, notReady } = outage
+  const count = [
+    h('strong', {}, `${ready.toLocaleString('en')} of ${counted(inUse, 'image')} in use`),
+    ' can start on another node without their registry.',
+  ]
+  if (notReady.length === 0) return h('p', {}, count)
+  const rows = notReady
+    .slice(0, maxListed)
+    .map(({ reference, reason, fix }) =>
+      h(
+        'li',
+        { 'data-key': reference },
+        `${shortDigests(reference)} `,
+        h('span.risk', {}, reason.replaceAll('-', ' ')),
+        h('span.quiet', {}, ` Fix: ${fix}.`),
+      ),
+    )
+  const more = notReady.length - rows.length
+  return [
+    h('p', {}, count),
+    h('ul.small', {}, rows, more > 0 ? h('li.quiet', {}, `and ${counted(more, 'more image')}`) : null),
+  ]
+}

@@ -1,0 +1,84 @@
+import { chmod, lstat, mkdir, unlink } from 'node:fs/promises'
+import { connect, type Server } from 'node:net'
+import { dirname } from 'node:path'
+import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+
+const probeTimeoutMs = 1000
+
+type Occupant = 'nothing' | 'stale' | 'alive'
+
+function socketFailed(path: string, message: string, hint: string, cause?: unknown): StarlingError {
+  return new StarlingError('OPS_SOCKET_FAILED', `the ops socket ${path} ${message}`, { hint, cause })
+}
+
+async function occupantOf(path: string): Promise<Occupant> {
+  const stat = await lstat(path).catch((error: unknown) => {
+    if (systemErrorCode(error) === 'ENOENT') return undefined
+    throw error
+  })
+  if (stat === undefined) return 'nothing'
+  if (!stat.isSocket()) {
+    throw socketFailed(path, 'already exists and is not a socket', 'move the file or change ops.socket')
+  }
+  return new Promise((resolve, reject) => {
+    const probe = connect({ path })
+    const settle = (occupant: Occupant) => {
+      probe.destroy()
+      resolve(occupant)
+    }
+    probe.setTimeout(probeTimeoutMs, () => settle('alive'))
+    probe.once('connect', () => settle('alive'))
+    probe.once('error', (error) => {
+      const code = systemErrorCode(error)
+      if (code === 'ECONNREFUSED') settle('stale')
+      else if (code === 'ENOENT') settle('nothing')
+      else if (code === 'EAGAIN') settle('alive')
+      else reject(error)
+    })
+  })
+}
+
+/**
+ * Listens on a Unix socket with mode 0600. Replaces a stale socket, and creates a missing directory with mode 0700.
+ * @throws StarlingError OPS_SOCKET_FAILED
+ */
+export async function listenOnUnixSocket(server: Server, path: string): Promise<void> {
+  try {
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+    const occupant = await occupantOf(path)
+    if (occupant === 'alive') {
+      throw socketFailed(path, 'is used by another process', 'stop the other node or set ops.socket')
+    }
+    if (occupant === 'stale') await unlink(path)
+    await new Promise<void>((resolve, reject) => {
+      server.once('error', reject)
+      // `listen` binds synchronously, so this umask ensures that the socket never has wider permissions.
+      const before = process.umask(0o177)
+      try {
+        server.listen({ path }, () => {
+          server.off('error', reject)
+          resolve()
+        })
+      } finally {
+        process.umask(before)
+      }
+    })
+    await chmod(path, 0o600)
+  } catch (error) {
+    if (error instanceof StarlingError) throw error
+    const code = systemErrorCode(error) ?? String(error)
+    const hints: Readonly<Record<string, string>> = {
+      EACCES: 'run as root or set ops.socket to a path that this user can write to',
+      EROFS: 'set ops.socket to a path on a writable file system',
+      ENOSPC: 'free some disk space',
+      EADDRINUSE: 'stop the other node or set ops.socket',
+      ENOTDIR: 'a path component is not a directory; change ops.socket',
+    }
+    throw socketFailed(
+      path,
+      `cannot be opened (${code})`,
+      hints[code] ?? 'set ops.socket to another path',
+      error,
+    )
+  }
+}

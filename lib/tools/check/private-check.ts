@@ -1,0 +1,197 @@
+import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
+import { ignoredProxyProblem } from '../../adapters/upstream/proxy-for.ts'
+import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
+import { registryUrl } from '../../base/config/hosts/configured-hosts.ts'
+import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
+import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { forEachBounded } from '../../base/core/bounded.ts'
+import { type CheckLine, ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
+import { isMirrored } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { ImageView, StatusView } from '../../base/core/ops-view.ts'
+import { privateProblemCodes } from '../../base/core/private-problem.ts'
+import { withoutPassword } from '../../base/core/secret-text.ts'
+import { hasOutageException } from '../../base/core/settings.ts'
+import { imageAccess } from '../../mirror/access/rules/image-access.ts'
+import { exposedImagesVerdict } from './exposed-images.ts'
+import type { NodeQuestions } from './node-facts.ts'
+import { openRegistryClient } from './registry-client.ts'
+
+const concurrency = 32
+const maxImages = 100
+/** The images that are requested from a registry behind an open cache. */
+const maxSamples = 8
+const what = 'private'
+
+/** Checks that registries authorize pulls of private images, and that no setting exposes images or credentials. */
+export async function privateLines(
+  config: NodeConfig,
+  registries: RegistriesPlan,
+  ops: Pick<NodeQuestions, 'listImages'>,
+  status?: Pick<StatusView, 'registries' | 'privateProblems'>,
+): Promise<CheckLine[]> {
+  const { private: images = [] } = config
+  const isAuto = images === 'auto'
+  // Under "*", only the running node knows which registries are in use. The installer's test image has a reserved name.
+  const inUse =
+    status?.registries.map(({ registry }) => registry).filter((name) => name !== 'starling.invalid') ?? []
+  const names = new Set(isAuto ? [...registries.mirrors.names, ...inUse] : images)
+  const verdicts =
+    status?.privateProblems?.map(({ reason, detail }) => warning(privateProblemCodes[reason], detail)) ?? []
+  using client = openRegistryClient(config, registries)
+  await forEachBounded(names, concurrency, async (name) => {
+    const [registry = ''] = name.split('/')
+    if (!isMirrored(registries.mirrors, registry)) {
+      verdicts.push(
+        warning(
+          'PRIVATE_ENTRY_UNMATCHED',
+          `${name} is not mirrored: correct it, or add ${registry} to ${registries.file}`,
+        ),
+      )
+      return
+    }
+    const hosts = await client.hostsOf(registry)
+    if (imageAccess(config, { registry, repository: name.slice(registry.length + 1) }).isOpen)
+      return void verdicts.push(ok(`any pod can pull images of ${name}: it matches public.repositories`))
+    if (hosts?.some(({ hasCredentials }) => hasCredentials) && !hasOutageException(config))
+      verdicts.push(nodeCredentialsVerdict(name))
+    if (hosts === undefined) {
+      const detail = `cannot test whether ${registry} authorizes pulls of ${name}: ${config.certsDir} has no readable hosts.toml for it; run starling configure, or list containerd's hosts under endpoint in ${registries.file}`
+      if (!isAuto) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', detail))
+    } else if (hosts.length === 0) verdicts.push(noUpstreamVerdict(name, isAuto))
+    else
+      verdicts.push(
+        await (isAuto ? autoVerdict(registry, client, ops) : entryVerdict(name, registry, client, ops)),
+      )
+  })
+  const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
+  if (isAuto && unknownHosts !== undefined) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts))
+  const exposed = await exposedImagesVerdict(config, registries, ops)
+  if (exposed !== undefined) verdicts.push(exposed)
+  if (isAuto && names.size === 0)
+    verdicts.push(
+      warning(
+        'PRIVATE_UNVERIFIED',
+        'private is set, but no registry is in use yet; check again after the first pull',
+      ),
+    )
+  if (names.size > 0 && config.registry.plainListen !== undefined)
+    verdicts.push(
+      warning(
+        'PRIVATE_NOT_SERVED',
+        'registry.plainListen serves no private images, so its clients download them from the registry',
+      ),
+    )
+  const proxy = status === undefined ? ignoredProxyProblem(process.env, process.versions.node) : undefined
+  if (proxy !== undefined) verdicts.push(warning('PROXY_IGNORED', proxy))
+  verdicts.sort((a, b) => (a.detail < b.detail ? -1 : 1))
+  return [...verdicts.map((verdict) => ({ what, ...verdict })), ...redirectLines(config)]
+}
+
+function redirectLines({ transfer }: NodeConfig): CheckLine[] {
+  if (transfer === undefined || transfer.mode === 'proxy') return []
+  const detail = `transfer.mode is ${transfer.mode}, so a compromised peer can obtain pull credentials for any registry that private does not cover; set transfer.mode to proxy`
+  return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
+}
+
+function nodeCredentialsVerdict(name: string): Verdict {
+  return warning(
+    'PRIVATE_NODE_CREDENTIALS',
+    `containerd sends this node's credentials with every pod's pull of ${name}, but peers serve none of its private images in an outage; if those credentials cover all of them, add ${name} to public.repositories, which makes them public`,
+  )
+}
+
+function noUpstreamVerdict(name: string, isAuto: boolean): Verdict {
+  return isAuto
+    ? warning(
+        'PRIVATE_EXPOSED',
+        `any pod can pull images of ${name}: containerd has no upstream endpoint to authorize pulls`,
+      )
+    : wrong(
+        'PRIVATE_UNENFORCEABLE',
+        `every pull of ${name} fails: containerd has no upstream endpoint to authorize it; turn off disable-default-registry-endpoint, or remove ${name} from private`,
+      )
+}
+
+async function autoVerdict(
+  registry: string,
+  client: RegistryClient,
+  ops: Pick<NodeQuestions, 'listImages'>,
+): Promise<Verdict> {
+  const { bypass, failure } = await probe(registry, client, undefined)
+  if (bypass !== undefined && (await mayProtectImages(registry, client, ops)))
+    return warning('PRIVATE_EXPOSED', bypassDetail(registry, bypass))
+  if (failure === undefined) return ok(`${registry} determines which of its images are public`)
+  return warning(
+    'PRIVATE_UNVERIFIED',
+    `cannot query ${registry} (${failure}), so images pulled from it are private unless already known to be public; outside an air gap, ${obstructionAdvice(failure)}`,
+  )
+}
+
+/** An open cache exposes nothing if the registry behind it serves the same images anonymously. */
+async function mayProtectImages(
+  registry: string,
+  client: RegistryClient,
+  ops: Pick<NodeQuestions, 'listImages'>,
+): Promise<boolean> {
+  const itself = (await client.hostsOf(registry))?.filter(({ url }) => isRegistryItself(registry, url)) ?? []
+  const { items } = await ops
+    .listImages({ search: `${registry}/`, limit: maxImages })
+    .catch(() => ({ items: [] }))
+  const served = items.filter(
+    (item) => item.registry === registry && item.withoutRegistry?.reason === 'public',
+  )
+  const samples = [...new Map(served.map((item) => [item.repository, item])).values()].slice(0, maxSamples)
+  const requests = samples.map(({ repository, digest }) => ({ repository, reference: digest }))
+  for (const request of requests.length > 0 ? requests : [undefined])
+    if ((await client.findOpenHost(registry, request, itself)).at(-1)?.status !== 200) return true
+  return false
+}
+
+function isRegistryItself(registry: string, url: string): boolean {
+  return URL.parse(url)?.host === URL.parse(registryUrl(registry))?.host
+}
+
+async function entryVerdict(
+  name: string,
+  registry: string,
+  client: RegistryClient,
+  ops: Pick<NodeQuestions, 'listImages'>,
+): Promise<Verdict> {
+  const { items } = await ops.listImages({ search: name, limit: maxImages }).catch(() => ({ items: [] }))
+  const image = items.find((item) => `${item.registry}/${item.repository}/`.startsWith(`${name}/`))
+  const { bypass, failure, isOpen } = await probe(registry, client, image)
+  if (bypass !== undefined) return wrong('PRIVATE_UNENFORCEABLE', bypassDetail(name, bypass))
+  if (isOpen)
+    return warning(
+      'PRIVATE_EXPOSED',
+      `${registry} requires no credentials, so any pod can pull images of ${name}`,
+    )
+  if (failure !== undefined)
+    return warning(
+      'PRIVATE_UNVERIFIED',
+      `cannot query ${registry} (${failure}); check the spelling of ${name} in private, or ${obstructionAdvice(failure)}`,
+    )
+  return ok(
+    `${registry} authorizes pulls of ${name}${image === undefined ? ' (no matching image in the cluster yet)' : ''}`,
+  )
+}
+
+function bypassDetail(name: string, url: string): string {
+  return `any pod can pull images of ${name} from ${withoutPassword(url)}, which requires no credentials; if it serves private images, remove or protect that endpoint`
+}
+
+/** `bypass` is an open endpoint other than the registry itself. `failure` is set if no host responded like a registry. */
+async function probe(registry: string, client: RegistryClient, image: ImageView | undefined) {
+  const request = image && { repository: image.repository, reference: image.tag || image.digest }
+  const responses = await client.findOpenHost(registry, request)
+  const results = responses.map(({ status }) => status)
+  const open = responses.flatMap(({ host, status }) => (status === 200 ? [host] : []))
+  const hasResponded = results.some((result) => result === 200 || result === 401 || result === 403)
+  const reasons = results.map((result) => (typeof result === 'number' ? `HTTP ${result}` : result))
+  return {
+    isOpen: open.length > 0,
+    bypass: open.find(({ url }) => !isRegistryItself(registry, url))?.url,
+    failure: hasResponded ? undefined : [...new Set(reasons)].join(', '),
+  }
+}

@@ -1,0 +1,71 @@
+import { createSocket } from 'node:dgram'
+import { connect, createServer } from 'node:net'
+import { connectionProblem, describeError, systemErrorCode } from '../../base/core/errors.ts'
+import { type Endpoint, formatEndpoint } from '../../base/core/peer.ts'
+import { httpRequest } from '../../base/system/http-request.ts'
+
+const timeoutMs = 3000
+
+/** Binds and releases a port. Returns the system error code, or undefined on success. */
+export function bindError({ host, port }: Endpoint, transport: 'TCP' | 'UDP'): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const fail = (error: unknown) => resolve(systemErrorCode(error) ?? describeError(error))
+    if (transport === 'TCP') {
+      const server = createServer().once('error', fail)
+      server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(undefined)))
+      return
+    }
+    const socket = createSocket(host.includes(':') ? 'udp6' : 'udp4').once('error', (error) => {
+      socket.close()
+      fail(error)
+    })
+    socket.bind({ address: host, port, exclusive: true }, () => socket.close(() => resolve(undefined)))
+  })
+}
+
+/** Returns why a TCP port is unreachable, or undefined if it accepts a connection. */
+export function connectProblem(host: string, port: number): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const socket = connect({ host, port, timeout: timeoutMs })
+    const end = (problem: string | undefined) => {
+      socket.destroy()
+      resolve(problem === undefined ? undefined : `${formatEndpoint({ host, port })} ${problem}`)
+    }
+    socket.once('connect', () => end(undefined))
+    socket.once('timeout', () => end('does not respond'))
+    socket.once('error', (error) => end(connectionProblem(error)))
+  })
+}
+
+export interface RegistryTarget extends Endpoint {
+  /** The node name that its certificate must contain. */
+  readonly name: string
+}
+
+export interface RegistryProbeResult {
+  readonly problem: string | undefined
+  /** The peer's clock minus the local one, accurate to a second. */
+  readonly skewMs: number | undefined
+}
+
+/**
+ * Requests `/v2/` from a peer with this node's client certificate, and derives the clock skew from the `Date` header.
+ */
+export async function probeRegistry(
+  target: RegistryTarget,
+  tls: { readonly ca: string; readonly cert: string; readonly key: string },
+): Promise<RegistryProbeResult> {
+  const { host, port, name } = target
+  const address = formatEndpoint({ host, port })
+  try {
+    const options = { ...tls, method: 'HEAD', agent: false, servername: name }
+    const signal = AbortSignal.timeout(timeoutMs)
+    const response = await httpRequest({ host, port, path: '/v2/' }, { ...options, signal })
+    response.resume()
+    const serverTimeMs = Date.parse(response.headers.date ?? '')
+    const problem = response.statusCode === 200 ? undefined : `${address} responded ${response.statusCode}`
+    return { problem, skewMs: Number.isNaN(serverTimeMs) ? undefined : serverTimeMs + 500 - Date.now() }
+  } catch (error) {
+    return { problem: `${address} ${connectionProblem(error)}`, skewMs: undefined }
+  }
+}

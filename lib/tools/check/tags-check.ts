@@ -1,0 +1,64 @@
+import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
+import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { prefersRegistry, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { forEachBounded } from '../../base/core/bounded.ts'
+import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
+import { isMirrored } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { sectionToChange } from '../../base/system/deployment-kind.ts'
+import { openRegistryClient } from './registry-client.ts'
+
+const maxRegistries = 16
+const what = 'tags'
+
+/** Checks the `resolveTags` entries, and whether the registries set to `current` or `fresh` are reachable. */
+export async function tagLines(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {
+  const { names, wildcard } = registries.mirrors
+  const checked = names.filter((name) => prefersRegistry(resolveTagsOf(config, name)))
+  const unknown = Object.keys(config.resolveTags ?? {}).filter(
+    (name) => name !== '*' && !isMirrored(registries.mirrors, name),
+  )
+  const lines: CheckLine[] = unknown.map((name) => ({
+    what,
+    ...warning(
+      'CONFIG_INEFFECTIVE',
+      `resolveTags names ${name}, which is not mirrored: correct it, or add it under ${sectionToChange('mirrors', registries.file)}`,
+    ),
+  }))
+  using client = openRegistryClient(config, registries)
+  await forEachBounded(checked.slice(0, maxRegistries), maxRegistries, async (registry) => {
+    const result = await client.probeRegistry(registry)
+    if (result.state === 'hosts-unknown') return
+    // `current` also suits an air gap, whose registries are absent or never respond.
+    if (result.state !== 'up' && resolveTagsOf(config, registry) === 'current') {
+      const why = result.state === 'down' ? result.problem : 'containerd has no upstream endpoint'
+      lines.push({ what, ...ok(`${registry}: peers resolve tags without a check: ${why}`) })
+      return
+    }
+    if (result.state === 'no-upstream') {
+      const detail = `${registry}: peers resolve tags, because containerd has no upstream endpoint; resolveTags: fresh has no effect`
+      lines.push({ what, ...warning('CONFIG_INEFFECTIVE', detail) })
+      return
+    }
+    lines.push({
+      what,
+      ...(result.state !== 'down'
+        ? ok(`${registry} resolves tags, and peers take over while it is unreachable`)
+        : warning(
+            'REGISTRY_UNREACHABLE',
+            `${registry} cannot be reached from here, so peers resolve its tags: ${result.problem}`,
+          )),
+    })
+  })
+  // With `private: auto`, private-check.ts reports the registries with unknown hosts.
+  const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
+  if (unknownHosts !== undefined && config.private !== 'auto')
+    lines.push({ what, ...warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts) })
+  if (wildcard && prefersRegistry(resolveTagsOf(config, '*'))) {
+    lines.push({
+      what,
+      ...ok('every other registry resolves its tags, and peers take over while it is unreachable'),
+    })
+  }
+  return lines.sort((a, b) => (a.detail < b.detail ? -1 : 1))
+}

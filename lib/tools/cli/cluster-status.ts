@@ -1,0 +1,156 @@
+// `starling status --cluster`
+
+import { setTimeout as delay } from 'node:timers/promises'
+import type { OpsClient } from '../../adapters/ops-client/client.ts'
+import type { ClusterHealthView, NodeHealthView } from '../../base/core/activity-view.ts'
+import { StarlingError } from '../../base/core/errors.ts'
+import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
+import { formatSize } from '../../base/core/units.ts'
+import { groupProblems, withoutColon } from '../../node/ops/page/problem-groups.js'
+import { outageLines } from './outage-text.ts'
+import { formatFacts, formatTable, listSome } from './output.ts'
+import type { Paint } from './terminal.ts'
+
+const pollIntervalMs = 1000
+/** Beyond this many rows, the table lists only the nodes that need attention. */
+const maxRows = 50
+
+const paints: Readonly<Record<string, Paint>> = {
+  healthy: 'green',
+  warning: 'yellow',
+  unknown: 'yellow',
+  error: 'red',
+  left: 'dim',
+}
+const unknownReasons = {
+  down: 'the node is down',
+  'no-response': 'the node did not respond',
+  unsupported: 'this version does not report its health',
+}
+
+/** Whether every node has reported, and none has an error. */
+export function isOperational({ health }: ClusterHealthView): boolean {
+  return health === 'healthy' || health === 'warning'
+}
+
+/**
+ * Polls until the cluster is operational or the timeout passes, and returns the last result.
+ * @param onWaiting called when the reason for waiting changes
+ * @throws StarlingError OPS_UNAVAILABLE if the local node is still unreachable at the timeout
+ */
+export async function waitForCluster(
+  node: Pick<OpsClient, 'cluster'>,
+  timeoutMs: number,
+  onWaiting: (reason: string) => void,
+): Promise<ClusterHealthView> {
+  const deadlineMs = performance.now() + timeoutMs
+  const leftMs = () => Math.max(0, deadlineMs - performance.now())
+  let lastReason = ''
+  for (;;) {
+    const cluster = await node.cluster().catch((error) => {
+      if (leftMs() > 0 && error instanceof StarlingError && error.code === 'OPS_UNAVAILABLE') return undefined
+      throw error
+    })
+    if (cluster !== undefined && (isOperational(cluster) || leftMs() === 0)) return cluster
+    const reason = cluster === undefined ? 'the local node is not responding' : waitingText(cluster)
+    if (reason !== lastReason) onWaiting(reason)
+    lastReason = reason
+    await delay(Math.min(pollIntervalMs, leftMs()))
+  }
+}
+
+/** @param cause explains a health that the nodes' reports do not */
+export function clusterText(
+  cluster: ClusterHealthView & { readonly outage?: OutageReadiness },
+  cause?: string,
+): string {
+  const { health, nodes } = cluster
+  const members = nodes.filter((node) => node.health !== 'left' && node.version !== '')
+  const versions = [...Map.groupBy(members, ({ version }) => version)]
+  const problems = problemLines(nodes)
+  const facts = formatFacts([
+    ['cluster', cause === undefined ? health : `${health} (${cause})`],
+    ['nodes', countsText(cluster)],
+    ['versions', versions.map(([version, { length }]) => `${version} on ${length}`).join(', ')],
+    ['saved', savedLines(cluster)],
+    ['kept', keptLines(nodes)],
+    ['in an outage', outageLines(cluster.outage)],
+    ['problems', problems.length > 0 ? problems : 'none reported'],
+  ])
+  const rows = nodes
+    .filter((node, index) => index < maxRows || (node.health !== 'healthy' && node.health !== 'left'))
+    .map((node) => [
+      `${node.name}${node.self ? '*' : ''}`,
+      node.health,
+      node.version || '-',
+      node.traffic === null ? '-' : formatSize(node.traffic.savedBytes),
+      node.unknownReason === undefined || node.problems.length > 0
+        ? node.problems.map(({ code }) => code).join(', ') || '-'
+        : unknownReasons[node.unknownReason],
+    ])
+  const table = formatTable(['node', 'health', 'version', 'saved', 'detail'], rows, {
+    wrap: true,
+    paint: (cell, column) => (column === 1 ? paints[cell] : undefined),
+  })
+  const more = nodes.length - rows.length
+  return `${facts}\n${table}${more > 0 ? `and ${more} more; --output json lists all nodes\n` : ''}`
+}
+
+function waitingText(cluster: ClusterHealthView): string {
+  const outdated = cluster.nodes.filter(({ problems }) =>
+    problems.some(({ code }) => code === 'CONFIG_OUTDATED'),
+  )
+  if (outdated.length === 0) return countsText(cluster)
+  return `the new settings are not loaded yet on ${listSome(outdated.map(({ name }) => name))}`
+}
+
+function countsText({ health, counts }: ClusterHealthView): string {
+  if (health === 'unknown' && counts.unknown === 0) return 'this node has not joined a cluster'
+  const labels: Readonly<Record<string, string>> = { warning: 'with warnings', error: 'with errors' }
+  return Object.entries(counts)
+    .filter(([, count]) => count > 0)
+    .map(([health, count]) => `${count} ${labels[health] ?? health}`)
+    .join(', ')
+}
+
+function savedLines({ traffic, counts }: ClusterHealthView): string[] {
+  const { savedBytes, registryBytes, since } = traffic
+  return [
+    `${formatSize(savedBytes)} of registry traffic since ${since.slice(0, 10)}; ${formatSize(registryBytes)} came from registries`,
+    ...(counts.unknown + counts.left > 0 ? ['nodes that did not report are not included'] : []),
+  ]
+}
+
+function keptLines(nodes: readonly NodeHealthView[]): string[] {
+  const all = nodes.flatMap(({ kept }) => kept ?? [])
+  const sum = (key: keyof (typeof all)[number]) => formatSize(all.reduce((bytes, one) => bytes + one[key], 0))
+  return all.length === 0 ? [] : [`${sum('usedBytes')} of images, in a budget of ${sum('budgetBytes')}`]
+}
+
+/** States each problem once, with its nodes. */
+function problemLines(nodes: readonly NodeHealthView[]): string[] {
+  const all = nodes
+    .flatMap(({ name, problems }) => problems.map((problem) => ({ ...problem, name })))
+    .sort((a, b) => Number(b.severity === 'error') - Number(a.severity === 'error'))
+  const byCode = Map.groupBy(all, ({ code, severity }) => `${code} (${severity})`)
+  const namesOf = (reports: typeof all) => listSome(reports.map(({ name }) => name))
+  const alsoOn = (reports: typeof all) => (reports.length > 0 ? [`also on ${namesOf(reports)}`] : [])
+  const lineOf = (reports: typeof all, text: string) => {
+    const more = Math.max(...reports.map(({ count }) => count - 1))
+    const isEqual = reports.every(({ count }) => count === more + 1)
+    return `${namesOf(reports)}: ${text}${more > 0 ? ` (and ${isEqual ? '' : 'up to '}${more} more)` : ''}`
+  }
+  return [...byCode].flatMap(([heading, reports]) => {
+    const { groups, others } = groupProblems(reports)
+    const lines = groups.flatMap(({ all: same, rest, cases, others }) =>
+      cases.length === 1
+        ? lineOf(same, `${cases[0]?.what}${rest}`)
+        : [
+            ...cases.map(({ what, reports }) => lineOf(reports, withoutColon(what))),
+            ...alsoOn(others),
+            ...(rest === '' ? [] : [`On each:${rest}`]),
+          ],
+    )
+    return [heading, ...[...lines, ...alsoOn(others), `Fix: ${reports[0]?.fix}.`].map((line) => `  ${line}`)]
+  })
+}

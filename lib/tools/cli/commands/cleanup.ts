@@ -1,0 +1,75 @@
+import { resolve } from 'node:path'
+import { type Command, Option } from 'commander'
+import { cleanupContainerd, containerdConfigOption } from '../containerd-settings.ts'
+import { type CliContext, defaultConfigFile, examples } from '../context.ts'
+import { type OutputFormat, outputOption } from '../output.ts'
+import { isNodeRunning, readRemovalConfig } from '../removal-config.ts'
+import { printResult } from './configure.ts'
+
+interface Options {
+  readonly config: string
+  readonly certsD?: string
+  readonly containerdConfig?: string
+  readonly pinSocket?: string
+  readonly dryRun?: boolean
+  readonly output: OutputFormat
+}
+
+/** `starling cleanup` */
+export function addCleanupCommand(program: Command, context: CliContext): void {
+  program
+    .command('cleanup')
+    .description(
+      "Remove Starling's changes from containerd's certs.d directory and configuration, and restore the previous files.\n\nA generated file that was edited manually is saved as hosts.toml.changed-by-hand.",
+    )
+    .option('--config <file>', 'node configuration file', defaultConfigFile)
+    .option(
+      '--certs-d <dir>',
+      'containerd hosts directory; if set, the node configuration is not read (default: certsDir)',
+    )
+    .addOption(containerdConfigOption())
+    .addOption(
+      // The uninstaller sets the variable, which the images of earlier versions ignore.
+      new Option(
+        '--pin-socket <socket>',
+        "containerd socket through which to unpin the images of Starling's pod and delete the kept copies",
+      ).env('STARLING_PIN_SOCKET'),
+    )
+    .option('--dry-run', 'show the changes without applying them')
+    .addOption(outputOption())
+    .addHelpText(
+      'after',
+      examples(
+        ['starling cleanup', 'Stop containerd from using the mirror'],
+        ['starling cleanup --dry-run', 'Preview the changes'],
+      ),
+    )
+    .action(async (options: Options) => {
+      const { cleanupHosts } = await import('../../../base/config/hosts/configure.ts')
+      const config =
+        options.certsD === undefined ? await readRemovalConfig(context, options.config) : undefined
+      const certsDir = options.certsD ?? config?.certsDir ?? ''
+      const dryRun = options.dryRun === true
+      printResult(context, options, await cleanupHosts({ certsDir, dryRun }), dryRun)
+      await cleanupContainerd(context, config?.store, certsDir, options)
+      if (options.pinSocket !== undefined && !dryRun) await releaseImages(options.pinSocket)
+      if (config?.manageHosts === true && (await isNodeRunning(config.ops.socket))) {
+        context.note(
+          'warning: the running node will recreate the hosts.toml files because manageHosts is set; run systemctl disable --now starling, then repeat this command',
+        )
+      }
+    })
+}
+
+/** Ends the pins of Starling's pod, and deletes the prefetches and the kept copies. @throws StarlingError STORE_UNAVAILABLE */
+export async function releaseImages(socket: string): Promise<void> {
+  const { ContainerdClient } = await import('../../../adapters/stores/containerd/client.ts')
+  const { releasePodPins } = await import('../../../adapters/stores/containerd/pod-pins.ts')
+  const { deleteAllCopies } = await import('../../../adapters/stores/containerd/kept-copies.ts')
+  const { releasePrefetches } = await import('../../../adapters/stores/containerd/prefetch-leases.ts')
+  const client = new ContainerdClient(resolve(socket))
+  await releasePodPins(client)
+    .then(() => releasePrefetches(client))
+    .then(() => deleteAllCopies(client))
+    .finally(() => client.close())
+}

@@ -1,0 +1,61 @@
+import type { Command } from 'commander'
+import { type CliContext, defaultConfigFile, examples, exitCodes } from '../context.ts'
+import { formatTable, type OutputFormat, outputOption, print, printable } from '../output.ts'
+
+interface Options {
+  readonly config: string
+  readonly allBuilds?: true
+  readonly dryRun?: true
+  readonly output: OutputFormat
+}
+
+/** `starling remove` */
+export function addRemoveCommand(program: Command, context: CliContext): void {
+  program
+    .command('remove')
+    .description("Delete an image's names, pins and unused layers on this node.")
+    .argument('<image...>', 'reference with a tag or digest')
+    .option('--config <file>', 'configuration file', defaultConfigFile)
+    .option('--all-builds', 'remove every build of the tag, or of a repository without a tag')
+    .option('--dry-run', 'only list the names')
+    .addOption(outputOption())
+    .addHelpText('after', examples(['starling remove app:dev', 'Remove an import']))
+    .action((images: readonly string[], options: Options) => removeImages(images, options, context))
+}
+
+async function removeImages(given: readonly string[], options: Options, context: CliContext): Promise<void> {
+  const { readBuildsArgument, readImageName } = await import('../image-arguments.ts')
+  const { readConfig } = await import('../../../base/config/config-files.ts')
+  const { withImportLock } = await import('../../../images/copies/lock.ts')
+  const { planRemoval } = await import('../../../images/import/name-plan.ts')
+  const { findBuilds, findHoldings, removeImage } = await import('../../../images/import/remove.ts')
+  const images = new Set(given.map(readImageName))
+  const config = await readConfig(options.config)
+  for (const selection of options.allBuilds ? given.map(readBuildsArgument) : []) {
+    const builds = await findBuilds(config, selection)
+    if (builds.length > 0) images.delete(selection.image)
+    for (const build of builds) images.add(build)
+  }
+  const onWait = () => context.note('waiting for an import to finish')
+  const results: { image: string; names: string[]; files: string[] }[] = []
+  for (const image of images) {
+    const holdings = await findHoldings(config, image)
+    const names = options.dryRun
+      ? holdings.flatMap(({ stored }) => planRemoval(image, stored).remove)
+      : await withImportLock(config.dataDir, { onWait }, () => removeImage(config, image))
+    const files = [...new Set(holdings.flatMap((holding) => holding.files))]
+    for (const file of files)
+      context.note(printable(`warning: ${file} would restore ${image}; delete that file`))
+    results.push({ image, names, files })
+    const isPinned = holdings.some(({ stored }) => planRemoval(image, stored).isPinnedByOthers)
+    if (isPinned) context.note(`warning: ${image} stays, because another tool has pinned it`)
+    if (names.length > 0) continue
+    if (!isPinned)
+      context.note(`starling: this node does not hold ${image}; starling images lists the holders`)
+    context.setExitCode(exitCodes.failed)
+  }
+  const rows = results.flatMap(({ names }) => names.map((name) => [name]))
+  print(context, options.output, results, () =>
+    rows.length === 0 ? '' : formatTable([options.dryRun ? 'would remove' : 'removed'], rows),
+  )
+}

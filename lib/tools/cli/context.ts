@@ -1,0 +1,37 @@
+import { type ErrorCode, StarlingError } from '../../base/core/errors.ts'
+
+/** The output streams and exit status of a command. Tests supply their own implementation. */
+export interface CliContext {
+  /** Writes text to standard output. */
+  write(text: string): void
+  /** Writes a line to standard error, adding the newline. */
+  note(line: string): void
+  /** Sets the process exit code, which defaults to 0. */
+  setExitCode(code: number): void
+  /** Exits shortly, even if abandoned I/O is pending. Absent when the CLI runs inside another program. */
+  endSoon?(): void
+}
+
+export const exitCodes = { ok: 0, failed: 1, usage: 2, noNode: 3 } as const
+
+export const defaultConfigFile = '/etc/starling/config.yaml'
+
+const usageCodes: ReadonlySet<ErrorCode> = new Set([
+  'USAGE',
+  'CONFIG_INVALID',
+  'REGISTRIES_INVALID',
+  'DIGEST_INVALID',
+  'REFERENCE_INVALID',
+])
+
+export function exitCodeOf(error: unknown): number {
+  if (!(error instanceof StarlingError)) return exitCodes.failed
+  if (error.code === 'OPS_UNAVAILABLE') return exitCodes.noNode
+  return usageCodes.has(error.code) ? exitCodes.usage : exitCodes.failed
+}
+
+/** Formats the "Examples" section of a command's help. */
+export function examples(...lines: readonly (readonly [command: string, meaning: string])[]): string {
+  const entries = lines.map(([command, meaning]) => `  # ${meaning}\n  $ ${command}`)
+  return `\nExamples:\n${entries.join('\n\n')}`
+}

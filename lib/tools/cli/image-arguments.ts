@@ -1,0 +1,30 @@
+import { fullName } from '../../base/archive/documents.ts'
+import { StarlingError } from '../../base/core/errors.ts'
+import { type Platform, parsePlatform } from '../../base/core/platform.ts'
+
+/** Returns the fully qualified name. @throws StarlingError USAGE */
+export function readImageName(name: string): string {
+  const full = fullName(name)
+  if (full !== undefined) return full
+  const hint = 'for example registry.example.com/app:1'
+  throw new StarlingError('USAGE', `invalid image name ${JSON.stringify(name)}`, { hint })
+}
+
+/** @throws StarlingError USAGE */
+export function readPlatformOption(text: string): Platform | 'all' {
+  const platform = parsePlatform(text)
+  if (platform !== undefined) return platform
+  const hint = 'for example --platform linux/amd64, or all'
+  throw new StarlingError('USAGE', `invalid platform ${JSON.stringify(text)}`, { hint })
+}
+
+export const namesRepository = (text: string): boolean => !/[:@][^/]*$/.test(text)
+
+/** Reads an argument of `--all-builds`, where a missing tag does not mean `latest`. @throws StarlingError USAGE */
+export function readBuildsArgument(text: string): { image: string; isRepository: boolean } {
+  if (text.includes('@'))
+    throw new StarlingError('USAGE', `--all-builds requires a tag or a repository, but got ${text}`, {
+      hint: 'omit the digest',
+    })
+  return { image: readImageName(text), isRepository: namesRepository(text) }
+}

@@ -1,0 +1,32 @@
+import { someOf } from '../../../base/core/some-of.ts'
+import type { KubeDistribution, NodeInspection } from '../../cluster-installer/plan/facts.ts'
+import { printable } from '../output.ts'
+
+/** The step after the edit, on the platforms that generate containerd's files. */
+const nextSteps: Readonly<Partial<Record<KubeDistribution, string>>> = {
+  eks: "Then restart containerd. Nodeadm rewrites that file at each boot, so also add the lines to spec.containerd.config of the NodeConfig in the nodes' user data.",
+  gke: 'Then restart containerd. GKE rewrites that file at each boot; see docs/kubernetes.md#gke.',
+  k0s: 'Then restart k0s.',
+  talos:
+    'Talos writes that file from its machine configuration: add it to machine.files with "op: create", and reboot the node.',
+}
+const usualStep = 'Then restart containerd. For examples, see docs/kubernetes.md#prepare-containerd.'
+
+/** The lines to paste into containerd's configuration, once for all the nodes that need the same ones. Empty if none does. */
+export function containerdEditsText(
+  inspections: ReadonlyMap<string, NodeInspection>,
+  distribution: KubeDistribution,
+): string {
+  const wanted = [...inspections].flatMap(([node, { containerdEdits = [] }]) =>
+    containerdEdits.map((edit) => ({ node, edit })),
+  )
+  const blocks = [...Map.groupBy(wanted, ({ edit }) => JSON.stringify(edit)).values()].flatMap((same) => {
+    const [{ edit }] = same as [(typeof same)[number]]
+    const action = edit.isNew
+      ? `create ${edit.file} with these lines:`
+      : `set these lines in ${edit.file}, and add only the sections that it lacks:`
+    return [`On ${someOf(same.map(({ node }) => node))}, ${action}`, '', ...edit.lines, '']
+  })
+  if (blocks.length === 0) return ''
+  return `${[...blocks, nextSteps[distribution] ?? usualStep].map((line) => printable(line)).join('\n')}\n`
+}

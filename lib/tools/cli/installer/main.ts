@@ -1,0 +1,145 @@
+/** `starling installer`: the plugin's `install` and `uninstall`, and the steps that they run in pods. */
+import { resolve } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { type Command, Option } from 'commander'
+import { parseReference } from '../../../base/core/reference.ts'
+import type { ClusterInstallOptions } from '../../cluster-installer/install.ts'
+import { type ChartValues, mergeValues } from '../../cluster-installer/plan/values.ts'
+import { type CliContext, examples } from '../context.ts'
+import { emptyProgram, runProgram } from '../program.ts'
+import { addPodSteps } from './pod-steps.ts'
+import type { InstallerOptions } from './run.ts'
+
+interface Options extends InstallerOptions {
+  readonly image?: string
+  readonly nodeImage?: string
+  readonly outputDir?: string
+  readonly dryRun?: 'server' | 'client'
+}
+
+/** Runs a command line that starts with `installer`. See `runProgram`. */
+export function main(argv: readonly string[], context: CliContext): Promise<void> {
+  const program = emptyProgram(context, 'kubectl starling')
+  addInstall(program, context)
+  addUninstall(program, context)
+  addPodSteps(program, context)
+  return runProgram(program, argv.slice(1), context)
+}
+
+/** The plugin passes kubectl's options as arguments, after `--`. */
+function addCommand(program: Command, name: string, description: string): Command {
+  return program
+    .command(name)
+    .description(description)
+    .usage('[options]')
+    .argument('[kubectl-option...]')
+    .option('-n, --namespace <name>', "Starling's namespace", 'starling')
+    .option('-y, --yes', 'do not prompt on a terminal')
+    .option('--timeout <duration>', 'longest wait for the next node', '10m')
+}
+
+function addInstall(program: Command, context: CliContext): void {
+  const helmArgs: string[] = []
+  const forHelm = (flag: string) => (value: string) => helmArgs.push(`${flag}=${value}`)
+  addCommand(
+    program,
+    'install',
+    "Inspect the nodes, show a plan, and install or upgrade Starling's Helm release. An upgrade keeps the release's values. Needs kubectl, and Helm 3.14 or later.",
+  )
+    .addOption(
+      new Option(
+        '--dry-run [mode]',
+        'stop after the plan, and print its values; client also skips the temporary pods',
+      )
+        .choices(['server', 'client'])
+        .preset('server'),
+    )
+    .option(
+      '--output-dir <directory>',
+      'write manifests for Flux, Argo CD, Fleet or kubectl apply -k instead of installing',
+    )
+    .option('--node-image <reference>', 'mirror of the Node.js image (default tag: the tested version)')
+    .addOption(
+      new Option('--image <reference>', 'run an image from the Dockerfile instead').conflicts('nodeImage'),
+    )
+    .option('-f, --values <file>', 'chart values, which override detected ones', forHelm('--values'))
+    .option('--set <key=value>', 'a chart value, as in Helm', forHelm('--set'))
+    .option('--set-string <key=value>', 'a chart value as a string', forHelm('--set-string'))
+    .option('--set-json <key=json>', 'a chart value as JSON', forHelm('--set-json'))
+    .option('--set-file <key=file>', 'a chart value from a file', forHelm('--set-file'))
+    .addHelpText(
+      'after',
+      examples(
+        ['kubectl starling install --context staging --dry-run', 'Check a cluster'],
+        ['kubectl starling install --output-dir infrastructure/starling', 'Install or upgrade through Git'],
+        ['kubectl starling install --node-image registry.example.com/node', 'Install without Docker Hub'],
+      ),
+    )
+    .action(async (kubectlOptions: readonly string[], options: Options) => {
+      const { runInstaller } = await import('./run.ts')
+      const { asComments, planText, valuesText } = await import('./text.ts')
+      const { containerdEditsText } = await import('./containerd-text.ts')
+      const { installOnCluster } = await import('../../cluster-installer/install.ts')
+      const { writeManifests } = await import('../../cluster-installer/write-manifests.ts')
+      const { parseValues } = await import('../../cluster-installer/release.ts')
+      const image = imageValues(options)
+      const input = helmArgs.includes('--values=-') ? await text(process.stdin) : undefined
+      // The saved output of a dry run is a values file.
+      const isSaved = options.dryRun !== undefined && !process.stdout.isTTY
+      const output = isSaved
+        ? { ...context, write: (lines: string) => context.write(asComments(lines)) }
+        : context
+      await runInstaller(output, kubectlOptions, options, async (session) => {
+        const { given, addsMirrors } = await parseValues(session.tools, helmArgs, input)
+        const request: ClusterInstallOptions = {
+          given: mergeValues(given, image),
+          addsMirrors,
+          dryRun: options.dryRun,
+          showPlan(plan, facts, image) {
+            session.report(`\n${planText(plan, facts, image, options.namespace)}`)
+            const edits = containerdEditsText(facts.inspections, plan.distribution)
+            if (edits !== '') session.report(edits)
+            if (options.dryRun !== undefined) context.write(valuesText(plan.values))
+          },
+        }
+        if (options.outputDir === undefined) await installOnCluster(session, request)
+        else await writeManifests(session, resolve(options.outputDir), request)
+      })
+    })
+}
+
+/** @throws StarlingError REFERENCE_INVALID */
+function imageValues({ image, nodeImage }: Options): ChartValues {
+  if (nodeImage !== undefined) {
+    parseReference(nodeImage)
+    return { image: { repository: '' }, program: { nodeImage } }
+  }
+  if (image === undefined) return {}
+  const { registry, repository, tag = '', digest = '' } = parseReference(image)
+  // Without a tag, the chart selects its own version instead of `latest`.
+  return {
+    image: { repository: `${registry}/${repository}`, tag: image.endsWith(`:${tag}`) ? tag : '', digest },
+  }
+}
+
+function addUninstall(program: Command, context: CliContext): void {
+  addCommand(
+    program,
+    'uninstall',
+    "Remove Starling's Helm release, and restore hosts.toml on every node. The cluster's keys and pinned imports stay.",
+  )
+    .option('--dry-run', 'stop after the plan')
+    .action(
+      async (kubectlOptions: readonly string[], options: InstallerOptions & { readonly dryRun?: true }) => {
+        const { runInstaller } = await import('./run.ts')
+        const { removalText } = await import('./text.ts')
+        const { uninstallFromCluster } = await import('../../cluster-installer/uninstall.ts')
+        await runInstaller(context, kubectlOptions, options, (session) =>
+          uninstallFromCluster(session, {
+            dryRun: options.dryRun === true,
+            showPlan: (removal) => session.report(`\n${removalText(removal, options.namespace)}`),
+          }),
+        )
+      },
+    )
+}

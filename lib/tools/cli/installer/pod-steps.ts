@@ -1,0 +1,27 @@
+import type { Command } from 'commander'
+import { hostRoot } from '../../cluster-installer/plan/task-pods.ts'
+import { type CliContext, defaultConfigFile } from '../context.ts'
+
+/** The commands that the installer and the chart run in pods. */
+export function addPodSteps(program: Command, context: CliContext): void {
+  const step = (usage: string) => program.command(usage, { hidden: true })
+  const transfer = () => import('../../cluster-installer/pod/test-transfer.ts')
+  const config = async () =>
+    (await import('../../../base/config/config-files.ts')).readConfig(defaultConfigFile)
+
+  step('inspect <request>').action(async (request: string) => {
+    const { inspectNode } = await import('../../cluster-installer/pod/inspect.ts')
+    context.write(`${JSON.stringify(await inspectNode(hostRoot, JSON.parse(request)))}\n`)
+  })
+  step('copy-cas <certs-dir> <target>').action(async (certsDir: string, target: string) => {
+    const { copyHostCas } = await import('../../cluster-installer/pod/host-cas.ts')
+    for (const line of await copyHostCas(hostRoot, certsDir, target)) context.note(`warning: ${line}`)
+  })
+  step('add-test-image').action(async () =>
+    context.write(await (await transfer()).addTestImage(await config())),
+  )
+  step('fetch-test-layer <digest>').action(async (digest: string) =>
+    (await transfer()).fetchTestLayer(await config(), digest),
+  )
+  step('remove-test-image').action(async () => (await transfer()).removeTestImage(await config()))
+}

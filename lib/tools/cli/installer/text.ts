@@ -1,0 +1,113 @@
+import { someOf } from '../../../base/core/some-of.ts'
+import { redactValues } from '../../cluster-installer/plan/credentials.ts'
+import { rancherDataDir } from '../../cluster-installer/plan/distribution.ts'
+import type { HelmRelease, InstallFacts, InstallPlan } from '../../cluster-installer/plan/facts.ts'
+import { keptText } from '../../cluster-installer/plan/keep-values.ts'
+import { droppedText } from '../../cluster-installer/plan/mirror-values.ts'
+import { outageText } from '../../cluster-installer/plan/outage-values.ts'
+import { prefetchText } from '../../cluster-installer/plan/prefetch-values.ts'
+import { sharedRegistries } from '../../cluster-installer/plan/registry-policy.ts'
+import { tagsText } from '../../cluster-installer/plan/tag-values.ts'
+import { valueChanges } from '../../cluster-installer/plan/value-changes.ts'
+import { blockSettingOf, type ChartValues, peerPortsText } from '../../cluster-installer/plan/values.ts'
+import type { ClusterRemoval } from '../../cluster-installer/uninstall.ts'
+import { toYaml } from '../../cluster-installer/yaml-text.ts'
+import { formatFacts } from '../output.ts'
+
+const registriesText = (names: readonly string[]) =>
+  names.map((name) => (name === '*' ? '* (all)' : name)).join(', ')
+const when = (condition: unknown, line: string) => (condition ? [line] : [])
+
+export function planText(plan: InstallPlan, facts: InstallFacts, image: string, namespace: string): string {
+  const { effective, blockedRegistries: blocked } = plan
+  const { release, inspections } = facts
+  const dataDir = rancherDataDir(effective.containerd?.contentPath)
+  return formatFacts([
+    ['plan', `${actionText(facts)} in the namespace ${namespace}`],
+    ['changes', release === undefined ? [] : changeLines(release, plan.values, image)],
+    ['nodes', someOf([...inspections.keys()]) || 'not inspected, so this plan is incomplete'],
+    ['distribution', `${plan.distribution} (${dataDir ?? effective.containerd?.socket})`],
+    ['image', image],
+    ['registries', registriesText(sharedRegistries(effective)) || 'none'],
+    ['stops sharing', release === undefined ? [] : droppedText(release, plan.values)],
+    ['no default endpoint', when(blocked.length, registriesText(blocked))],
+    [
+      'private',
+      String(effective.config?.private ?? effective.private ?? '') ||
+        'not set, so any pod can pull any image',
+    ],
+    ['tags', tagsText(effective)],
+    ['kept images', keptText(effective)],
+    ['prefetch', prefetchText(effective)],
+    ['in an outage', outageText(effective)],
+    ['CAs', when(effective.hostCAs, someOf(["each node's operating system", ...plan.caFiles]))],
+    ['embedded mirror', when(plan.embeddedRegistries.length, 'stays on, after Starling')],
+    ['ports', `${peerPortsText(effective)} must be open between the nodes`],
+  ])
+}
+
+function actionText({ release, program }: InstallFacts): string {
+  if (release === undefined) return `install Starling ${program.version}`
+  if (release.version === program.version) return `reconfigure Starling ${program.version}`
+  return `upgrade Starling ${release.version} to ${program.version}`
+}
+
+function changeLines({ values: before, written }: HelmRelease, after: ChartValues, image: string): string[] {
+  const lines = valueChanges(before, after).map(
+    ({ key, before = 'not set', after = 'not set' }) => `${key}: ${before} → ${after}`,
+  )
+  if (written !== undefined && written.image !== image) {
+    const option = after.image?.repository ? '--image' : '--node-image'
+    lines.push(`the image in the manifests, ${written.image}; to keep it, pass it with ${option}`)
+  }
+  if (before.program?.digest !== after.program?.digest) lines.push('the program, which restarts the pods')
+  return lines.length === 0 ? ['none'] : lines
+}
+
+/** A values file without credentials. */
+export function valuesText(given: ChartValues): string {
+  const { values, paths } = redactValues(given)
+  const note = paths.length === 0 ? '' : `; restore the hidden credentials in ${paths.join(', ')}`
+  return asComments(`Helm values${note}\n`) + toYaml(values)
+}
+
+export const asComments = (lines: string): string => lines.replace(/^(?=.)/gm, '# ')
+
+export function removalText(
+  { release, keysSecret, dataDir, imports }: ClusterRemoval,
+  namespace: string,
+): string {
+  const { values } = release
+  const pins = imports === undefined ? 'any pinned imports' : `the pinned imports ${someOf(imports, 20)}`
+  return formatFacts([
+    [
+      'plan',
+      `remove Starling ${release.version} from the namespace ${namespace}, delete its kept copies, and restore hosts.toml`,
+    ],
+    [
+      'keeps',
+      [
+        `the namespace, with the cluster's keys${keysSecret ? ` (Secret ${keysSecret})` : ''} and the list of imports`,
+        ...when(dataDir, `${dataDir} on each node`),
+        ...when(imports?.length !== 0, `${pins}; to delete them, first run kubectl starling remove`),
+      ],
+    ],
+    [
+      'warning',
+      [
+        ...when(
+          blockSettingOf(values) || values.config?.blockedRegistries,
+          "a default endpoint stays disabled only where the node's own hosts.toml disables it",
+        ),
+        ...when(
+          values.startupTaint,
+          'remove the startup taint from your node pools, or new nodes stay tainted',
+        ),
+        ...when(
+          values.containerd?.manageHosts === false,
+          "remove the mirror from your platform's registry settings",
+        ),
+      ],
+    ],
+  ])
+}

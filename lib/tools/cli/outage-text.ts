@@ -1,0 +1,24 @@
+import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
+import { formatTable } from './output.ts'
+
+/** The lines of `status`. */
+export function outageLines(outage: OutageReadiness | undefined): string[] {
+  if (outage === undefined) return []
+  const { inUse, ready, unknown, neededAtStartup, notReady, unreportedNodes = 0 } = outage
+  return [
+    inUse > 0 && `${ready} of ${inUse} images in use can start on another node without their registry`,
+    notReady.length > 0 && `${notReady.length} cannot; the command images lists the fixes`,
+    unknown > 0 && `${unknown} not examined yet`,
+    unreportedNodes > 0 &&
+      `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,
+    neededAtStartup > 0 && 'a new node also needs the archive of kubectl starling export',
+  ].filter((line) => line !== false)
+}
+
+/** The table that follows the list of images. Empty if every image in use is ready. */
+export function notReadyText({ notReady }: OutageReadiness): string {
+  const rows = notReady.map(({ reference, reason, fix }) => [reference, reason, fix])
+  return rows.length === 0
+    ? ''
+    : `\n${formatTable(['in use, and needs its registry', 'reason', 'fix'], rows)}`
+}

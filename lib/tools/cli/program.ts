@@ -1,0 +1,66 @@
+import { Command, CommanderError } from 'commander'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { version } from '../../base/system/version.ts'
+import { type CliContext, exitCodeOf, exitCodes } from './context.ts'
+
+/** Reformats a Commander error as a single line without the "error:" prefix. */
+function oneLine(text: string): string {
+  return text
+    .trim()
+    .replace(/^error: /, '')
+    .replaceAll(/\s*\n\s*/g, ' ')
+    .replace(/\.$/, '')
+}
+
+/** Prints Commander's errors, with a pointer to the help of a command. */
+export function usageErrors(context: CliContext, command: string): (text: string) => void {
+  return (text) => context.note(`starling: ${oneLine(text)}; see ${command} --help`)
+}
+
+/** Creates the root of the command tree, without commands. */
+export function emptyProgram(context: CliContext, name = 'starling'): Command {
+  return new Command(name)
+    .description('A peer-to-peer registry mirror for containerd clusters.')
+    .version(version, '--version', 'print the version')
+    .helpCommand(false)
+    .configureHelp({ subcommandTerm: (command) => command.name() })
+    .showSuggestionAfterError(true)
+    .exitOverride()
+    .configureOutput({
+      writeOut: (text) => context.write(text),
+      writeErr: (text) => context.note(text.trimEnd()),
+      outputError: usageErrors(context, name),
+    })
+    .addHelpText(
+      'after',
+      '\nRun "starling COMMAND --help" for options and examples.\nExit codes: 0 success, 1 failure, 2 invalid usage or config, 3 node unreachable.',
+    )
+}
+
+/** Runs one command line, without the two leading words of `process.argv`. Never throws; sets the exit code. */
+export async function runProgram(
+  program: Command,
+  argv: readonly string[],
+  context: CliContext,
+): Promise<void> {
+  try {
+    if (argv.length === 0) program.outputHelp()
+    else await program.parseAsync([...argv], { from: 'user' })
+  } catch (error) {
+    if (error instanceof CommanderError) {
+      context.setExitCode(error.exitCode === 0 ? exitCodes.ok : exitCodes.usage)
+      return
+    }
+    reportError(error, context)
+  }
+}
+
+/** Prints an error without a stack, and sets its exit code. */
+export function reportError(error: unknown, context: CliContext): void {
+  const lines = describeError(error).split('\n')
+  for (const line of lines) {
+    const hasPlace = error instanceof StarlingError && error.position !== undefined
+    context.note(hasPlace ? line : `starling: ${line}`)
+  }
+  context.setExitCode(exitCodeOf(error))
+}

@@ -1,0 +1,82 @@
+import { setFlagsFromString } from 'node:v8'
+import { mayTuneMemory } from '../../base/system/memory/tuning.ts'
+import { type CliContext, exitCodeOf } from './context.ts'
+import type { PodStartup } from './pod-startup.ts'
+
+/** Startup and peer discovery usually finish within this time. */
+const settledAfterMs = 20_000
+
+/** Runs a node in the foreground until a signal stops it, then exits the process. */
+export async function runNode(
+  context: CliContext,
+  role: 'agent' | 'server',
+  configFile: string,
+  pod?: PodStartup,
+): Promise<void> {
+  const { readConfig } = await import('../../base/config/config-files.ts')
+  const { createLogger } = await import('../../base/system/logger.ts')
+  const config = await readConfig(configFile, role).catch(async (error: unknown) => {
+    if (pod === undefined) throw error
+    const fallbackLog = createLogger({ level: 'info' })
+    await pod.untaintAfterFailure(fallbackLog)
+    fallbackLog.flush()
+    throw error
+  })
+  const log = createLogger({ level: config.log.level })
+  const { startWatchdog } = await import('../../base/system/watchdog/watchdog.ts')
+  startWatchdog()
+  const { limitCompiledCode, releaseMemoryWhenQuiet } = await import('../../base/system/memory/release.ts')
+  const tunesMemory = mayTuneMemory(process.versions.node, process.env)
+  if (tunesMemory) releaseMemoryWhenQuiet(log)
+  else log.info({ nodeVersion: process.version }, 'memory tuning is off')
+  const { runUntilSignal } = await import('./run-until-signal.ts')
+  const code = await runUntilSignal({
+    log,
+    graceMs: config.shutdownGraceMs,
+    exitCodeOf,
+    start: async (signal) => {
+      let pendingReason = (): string | undefined => 'Starling is still starting'
+      void pod?.untaint(() => pendingReason(), log, signal)
+      const [{ startNode }] = await Promise.all([
+        import('../../node/node.ts'),
+        pod?.exportVariables(log, signal),
+      ])
+      const current = pod === undefined ? config : await readConfig(configFile, role)
+      const port = current.p2p.listen[0]?.port ?? 0
+      const node = await startNode(current, log, {
+        configFile,
+        role,
+        signal,
+        expectedNodes: pod?.expectedNodes(signal),
+        listPods: pod?.listPods(signal),
+        discoverPeers: pod && ((resolved) => pod.discoverPeers(resolved, port, log, signal)),
+      })
+      pendingReason = () => node.joinPending()
+      if (tunesMemory) {
+        limitCompiledCode()
+        setTimeout(growHeapSlowly, settledAfterMs).unref()
+      }
+      return node
+    },
+  })
+  if (code !== 0) await pod?.untaintAfterFailure(log)
+  log.flush()
+  context.setExitCode(code)
+  // Whatever still holds the event loop open must not keep the service manager waiting.
+  process.exit(code)
+}
+
+/**
+ * V8 collects garbage after the heap grows by a set factor. A small factor limits memory use under load. It
+ * is set late because most startup allocations survive, so early collections waste about 8% of CPU time.
+ */
+function growHeapSlowly(): void {
+  setFlagsFromString('--heap-growing-percent=35')
+}
+
+export const signalsHelp = `
+Signals:
+  SIGTERM, SIGINT  Notify peers, wait up to shutdownGrace for transfers, and
+                   exit. A second signal exits immediately.
+  SIGHUP           Reload the configuration, registries and certificates now.
+                   These files are also checked every two seconds.`

@@ -1,0 +1,52 @@
+import { StarlingError } from '../../base/core/errors.ts'
+import { parseReference } from '../../base/core/reference.ts'
+import type { ManifestDocument } from '../../images/spread/manifest-files.ts'
+import { type ManifestImages, manifestImages } from '../../images/spread/manifest-images.ts'
+import { maxItems } from '../../images/spread/order.ts'
+import type { CliContext } from './context.ts'
+import { formatTable, printable } from './output.ts'
+
+const maxWarnings = 20
+
+/**
+ * Combines the images on the command line with those in the manifests.
+ * @throws StarlingError REFERENCE_INVALID, or USAGE if there are too many for one order
+ */
+export function selectImages(
+  references: readonly string[],
+  documents: readonly ManifestDocument[],
+): ManifestImages {
+  for (const reference of references) parseReference(reference)
+  const named = new Set(references)
+  const found = manifestImages(documents)
+  const images = [
+    ...[...named].map((image) => ({ image, source: 'command line' })),
+    ...found.images.filter(({ image }) => !named.has(image)),
+  ]
+  const excess = images[maxItems]
+  if (excess === undefined) return { images, skipped: found.skipped.filter(({ image }) => !named.has(image)) }
+  throw new StarlingError(
+    'USAGE',
+    `${excess.source}: found ${images.length} images, but the limit is ${maxItems}`,
+    {
+      hint: 'split them across several runs',
+    },
+  )
+}
+
+export function warnOfSkipped({ skipped }: Pick<ManifestImages, 'skipped'>, context: CliContext): void {
+  for (const { image, source, reason } of skipped.slice(0, maxWarnings)) {
+    context.note(printable(`warning: ${source}: skipped ${JSON.stringify(image)}: ${reason}`))
+  }
+  if (skipped.length > maxWarnings) {
+    context.note(`warning: skipped ${skipped.length - maxWarnings} more values; --dry-run lists them all`)
+  }
+}
+
+export function dryRunText({ images, skipped }: ManifestImages): string {
+  const rows = [
+    ...images.map(({ image, source }) => [image, 'pull', source, '']),
+    ...skipped.map(({ image, source, reason }) => [image, 'skip', source, reason]),
+  ]
+  return formatTable(['image', 'action', 'source', 'reason'], rows, { wrap: true })
+}

@@ -1,0 +1,197 @@
+import { version } from '../../base/system/version.ts'
+import { createNamespace, hasNamespace } from './namespace.ts'
+import type { HelmRelease, InstallFacts, InstallFinding, InstallPlan } from './plan/facts.ts'
+import { manualChanges } from './plan/manual-changes.ts'
+import { shareAllOption } from './plan/mirror-values.ts'
+import type { PodObject } from './plan/objects.ts'
+import { chartPermissions, installerPermissions } from './plan/permissions.ts'
+import { inspectionRequest, planInstall } from './plan/plan.ts'
+import { sharedRegistries } from './plan/registry-policy.ts'
+import { hasNeverStarted, isPodReady, nodeOf, podProblem } from './plan/rollout.ts'
+import { cleanupName } from './plan/task-pods.ts'
+import { peerPortsText } from './plan/values.ts'
+import { inspectNodes, refuseSecondInstallation, requirePermissions } from './preflight.ts'
+import { type PackedProgram, packOwnProgram, prunePrograms, storeProgram } from './program.ts'
+import {
+  applyRelease,
+  findRelease,
+  type GivenValues,
+  programsInHistory,
+  readChart,
+  renderRelease,
+} from './release.ts'
+import { removeLeftovers } from './remove-leftovers.ts'
+import { type InstallerSession, InstallProblems } from './session.ts'
+import type { ClusterTools } from './tools.ts'
+import { deliverSettings, verifyHealth, verifyTransfer } from './verify.ts'
+import { listNodes, waitForPods } from './wait-for-pods.ts'
+
+const noNode: InstallFinding = {
+  code: 'POD_REJECTED',
+  detail: 'no ready and supported node matches the values nodeSelector, affinity and tolerations',
+}
+
+export interface ClusterInstallOptions extends GivenValues {
+  /** `server` stops after the plan. `client` also skips the inspection, and so creates nothing. */
+  readonly dryRun: 'server' | 'client' | undefined
+  showPlan(plan: InstallPlan, facts: InstallFacts, image: string): void
+}
+
+/**
+ * Installs or upgrades the release. Each run starts from the cluster's state, so it continues an interrupted one.
+ * @throws StarlingError INSTALL_FAILED, USAGE
+ */
+export async function installOnCluster(
+  session: InstallerSession,
+  options: ClusterInstallOptions,
+): Promise<void> {
+  const { tools } = session
+  const start = await readFacts(session, options)
+  const plan = await inspectAndPlan(session, start, options, {
+    undo: () => undoPreparation(tools.uninterruptible(), start.isNewNamespace),
+    isApplied: true,
+  })
+  if (plan !== undefined) await rollOut(session, start.facts, plan)
+}
+
+interface InstallStart {
+  readonly facts: InstallFacts
+  readonly program: PackedProgram
+  readonly isNewNamespace: boolean
+}
+
+interface PlanUse {
+  /** Whether this run applies the plan, and so keeps the namespace and the program of the inspection. */
+  readonly isApplied: boolean
+  /** Removes them otherwise. `created` names the program's new ConfigMaps. */
+  undo(created: readonly string[]): Promise<void>
+}
+
+/**
+ * Inspects the nodes, and shows the plan.
+ * @returns undefined after a dry run
+ * @throws StarlingError INSTALL_FAILED, USAGE
+ */
+export async function inspectAndPlan(
+  session: InstallerSession,
+  { facts, program, isNewNamespace }: InstallStart,
+  options: ClusterInstallOptions,
+  { isApplied, undo }: PlanUse,
+): Promise<InstallPlan | undefined> {
+  const { tools } = session
+  const { release } = facts
+  const draft = planInstall(facts)
+  const { objects, agent } = await renderRelease(tools, release, draft.values)
+  const { image } = agent.spec.template.spec.containers[0]
+  await requirePermissions(tools, chartPermissions(isApplied ? objects : [], isNewNamespace))
+  if (options.dryRun === 'client') return void options.showPlan(draft, facts, image)
+
+  await session.confirm('Inspect the nodes of this cluster with temporary pods?')
+  session.report('Inspecting the nodes. This includes the download of the image.')
+  if (isNewNamespace) await createNamespace(tools)
+  let plan: InstallPlan | undefined
+  const created: string[] = []
+  try {
+    if (!draft.values.image?.repository) await storeProgram(tools, program, (names) => created.push(...names))
+    const { skipped, ...results } = await inspectNodes(session, agent, inspectionRequest(facts), facts.nodes)
+    const inspected = { ...facts, ...results }
+    const proposed = planInstall(inspected)
+    if (results.inspections.size === 0)
+      throw new InstallProblems(
+        results.failures.length > 0 ? results.failures : [...skipped, ...proposed.warnings, noNode],
+      )
+    options.showPlan(proposed, inspected, image)
+    const [running] = await tools.listNamed('daemonsets', 'starling', '--show-managed-fields')
+    session.warn([...skipped, ...proposed.warnings, ...(running && isApplied ? manualChanges(running) : [])])
+    if (proposed.problems.length > 0) throw new InstallProblems(proposed.problems)
+    if (options.dryRun !== undefined) return undefined
+    if (isApplied) await session.confirm('Apply this plan?')
+    plan = proposed
+  } finally {
+    if (plan === undefined || !isApplied) await undo(created)
+  }
+  return plan
+}
+
+/** @param written the release in a directory, which takes the place of Helm's */
+export async function readFacts(
+  session: InstallerSession,
+  { given, addsMirrors }: GivenValues,
+  written?: HelmRelease,
+): Promise<InstallStart> {
+  const { tools } = session
+  await requirePermissions(tools, installerPermissions(tools.namespace))
+  const isNewNamespace = !(await hasNamespace(session))
+  const release = written ?? (await findRelease(tools))
+  await refuseSecondInstallation(tools, release)
+  const [program, chart, nodes, pods] = await Promise.all([
+    packOwnProgram(tools),
+    readChart(),
+    listNodes(tools),
+    tools.listNamed<PodObject>('pods', 'starling'),
+  ])
+  const portsOf = ({ spec }: PodObject) => [
+    ...(spec.containers[0].ports ?? []).map(({ containerPort }) => containerPort),
+    release?.values.ports?.plain ?? 0,
+  ]
+  const facts = {
+    ...chart,
+    program: { digest: program.digest, parts: program.parts.length, version },
+    given,
+    addsMirrors,
+    release,
+    nodes,
+    ownPorts: new Map(pods.filter((pod) => !podProblem(pod)).map((pod) => [nodeOf(pod), portsOf(pod)])),
+    neverStarted: new Set(pods.filter(hasNeverStarted).map(nodeOf)),
+    inspections: new Map(),
+  }
+  return { facts, program, isNewNamespace }
+}
+
+async function undoPreparation(tools: ClusterTools, isNewNamespace: boolean): Promise<void> {
+  // Another run may have installed the release while this one waited for confirmation.
+  const release = await findRelease(tools)
+  if (release !== undefined) return prunePrograms(tools, await programsInHistory(tools, release))
+  return isNewNamespace
+    ? tools.delete('namespace', [tools.namespace], '--wait=false')
+    : prunePrograms(tools, [])
+}
+
+async function rollOut(
+  session: InstallerSession,
+  { release, nodes }: InstallFacts,
+  plan: InstallPlan,
+): Promise<void> {
+  const { tools } = session
+  // After an interrupted uninstallation, it would remove the new agents' files.
+  await tools.delete('daemonset', [cleanupName])
+  if (release === undefined) await removeLeftovers(session)
+  const pods = await tools.listNamed<PodObject>('pods', 'starling')
+  for (const warning of await applyRelease(tools, release, plan.values)) session.report(warning)
+  // The kubelet would wait for up to five minutes before its next attempt.
+  const failed = pods.filter((pod) => !isPodReady(pod) && podProblem(pod) !== undefined)
+  await tools.delete(
+    'pod',
+    failed.map(({ metadata }) => metadata.name),
+    '--wait=false',
+  )
+  session.report('Applied the Helm release.')
+  const result = await waitForPods(session, 'starling', 'Nodes ready', plan.excusedNodes)
+  const { ready, skipped } = result
+  const others = [...skipped, ...result.failed].map(({ node }) => node)
+  const total = ready.length + new Set([...others, ...(plan.values.skippedNodes ?? [])]).size
+  session.report(`Starling is ready on ${ready.length} of ${total} nodes.`)
+  session.warn(skipped)
+  if (result.failed.length > 0 || ready.length === 0)
+    throw new InstallProblems(result.failed.length > 0 ? result.failed : [noNode])
+  if (release !== undefined) await prunePrograms(tools, await programsInHistory(tools, release))
+  if (sharedRegistries(plan.effective).length === 0) {
+    await deliverSettings(tools)
+    // The nodes then do not connect to each other, so there is nothing to verify.
+    return session.report(`Starling shares no registry. To share all, add ${shareAllOption}`)
+  }
+  session.warn(await verifyHealth(session, ready))
+  // A kubelet under pressure deletes unused images, such as the one for this test.
+  const calm = ready.filter(({ node }) => nodes.find(({ name }) => name === node)?.pressure === undefined)
+  await verifyTransfer(session, calm.length > 1 ? calm : ready, peerPortsText(plan.effective))
+}

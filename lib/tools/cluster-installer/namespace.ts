@@ -1,0 +1,69 @@
+import { someOf } from '../../base/core/some-of.ts'
+import type { KubeObject, PodObject } from './plan/objects.ts'
+import { type InstallerSession, InstallProblems } from './session.ts'
+import type { ClusterTools } from './tools.ts'
+import { listNodes } from './wait-for-pods.ts'
+
+interface NamespaceObject extends KubeObject {
+  readonly status?: {
+    readonly conditions?: readonly { readonly status: string; readonly message?: string }[]
+  }
+}
+
+/** Four times the pods' default grace period. */
+const deletionTimeoutMs = 120_000
+
+/**
+ * Whether the namespace exists. Waits for one that is being deleted, because it accepts no new objects.
+ * @throws InstallProblems if its deletion cannot finish
+ */
+export async function hasNamespace({ tools, progress, timeoutMs }: InstallerSession): Promise<boolean> {
+  const deadline = AbortSignal.timeout(Math.min(timeoutMs, deletionTimeoutMs))
+  for (; ; await tools.pause()) {
+    const namespace = await tools.find<NamespaceObject>('namespace', tools.namespace)
+    if (namespace?.metadata.deletionTimestamp === undefined) return namespace !== undefined
+    progress(`Waiting for the deletion of the namespace ${tools.namespace}`)
+    const cause = (await podsOnDeadNodes(tools)) ?? (deadline.aborted ? reportedCause(namespace) : undefined)
+    if (cause === undefined) continue
+    const detail = `the namespace ${tools.namespace} is still being deleted, because ${cause}`
+    throw new InstallProblems([{ code: 'NAMESPACE_TERMINATING', detail }])
+  }
+}
+
+/** Only its kubelet can confirm the deletion of a pod. */
+async function podsOnDeadNodes(tools: ClusterTools): Promise<string | undefined> {
+  const [nodes, pods] = await Promise.all([listNodes(tools), tools.list<PodObject>('pods')])
+  const dead = nodes
+    .filter(({ name, isReady }) => !isReady && pods.some(({ spec }) => spec.nodeName === name))
+    .map(({ name }) => name)
+  if (dead.length === 0) return undefined
+  return `it has pods on nodes that are not ready (${someOf(dead)}); start those nodes, or run kubectl delete pods --all --force -n ${tools.namespace}`
+}
+
+function reportedCause({ status }: NamespaceObject): string {
+  const messages = (status?.conditions ?? []).flatMap(
+    ({ status, message }) => (status === 'True' && message) || [],
+  )
+  return `Kubernetes has not removed its content (${messages.join('; ') || 'no reason is reported'}); resolve that, or pass another --namespace`
+}
+
+const podSecurityLabel = 'pod-security.kubernetes.io/enforce'
+
+export function namespaceObject(name: string): KubeObject {
+  return {
+    apiVersion: 'v1',
+    kind: 'Namespace',
+    metadata: { name, labels: { [podSecurityLabel]: 'privileged' } },
+  }
+}
+
+/** An existing namespace keeps its Pod Security level, because other workloads may rely on it. */
+export async function createNamespace(tools: ClusterTools): Promise<void> {
+  await tools.uninterruptible().create([namespaceObject(tools.namespace)])
+}
+
+/** Whether applying `namespaceObject` would change the Pod Security level of an existing namespace. */
+export async function hasOwnPodSecurity(tools: ClusterTools): Promise<boolean> {
+  const namespace = await tools.find('namespace', tools.namespace)
+  return namespace !== undefined && namespace.metadata.labels?.[podSecurityLabel] !== 'privileged'
+}

@@ -1,0 +1,13 @@
+import { keepUsedText } from '../../../base/config/keep-section.ts'
+import { isObject } from '../../../base/core/is-object.ts'
+import { type ChartValues, mergeValues } from './values.ts'
+
+/** A new release keeps the images that have run. */
+export const initialKeepValues = { keepUsed: { enabled: true } } as const
+
+/** Describes `keepUsed` and its disk cost in the plan. If it is off, as after an upgrade, this offers it. */
+export function keptText(values: ChartValues): string {
+  const setting = mergeValues(...[values.keepUsed, values.config?.keepUsed].filter(isObject))
+  if (setting.enabled === true) return keepUsedText(setting)
+  return `none; to keep ${keepUsedText(setting)}, add --set keepUsed.enabled=true`
+}

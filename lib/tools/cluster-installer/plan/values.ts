@@ -1,0 +1,77 @@
+import { isObject } from '../../../base/core/is-object.ts'
+
+type Mapping = Readonly<Record<string, unknown>>
+
+/** The chart's values, with types for those that the installer reads. Helm validates them against the chart's schema. */
+export interface ChartValues {
+  readonly image?: { readonly repository?: string; readonly tag?: string; readonly digest?: string }
+  readonly program?: { readonly nodeImage?: string; readonly digest?: string }
+  readonly containerd?: {
+    readonly socket?: string
+    readonly contentPath?: string
+    readonly certsDir?: string
+    readonly manageHosts?: boolean
+    readonly mountPropagation?: string
+  }
+  readonly nodeSelector?: Readonly<Record<string, string | null>> | null
+  readonly skippedNodes?: readonly string[] | null
+  readonly ports?: Readonly<Record<string, number | null>>
+  readonly mirrors?: Mapping | null
+  readonly config?: Mapping | null
+  readonly [key: string]: unknown
+}
+
+/** Merges values as Helm merges files: later ones win, and only mappings are combined. */
+export function mergeValues(...layers: readonly Mapping[]): ChartValues {
+  const merged = new Map<string, unknown>()
+  for (const [key, value] of layers.flatMap((layer) => Object.entries(layer))) {
+    const earlier = merged.get(key)
+    merged.set(key, isObject(earlier) && isObject(value) ? mergeValues(earlier, value) : value)
+  }
+  return Object.fromEntries(merged)
+}
+
+/** The mappings whose keys `--set KEY=null` removes. Helm removes only the keys that the chart's defaults have. */
+const openMappings = ['mirrors', 'registryConfigs', 'config'] as const
+
+/**
+ * Marks each key that `--set` has given the value null as removed. In a values file, a registry without a value is an entry.
+ * @param set the values from the `--set` options alone
+ */
+export function withRemovalMarks(values: ChartValues, set: ChartValues): ChartValues {
+  const marks = openMappings.flatMap((section) => {
+    const keys = Object.entries(isObject(set[section]) ? set[section] : {}).filter(
+      ([, value]) => value === null,
+    )
+    return keys.map(([key]) => ({ [section]: { [key]: undefined } }))
+  })
+  return mergeValues(values, ...marks)
+}
+
+/** Drops the keys that `withRemovalMarks` has marked. Empty `mirrors` would share every registry, so removing the last one shares none. */
+export function withoutRemovedKeys(values: ChartValues, before: ChartValues): ChartValues {
+  const sharedAll = before.mirrors !== null && Object.keys(before.mirrors ?? {}).length === 0
+  const sections = openMappings.flatMap((section) => {
+    const mapping = values[section]
+    if (!isObject(mapping) || !Object.values(mapping).includes(undefined)) return []
+    const kept = Object.entries(mapping).filter(([, value]) => value !== undefined)
+    const sharesNone = section === 'mirrors' && kept.length === 0 && !sharedAll
+    return [[section, sharesNone ? null : Object.fromEntries(kept)]]
+  })
+  return { ...values, ...Object.fromEntries(sections) }
+}
+
+/** The host ports that these values use, each with its key under `ports`. */
+export function hostPortsOf({ ports }: ChartValues): { key: string; port: number; protocols: string[] }[] {
+  return Object.entries(ports ?? {}).flatMap(([key, port]) =>
+    port === null ? [] : { key, port, protocols: key === 'p2p' ? ['TCP', 'UDP'] : ['TCP'] },
+  )
+}
+
+/** The value of `disable-default-registry-endpoint` or its alias, if one is set. */
+export const blockSettingOf = ({ config }: ChartValues): unknown =>
+  config?.['disable-default-registry-endpoint'] ?? config?.['disable-default-endpoint']
+
+/** The ports that must be open between the nodes. */
+export const peerPortsText = ({ ports }: ChartValues): string =>
+  `TCP and UDP ${ports?.p2p} and TCP ${ports?.registry}`

@@ -1,0 +1,54 @@
+import { readlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { readHosts } from '../../../base/config/hosts/hosts-folder.ts'
+import {
+  hostOfFolder,
+  isCreatedByStarling,
+  type PreviousHosts,
+  previousHosts,
+} from '../../../base/config/hosts/hosts-lookup.ts'
+import { isK3sCertsDir } from '../../../base/config/hosts/k3s-rules.ts'
+
+/** Linux's limit for one path. */
+const maxLinks = 40
+
+/** Resolves a host's path below its mounted root. Linux would resolve an absolute link in the pod's own file system. */
+export function onHost(root: string, path: string): string {
+  const rest = path.split('/')
+  let resolved = '/'
+  for (let links = 0, name = rest.shift(); name !== undefined; name = rest.shift()) {
+    const target = links < maxLinks ? linkTarget(join(root, join(resolved, name))) : undefined
+    if (target === undefined) resolved = join(resolved, name)
+    else {
+      links += 1
+      if (target.startsWith('/')) resolved = '/'
+      rest.unshift(...target.split('/'))
+    }
+  }
+  return join(root, resolved)
+}
+
+function linkTarget(path: string): string | undefined {
+  try {
+    return readlinkSync(path)
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * The configuration of each registry that has a directory in the host's `certsDir`, without Starling's changes.
+ * @throws StarlingError CONFIG_INVALID
+ */
+export async function readHostRegistries(
+  root: string,
+  certsDir: string,
+): Promise<Map<string, PreviousHosts>> {
+  const dirs = (await readHosts(onHost(root, certsDir))).filter(
+    (dir) => dir.hosts !== 'unusable' && !isCreatedByStarling(dir),
+  )
+  const found = new Map(dirs.map((dir) => [dir.folder, { ...dir, isK3s: isK3sCertsDir(certsDir) }]))
+  return new Map(
+    dirs.map(({ folder }) => hostOfFolder(folder)).map((name) => [name, previousHosts(name, found)]),
+  )
+}

@@ -1,0 +1,149 @@
+import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parse, parseAllDocuments } from 'yaml'
+import { StarlingError } from '../../base/core/errors.ts'
+import { packageFileUrl } from '../../base/system/program-files.ts'
+import { createTempDir } from '../../base/system/temp-dir.ts'
+import type { HelmRelease, InstallFacts } from './plan/facts.ts'
+import type { DaemonSetObject, KubeObject } from './plan/objects.ts'
+import { type ChartValues, withRemovalMarks } from './plan/values.ts'
+import type { ClusterTools } from './tools.ts'
+
+const chartDir = fileURLToPath(new URL('deploy/helm/starling', packageFileUrl))
+/** Helm's default timeout. An operation that has been pending for longer has lost its process. */
+const abandonedAfterMs = 5 * 60_000
+
+const nameOf = (release: HelmRelease | undefined) => release?.name ?? 'starling'
+const helmJson = async <T>(tools: ClusterTools, ...args: readonly string[]): Promise<T> =>
+  JSON.parse(await tools.helm([...args, '--output=json']))
+const valuesOf = async (tools: ClusterTools, ...args: readonly string[]) =>
+  (await helmJson<ChartValues | null>(tools, 'get', 'values', ...args)) ?? {}
+const historyOf = (tools: ClusterTools, name: string) =>
+  helmJson<{ revision: number; status: string; updated: string }[]>(tools, 'history', name)
+
+export async function readChart(): Promise<Pick<InstallFacts, 'defaults' | 'presets'>> {
+  const read = async (...path: readonly string[]) => parse(await readFile(join(chartDir, ...path), 'utf8'))
+  const names = await readdir(join(chartDir, 'presets'))
+  const presets = await Promise.all(
+    names.map(async (name) => [basename(name, '.yaml'), await read('presets', name)]),
+  )
+  return { defaults: await read('values.yaml'), presets: Object.fromEntries(presets) }
+}
+
+/** The values from the command line. */
+export type GivenValues = Required<Pick<InstallFacts, 'given' | 'addsMirrors'>>
+
+/** Lets Helm parse its own `--set` and `--values` arguments, for an empty chart. */
+export async function parseValues(
+  tools: ClusterTools,
+  args: readonly string[],
+  input?: string,
+): Promise<GivenValues> {
+  if (args.length === 0) return { given: {}, addsMirrors: false }
+  await using dir = await createTempDir('starling-values-')
+  await writeFile(join(dir.path, 'Chart.yaml'), '{apiVersion: v2, name: values, version: 1.0.0}')
+  const command = ['install', 'starling-values', dir.path, '--dry-run=client', '--output=json']
+  const parseWith = async (options: readonly string[], stdin?: string): Promise<ChartValues> =>
+    JSON.parse(await tools.helm([...command, ...options], stdin)).config ?? {}
+  const values = await parseWith(args, input)
+  const set = args.filter((arg) => arg.startsWith('--set'))
+  const namesMirror = set.some((arg) => /[=,]mirrors\./.test(arg))
+  const ofSet = namesMirror || set.some((arg) => /null/i.test(arg)) ? await parseWith(set) : {}
+  const addsMirrors =
+    namesMirror && Object.keys(values.mirrors ?? {}).every((name) => Object.hasOwn(ofSet.mirrors ?? {}, name))
+  return { given: withRemovalMarks(values, ofSet), addsMirrors }
+}
+
+/** Finds the release of Starling's chart in the namespace, whatever its name. */
+export async function findRelease(tools: ClusterTools): Promise<HelmRelease | undefined> {
+  const states = ['--deployed', '--failed', '--pending', '--uninstalling']
+  const releases = await helmJson<{ name: string; chart: string; app_version: string }[]>(
+    tools,
+    'list',
+    ...states,
+  )
+  // Fleet names its charts after the Git repository and the path.
+  const found = releases.find(({ chart }) => /^starling-\d+\.\d/.test(chart))
+  return found && { name: found.name, version: found.app_version, values: await valuesOf(tools, found.name) }
+}
+
+/**
+ * Renders the chart, which also validates the values.
+ * @param apis the custom resources that the chart may assume
+ */
+export async function renderRelease(
+  tools: ClusterTools,
+  release: HelmRelease | undefined,
+  values: ChartValues,
+  apis: readonly string[] = [],
+): Promise<{ readonly objects: readonly KubeObject[]; readonly agent: DaemonSetObject }> {
+  // `get --raw` would drop the path of a server behind a proxy, such as Rancher's.
+  const { gitVersion } = JSON.parse(await tools.kubectl(['version', '--output=json'])).serverVersion
+  const args = ['template', nameOf(release), chartDir, '--values=-', `--kube-version=${gitVersion}`]
+  const text = await tools.helm(
+    [...args, ...apis.map((api) => `--api-versions=${api}`)],
+    JSON.stringify(values),
+  )
+  const objects: KubeObject[] = parseAllDocuments(text, { version: '1.1' }).flatMap(
+    (document) => document.toJS() ?? [],
+  )
+  const agent = objects.find(({ kind }) => kind === 'DaemonSet') as DaemonSetObject
+  if (agent.metadata.namespace !== tools.namespace)
+    throw new StarlingError('USAGE', `namespaceOverride is ${agent.metadata.namespace}`, {
+      hint: 'use --namespace instead, or manage this release with Helm',
+    })
+  return { objects, agent }
+}
+
+/**
+ * Installs or upgrades the release, without waiting for its pods. The values may contain credentials, so they are no arguments.
+ * @returns the warnings in the chart's notes
+ */
+export async function applyRelease(
+  tools: ClusterTools,
+  release: HelmRelease | undefined,
+  values: ChartValues,
+): Promise<string[]> {
+  const args = ['upgrade', '--install', nameOf(release), chartDir, '--reset-values', '--values=-']
+  if (release !== undefined) {
+    await discardAbandoned(tools, release.name)
+    if (await usesServerSideApply(tools, release.name)) args.push('--force-conflicts')
+  }
+  // An interrupted Helm would leave the release locked.
+  const notes = await tools.uninterruptible().helm(args, JSON.stringify(values))
+  return notes.split('\n\n').filter((paragraph) => paragraph.startsWith('WARNING:'))
+}
+
+/** Helm 3 overwrites manual changes. Helm 4 needs a flag for that, but rejects it for a release that Helm 3 created. */
+async function usesServerSideApply(tools: ClusterTools, name: string): Promise<boolean> {
+  // The release has no record left if its only one was abandoned.
+  const metadata = await helmJson<{ applyMethod?: string }>(tools, 'get', 'metadata', name).catch(
+    () => undefined,
+  )
+  return metadata?.applyMethod === 'ssa'
+}
+
+/** Helm refuses every upgrade while its last record is pending, as it is after a lost connection. */
+async function discardAbandoned(tools: ClusterTools, name: string): Promise<void> {
+  const last = (await historyOf(tools, name)).at(-1)
+  if (!last?.status.startsWith('pending')) return
+  const record = `sh.helm.release.v1.${name}.v${last.revision}`
+  if (Date.now() - Date.parse(last.updated) > abandonedAfterMs) return tools.delete('secret', [record])
+  throw new StarlingError('INSTALL_FAILED', `revision ${last.revision} of the release is ${last.status}`, {
+    hint: `wait five minutes for that Helm command, or if it has ended, run kubectl delete secret -n ${tools.namespace} ${record}`,
+  })
+}
+
+/** The digests of the programs that `helm rollback` could need. */
+export async function programsInHistory(
+  tools: ClusterTools,
+  release: HelmRelease | undefined,
+): Promise<string[]> {
+  const digests: string[] = []
+  for (const { revision } of await historyOf(tools, nameOf(release))) {
+    const { program } = await valuesOf(tools, nameOf(release), `--revision=${revision}`)
+    if (program?.digest !== undefined) digests.push(program.digest)
+  }
+  return digests
+}

@@ -1,0 +1,58 @@
+import { describeError } from '../../base/core/errors.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import { isDirectoryObject } from './manifest-files.ts'
+import { type BindingObject, leftovers } from './plan/leftovers.ts'
+import type { InstallerSession } from './session.ts'
+
+/**
+ * The kinds of the chart, grouped by their availability. The bindings are first, so that no permission outlasts the admission policy
+ * that restricts it.
+ */
+const kindGroups = [
+  'clusterrolebindings,clusterroles,rolebindings,roles,jobs,services,serviceaccounts,resourcequotas,configmaps,secrets',
+  'validatingadmissionpolicybindings,validatingadmissionpolicies',
+  'podmonitors.monitoring.coreos.com',
+  'servicemonitors.monitoring.coreos.com',
+  'prometheusrules.monitoring.coreos.com',
+  'verticalpodautoscalers.autoscaling.k8s.io',
+]
+
+/**
+ * Deletes the objects that a directory has created beside its DaemonSet, which must be gone. Helm would refuse to replace them.
+ * The namespace, the keys and the list of imports stay.
+ * @returns false if the account may not list them
+ * @throws StarlingError INSTALL_FAILED
+ */
+export async function removeLeftovers({ tools, report }: InstallerSession): Promise<boolean> {
+  const list = (kinds: string) =>
+    tools.listNamed<BindingObject>(kinds, 'starling').catch((error: unknown) => {
+      if (/have a resource type/.test(describeError(error))) return []
+      if (/forbidden/i.test(describeError(error))) return undefined
+      throw error
+    })
+  const groups = await Promise.all(kindGroups.map(list))
+  // Without the bindings, the owner of a policy is unknown.
+  if (groups[0] === undefined) return false
+  const objects = groups.flatMap((group) => group ?? []).filter(isDirectoryObject)
+  const agents =
+    objects.length === 0
+      ? []
+      : await tools.listNamed('daemonsets', 'starling', '--all-namespaces').catch(() => undefined)
+  const unused = leftovers(
+    objects,
+    tools.namespace,
+    agents?.map(({ metadata }) => metadata.namespace ?? ''),
+  )
+  const byKind = Map.groupBy(unused, ({ apiVersion, kind }) =>
+    [kind, apiVersion.split('/').at(-2) ?? []].flat().join('.'),
+  )
+  for (const [kind, same] of byKind)
+    await tools.delete(
+      kind,
+      same.map(({ metadata }) => metadata.name),
+      '--wait=false',
+    )
+  const kinds = [...new Set(unused.map(({ kind }) => kind))]
+  if (kinds.length > 0) report(`Removed the remaining objects of the directory: ${someOf(kinds, 20)}.`)
+  return !groups.includes(undefined)
+}

@@ -1,0 +1,69 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { basename } from 'node:path'
+import { readAtMost } from '../../base/core/bounded.ts'
+import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+
+const timeoutMs = 180_000
+/** Enough for the pods of 5,000 nodes. */
+const maxOutputBytes = 400 * 2 ** 20
+const maxMessageLength = 2000
+
+export interface ToolOptions {
+  readonly input?: string | undefined
+  /** Without it, the program runs in its own process group, where Ctrl-C does not interrupt it. */
+  readonly signal?: AbortSignal | undefined
+  readonly env?: Readonly<Record<string, string>>
+  /** Return any output, whatever the exit code. */
+  readonly ignoresExitCode?: boolean
+  /** Receives the complete error output, whatever the exit code. */
+  readonly onStderr?: (text: string) => void
+}
+
+/**
+ * Runs a program and returns its standard output.
+ * @throws StarlingError INSTALL_FAILED with its error output, or the reason of `signal`
+ */
+export async function runTool(
+  program: string,
+  args: readonly string[],
+  options: ToolOptions,
+): Promise<string> {
+  const { input, signal, env } = options
+  signal?.throwIfAborted()
+  const child = spawn(program, args, {
+    env: { ...process.env, ...env },
+    detached: signal === undefined,
+    signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), ...(signal === undefined ? [] : [signal])]),
+  })
+  // The exit code reports a program that ends without reading its input.
+  child.stdin.on('error', () => {}).end(input)
+  const name = basename(program)
+  const [[code], stdout, stderr] = await Promise.all([
+    once(child, 'close'),
+    readAtMost(child.stdout, maxOutputBytes),
+    readAtMost(child.stderr, maxOutputBytes),
+  ]).catch((cause: unknown) => {
+    signal?.throwIfAborted()
+    const reasons: Readonly<Record<string, string>> = {
+      ENOENT: 'was not found in PATH; install it',
+      ABORT_ERR: `did not finish within ${timeoutMs / 1000} s; check the connection to the cluster`,
+    }
+    const reason = reasons[systemErrorCode(cause) ?? ''] ?? `cannot run (${systemErrorCode(cause)})`
+    throw new StarlingError('INSTALL_FAILED', `${name} ${reason}`, { cause })
+  })
+  signal?.throwIfAborted()
+  options.onStderr?.(String(stderr))
+  if (stdout !== undefined && (code === 0 || (options.ignoresExitCode && stdout.length > 0)))
+    return stdout.toString()
+  // Kubectl logs each of its retries before the error itself.
+  const lines = String(stderr)
+    .split('\n')
+    .filter((line) => !/^(?:[EWI]\d{4} |Use --debug|command terminated)/.test(line))
+  const message = lines
+    .join(' ')
+    .replaceAll(/\s+/g, ' ')
+    .trim()
+    .replace(/^(?:error|starling): /i, '')
+  throw new StarlingError('INSTALL_FAILED', `${name}: ${message.slice(0, maxMessageLength)}`)
+}

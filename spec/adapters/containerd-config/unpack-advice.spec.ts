@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { parse } from 'smol-toml'
+import { unpackLines } from '../../../lib/adapters/containerd-config/unpack-advice.ts'
+
+const images = (setting: string) => `[plugins.'io.containerd.cri.v1.images']\n${setting}`
+const unpacks = (count: number) =>
+  `[plugins.'io.containerd.transfer.v1.local']\nmax_concurrent_unpacks = ${count}`
+
+function lineOf(version: string, text: string) {
+  const [major = 0, minor = 0, patch] = version.split('.').map(Number)
+  const files = [{ path: 'config.toml', content: parse(`version = 3\n${text}`) }]
+  return unpackLines(files, [major, minor], patch)[0]
+}
+
+for (const [title, version, text, expected] of [
+  ['the first safe release of 2.2', '2.2.4', '', 'suggestion'],
+  ['the first safe release of 2.3', '2.3.1', '', 'suggestion'],
+  ['a later series', '2.4.0', '', 'suggestion'],
+  ['erofs, which never had the fault', '2.2.0', images("snapshotter = 'erofs'"), 'suggestion'],
+  ['a release without the setting', '2.1.9', '', undefined],
+  ['a release that keeps deleted files', '2.2.2', '', undefined],
+  ['a release that fails in a user namespace', '2.3.0', '', undefined],
+  ['an unknown patch release', '2.3', '', undefined],
+  ['a CRI that pulls locally', '2.3.4', images('use_local_image_pull = true'), undefined],
+  ['a setting that implies local pulls', '2.3.4', images('max_concurrent_downloads = 5'), undefined],
+  ['a snapshotter that cannot unpack in parallel', '2.3.4', images("snapshotter = 'zfs'"), undefined],
+  ['a disabled CRI', '2.3.4', "disabled_plugins = ['io.containerd.cri.v1.images']", undefined],
+  ['an explicit limit of one', '2.3.4', unpacks(1), undefined],
+  ['the setting on a safe release', '2.3.4', unpacks(3), 'ok'],
+  ['the setting on an unsafe release', '2.2.1', unpacks(3), 'UNPACKING_UNSAFE'],
+] as const) {
+  it(`parallel unpacking, ${title}: ${expected ?? 'no advice'}`, () => {
+    const line = lineOf(version, text)
+    assert.equal(line?.lines === undefined ? (line?.code ?? line?.verdict) : 'suggestion', expected)
+  })
+}
+
+it('the suggested lines enable parallel unpacking', () => {
+  const line = lineOf('2.3.4', lineOf('2.3.4', '')?.lines?.join('\n') ?? '')
+  assert.deepEqual([line?.verdict, line?.lines], ['ok', undefined])
+})

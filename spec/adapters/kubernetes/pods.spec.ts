@@ -1,0 +1,107 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { podLister } from '../../../lib/adapters/kubernetes/pods.ts'
+
+const { signal } = new AbortController()
+
+async function factsOf(fields: object, status = 200) {
+  const spec = {
+    containers: [{ name: 'app', image: 'app' }],
+    volumes: [{}, { image: { reference: 'data' } }],
+  }
+  const text = JSON.stringify({ items: [{ metadata: { namespace: 'shop', uid: 'uid' }, spec, ...fields }] })
+  const [facts] = await podLister(async () => ({ status, text }), 'node-1', signal)()
+  return facts ?? assert.fail()
+}
+
+it("requests only this node's pods, with a consistent read", async () => {
+  const requests: string[] = []
+  const send = async (method: string, path: string) => {
+    requests.push(`${method} ${decodeURIComponent(path)}`)
+    return { status: 200, text: '{"items": []}' }
+  }
+  const list = podLister(send, 'node-1', signal)
+  await list()
+  await list({ namespace: 'shop', name: 'api' })
+  assert.deepEqual(requests, [
+    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-1',
+    'GET /api/v1/namespaces/shop/pods?fieldSelector=spec.nodeName=node-1,metadata.name=api',
+  ])
+})
+
+it('rejects the body of an error response', () => assert.rejects(factsOf({}, 403)))
+
+for (const [phase, state, isAwaited, isFinished] of [
+  ['Pending', 'waiting', true, false],
+  ['Pending', 'terminated', true, false],
+  ['Pending', 'running', false, false],
+  ['Running', 'waiting', true, false],
+  ['Running', 'running', false, false],
+  ['Succeeded', 'terminated', false, true],
+  ['Failed', 'terminated', false, true],
+] as const)
+  it(`a ${state} container in the phase ${phase} ${isAwaited ? 'awaits' : 'does not await'} its image and volumes`, async () => {
+    const containerStatuses = [
+      { name: 'other', state: { running: {} } },
+      { name: 'app', state: { [state]: {} } },
+    ]
+    const facts = await factsOf({ status: { phase, containerStatuses } })
+    assert.deepEqual(
+      facts.images,
+      ['app', 'data'].map((name) => ({ name, isAwaited })),
+    )
+    assert.equal(facts.isFinished, isFinished)
+  })
+
+it("identifies a static pod by the kubelet's UID", async () => {
+  const metadata = {
+    namespace: 'shop',
+    uid: 'mirror',
+    annotations: { 'kubernetes.io/config.mirror': 'static' },
+  }
+  assert.equal((await factsOf({ metadata })).uid, 'static')
+})
+
+for (const [kind, own, podPolicy, exitCode, isAwaited] of [
+  ['initContainers', 'Always', 'Never', 0, true],
+  ['initContainers', undefined, 'Always', 0, false],
+  ['containers', undefined, undefined, 0, true],
+  ['containers', undefined, 'OnFailure', 1, true],
+  ['containers', undefined, 'OnFailure', 0, false],
+  ['containers', undefined, 'Never', 1, false],
+  ['containers', 'Never', 'Always', 1, false],
+  ['ephemeralContainers', undefined, 'Always', 1, false],
+] as const)
+  it(`one of the ${kind} with the policies ${own} and ${podPolicy} is ${isAwaited ? '' : 'not '}due after the exit code ${exitCode}`, async () => {
+    const spec = { restartPolicy: podPolicy, [kind]: [{ name: 'app', image: 'app', restartPolicy: own }] }
+    const status = {
+      phase: 'Running',
+      [kind.replace(/s$/, 'Statuses')]: [
+        { name: 'main', state: { running: {} } },
+        { name: 'app', state: { terminated: { exitCode } } },
+      ],
+    }
+    assert.deepEqual((await factsOf({ spec, status })).images, [{ name: 'app', isAwaited }])
+    const metadata = { deletionTimestamp: '2001-01-01T00:00:00Z' }
+    assert.equal((await factsOf({ metadata, spec, status })).images[0]?.isAwaited, false)
+  })
+
+it('awaits the init containers of a pod whose containers have all stopped', async () => {
+  const spec = { initContainers: [{ name: 'init', image: 'init' }] }
+  const initContainerStatuses = [{ name: 'init', state: { terminated: { exitCode: 0 } } }]
+  const facts = await factsOf({ spec, status: { phase: 'Running', initContainerStatuses } })
+  assert.equal(facts.images[0]?.isAwaited, true)
+})
+
+it("reads only the kubelet's messages about pulls", async () => {
+  const containerStatuses = [
+    ...['ErrImagePull', 'ImagePullBackOff', 'InvalidImageName'].map((reason) => ({
+      waiting: { reason, message: reason },
+    })),
+    { terminated: { reason: 'ErrImagePull', message: 'from the container' } },
+  ].map((state) => ({ name: 'app', state }))
+  assert.deepEqual((await factsOf({ status: { containerStatuses } })).pullErrors, [
+    'ErrImagePull',
+    'ImagePullBackOff',
+  ])
+})

@@ -1,0 +1,130 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Availability } from '../../../lib/adapters/upstream/registry-client.ts'
+import {
+  createUpstreamReach,
+  probeWaitMs,
+  type UpstreamReachOptions,
+} from '../../../lib/adapters/upstream/upstream-reach.ts'
+import { eventually } from '../../support/eventually.ts'
+import { recordingLog, recordingMetrics } from '../../support/fake-cluster.ts'
+
+describe('upstream reachability', () => {
+  function setUp(
+    answers: Record<string, string | undefined>,
+    client: Partial<UpstreamReachOptions['client']> = {},
+  ) {
+    let nowMs = 0
+    const probes: string[] = []
+    async function probe(name: string): Promise<Availability> {
+      probes.push(name)
+      const problem = answers[name]
+      if (!(name in answers)) return { state: 'no-upstream' }
+      return problem === undefined ? { state: 'up' } : { state: 'down', problem }
+    }
+    const reach = createUpstreamReach({
+      client: {
+        probeRegistry: probe,
+        probeTag: (registry, repository, tag) => probe(`${registry}/${repository}:${tag}`),
+        checkTag: async () => ({ state: 'no-upstream' }),
+        ...client,
+      },
+      isReachableByDefault: true,
+      clock: { monotonicMs: () => nowMs, wallMs: () => nowMs },
+      log: recordingLog(),
+      metrics: recordingMetrics(),
+    })
+    return { reach, probes, answers, pass: (ms: number) => (nowMs += ms) }
+  }
+
+  it('shares one probe among concurrent callers, and caches the result briefly', async () => {
+    const { reach, probes, answers, pass } = setUp({ 'a.io': 'down' })
+    const all = await Promise.all(Array.from({ length: 50 }, () => reach.isReachable('a.io')))
+    assert.deepEqual([new Set(all), probes.length], [new Set([false]), 1])
+    assert.deepEqual(reach.unreachable(), [{ registry: 'a.io', problem: 'down' }])
+    answers['a.io'] = undefined
+    assert.equal(await reach.isReachable('a.io'), false)
+    pass(2_000)
+    assert.equal(await reach.isReachable('a.io'), true)
+    assert.deepEqual(reach.unreachable(), [])
+  })
+
+  it('judges a tag by its own request, and reports its failure although the API root responds', async () => {
+    const { reach, answers, pass } = setUp({ 'a.io': undefined, 'a.io/app:1': '503' })
+    assert.deepEqual(
+      [await reach.decidesTag('a.io', 'app', '1'), await reach.isReachable('a.io')],
+      [false, true],
+    )
+    assert.deepEqual(reach.unreachable(), [{ registry: 'a.io', problem: '503' }])
+    answers['a.io/app:1'] = undefined
+    pass(2_000)
+    assert.deepEqual([await reach.decidesTag('a.io', 'app', '1'), reach.unreachable()], [true, []])
+  })
+
+  it('when the wait ends, tells a distant registry from one that has stopped responding', async (context) => {
+    context.mock.timers.enable({ apis: ['setTimeout'] })
+    for (const [respondsAtMs, decides] of [
+      [100, false],
+      [3_000, true],
+    ] as const) {
+      let respond = () => {}
+      const { reach, pass } = setUp(
+        {},
+        {
+          probeTag: (_registry, _repository, _tag, onResponse = respond) =>
+            new Promise(() => {
+              respond = onResponse
+            }),
+        },
+      )
+      const result = reach.decidesTag('a.io', 'app', '1')
+      pass(respondsAtMs)
+      respond()
+      pass(probeWaitMs - respondsAtMs)
+      context.mock.timers.tick(probeWaitMs)
+      assert.equal(await result, decides)
+    }
+  })
+
+  it('never takes unknown hosts for an outage', async () => {
+    const unknown = async () => ({ state: 'hosts-unknown' }) as const
+    const { reach } = setUp({}, { probeRegistry: unknown, probeTag: unknown })
+    assert.deepEqual(
+      [
+        await reach.isReachable('a.io'),
+        await reach.decidesTag('a.io', 'app', '1'),
+        await reach.responds('a.io'),
+        reach.unreachable(),
+      ],
+      [true, true, undefined, []],
+    )
+  })
+
+  it('expires a problem that has not been checked recently', async () => {
+    const { reach, pass } = setUp({ 'a.io': 'down' })
+    await reach.isReachable('a.io')
+    pass(60_000)
+    assert.deepEqual(reach.unreachable(), [])
+  })
+
+  it('probes after a miss only when a client retries the same path later', async () => {
+    const { reach, probes, pass } = setUp({ 'a.io': 'down' })
+    reach.missed('a.io', '/v2/app/manifests/1')
+    reach.missed('a.io', '/v2/app/manifests/1')
+    reach.missed('a.io', '/v2/app/manifests/2')
+    pass(5_000)
+    reach.missed('a.io', '/v2/app/manifests/3')
+    assert.equal(probes.length, 0)
+    reach.missed('a.io', '/v2/app/manifests/1')
+    await eventually(() => reach.unreachable().length === 1)
+    pass(5_000)
+    reach.missed('a.io', '/v2/app/manifests/1')
+    assert.equal(probes.length, 1)
+  })
+
+  it('reports no problem for a registry without upstream endpoints', async () => {
+    const { reach } = setUp({})
+    assert.equal(await reach.isReachable('a.io'), false)
+    assert.deepEqual(reach.unreachable(), [])
+  })
+})

@@ -1,0 +1,68 @@
+import type { Digest } from '../../../../lib/base/core/digest.ts'
+import type { ImportReconciler, SavedEntries } from '../../../../lib/images/import/cluster/reconciler.ts'
+import { MemoryStore } from './memory-store.ts'
+
+export const layerBytes = 2000
+const diskBytes = 1e8
+const nothingSaved: SavedEntries = { entries: [], removing: [] }
+
+/** `small` has space for a few images below the limit for copies, and `tight` is above that limit. */
+export type DiskState = 'ample' | 'small' | 'tight' | 'full'
+
+export class SimulatedNode {
+  name: string
+  readonly zone: string
+  readonly architecture: string
+  /** Undefined up to version 0.8.0. */
+  createdMs: number | undefined
+  store = new MemoryStore()
+  saved = nothingSaved
+  /** Undefined while the node is down, or runs version 0.6.0. */
+  reconciler: ImportReconciler | undefined
+  /** The node runs version 0.6.0, which serves blobs but knows neither entries nor marks. */
+  isLegacy = false
+  diskState: DiskState = 'ample'
+  /** Nodes reach only their own side. The operator is on side 0. */
+  side = 0
+  marks = new Set<string>()
+  /** The state that peers know, one tick late. */
+  announced = { marks: new Set<string>(), blobs: new Set<Digest>() }
+
+  constructor(index: number, architecture: string) {
+    this.name = `node-${index}`
+    this.zone = `zone-${index % 2}`
+    this.architecture = architecture
+  }
+
+  get platform(): string {
+    return `linux/${this.architecture}`
+  }
+
+  get disk() {
+    const storedBytes = this.store.blobs.values().reduce((sum, { length }) => sum + length, 0)
+    const emptyBytes = {
+      ample: diskBytes,
+      small: 0.2 * diskBytes + 12 * layerBytes,
+      tight: 0.18 * diskBytes,
+      full: 0,
+    }
+    return { freeBytes: Math.max(0, emptyBytes[this.diskState] - storedBytes), sizeBytes: diskBytes }
+  }
+
+  stop(): void {
+    void this.reconciler?.stop()
+    this.reconciler = undefined
+    this.isLegacy = false
+    this.marks = new Set()
+  }
+
+  wipeEntries(): void {
+    this.stop()
+    this.saved = nothingSaved
+  }
+
+  wipe(): void {
+    this.wipeEntries()
+    this.store = new MemoryStore()
+  }
+}

@@ -1,0 +1,75 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import {
+  type KeptImage,
+  keptCopyOf,
+  keptLabel,
+  keptName,
+  maxKeptTags,
+  mergeKept,
+} from '../../../lib/base/core/kept-image.ts'
+import { parseStoredName } from '../../../lib/base/core/reference.ts'
+import { parseRequest, parseResponse, parseRules } from '../../../lib/images/keep/messages.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+import { fc } from '../../support/fast-check.ts'
+
+const name = {
+  registry: 'r.test:5000',
+  repository: 'team/app',
+  digest: fakeDigest('index'),
+  path: [fakeDigest('manifest')],
+}
+const tags = fc.array(fc.record({ tag: fc.stringMatching(/^[a-z]$/), atMs: fc.nat(5) }), {
+  maxLength: 30,
+  size: 'max',
+})
+const images = fc
+  .record({ tags, sinceMs: fc.nat(), lastUsedMs: fc.nat(), isImport: fc.boolean() })
+  .map((fields): KeptImage => structuredClone(mergeKept({ ...name, ...fields })))
+
+it('records merge alike in any order, and survive the wire with unknown fields', () => {
+  fc.assert(
+    fc.property(images, images, (a, b) => {
+      const image = mergeKept(a, b)
+      assert.deepEqual(mergeKept(mergeKept(b, a), a), image)
+      const request = { type: 'keep', image, isPulling: false }
+      assert.deepEqual(
+        parseRequest(JSON.parse(JSON.stringify({ ...request, image: { ...image, later: 1 } }))),
+        request,
+      )
+    }),
+  )
+})
+
+it('a message with any value in a field is rejected, or still names an image', () => {
+  fc.assert(
+    fc.property(images, fc.nat(7), fc.jsonValue(), (image, field, value) => {
+      const request = parseRequest({
+        type: 'keep',
+        image: { ...image, [Object.keys(image)[field] ?? '']: value },
+      })
+      if (request?.type === 'keep')
+        assert.equal(parseStoredName(keptName(request.image))?.registry, request.image.registry)
+      assert.equal(parseResponse({ response: value }), 'declined')
+      assert.deepEqual(parseRules({ rules: [value], budgetBytes: 1 })?.rules, [])
+      assert.equal(keptCopyOf({ [keptLabel]: JSON.stringify(value) }), undefined)
+    }),
+    { numRuns: 500 },
+  )
+})
+
+it('the largest record fits into a label of containerd', () => {
+  const atMs = 2 ** 46
+  const copy = {
+    ...name,
+    repository: 'a'.repeat(500),
+    path: Array(5).fill(name.digest),
+    tags: Array(maxKeptTags).fill({ tag: 't'.repeat(128), atMs }),
+    sinceMs: atMs,
+    lastUsedMs: atMs,
+    untilMs: atMs,
+    isImport: false,
+    reason: 'rule',
+  }
+  assert.ok((keptLabel + JSON.stringify(copy)).length <= 4096)
+})

@@ -1,0 +1,160 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { stringify } from 'yaml'
+import { StarlingError } from '../../../lib/base/core/errors.ts'
+import { parseManifests } from '../../../lib/images/spread/manifest-files.ts'
+import { manifestImages } from '../../../lib/images/spread/manifest-images.ts'
+import { fc } from '../../support/fast-check.ts'
+
+const pod = {
+  containers: [{ name: 'app', image: 'registry.test/app:2' }],
+  initContainers: [{ name: 'init', image: 'busybox' }],
+  ephemeralContainers: [{ name: 'debug', image: 'registry.test/debug@sha256:'.padEnd(91, 'a') }],
+  volumes: [{ name: 'model', image: { reference: 'registry.test/model:7', pullPolicy: 'IfNotPresent' } }],
+}
+const all = [pod.containers, pod.initContainers, pod.ephemeralContainers].flat().map(({ image }) => image)
+const expected = [...all, 'registry.test/model:7']
+const deployment = { apiVersion: 'apps/v1', kind: 'Deployment', spec: { template: { spec: pod } } }
+const cronJob = { kind: 'CronJob', spec: { jobTemplate: { spec: { template: { spec: pod } } } } }
+
+const scan = (text: string) => manifestImages(parseManifests(text, 'app.yaml'))
+const imagesIn = (text: string) => scan(text).images.map(({ image }) => image)
+const skippedIn = (text: string) => scan(text).skipped.map(({ image }) => image)
+const yamlOf = (...objects: readonly object[]) => objects.map((object) => stringify(object)).join('---\n')
+
+test('finds each image once in every format that kubectl accepts', () => {
+  const forms = [
+    stringify(deployment),
+    JSON.stringify(deployment),
+    JSON.stringify({ kind: 'List', items: [deployment, cronJob] }, undefined, 2),
+    `# made by a tool\n---\n${stringify({ kind: 'ConfigMap', data: { image: '' } })}---\n${stringify(cronJob)}---\n`,
+    `\ufeff${stringify(deployment).replaceAll('\n', '\r\n')}`,
+    `${JSON.stringify({ note: '}"{\\' })}${JSON.stringify(deployment)}\n${JSON.stringify(cronJob)}`,
+    `${JSON.stringify(deployment)}\n---\n${JSON.stringify(cronJob)}`,
+    stringify(deployment, { collectionStyle: 'flow' }),
+    ...[
+      'metadata: {labels: {app: a, app: a}}',
+      'spec: {containers: [{image: overwritten}]}',
+      `a: &a x\nb: [${'*a, '.repeat(500)}]`,
+      'a: &a x\nb: &a y\n*a : z\nc: !!binary aGk=\nd: !custom x',
+      'note: a \u2013 \u201cb\u201d\u00a0c\nreadme: |\n  ```\n  {{ x }}',
+      `deep: ${'['.repeat(100)}${']'.repeat(100)}`,
+    ].map((prefix) => `${prefix}\n${stringify(deployment)}`),
+  ]
+  for (const form of forms) assert.deepEqual(imagesIn(form), expected, form)
+})
+
+test('ignores status, data, labels and secrets', () => {
+  const text = yamlOf(
+    {
+      kind: 'Pod',
+      metadata: { labels: { image: 'shop' } },
+      spec: { ...pod, nodeSelector: { image: 'gpu' } },
+    },
+    { kind: 'Pod', status: { containerStatuses: [{ image: 'registry.test/app:1' }] } },
+    { kind: 'ConfigMap', data: { image: 'logo.png' } },
+    { kind: 'Secret', data: { image: 'registry.test/hidden:1' } },
+    { env: [{ name: 'IMAGE_PULL_LOGIN', value: 'user:password' }] },
+  )
+  assert.deepEqual(imagesIn(text), expected)
+  assert.deepEqual(skippedIn(text), [])
+})
+
+test('skips and reports patterns and placeholders', () => {
+  const values = ['registry.test/*', 'auto', '{{ .Values.image }}', '$(params.image)']
+  const text = yamlOf(deployment, { containers: values.map((image) => ({ image })) })
+  assert.deepEqual(imagesIn(text), expected)
+  assert.deepEqual(skippedIn(text), values)
+})
+
+test('reports likely references that operators pass in other fields', () => {
+  const args = ['--reloader=r.test/reloader:1', '--own-image=r.test/operator:1', '--listen=localhost:80']
+  const text = yamlOf(
+    {
+      containers: [
+        { args, env: [{ name: 'RELATED_IMAGE_A', value: 'worker:1' }], image: 'r.test/operator:1' },
+      ],
+    },
+    { spec: { imageName: 'r.test/db:17', image: 'prometheus:3' } },
+    { spec: { image: { repository: 'r.test/split', tag: 'v1' }, machine: { image: 'ubuntu' } } },
+  )
+  assert.deepEqual(imagesIn(text), ['r.test/operator:1', 'prometheus:3'])
+  assert.deepEqual(skippedIn(text), [
+    'r.test/reloader:1',
+    'worker:1',
+    'r.test/db:17',
+    'r.test/split:v1',
+    'ubuntu',
+  ])
+})
+
+test('reports the cause and position of malformed or excessive input', () => {
+  const doubling = Array.from({ length: 30 }, (_, n) => `a${n + 1}: &a${n + 1} [*a${n}, *a${n}]`)
+  const cases = [
+    ['kind: Pod\nimage: {{ .Values.image }}', /^app.yaml:2:8: .*unrendered template/],
+    ['```yaml\nkind: Pod\n```\n', /^app.yaml:1:1: .*Markdown/],
+    ['spec:\n\u00a0\u00a0image: a:1\n', /^app.yaml:2:1: .*no-break space/],
+    ['kind:\u00a0Pod\nspec: {}\n', /^app.yaml:1:6: .*no-break space/],
+    ['readme: |\n  ```\nspec:\n\timage: a\n', /^app.yaml:4:1: .*tab/],
+    ['{"a": 1}\n{"b": ', /^app.yaml:2:1: .*not valid JSON/],
+    ['x: &a [*a, *a]', /^app.yaml:1:.*more than 200 deep/],
+    ['x: &a {<<: [*a, *a]}', /more than 200 deep/],
+    ['['.repeat(100_000), /more than 200 deep/],
+    ['{"a":'.repeat(100_000), /more than 200 deep/],
+    [`a0: &a0 x\n${doubling.join('\n')}`, /the limit is 2000000/],
+  ] as const
+  for (const [text, message] of cases) {
+    assert.throws(
+      () => scan(text),
+      (error: StarlingError) => {
+        assert.match(error.format(), message)
+        return true
+      },
+    )
+  }
+})
+
+test('concatenated JSON objects survive a round trip', () => {
+  fc.assert(
+    fc.property(
+      fc.array(fc.json({ maxDepth: 3 })),
+      fc.constantFrom('', '\n', '\r\n '),
+      (values, separator) => {
+        const texts = values.map((value) => `{"spec":${value}}`)
+        const parsed = parseManifests(texts.join(separator), 'app.json')
+        assert.deepEqual(
+          parsed.map(({ value }) => value),
+          texts.map((text) => JSON.parse(text)),
+        )
+      },
+    ),
+    { seed: 1 },
+  )
+})
+
+test('arbitrary text is either read or rejected with a position', () => {
+  const token = fc.constantFrom(
+    ...'{}[]",\\\n\t|',
+    ': ',
+    '- ',
+    '  ',
+    '---\n',
+    '&a ',
+    '*a',
+    '<<',
+    '!x ',
+    'image',
+    'items',
+    'a:1',
+  )
+  fc.assert(
+    fc.property(fc.array(token, { maxLength: 25 }), (tokens) => {
+      try {
+        scan(tokens.join(''))
+      } catch (error) {
+        assert.ok(error instanceof StarlingError && error.position?.line !== undefined, String(error))
+      }
+    }),
+    { seed: 1, numRuns: 2000 },
+  )
+})

@@ -1,0 +1,214 @@
+import { once } from 'node:events'
+import { writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import type { NodeConfig, PublicConfig } from '../../../lib/base/core/config.ts'
+import { type Digest, isDigest } from '../../../lib/base/core/digest.ts'
+import { mediaTypes } from '../../../lib/base/core/media-types.ts'
+import type { AccessSettings } from '../../../lib/base/core/settings.ts'
+import { isLocalHost } from '../../../lib/base/system/local-host.ts'
+import { Endpoints } from '../../../lib/mirror/access/endpoints.ts'
+import { Evidence } from '../../../lib/mirror/access/evidence.ts'
+import { Grants } from '../../../lib/mirror/access/grants.ts'
+import { HeldImages, stepIntervalMs } from '../../../lib/mirror/access/held-images.ts'
+import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../../lib/mirror/access/messages.ts'
+import { OpenImages } from '../../../lib/mirror/access/open-images.ts'
+import { checkPull } from '../../../lib/mirror/access/pull-checks.ts'
+import { fakeCatalog, fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
+import { ObservedClient, settled } from './observed-client.ts'
+
+/** `reset` closes the connection. `ingress` is a 404 for every path. */
+export type Reply = number | 'reset' | 'ingress' | 'hang'
+/** The reply to `repository:reference`, by the index of the host. */
+export type Script = Reply | ((image: string, host: number) => Reply)
+
+/** Tag `alias` names the manifest of tag `1`. Every other tag has its own. */
+export const digestOf = (tag: string) => fakeDigest(tag === 'alias' ? '1' : tag)
+export const layerOf = (tag: string) => fakeDigest(`layer ${tag}`)
+export const nameOf = (reference: string, repository = 'app') => ({ registry: 'a.io', repository, reference })
+const side = (tag: string) => ({ digest: digestOf(tag), holders: 1 })
+
+interface NodeOptions {
+  /** The `repository:tag` or `repository@digest` of each local image. */
+  readonly holds?: readonly string[]
+  /** The images that K3s has pulled and pinned. */
+  readonly pinned?: readonly string[]
+  readonly dir?: string
+  readonly files?: Readonly<Record<string, unknown>>
+  readonly skewMs?: number
+  /** This node alone cannot connect to the registry. */
+  readonly isCutOff?: boolean
+}
+
+/**
+ * Nodes with a real client and real evidence, a scripted registry and a manual clock. The first node leads every image, and
+ * grants travel in reports, as they do beside nodes of an earlier release.
+ */
+export async function startWorld(script: Script, exceptions: Partial<PublicConfig> = {}) {
+  const cleanup = new AsyncDisposableStack()
+  const state = {
+    script,
+    ms: 0,
+    hostCount: 1 as number | undefined,
+    private: 'auto' as NonNullable<NodeConfig['private']> | 'credentials',
+    requests: [] as string[],
+    delay: Promise.resolve(),
+    nodes: [] as { images: OpenImages; held: HeldImages }[],
+  }
+  const server = createServer(async ({ url = '', socket }, response) => {
+    const [, host, repository, reference = ''] = /^\/(\w+)\/v2\/(?:(.+)\/\w+\/(.+))?$/.exec(url) ?? []
+    if (host === 'cut') return void socket.destroy()
+    const image = `${repository}:${reference}`
+    if (repository !== undefined) state.requests.push(image)
+    const reply = typeof state.script === 'function' ? state.script(image, Number(host)) : state.script
+    await state.delay
+    if (reply === 'hang') return
+    if (reply === 'reset') return void socket.destroy()
+    response.writeHead(reply === 'ingress' ? 404 : repository === undefined ? 200 : reply, {
+      'content-type': mediaTypes.ociManifest,
+      'content-length': 0,
+      'docker-content-digest': isDigest(reference) ? reference : digestOf(reference),
+    })
+    response.end()
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  cleanup.defer(() => server.close().closeAllConnections())
+  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+
+  const probes: Promise<unknown>[] = []
+
+  async function start({ holds = [], files = {}, skewMs = 0, isCutOff, ...options }: NodeOptions = {}) {
+    const dir = options.dir ?? cleanup.use(await tempFolder('access')).path
+    for (const [name, content] of Object.entries(files))
+      await writeFile(join(dir, name), JSON.stringify(content))
+    const log = recordingLog()
+    const evidence = new Evidence(dir, log)
+    await evidence.load()
+    cleanup.defer(() => evidence.settled())
+    const clock = { monotonicMs: () => state.ms, wallMs: () => state.ms + skewMs }
+    const catalog = catalogOf(holds)
+    const hostOf = (_: unknown, index: number) => ({ url: `${origin}/${isCutOff ? 'cut' : index}/v2` })
+    const hosts = async () =>
+      state.hostCount === undefined ? undefined : Array.from({ length: state.hostCount }, hostOf)
+    const settings = (): AccessSettings => ({
+      hasWithheld: (registry) => grants.hasWithheld(registry),
+      ...(state.private === 'credentials'
+        ? ({ private: 'auto', privateMode: state.private } as const)
+        : { private: state.private }),
+      public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
+    })
+    const grants = new Grants({ catalog, evidence, settings, clock })
+    const client = cleanup.use(Object.assign(new ObservedClient(hosts), { probes }))
+    const onChange = () => grants.update()
+    const endpoints = new Endpoints({ client, evidence, clock, log, isLocal: isLocalHost, onChange })
+    const images: OpenImages = new OpenImages({
+      endpoints,
+      catalog,
+      evidence,
+      log,
+      clock,
+      client,
+      settings,
+      grants,
+      askPeers: (query, audience) =>
+        (audience === 'leader' ? state.nodes.slice(0, 1) : state.nodes)
+          .filter((peer) => peer.images !== images)
+          .map(async (peer) =>
+            decodeReport(encodeReport(await peer.images.report(decodeQuery(encodeQuery(query))))),
+          ),
+    })
+    const held = new HeldImages({
+      endpoints,
+      images,
+      evidence,
+      grants,
+      settings,
+      catalog,
+      clock,
+    })
+    held.storeChanged({
+      type: 'snapshot',
+      images: holds.map((image) => ({
+        ...storeImage(image),
+        ...(options.pinned?.includes(image) && { pulled: true }),
+      })),
+      blobs: [],
+    })
+    state.nodes.push({ images, held })
+    return {
+      images,
+      held,
+      evidence,
+      settings,
+      dir,
+      log,
+      checkPull: (tag = '1') =>
+        checkPull({ ...nameOf(tag), digest: digestOf(tag) }, { endpoints, images, evidence, grants }),
+      isOpen: (reference = '1') => images.isOpen(nameOf(reference)),
+      /** Adds an image to the store, as a pull or an import does. With a `source` repository, it is a new name for that one's image. */
+      add(image: string, marks: { imported?: true; isImportEnded?: true } = {}, source?: string) {
+        const stored = { ...storeImage(image), ...marks }
+        const labels = { sources: ['a.io'], repositories: [source ?? stored.name.split(/[:@]/)[0] ?? ''] }
+        const blobs = [{ digest: stored.target, sizeBytes: 1, children: [], ...labels }]
+        held.storeChanged({ type: 'image-put', image: stored, blobs })
+      },
+      remove: (image: string) => held.storeChanged({ type: 'image-deleted', ...storeImage(image) }),
+      /** Whether the tag's image is open without a further request. */
+      isKnownOpen: (tag: string) =>
+        images.accessOf({ ...nameOf(digestOf(tag)), digest: digestOf(tag) }).isOpen,
+      isPublic(image: string) {
+        return evidence.verdict(nameOf(storeImage(image).target, image.split(/[:@]/)[0]))?.isPublic
+      },
+      unverified: () => images.unverified.list().map(({ registry }) => registry),
+    }
+  }
+
+  return {
+    state,
+    start,
+    /** Changes the registry's behaviour after every cached result has expired. */
+    later: (next: Script) => Object.assign(state, { script: next, ms: state.ms + 61_000 }),
+    async restartAlone({ evidence, dir }: { evidence: Evidence; dir: string }, holds: string[] = []) {
+      await evidence.save()
+      state.nodes = []
+      return start({ dir, holds })
+    },
+    /** Waits for the probes that run in the background. */
+    settled: () => settled(probes),
+    async run(forMs: number) {
+      for (const endMs = state.ms + forMs; state.ms < endMs; state.ms += stepIntervalMs)
+        for (const { held } of state.nodes.toReversed()) await held.step()
+    },
+    [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
+  }
+}
+
+export function storeImage(image: string) {
+  const target = (image.split('@')[1] as Digest | undefined) ?? digestOf(image.split(':')[1] ?? '')
+  return { namespace: 'k8s.io', name: `a.io/${image}`, target }
+}
+
+function catalogOf(holds: readonly string[]) {
+  const tags = holds.map((image) => image.split(':')[1] ?? '')
+  return {
+    ...fakeCatalog({
+      registries: ['a.io'],
+      tags: {
+        'a.io/app:1': { state: 'agreed', ...side('1') },
+        'a.io/app:2': { state: 'agreed', ...side('2') },
+        'a.io/app:alias': { state: 'agreed', ...side('alias') },
+        'a.io/disputed:1': { state: 'disputed', sides: [side('1'), side('2')] },
+        'a.io/moved:1': { state: 'agreed', ...side('2') },
+      },
+    }),
+    hasLocal: (_: string, digest: Digest) => digest !== digestOf('excluded'),
+    localAncestors: (digest: Digest) => [
+      digest,
+      ...tags.filter((tag) => layerOf(tag) === digest).map(digestOf),
+    ],
+    localRepositories: () =>
+      holds.map((image) => image.split(/[:@]/)[0] ?? '').filter((name) => name !== 'retagged'),
+  }
+}

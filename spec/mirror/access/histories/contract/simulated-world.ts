@@ -1,0 +1,268 @@
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { toStoreImage } from '../../../../../lib/adapters/stores/containerd/listing.ts'
+import { parseConfig } from '../../../../../lib/base/config/config-file.ts'
+import { mirrorAccess } from '../../../../../lib/base/config/hosts/configure.ts'
+import { readHostsSnapshot } from '../../../../../lib/base/config/hosts/hosts-snapshot.ts'
+import { renderHostsToml } from '../../../../../lib/base/config/hosts/hosts-toml.ts'
+import { upstreamHosts } from '../../../../../lib/base/config/hosts/upstream-hosts.ts'
+import { parseRegistries } from '../../../../../lib/base/config/registries-file.ts'
+import { accessSettings, tagRules } from '../../../../../lib/base/config/tag-policy.ts'
+import { type Digest, isDigest } from '../../../../../lib/base/core/digest.ts'
+import { imageLabels, pinnedLabels } from '../../../../../lib/base/core/image-labels.ts'
+import type { Labels } from '../../../../../lib/base/core/image-writer.ts'
+import { pluginSource } from '../../../../../lib/base/core/import-record.ts'
+import { parseManifest } from '../../../../../lib/base/core/manifest.ts'
+import { secondEntryHeader, secondEntryPath } from '../../../../../lib/base/core/mirror-header.ts'
+import { userIdOf } from '../../../../../lib/base/core/pods.ts'
+import { parseReference } from '../../../../../lib/base/core/reference.ts'
+import { installedSettings } from '../../../../support/installed.ts'
+import type { PlatformImage, TestBlob } from '../../../../support/oci-image.ts'
+import { tempFolder } from '../../../../support/temp-folder.ts'
+import { ObservedClient, settled } from '../../observed-client.ts'
+import { registries, startNodes } from '../simulated-nodes.ts'
+import { SimulatedStore } from '../simulated-store.ts'
+import type { ContractWorld } from './run.ts'
+import type { Endpoints } from './steps.ts'
+import { hostsOf, page, startUpstreams } from './upstreams.ts'
+
+const [registry] = registries
+const plan = parseRegistries(`mirrors: {${registry}: {}}`, 'registries.yaml')
+/** By then, the keepers have applied a change and announced it. */
+const announcedMs = 6000
+const importLabels = { [imageLabels.importedFrom]: pluginSource }
+const pathOf = (name: string) => `${registry}/${parseReference(name).repository}`
+
+/** Nodes in this process. Containerd and the import plugin are simulated by the names and labels that they write. */
+export async function startSimulatedContract(
+  hasSecondEntry = true,
+): Promise<ContractWorld & AsyncDisposable> {
+  const cleanup = new AsyncDisposableStack()
+  const upstreams = cleanup.use(await startUpstreams())
+  const dir = cleanup.use(await tempFolder('contract')).path
+  const certsDir = join(dir, 'certs.d')
+  await mkdir(join(certsDir, registry), { recursive: true })
+  const config = parseConfig(JSON.stringify({ ...installedSettings, certsDir }), 'config.yaml', {
+    hostname: 'node',
+  })
+
+  const mirror = { url: mirrorAccess(config).url }
+
+  async function load(endpoints: Endpoints) {
+    const file = upstreams.hostsFile(endpoints, mirror, hasSecondEntry)
+    await writeFile(join(certsDir, registry, 'hosts.toml'), renderHostsToml(file, 'nothing'))
+    const snapshot = await readHostsSnapshot(config)
+    const rules = {
+      ...accessSettings(config, () => snapshot),
+      tagRules: tagRules(config, plan, () => snapshot),
+    }
+    return { ...config, ...rules, endpoints, file, hosts: await upstreamHosts(config, plan, registry) }
+  }
+
+  let settings = await load('registry')
+  /** The builds that each name has had as an import, the current one last. */
+  const imports = new Map<string, Digest[]>()
+  const client = cleanup.use(new ObservedClient(async () => settings.hosts))
+  // The virtual clock cannot delay a real request.
+  const checkTag = client.checkTag.bind(client)
+  client.checkTag = async (...check) =>
+    upstreams.state.registry === 'slow'
+      ? { state: 'undecided', problem: 'slow', late: 'slow' }
+      : checkTag(...check)
+  let stopped: number | undefined
+  const nodes = cleanup.use(
+    await startNodes(
+      () => settings,
+      dir,
+      client,
+      (name) => imports.get(name)?.at(-1),
+    ),
+  )
+  let stagedCount = 0
+
+  function setName(
+    store: SimulatedStore,
+    name: string,
+    { root }: PlatformImage,
+    labels: Labels,
+    annotations = {},
+  ): void {
+    const stored = toStoreImage('k8s.io', { name, labels, target: { ...root, annotations } })
+    if (stored !== undefined) store.name(name, stored)
+  }
+
+  /** Tries each host of hosts.toml, and the last one again after a 503. */
+  async function fetch(
+    node: number | 'control',
+    repository: string,
+    reference: string,
+    hasCredentials: boolean,
+    role: 'resolve' | 'manifest' | 'blob',
+  ) {
+    const target = isDigest(reference)
+      ? ({ kind: 'digest', repository, digest: reference } as const)
+      : ({ kind: 'tag', repository, tag: reference } as const)
+    const query =
+      role === 'resolve'
+        ? { target, head: true }
+        : { target, claim: { lost: [], isManifest: role === 'manifest' } }
+    const { hosts, server } = node === 'control' ? upstreams.hostsFile(settings.endpoints) : settings.file
+    for (const host of [...hosts, server]) {
+      const { url = '', headers = {}, capabilities = ['pull'] } = host ?? {}
+      if (!capabilities.some((name) => name === 'pull')) continue
+      const upstream = hostsOf(settings.endpoints).find(
+        (one) => upstreams.urlOf(one) === URL.parse(url)?.origin,
+      )
+      if (upstream !== undefined) {
+        const request = () => upstreams.respond(upstream, { repository, reference, hasCredentials, role })
+        const first = request()
+        const found = first === 503 && host === server ? request() : first
+        if (typeof found !== 'number') return found
+      } else if (url.startsWith(mirror.url) && node !== 'control' && node !== stopped) {
+        const entry = url.endsWith(secondEntryPath) ? 'second' : secondEntryHeader in headers && 'first'
+        const digest = await nodes.node(node).request(registry, { ...query, ...(entry && { entry }) })
+        const data = digest && nodes.running.map(({ store }) => store.data.get(digest)).find(Boolean)
+        if (digest && (data || role === 'resolve')) return blobOf(digest, data ?? new Uint8Array())
+      }
+    }
+    return undefined
+  }
+
+  const pull: ContractWorld['pull'] = async (node, name, hasSecret, { namespace, isRevoked } = {}) => {
+    const hasCredentials = hasSecret && !isRevoked
+    const store = node === 'control' ? new SimulatedStore() : nodes.node(node).store
+    const pod = { uid: '', pullSecrets: ['pull'], isFinished: false, images: [{ name, isAwaited: true }] }
+    store.pods = namespace === undefined ? [] : [{ ...pod, namespace, name: 'pod', pullErrors: [] }]
+    const { repository, tag = '', digest } = parseReference(name)
+    const target = (await fetch(node, repository, digest ?? tag, hasCredentials, 'resolve'))?.descriptor
+      .digest
+    if (target === undefined) return undefined
+    if (target === page.descriptor.digest) {
+      const claim = { lost: [], isPage: true }
+      if (node !== 'control')
+        await nodes
+          .node(node)
+          .request(registry, { target: { kind: 'digest', repository, digest: target }, claim })
+      return undefined
+    }
+    const parts = [target]
+    for (const part of parts) {
+      const stored = store.data.get(part)
+      const blob = stored
+        ? blobOf(part, stored)
+        : await fetch(node, repository, part, hasCredentials, part === target ? 'manifest' : 'blob')
+      if (blob === undefined) return undefined
+      await store.write(blob, pathOf(name))
+      if (part === target) parts.push(...(parseManifest(store.data.get(part) as Uint8Array)?.children ?? []))
+    }
+    for (const one of new Set([name, `${pathOf(name)}@${target}`])) store.name(one, { target })
+    return parts[1]
+  }
+
+  async function complete(node: number, name: string, image: PlatformImage): Promise<void> {
+    const { digest } = image.root
+    const replaced = imports.get(name) ?? []
+    imports.set(name, [...replaced, digest])
+    for (const [index, { store }] of nodes.running.entries()) {
+      const isHolder = index === node || index === (node + 1) % nodes.running.length
+      if (isHolder || store.images.has(name)) {
+        for (const blob of image.blobs.values()) await store.write(blob, pathOf(name))
+        if (isHolder) setName(store, `${name}@${digest}`, image, pinnedLabels(pluginSource))
+        for (const one of [`${pathOf(name)}@${digest}`, name]) setName(store, one, image, importLabels)
+      }
+      for (const old of replaced) if (old !== digest) store.remove(`${name}@${old}`)
+    }
+  }
+
+  return {
+    registry,
+    upstreams,
+    async setEndpoints(endpoints) {
+      settings = await load(endpoints)
+    },
+    pull: (node, ...rest) =>
+      pull(node, ...rest).finally(() => {
+        if (node !== 'control') nodes.node(node).store.collectGarbage()
+        return settled(client.probes)
+      }),
+    async run(node, image) {
+      const atMs = nodes.clock.wallMs()
+      const [user] = nodes
+        .node(node)
+        .store.pods.map((pod) => ({ id: userIdOf(pod), repositories: [pathOf(image)] }))
+      const started = [{ namespace: 'k8s.io', image, user, sinceMs: atMs, lastUsedMs: atMs }]
+      nodes.node(node).keep?.used({ current: [], started, collected: { namespace: 'k8s.io', pinned: [] } })
+      await nodes.until(async () => false, announcedMs)
+    },
+    async fillDisk(node) {
+      for (const [index, { store }] of nodes.running.entries()) store.isFull = index === node
+      await nodes.until(async () => false, announcedMs)
+    },
+    async evict(node, { root }) {
+      const { store } = nodes.node(node)
+      for (const { name, target } of [...store.images.values()])
+        if (target === root.digest) store.remove(name)
+      store.collectGarbage()
+    },
+    async import(node, name, image, outcome) {
+      const { store } = nodes.node(node)
+      const staged = `${pathOf(name)}:starling-staged-${stagedCount++}@${image.root.digest}`
+      for (const blob of image.blobs.values()) await store.write(blob)
+      setName(store, staged, image, importLabels)
+      await nodes.pass(1000)
+      if (outcome === 'completed') await complete(node, name, image)
+      if (outcome !== 'interrupted') store.remove(staged)
+      store.collectGarbage()
+    },
+    async remove(name) {
+      const digests = imports.get(name) ?? []
+      imports.delete(name)
+      for (const { store } of nodes.running) {
+        const builds = new Set([...digests, store.images.get(name)?.target ?? []].flat())
+        for (const one of [name, ...digests.map((digest) => `${name}@${digest}`)]) store.remove(one)
+        // Another tag keeps the name by digest, with its labels.
+        for (const digest of builds)
+          if (
+            !store.images
+              .values()
+              .some((one) => one.target === digest && one.name.startsWith(`${pathOf(name)}:`))
+          )
+            store.remove(`${pathOf(name)}@${digest}`)
+        store.collectGarbage()
+      }
+    },
+    async load(node, name, image, by) {
+      const { store } = nodes.node(node)
+      const annotations = { 'io.containerd.image.name': name }
+      const write = async () => {
+        for (const blob of image.blobs.values()) await store.write(blob)
+        setName(store, name, image, {}, annotations)
+        if (by === 'k3s') setName(store, name, image, { 'io.cattle.k3s.pinned': 'pinned' }, annotations)
+        if (by === 'earlier') await rm(join(dir, nodes.node(node).peerId, 'tag-notes'))
+      }
+      await (by === 'earlier' ? nodes.restart(node, write) : write())
+    },
+    async unload(node, name) {
+      nodes.node(node).store.remove(name)
+      nodes.node(node).store.collectGarbage()
+    },
+    restart: (node, whileStopped) =>
+      nodes.restart(node, async () => {
+        stopped = node
+        await whileStopped?.()
+        stopped = undefined
+      }),
+    images: async (node) => (await nodes.node(node).views.listImages({})).items,
+    until: nodes.until,
+    [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
+  }
+}
+
+function blobOf(digest: Digest, data: Uint8Array): TestBlob {
+  return {
+    descriptor: { mediaType: '', digest, size: data.length },
+    async *bytes() {
+      yield data
+    },
+  }
+}

@@ -1,0 +1,199 @@
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { buffer } from 'node:stream/consumers'
+import { setTimeout as delay } from 'node:timers/promises'
+import { tagCheckMs } from '../../../../../lib/adapters/upstream/tag-check.ts'
+import type { HostEntry, RegistryHosts } from '../../../../../lib/base/config/hosts/host-entry.ts'
+import { withSecondEntry } from '../../../../../lib/base/config/hosts/second-entry.ts'
+import type { Digest } from '../../../../../lib/base/core/digest.ts'
+import type { TestBlob, TestImage } from '../../../../support/oci-image.ts'
+import { pullSecret } from '../../../../support/upstream-registry.ts'
+import type { Endpoints, RegistryState } from './steps.ts'
+
+const hostNames = ['registry', 'cache', 'mirror', 'lacking'] as const
+export type Host = (typeof hostNames)[number]
+const login = `Basic ${btoa(`${pullSecret.username}:${pullSecret.password}`)}`
+
+const pageText = Buffer.from('<html>Back soon</html>')
+export const page: TestBlob = {
+  descriptor: {
+    mediaType: 'text/html',
+    digest: `sha256:${hash('sha256', pageText)}` as Digest,
+    size: pageText.length,
+  },
+  async *bytes() {
+    yield pageText
+  },
+}
+/** Longer than Starling waits for a host that it takes for silent. */
+const slowCacheMs = 600
+
+/** Containerd's requests to the registry during one pull, and those that present a password. */
+export interface PullCost {
+  requests: number
+  logins: number
+}
+
+export interface UpstreamRequest {
+  readonly repository: string
+  readonly reference: string
+  readonly role: 'resolve' | 'manifest' | 'blob'
+  readonly hasCredentials: boolean
+  readonly isStarling?: boolean
+}
+
+/** The hosts that containerd tries after Starling, in order. */
+export function hostsOf(endpoints: Endpoints): Host[] {
+  return endpoints === 'none' ? [] : [...new Set([endpoints, 'registry'] as const)]
+}
+
+/**
+ * A registry with bearer tokens, a pull-through cache that has its credentials, and a peer-to-peer mirror. Like Spegel, the
+ * mirror serves what nodes have pulled to any client, and ignores the repository of a digest.
+ */
+export async function startUpstreams(slowMs = 0) {
+  const cleanup = new AsyncDisposableStack()
+  /** By `repository reference`. The mirror has its digests under the empty repository. */
+  const [published, mirrored] = [new Map<string, TestBlob>(), new Map<string, TestBlob>()]
+  /** `repository digest` of each manifest that the registry has refused to Starling. */
+  const refused = new Set<string>()
+  const restricted = new Set<string | undefined>()
+  /** `repository tag` of each tag that a host has resolved for Starling during the current pull. */
+  const checked = new Set<string>()
+  const state = { registry: 'up' as RegistryState }
+  let hasHiccuped = false
+  let cost: PullCost = { requests: 0, logins: 0 }
+  const showsPage = (host: Host, isStarling = false) =>
+    host === 'registry' &&
+    (state.registry === 'maintenance' || (state.registry === 'hidden-page' && isStarling))
+
+  /** The response after any token has been fetched. */
+  function respond(host: Host, request: UpstreamRequest): TestBlob | number {
+    const { repository, reference, role, hasCredentials, isStarling } = request
+    const now = state.registry
+    if (showsPage(host, isStarling)) return page
+    if (host === 'lacking') return 403
+    if (host === 'mirror')
+      return mirrored.get(`${reference.includes(':') ? '' : repository} ${reference}`) ?? 404
+    if (now === 'failing' || now === 'unreachable') return 503
+    if (now === 'hiccup' && (isStarling || !hasHiccuped)) {
+      hasHiccuped ||= !isStarling
+      return 503
+    }
+    if (now === 'broken-tokens' || now === 'forbidden') return now === 'forbidden' ? 403 : 401
+    if ((now === 'quota' && role === 'manifest') || (now === 'anonymous-limit' && !hasCredentials)) return 429
+    const found = published.get(`${repository} ${reference}`)
+    const isPrivate = !repository.startsWith('open/') || restricted.has(found?.descriptor.digest)
+    return host === 'registry' && !hasCredentials && isPrivate ? 401 : (found ?? 404)
+  }
+
+  async function issueToken(request: IncomingMessage, response: ServerResponse) {
+    const form = new URLSearchParams((await buffer(request)).toString())
+    const isUser = request.headers.authorization === login || form.get('password') === pullSecret.password
+    const hasLogin = request.headers.authorization !== undefined || form.has('password')
+    if (hasLogin) cost.logins += 1
+    if (state.registry === 'broken-tokens' || (hasLogin && !isUser)) response.writeHead(401).end()
+    else response.end(JSON.stringify({ access_token: isUser ? 'user' : 'anonymous' }))
+  }
+
+  async function handle(host: Host, request: IncomingMessage, response: ServerResponse) {
+    const { url = '', headers, method, socket } = request
+    const isStarling = headers['user-agent']?.startsWith('starling') === true
+    if (host === 'registry' && !isStarling) cost.requests += 1
+    if (showsPage(host, isStarling)) {
+      response.writeHead(200, { 'content-type': 'text/html', 'content-length': pageText.length })
+      return void response.end(pageText)
+    }
+    const isStalled = state.registry === 'stalled'
+    if (isStalled) await delay(host === 'registry' ? tagCheckMs + 500 : slowCacheMs)
+    const isCut = isStalled || state.registry === 'unreachable' || (state.registry === 'hidden' && isStarling)
+    if (host === 'registry' && isCut) return void socket.destroy()
+    if (url.startsWith('/token')) return issueToken(request, response)
+    const [, repository = '', kind, reference = ''] =
+      /^\/v2\/(.+)\/(manifests|blobs)\/([^?]+)/.exec(url) ?? []
+    const role = kind === 'blobs' ? 'blob' : method === 'HEAD' ? 'resolve' : 'manifest'
+    const hasCredentials = headers.authorization === 'Bearer user'
+    const needsToken =
+      host === 'registry' && headers.authorization === undefined && state.registry !== 'failing'
+    const found = needsToken
+      ? 401
+      : respond(host, { repository, reference, role, hasCredentials, isStarling })
+    response.setHeader('docker-distribution-api-version', 'registry/2.0')
+    const error = needsToken ? '' : ',error="insufficient_scope"'
+    if (found === 401)
+      response.setHeader(
+        'www-authenticate',
+        `Bearer realm="${urls.get(host)}/token",service="registry"${error}`,
+      )
+    if (found === 401 && isStarling && !needsToken)
+      refused.add(`${repository} ${published.get(`${repository} ${reference}`)?.descriptor.digest}`)
+    if (typeof found === 'number') return void response.writeHead(found, { 'content-length': 0 }).end()
+    if (isStarling && !reference.includes(':')) {
+      if (state.registry === 'slow') await delay(slowMs)
+      else checked.add(`${repository} ${reference}`)
+    }
+    const { mediaType, digest, size } = found.descriptor
+    response.writeHead(200, {
+      'content-type': mediaType,
+      'content-length': size,
+      'docker-content-digest': digest,
+    })
+    response.end(method === 'HEAD' ? undefined : await buffer(found.bytes()))
+  }
+
+  const urls = new Map<Host, string>()
+  for (const host of hostNames) {
+    const server = createServer((request, response) => void handle(host, request, response))
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    cleanup.defer(() => server.close().closeAllConnections())
+    urls.set(host, `http://127.0.0.1:${(server.address() as AddressInfo).port}`)
+  }
+
+  return {
+    state,
+    respond,
+    /** Returns the cost, which grows until the next call. */
+    beginPull(): PullCost {
+      cost = { requests: 0, logins: 0 }
+      hasHiccuped = false
+      checked.clear()
+      return cost
+    },
+    wasChecked: (repository: string, tag: string) => checked.has(`${repository} ${tag}`),
+    restrict: ({ root }: TestImage) => void restricted.add(root.digest),
+    /** Deletes a manifest with all its tags. */
+    purge({ root }: TestImage): void {
+      for (const [key, { descriptor }] of published)
+        if (descriptor.digest === root.digest) published.delete(key)
+    },
+    urlOf: (host: Host) => urls.get(host) as string,
+    wasRefused: (repository: string, { root }: TestImage) => refused.has(`${repository} ${root.digest}`),
+    push(repository: string, tag: string, { root, blobs }: TestImage): void {
+      for (const [digest, blob] of blobs) published.set(`${repository} ${digest}`, blob)
+      published.set(`${repository} ${tag}`, blobs.get(root.digest) as TestBlob)
+    },
+    delete: (repository: string, tag: string) => void published.delete(`${repository} ${tag}`),
+    /** Tells the mirror that a node holds an image. */
+    pulled(repository: string, tag: string | undefined, { root, blobs }: TestImage): void {
+      for (const [digest, blob] of blobs) mirrored.set(` ${digest}`, blob)
+      if (tag !== undefined) mirrored.set(`${repository} ${tag}`, blobs.get(root.digest) as TestBlob)
+    },
+    /** @param starling the entry of the node's own mirror, if it has one */
+    hostsFile(endpoints: Endpoints, starling?: HostEntry, hasSecondEntry = true): RegistryHosts {
+      const server = {
+        url: urls.get('registry'),
+        capabilities: endpoints === 'none' ? (['push'] as const) : undefined,
+      }
+      const others = hostsOf(endpoints)
+        .slice(0, -1)
+        .map((host): HostEntry => ({ url: urls.get(host), capabilities: ['pull', 'resolve'] }))
+      const file = { registry: '', folder: '', secret: false, server, hosts: [starling ?? [], others].flat() }
+      return starling?.url && hasSecondEntry ? withSecondEntry(file, starling.url, undefined) : file
+    },
+    [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
+  }
+}
+
+export type Upstreams = Awaited<ReturnType<typeof startUpstreams>>

@@ -1,0 +1,79 @@
+import { builtBin } from '../../../support/built.ts'
+import { installedSettings } from '../../../support/installed.ts'
+import { releasedBin } from '../../../support/released.ts'
+import { startRealContract } from './contract/real-world.ts'
+import { runContractHistory } from './contract/run.ts'
+import { startSimulatedContract } from './contract/simulated-world.ts'
+import { type Mode, modes } from './model.ts'
+import { startRealWorld } from './real-world.ts'
+import { describeFinding, runHistory } from './run.ts'
+import { startSimulatedWorld } from './simulated-world.ts'
+
+const historyLength = 24
+
+export interface HistorySoak {
+  readonly seed: number
+  /** Zero runs one history. */
+  readonly durationMs: number
+  readonly isSimulated: boolean
+  /** A released commit to test in place of this build. It must have `private: credentials`. */
+  readonly release?: string | undefined
+}
+
+/** The recommended mode gets every second seed. */
+const modeOf = (seed: number): Mode => modes[[0, 1, 0, 2][seed % 4] ?? 0] as Mode
+
+/** Runs histories with consecutive seeds. Resolves to true if none has a finding. */
+export async function soakHistories(
+  { seed: first, durationMs, isSimulated, release }: HistorySoak,
+  print: (line: string) => void,
+): Promise<boolean> {
+  await using real = isSimulated
+    ? undefined
+    : await startRealWorld(
+        'auto',
+        await (release ? releasedBin(release) : builtBin()),
+        release ? {} : installedSettings,
+      )
+  const endMs = performance.now() + durationMs
+  let [seed, failed] = [first, 0]
+  print(`The first seed is ${seed}.`)
+  do {
+    const mode = modeOf(seed)
+    await using cleanup = new AsyncDisposableStack()
+    await real?.setMode(mode)
+    const finding = await runHistory(
+      real ?? cleanup.use(await startSimulatedWorld(mode)),
+      seed,
+      historyLength,
+    )
+    if (finding !== undefined) print(describeFinding(mode, seed, finding))
+    failed += finding === undefined ? 0 : 1
+    seed++
+  } while (performance.now() < endMs)
+  print(`${seed - first - failed} passed, ${failed} failed`)
+  return failed === 0
+}
+
+/** Like `soakHistories`, for histories that are compared with a control node. */
+export async function soakContract(
+  { seed: first, durationMs, isSimulated, release }: HistorySoak,
+  print: (line: string) => void,
+): Promise<boolean> {
+  await using real = isSimulated
+    ? undefined
+    : await startRealContract(await (release ? releasedBin(release) : builtBin()), !release)
+  const endMs = performance.now() + durationMs
+  let [seed, failed] = [first, 0]
+  print(`The first seed is ${seed}.`)
+  do {
+    await using cleanup = new AsyncDisposableStack()
+    const world = real ?? cleanup.use(await startSimulatedContract())
+    const finding = await runContractHistory(world, { seed, steps: historyLength, checksPerStep: 3 })
+    if (finding !== undefined) print(describeFinding('credentials', seed, finding))
+    failed += finding === undefined ? 0 : 1
+    seed++
+  } while (performance.now() < endMs)
+  print(`${seed - first - failed} passed, ${failed} failed`)
+  return failed === 0
+}

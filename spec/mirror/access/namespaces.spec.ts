@@ -1,0 +1,334 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { podLister } from '../../../lib/adapters/kubernetes/pods.ts'
+import { parseConfig } from '../../../lib/base/config/config-file.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import { keptCopyOf, keptLabels, latestUsers, maxKeptUsers } from '../../../lib/base/core/kept-image.ts'
+import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
+import { userIdOf } from '../../../lib/base/core/pods.ts'
+import { PodUsers } from '../../../lib/images/keep/pod-users.ts'
+import { NamespaceAccess } from '../../../lib/mirror/access/namespace-access.ts'
+import { type ImageFacts, imageAccess } from '../../../lib/mirror/access/rules/image-access.ts'
+import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
+
+const digest = fakeDigest('api')
+const held = { registry: 'docker.io', repository: 'shop/api', reference: 'latest', digest }
+const image = 'shop/api'
+const configOf = (value: string) =>
+  parseConfig(`{private: credentials, public: {duringOutage: ${value}}}`, 'config.yaml', { hostname: 'node' })
+const idOf = (namespace: string) => userIdOf({ namespace, pullSecrets: ['a', 'b'] })
+
+const pod = (namespace: string, spec: object = { containers: [{ name: 'app', image }] }, status = {}) => ({
+  metadata: { namespace, name: 'api', uid: `uid-${namespace}` },
+  spec: { imagePullSecrets: [{ name: 'b' }, { name: 'a' }], ...spec },
+  status,
+})
+const listing = (items: () => readonly object[] | undefined) =>
+  podLister(
+    async () => ({ status: items() ? 200 : 403, text: JSON.stringify({ items: items() }) }),
+    'node',
+    new AbortController().signal,
+  )
+
+const [older, newer, untagged] = [fakeDigest('older'), fakeDigest('newer'), fakeDigest('untagged')]
+/** In the order of their age. */
+const tagged: Digest[] = [older, digest, newer]
+const manifestUrl = 'https://registry-1.docker.io/v2/shop/api/manifests/latest'
+
+interface Situation {
+  readonly isDown?: boolean
+  readonly mode?: string
+  readonly facts?: ImageFacts
+  /** The builds that each namespace has run. */
+  readonly ran?: Readonly<Record<string, readonly Digest[]>>
+  readonly entry?: MirrorEntry
+  readonly reference?: string
+  readonly isDeclared?: boolean
+  readonly silence?: 'silent' | 'page'
+  readonly publicBuild?: Digest
+  /** No holder serves its manifest. */
+  readonly unreadable?: Digest
+}
+
+function decide(pods: readonly object[] | undefined, situation: Situation = {}) {
+  const {
+    isDown = true,
+    mode = 'namespaces',
+    facts,
+    ran = { shop: [digest] },
+    reference = held.reference,
+  } = situation
+  return new NamespaceAccess({
+    images: {
+      confirmOutage: async () => isDown,
+      accessOf: (name, registryState, more) =>
+        name.digest === situation.publicBuild
+          ? { isOpen: true, reason: 'public' }
+          : imageAccess(configOf(mode), name, { hasNeverResponded: false, registryState, ...more, ...facts }),
+    },
+    records: {
+      hasRun: (build, id) =>
+        Object.entries(ran).some(
+          ([name, builds]) => (id ?? idOf(name)) === idOf(name) && builds.includes(build.digest),
+        ),
+      buildsIn: () => [...tagged, untagged],
+      taggedMs: (name, build) =>
+        name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
+    },
+    newestOf: async (_, builds) =>
+      tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
+    silence: { find: async () => situation.silence },
+    isDeclared: () => situation.isDeclared === true,
+    manifestUrl: async () => new URL(manifestUrl),
+    listPods: listing(() => pods),
+    log: recordingLog(),
+  }).authorize(
+    { registry: held.registry, repository: held.repository, reference },
+    situation.entry ?? 'second',
+  )
+}
+
+const allows = async (...args: Parameters<typeof decide>) => (await decide(...args)).state === 'served'
+
+/** A pod whose last pull has failed with this status of the registry. */
+function failed(namespace: string, status: number) {
+  const name = 'docker.io/shop/api:latest'
+  const message = `failed to pull and unpack image "${name}": failed to resolve reference "${name}": unexpected status from HEAD request to ${manifestUrl}: ${status}`
+  return pod(namespace, undefined, {
+    containerStatuses: [{ name: 'app', state: { waiting: { reason: 'ErrImagePull', message } } }],
+  })
+}
+const running = (namespace: string) =>
+  pod(namespace, undefined, { containerStatuses: [{ name: 'app', state: { running: {} } }] })
+const both = { shop: [older, digest], bank: [newer] }
+const isUp = { isDown: false, ran: both }
+
+for (const [title, pods, situation, expected] of [
+  ['a namespace gets its own newest build', [pod('shop')], { ran: both }, { digest }],
+  [
+    'beside a pod that runs a newer one',
+    [pod('shop'), running('bank')],
+    { ran: both },
+    { digest, namespaces: ['shop'] },
+  ],
+  ['beside a pod that runs an older one', [running('shop'), pod('bank')], { ran: both }, { digest: newer }],
+  [
+    'namespaces that wait together get the oldest of their builds',
+    [pod('bank'), pod('shop')],
+    { ran: both },
+    { digest },
+  ],
+  [
+    'a namespace whose build is unavailable gets no newer one',
+    [pod('bank'), pod('shop')],
+    { ran: { shop: [digest], bank: [newer] }, unreadable: digest },
+    { state: 'other-build', pod: 'shop/api' },
+  ],
+  ['but it gets an older one', [pod('bank'), pod('shop')], { ran: both, unreadable: newer }, { digest }],
+  [
+    'a record for another tag does not block',
+    [pod('shop'), pod('bank')],
+    { ran: { ...both, bank: [untagged] } },
+    { digest },
+  ],
+  [
+    'a record for a public build of the repository opens no private one',
+    [pod('shop'), pod('guest')],
+    { ran: { shop: [digest], guest: [untagged] }, publicBuild: untagged },
+    { state: 'no-record', pod: 'guest/api' },
+  ],
+  [
+    'a record for another tag alone gets nothing',
+    [pod('bank')],
+    { ran: { ...both, bank: [untagged] } },
+    { state: 'no-pod' },
+  ],
+  [
+    'a pod without a record blocks, and is named',
+    [pod('shop'), running('guest')],
+    {},
+    { state: 'no-record', pod: 'guest/api' },
+  ],
+  [
+    'a digest is served to its namespace',
+    [pod('shop', { containers: [{ image: `${image}@${digest}` }] })],
+    { reference: digest },
+    { digest },
+  ],
+  [
+    'a digest is not served to a namespace that has run another one',
+    [pod('shop', { containers: [{ image: `${image}@${newer}` }] })],
+    { reference: newer, ran: both },
+    { state: 'no-pod' },
+  ],
+  ['a server error in the status proves an outage', [failed('shop', 500)], isUp, { proof: 'reported' }],
+  [
+    'also for a new pod with the same secrets',
+    [failed('shop', 502), pod('shop')],
+    isUp,
+    { proof: 'reported' },
+  ],
+  [
+    'but not before containerd has failed again',
+    [failed('shop', 500)],
+    { ...isUp, entry: 'first' },
+    { state: 'unproven' },
+  ],
+  ['and not for a pod without a record', [failed('guest', 500)], isUp, { state: 'no-pod' }],
+  ['a refusal in the status proves nothing', [failed('shop', 401)], isUp, { state: 'unproven' }],
+  [
+    "a refused pod cannot use another's server error",
+    [failed('shop', 500), failed('bank', 401)],
+    isUp,
+    { state: 'not-failing', pod: 'bank/api' },
+  ],
+  [
+    "a new pod cannot use another namespace's",
+    [failed('shop', 500), pod('bank')],
+    isUp,
+    { state: 'not-failing', pod: 'bank/api' },
+  ],
+  [
+    "a sibling's refusal outweighs a server error",
+    [failed('shop', 500), failed('shop', 401)],
+    isUp,
+    { state: 'not-failing' },
+  ],
+  [
+    'a declaration covers a refusal',
+    [pod('shop')],
+    { ...isUp, isDeclared: true, facts: { hasNeverResponded: true } },
+    { proof: 'declared' },
+  ],
+  [
+    'a declaration leaves the first attempt to the registry',
+    [pod('shop')],
+    { isDeclared: true, entry: 'first' },
+    { state: 'unproven' },
+  ],
+  [
+    'a declaration serves a retry immediately',
+    [failed('shop', 401)],
+    { isDeclared: true, entry: 'first' },
+    { proof: 'declared' },
+  ],
+  [
+    "another pod's failure is no retry",
+    [failed('shop', 401), pod('bank')],
+    { isDeclared: true, entry: 'first', ran: both },
+    { state: 'unproven' },
+  ],
+  [
+    "another image's failure is no retry",
+    [
+      {
+        ...failed('shop', 401),
+        spec: pod('shop', {
+          containers: [
+            { name: 'app', image: 'other' },
+            { name: 'second', image },
+          ],
+        }).spec,
+      },
+    ],
+    { isDeclared: true, entry: 'first' },
+    { state: 'unproven' },
+  ],
+  ['a declaration gives no record', [pod('guest')], { isDeclared: true }, { state: 'no-pod' }],
+  [
+    'a declaration needs the setting',
+    [pod('shop')],
+    { isDeclared: true, mode: 'false' },
+    { state: 'unproven' },
+  ],
+  [
+    'containerd does not wait for a silent registry',
+    [pod('shop')],
+    { entry: 'first', silence: 'silent' },
+    { proof: 'confirmed' },
+  ],
+  ['a page is an outage', [pod('shop')], { ...isUp, entry: 'first', silence: 'page' }, { proof: 'page' }],
+  ['silence gives no record', [pod('guest')], { entry: 'first', silence: 'silent' }, { state: 'no-pod' }],
+] satisfies [string, object[], Situation, object][])
+  it(title, async () => assert.partialDeepStrictEqual(await decide(pods, situation), expected))
+
+const named = [{ name: 'app', image: 'index.docker.io/shop/api:latest' }]
+const other = [{ name: 'main', image: 'other' }]
+for (const spec of [
+  { containers: named },
+  { initContainers: named, containers: other },
+  { ephemeralContainers: named, containers: other },
+  { volumes: [{}, { image: { reference: image } }], containers: other },
+])
+  it(`counts an image in ${Object.keys(spec)[0]}, for and against a pull`, async () => {
+    assert.equal(await allows([pod('shop', spec)]), true)
+    assert.equal(await allows([pod('shop'), pod('bank', spec)]), false)
+    assert.equal(await allows([pod('shop'), pod('bank', spec, { phase: 'Failed' })]), true)
+  })
+
+for (const [title, ...args] of [
+  ['without a pod', []],
+  ['if the API server refuses the list', undefined],
+  ['to a pod with other secrets', [pod('shop', { containers: named, imagePullSecrets: [] })]],
+  [
+    'beside a pod that already runs it',
+    [pod('shop', undefined, { containerStatuses: [{ name: 'app', state: { running: {} } }] })],
+  ],
+  [
+    'beside a name that Starling cannot parse',
+    [pod('shop'), pod('bank', { containers: [{ image: 'shop/api@sha512:0' }] })],
+  ],
+  ['while the registry responds', [pod('shop')], { isDown: false }],
+  ['if Starling has never reached the registry', [pod('shop')], { facts: { hasNeverResponded: true } }],
+  ['without the setting', [pod('shop')], { mode: 'false' }],
+] satisfies [string, ...Parameters<typeof allows>][])
+  it(`refuses a private image ${title}`, async () => assert.equal(await allows(args[0], args[1]), false))
+
+it('keeps the meaning of the released values', () => {
+  const values = ['true', 'false', 'namespaces'].map((value) => configOf(value).public?.duringOutage)
+  assert.deepEqual(values, [true, false, false])
+})
+
+it('identifies a pod once the API server responds, but no other pod of the same name', async () => {
+  let pods: object[] | undefined
+  const users = new PodUsers(
+    listing(() => pods),
+    recordingLog(),
+  )
+  const uses = ['uid-shop', 'deleted'].map((uid) => ({
+    namespace: 'k8s.io',
+    image: digest,
+    sinceMs: 1,
+    lastUsedMs: 1,
+    pod: { namespace: 'shop', name: 'api', uid },
+  }))
+  assert.equal((await users.identify(uses)).isComplete, false)
+  for (pods of [[pod('shop')], undefined]) {
+    const found = await users.identify(uses)
+    assert.deepEqual(
+      [found.isComplete, ...found.uses.map(({ user }) => user)],
+      [true, { id: idOf('shop'), repositories: ['docker.io/shop/api'] }, undefined],
+    )
+  }
+})
+
+it("stores the most recent users within containerd's limit for a label", () => {
+  const all = Array.from({ length: 500 }, (_, index) => ({
+    id: idOf(`${index}`),
+    lastUsedMs: 2 ** 46 - index,
+  }))
+  const { reference: _, ...build } = held
+  const copy = {
+    ...build,
+    path: [],
+    tags: [],
+    sinceMs: 1,
+    lastUsedMs: 1,
+    untilMs: 1,
+    isImport: false,
+    reason: 'use',
+    ...latestUsers(all.toReversed()),
+  } as const
+  assert.deepEqual(keptCopyOf(keptLabels(copy))?.users, all.slice(0, maxKeptUsers))
+  for (const label of Object.entries(keptLabels(copy))) assert.ok(label.join('').length <= 4096)
+})

@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { OutageWitnesses } from '../../../lib/mirror/access/outage-witnesses.ts'
+import type { SharedEvidence } from '../../../lib/mirror/access/shared-evidence.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+
+const image = { registry: 'r.test', repository: 'app', reference: '1', digest: fakeDigest('app') }
+
+for (const [own, reports, expected] of [
+  ['down', [], 'down'],
+  ['down', ['down', 'unclear'], 'down'],
+  ['down', ['unclear'], 'unclear'],
+  ['down', ['down', 'up'], 'up-for-peer'],
+  ['unclear', ['down'], 'unclear'],
+  ['up', ['unclear'], 'up'],
+] as const)
+  it(`a registry that is ${own} for the node and [${reports}] for its peers is ${expected}`, async () => {
+    const learn: SharedEvidence['learn'] = async (_image, _audience, _purpose, onReport) => {
+      for (const state of reports)
+        onReport?.({ wasReached: true, isRegistryUp: state === 'up', isRegistryDown: state === 'down' })
+      return reports.length
+    }
+    const witnesses = new OutageWitnesses({ checkOutage: async () => own }, { learn } as SharedEvidence)
+    assert.equal(await witnesses.confirm(image, 60_000), expected)
+  })

@@ -1,0 +1,119 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { AccessSettings } from '../../../../lib/base/core/settings.ts'
+import {
+  type ImageFacts,
+  type ImageReason,
+  imageAccess,
+  isGuarded,
+  isListedPrivate,
+} from '../../../../lib/mirror/access/rules/image-access.ts'
+
+const name = { registry: 'r.test', repository: 'team/app' }
+const list = { private: ['r.test/team'] }
+const auto = { private: 'auto' } as const
+const credentials = { private: 'auto', privateMode: 'credentials' } as const
+const except = (settings: AccessSettings, exceptions: Partial<AccessSettings['public']>): AccessSettings => ({
+  ...settings,
+  public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
+})
+
+const served = { verdict: { isPublic: true, isVerified: true } }
+const unverified = { verdict: { isPublic: true, isVerified: false } }
+const refused = { verdict: { isPublic: false, isVerified: true } }
+const down = { registryState: 'down' } as const
+const offlineImport = { importProof: 'presumed', hasNeverResponded: true } as const
+const ownPods = { ...refused, ...down, hasNeverResponded: false, podRecords: [true, true] }
+
+function table(
+  title: string,
+  settings: AccessSettings,
+  rows: readonly [ImageFacts, 'open' | 'closed', ImageReason][],
+) {
+  describe(title, () => {
+    for (const [facts, state, reason] of rows)
+      it(`an image is ${state} with ${JSON.stringify(facts)}`, () =>
+        assert.deepEqual(imageAccess(settings, name, facts), { isOpen: state === 'open', reason }))
+  })
+}
+
+table('without private', {}, [[refused, 'open', 'unrestricted']])
+table('in a listed repository', list, [[{ ...ownPods, ...served, wasServed: true }, 'closed', 'private']])
+table('in a public repository of a list', except(list, { repositories: ['r.test/team/app'] }), [
+  [{}, 'open', 'unrestricted'],
+])
+table('in a public repository', except(credentials, { repositories: ['r.test/team'] }), [
+  [refused, 'open', 'public-repository'],
+])
+table('without an upstream', { ...credentials, hasNoUpstream: () => true }, [[{}, 'open', 'unrestricted']])
+table(
+  'without the upstream that has withheld an image',
+  { ...credentials, hasNoUpstream: () => true, hasWithheld: () => true },
+  [[{ hosts: 'none' }, 'closed', 'unverified']],
+)
+
+table('with private: credentials', credentials, [
+  [{}, 'closed', 'unverified'],
+  [served, 'closed', 'private'],
+  [ownPods, 'closed', 'private'],
+  [{ ...refused, wasServed: true }, 'open', 'public'],
+  [{ hosts: 'none' }, 'open', 'air-gapped'],
+  [{ hosts: 'unknown' }, 'closed', 'hosts-unknown'],
+  [{ importProof: 'confirmed' }, 'closed', 'import-not-shared'],
+  [offlineImport, 'closed', 'import-not-shared'],
+])
+
+table('with public.imports', except(credentials, { imports: true }), [
+  [{ importProof: 'confirmed' }, 'open', 'public-import'],
+  [{ importProof: 'built' }, 'open', 'public-import'],
+  [{ importProof: 'presumed' }, 'closed', 'unverified'],
+  [{ hasNeverResponded: true }, 'closed', 'unverified'],
+  [offlineImport, 'open', 'air-gapped'],
+  [{ ...offlineImport, ...refused }, 'closed', 'private'],
+])
+
+table('with private: auto', auto, [
+  [served, 'open', 'public'],
+  [{ ...refused, wasServed: true }, 'closed', 'private'],
+  [{ ...served, registryState: 'withholds' }, 'closed', 'public'],
+  [{ ...served, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
+  [{ ...unverified, ...down }, 'open', 'public'],
+  [{ ...unverified, registryState: 'obstructed' }, 'open', 'public'],
+  [{ ...unverified, registryState: 'rate-limit' }, 'closed', 'public'],
+  [{ ...unverified, hosts: 'none' }, 'open', 'public'],
+  [{ hosts: 'none' }, 'open', 'air-gapped'],
+  [offlineImport, 'closed', 'air-gapped'],
+  [{ ...offlineImport, isAbsent: true }, 'open', 'air-gapped'],
+])
+
+for (const [mode, settings] of Object.entries({ list, auto, credentials }))
+  table(`with public.duringOutage in the mode ${mode}`, except(settings, { duringOutage: true }), [
+    [{ ...refused, ...down }, 'open', 'public-during-outage'],
+    [{ ...refused, registryState: 'obstructed' }, 'closed', 'public-during-outage'],
+    [{ ...refused, registryState: 'rate-limit' }, 'closed', 'public-during-outage'],
+    [{ ...refused, ...down, isUpForContainerd: true }, 'closed', 'unverified'],
+    [{ ...refused, ...down, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
+    [{ ...down, importProof: 'confirmed' }, 'closed', mode === 'list' ? 'unverified' : 'import-not-shared'],
+  ])
+
+table('with public.duringOutage: namespaces', except(credentials, { outageNamespaces: true }), [
+  [ownPods, 'open', 'namespaces'],
+  [{ ...ownPods, wasServed: true }, 'open', 'public'],
+  [{ ...ownPods, podRecords: [] }, 'closed', 'private'],
+  [{ ...ownPods, podRecords: [true, false] }, 'closed', 'private'],
+  [{ ...ownPods, registryState: 'obstructed' }, 'closed', 'private'],
+  [{ ...ownPods, registryState: 'rate-limit' }, 'closed', 'private'],
+  [{ ...ownPods, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
+  [{ ...ownPods, isUpForContainerd: true }, 'closed', 'private'],
+  [{ ...refused, ...down, podRecords: [true] }, 'closed', 'private'],
+])
+
+it('a list covers only complete registry names and path components', () => {
+  assert.deepEqual(
+    ['r.test', 'r.te'].map((registry) => isGuarded(list, registry)),
+    [true, false],
+  )
+  assert.equal(isListedPrivate(list, name), true)
+  assert.equal(isListedPrivate(list, { ...name, repository: 'teams/app' }), false)
+  assert.equal(isListedPrivate(credentials, name), false)
+})

@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
+import { SilentRegistries } from '../../../lib/mirror/access/silent-registries.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+
+const image = { registry: 'r.test', repository: 'app', reference: 'main', digest: fakeDigest('app') }
+const silent: TagCheck = { state: 'down', problem: '', isSilent: true }
+const challenge: TagCheck = { state: 'refused', hasCredentials: false }
+const never = new Promise<never>(() => {})
+
+function setUp() {
+  const state = {
+    check: silent as TagCheck | Promise<TagCheck>,
+    peers: true as boolean | Promise<boolean>,
+    queries: 0,
+    nowMs: 0,
+    hasPage: false,
+  }
+  const silence = new SilentRegistries({
+    check: async () => state.check,
+    async confirmOutage() {
+      state.queries += 1
+      return state.peers
+    },
+    hasPage: (_, check) => 'page' in check && state.hasPage,
+    clock: { monotonicMs: () => state.nowMs, wallMs: () => 0 },
+  })
+  return {
+    state,
+    find: (change: Partial<typeof state> = {}) => Object.assign(state, change) && silence.find(image),
+  }
+}
+
+it('queries no peer while the registry responds or fails quickly', async () => {
+  const { state, find } = setUp()
+  for (const check of [challenge, { state: 'down', problem: '' } as const])
+    assert.equal(await find({ check }), undefined)
+  assert.equal(state.queries, 0)
+})
+
+it('does not wait for its own check if a peer reaches the registry', async () => {
+  assert.equal(await setUp().find({ check: never, peers: false }), undefined)
+})
+
+it('waits for the peers once, until they or the registry contradict them', async () => {
+  const { find } = setUp()
+  for (const contradiction of [{ check: challenge }, { peers: false }, { nowMs: 600_000, peers: false }]) {
+    assert.equal(await find({ check: silent, peers: true }), 'silent')
+    assert.equal(await find({ peers: never }), 'silent')
+    await find(contradiction)
+    assert.equal(await find({ check: silent, peers: false }), undefined)
+  }
+})
+
+it('reports a page only after containerd has received it', async () => {
+  const { find } = setUp()
+  assert.equal(await find({ check: { ...challenge, page: fakeDigest('page') } }), undefined)
+  assert.equal(await find({ hasPage: true }), 'page')
+})

@@ -1,0 +1,298 @@
+import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import type { StoreBlob } from '../../../lib/base/core/content-store.ts'
+import type { RequestReport } from '../../../lib/base/core/lookup.ts'
+import type { NewEvent } from '../../../lib/mirror/activity/event-log.ts'
+import { PullEvents } from '../../../lib/mirror/activity/pull-events.ts'
+import { PulledContent } from '../../../lib/mirror/activity/pulled-content.ts'
+import { Traffic } from '../../../lib/mirror/activity/traffic.ts'
+import { persistTraffic } from '../../../lib/mirror/activity/traffic-file.ts'
+import { TrafficHistory } from '../../../lib/mirror/activity/traffic-history.ts'
+import { Transfers } from '../../../lib/mirror/activity/transfers.ts'
+import { WarningEvents } from '../../../lib/mirror/activity/warning-events.ts'
+import { recordingLog } from '../../node/ops/recording-log.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
+
+const digest = fakeDigest('layer')
+
+function reportOf(changes: Partial<RequestReport> = {}): RequestReport {
+  return {
+    method: 'GET',
+    path: `/v2/team/app/blobs/${digest}?ns=registry.test`,
+    registry: 'registry.test',
+    status: 200,
+    source: 'local',
+    reason: 'from the local store',
+    reasonCode: 'local',
+    peers: [],
+    bytes: 1000,
+    startedAtMs: 1_800_000_000_000,
+    durationMs: 5,
+    incomplete: false,
+    fromPeer: false,
+    client: 'node-1',
+    ...changes,
+  }
+}
+
+/** A clock that the test sets. */
+function handClock() {
+  let nowMs = 0
+  return {
+    pass: (ms: number) => {
+      nowMs += ms
+    },
+    monotonicMs: () => nowMs,
+    wallMs: () => 1_800_000_000_000 + nowMs,
+  }
+}
+
+describe('transfers', () => {
+  it('keep their id after they finish', () => {
+    const transfers = new Transfers(() => false)
+    transfers.answering('1', [reportOf({ running: '1-1', bytes: 10, sizeBytes: 1000 })])
+    const [running] = transfers.view().running
+    assert.deepEqual([running?.state, running?.bytes, running?.sizeBytes], ['running', 10, 1000])
+    transfers.ended(reportOf())
+    transfers.ended(reportOf({ running: '1-1' }))
+    const { running: none, recent } = transfers.view()
+    assert.equal(none.length, 0)
+    assert.deepEqual(recent.map(({ id }) => id).sort(), [running?.id, (running?.id ?? 0) + 1])
+  })
+
+  it('keep their start times and their order if a thread reports late', () => {
+    const transfers = new Transfers(() => false)
+    transfers.ended(reportOf({ startedAtMs: 2000 }))
+    transfers.ended(reportOf({ startedAtMs: 1000 }))
+    assert.deepEqual(
+      transfers.recent().map(({ startedAt }) => Date.parse(startedAt)),
+      [2000, 1000],
+    )
+  })
+
+  it('end when their thread exits', () => {
+    const transfers = new Transfers(() => false)
+    transfers.answering('1', [reportOf({ running: '1-1' })])
+    transfers.answering('1', [])
+    assert.deepEqual(transfers.view().running, [])
+  })
+
+  it('are retained per category, so peer requests cannot evict a miss', () => {
+    const transfers = new Transfers(() => false)
+    transfers.ended(reportOf({ status: 404, reason: 'nobody has it', bytes: 300 }))
+    for (let count = 0; count < 5000; count++) transfers.ended(reportOf({ fromPeer: true, client: 'node-2' }))
+    const { recent } = transfers.view()
+    assert.ok(recent.length < 1000)
+    const missed = recent.find(({ state }) => state === 'missed')
+    assert.deepEqual([missed?.reason, missed?.bytes, missed?.client], ['nobody has it', 0, null])
+    assert.equal(recent.find(({ state }) => state === 'done')?.client, 'node-2')
+  })
+})
+
+it('report the size of a missed blob once containerd has stored it', () => {
+  const transfers = new Transfers(() => false)
+  transfers.ended(reportOf({ status: 404, sizeBytes: 9 }))
+  const sizes = () => transfers.recent().map(({ sizeBytes }) => sizeBytes)
+  assert.deepEqual(sizes(), [null])
+  transfers.stored([{ digest, sizeBytes: 5000, sources: [], children: undefined }])
+  assert.deepEqual(sizes(), [5000])
+})
+
+it('a failed attempt keeps its outcome after a successful retry', () => {
+  const transfers = new Transfers(() => false)
+  const miss = (startedAtMs: number) =>
+    transfers.ended(reportOf({ path: '/v2/team/app/manifests/1', status: 404, startedAtMs }))
+  miss(0)
+  miss(100_000)
+  transfers.registryUnreachable('registry.test', 'refused', 110_000)
+  miss(200_000)
+  transfers.imageStored({ namespace: 'k8s.io', name: 'registry.test/team/app:1', target: digest })
+  assert.deepEqual(
+    transfers.recent().map(({ image, registryProblem }) => [image, registryProblem]),
+    [
+      ['stored', undefined],
+      ['absent', 'refused'],
+      ['absent', undefined],
+    ],
+  )
+})
+
+describe('the traffic of a node', () => {
+  it('is counted exactly once, while the request runs', () => {
+    const clock = handClock()
+    const history = new TrafficHistory(clock)
+    const traffic = new Traffic((what, bytes) => history.add(what, bytes))
+    traffic.answering('1', [reportOf({ running: '1-1', bytes: 400, source: 'peer' })])
+    clock.pass(60_000)
+    traffic.answering('1', [reportOf({ running: '1-1', bytes: 900, source: 'peer' })])
+    traffic.ended(reportOf({ running: '1-1', bytes: 1000, source: 'peer' }))
+    traffic.ended(reportOf({ fromPeer: true, bytes: 7 }))
+    traffic.ended(reportOf({ status: 404, bytes: 300 }))
+    const { slots } = history.view()
+    assert.deepEqual(
+      slots.map(({ neighbours, given, here }) => [neighbours, given, here]),
+      [
+        [400, 0, 0],
+        [600, 7, 0],
+      ],
+    )
+  })
+
+  it('is retained for twelve hours in consecutive slots', () => {
+    const clock = handClock()
+    const history = new TrafficHistory(clock)
+    history.add('local', 1)
+    clock.pass(20 * 3_600_000)
+    const { slots, stepMs } = history.view()
+    assert.equal(slots.length * stepMs, 12 * 3_600_000)
+    assert.equal(new Set(slots.map(({ at }) => at)).size, slots.length)
+    assert.equal(history.sum(60).local, 0)
+  })
+
+  it('survives restarts, and starts from zero after a corrupt file', async () => {
+    await using folder = await tempFolder('traffic')
+    const clock = handClock()
+    const runAfter = async (minutes: number) => {
+      clock.pass(minutes * 60_000)
+      const history = new TrafficHistory(clock)
+      const file = persistTraffic(history, folder.path, recordingLog())
+      await file.start()
+      history.add('peers', 10)
+      await file.stop()
+      return {
+        lastHour: history.sum(60).peers,
+        total: history.totals().peers,
+        sinceMs: history.totals().sinceMs,
+      }
+    }
+    const { sinceMs } = await runAfter(0)
+    assert.deepEqual(await runAfter(30), { lastHour: 20, total: 20, sinceMs })
+    assert.deepEqual(await runAfter(45), { lastHour: 20, total: 30, sinceMs })
+    assert.deepEqual(await runAfter(5000), { lastHour: 10, total: 40, sinceMs })
+    for (const text of ['', 'null', '{"version":1,"totals":{"peers":-1},"slots":[]}']) {
+      await writeFile(join(folder.path, 'traffic'), text)
+      assert.equal((await runAfter(1)).total, 10)
+    }
+  })
+
+  it('attributes the unserved bytes of a missed, stored blob to the upstream registry', () => {
+    const pulled: string[] = []
+    const content = new PulledContent(handClock(), (from, bytes) => pulled.push(`${from} ${bytes}`))
+    const blob: StoreBlob = { digest, sizeBytes: 1000, sources: [], children: undefined }
+    content.stored({ type: 'blob-put', blob })
+    content.requested(reportOf({ incomplete: true, bytes: 300 }))
+    content.requested(reportOf({ status: 404 }))
+    content.stored({ type: 'blob-put', blob })
+    content.stored({ type: 'blob-put', blob })
+    content.requested(reportOf({ status: 307, source: 'redirect', bytes: 0 }))
+    content.stored({ type: 'blob-put', blob })
+    content.requested(reportOf())
+    content.stored({ type: 'blob-put', blob })
+    assert.deepEqual(pulled, ['registry 700', 'peers 1000'])
+  })
+})
+
+describe('events', () => {
+  it('summarize a pull in one or two events regardless of its request count', () => {
+    const clock = handClock()
+    const told: string[] = []
+    const pulls = new PullEvents(clock, ({ code, text }) => told.push(`${code}: ${text}`))
+    pulls.ended(reportOf({ method: 'HEAD', path: '/v2/team/app/manifests/1?ns=registry.test' }))
+    for (const peer of ['node-2', 'node-3'])
+      pulls.ended(reportOf({ source: 'peer', peers: [peer], bytes: 1024 }))
+    pulls.ended(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
+    pulls.ended(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
+    pulls.sweep()
+    assert.deepEqual(told, ['missed: registry.test/team/app:1: downloaded from the registry'])
+    clock.pass(10_000)
+    pulls.answering([reportOf()])
+    pulls.sweep()
+    assert.equal(told.length, 1)
+    clock.pass(10_000)
+    pulls.sweep()
+    assert.equal(
+      told[1],
+      'done: registry.test/team/app:1: 2 KiB from node-2, node-3; 2 parts downloaded from the registry',
+    )
+  })
+
+  it('report the first fault of a pull with its reason, even after a routine miss', () => {
+    const events: NewEvent[] = []
+    const pulls = new PullEvents(handClock(), (event) => events.push(event))
+    for (const reasonCode of ['no-holder', 'holders-failed', 'holders-unusable', 'no-holder'] as const)
+      pulls.ended(reportOf({ status: 404, reason: 'node-2', reasonCode }))
+    assert.deepEqual(
+      events.map(({ code, reasonCode, text }) => [code, reasonCode, text.includes('node-2')]),
+      [
+        ['missed', 'no-holder', false],
+        ['missed', 'holders-failed', true],
+      ],
+    )
+  })
+
+  it('distinguish pulls of one repository by tag', () => {
+    const clock = handClock()
+    const told: string[] = []
+    const pulls = new PullEvents(clock, ({ text }) => told.push(text))
+    pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
+    pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
+    const next = { path: '/v2/team/app/manifests/2?ns=registry.test', status: 404, reason: 'nobody knows it' }
+    pulls.ended(reportOf({ ...next, reasonCode: 'unknown-tag' }))
+    clock.pass(10_000)
+    pulls.sweep()
+    assert.deepEqual(told, [
+      'registry.test/team/app:1: 1 KiB from node-2',
+      'registry.test/team/app:2: tag requested from the registry',
+    ])
+  })
+
+  it('name the tag of a request that was first reported while it was running', () => {
+    const clock = handClock()
+    const subjects: string[] = []
+    const pulls = new PullEvents(clock, ({ subject }) => subjects.push(subject))
+    for (const tag of ['1', '2']) {
+      const path = `/v2/team/app/manifests/${tag}?ns=registry.test`
+      const request = reportOf({ method: 'HEAD', path, running: tag })
+      pulls.answering([request])
+      pulls.ended(request)
+      pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
+    }
+    clock.pass(10_000)
+    pulls.sweep()
+    assert.deepEqual(subjects, ['registry.test/team/app:1', 'registry.test/team/app:2'])
+  })
+
+  it('attribute a layer to its original tag while another tag is being pulled', () => {
+    const clock = handClock()
+    const told: string[] = []
+    const pulls = new PullEvents(clock, ({ text }) => told.push(text))
+    const layer = { source: 'peer', peers: ['node-2'], running: '1' } as const
+    pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
+    pulls.answering([reportOf({ ...layer, bytes: 500 })])
+    pulls.ended(reportOf({ path: '/v2/team/app/manifests/2?ns=registry.test', bytes: 24 }))
+    pulls.answering([reportOf({ ...layer, bytes: 900 })])
+    pulls.ended(reportOf({ ...layer, bytes: 1000 }))
+    clock.pass(10_000)
+    pulls.sweep()
+    assert.deepEqual(told.toSorted(), [
+      'registry.test/team/app:1: 1 KiB from node-2',
+      'registry.test/team/app:2: 24 B from this node',
+    ])
+  })
+
+  it('are not emitted when only a count in a warning changes', () => {
+    const told: string[] = []
+    const warnings = new WarningEvents(({ code, text }) => told.push(`${code} ${text}`))
+    warnings.look(['the serving certificate expires in 13 days', 'node-1 does not answer'])
+    warnings.look(['the serving certificate expires in 12 days', 'node-2 does not answer'])
+    assert.deepEqual(told, [
+      'raised the serving certificate expires in 13 days',
+      'raised node-1 does not answer',
+      'raised node-2 does not answer',
+      'cleared resolved: node-1 does not answer',
+    ])
+  })
+})

@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { test } from 'node:test'
+import { normaliseTransfer } from '../../../../lib/base/config/transfer-section.ts'
+import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
+import { makeTestCluster } from '../../../support/test-trust.ts'
+import {
+  blobPath,
+  candidateOf,
+  digestOf,
+  fetchFrom,
+  manifestBytes,
+  manifestPath,
+  startPlane,
+} from '../harness.ts'
+
+const cluster = await makeTestCluster({ nodes: ['asking', 'holder'].map((name) => ({ name })) })
+const node = (name: string): CredentialSet => cluster.get(name) as CredentialSet
+const asContainerd = { headers: { 'user-agent': 'containerd/v2.1.5' } }
+
+test('transfer.relay is accepted, and large blobs still go through the verifying proxy', async () => {
+  const limits = { transfer: normaliseTransfer({ relay: true }) }
+  await using holder = await startPlane(node('holder'), { host: '127.0.41.1' })
+  await using asking = await startPlane(node('asking'), { host: '127.0.41.2', limits })
+  asking.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
+  for (const sizeBytes of [9 * 2 ** 20, 10 * 2 ** 20]) {
+    const digest = holder.control.local.put(randomBytes(sizeBytes))
+    const manifest = holder.control.local.put(manifestBytes(digest, [digest], sizeBytes))
+    await fetchFrom(asking.endpoint, node('asking'), manifestPath(manifest))
+    const { status, body } = await fetchFrom(asking.endpoint, node('asking'), blobPath(digest), asContainerd)
+    assert.deepEqual([status, digestOf(body)], [200, digest])
+  }
+})
+
+test('a holder serves a request that a 0.1.0 node relayed, and redirects it back if the blob is gone', async () => {
+  await using holder = await startPlane(node('holder'), { host: '127.0.41.3' })
+  const digest = holder.control.local.put(randomBytes(100_000))
+  const path = `${blobPath(digest)}&hop=1&back=${encodeURIComponent('127.0.0.1:6443')}`
+  const served = await fetchFrom(holder.endpoint, node('asking'), path, asContainerd)
+  assert.deepEqual([served.status, digestOf(served.body)], [200, digest])
+  holder.control.local.blobs.delete(digest)
+  const { status, headers } = await fetchFrom(holder.endpoint, node('asking'), path, asContainerd)
+  assert.deepEqual(
+    [status, decodeURIComponent(headers.location ?? '')],
+    [307, `https://127.0.0.1:6443${blobPath(digest)}`],
+  )
+})

@@ -1,0 +1,76 @@
+import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
+import { createServer, request, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { test } from 'node:test'
+import { ClientResponse } from '../../../../lib/mirror/registry/http/client-response.ts'
+import { eventually } from '../../../support/eventually.ts'
+
+test('a body counts as sent if the client disconnects right after its last byte', async () => {
+  const bodyBytes = 300_000
+  const results: unknown[] = []
+  const server = createServer((incoming, response) => {
+    const out = new ClientResponse(response, 5000)
+    out.head(206, { 'content-length': bodyBytes }, bodyBytes)
+    const sent = incoming.url === '/whole' ? bodyBytes : bodyBytes / 2
+    void out.write(Buffer.alloc(sent - 10))
+    void out.write(Buffer.alloc(10))
+    response.once('close', () => results.push([incoming.url, response.writableFinished, out.hasLeft]))
+  })
+  server.listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  try {
+    for (const [path, enough] of [
+      ['/whole', bodyBytes],
+      ['/half', bodyBytes / 2],
+    ] as const) {
+      const client = request({ port: (server.address() as AddressInfo).port, host: '127.0.0.1', path })
+      client.on('error', () => {})
+      client.on('response', (message) => {
+        let got = 0
+        message.on('error', () => {})
+        message.on('data', (chunk: Buffer) => {
+          got += chunk.length
+          if (got === enough) client.destroy()
+        })
+      })
+      client.end()
+      await once(client, 'close')
+    }
+    await eventually(() => results.length === 2)
+    assert.deepEqual(results, [
+      ['/whole', false, true],
+      ['/half', false, false],
+    ])
+  } finally {
+    server.close()
+  }
+})
+
+test('writes a large buffer in one call to a fast client, and in steps under a rate limit', async () => {
+  const piece = 2 ** 20
+  for (const [waitMs, most] of [
+    [0, piece],
+    [1, piece / 4],
+  ] as const) {
+    const written: number[] = []
+    const response = Object.assign(new EventEmitter(), {
+      writeHead() {},
+      write(chunk: Uint8Array, done: () => void) {
+        written.push(chunk.length)
+        setImmediate(done)
+        return true
+      },
+    })
+    const out = new ClientResponse(response as unknown as ServerResponse, 5000)
+    out.pace = () => waitMs
+    out.head(200, {}, 2 * piece)
+    for (let turn = 0; turn < 2; turn++) await out.write(new Uint8Array(piece))
+    assert.equal(
+      written.reduce((sum, bytes) => sum + bytes),
+      2 * piece,
+    )
+    assert.equal(Math.max(...written), most)
+    assert.equal(written[0], piece / 4, 'the first bytes tell how fast it is')
+  }
+})

@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { voteOnMaps } from '../../../../../lib/mirror/registry/transfer/plan/map-vote.ts'
+import { fc } from '../../../../support/fast-check.ts'
+
+const claims = (text: string) => [...text].map((key, peer) => ({ peer, key }))
+
+const table = [
+  ['', 'too-few'],
+  ['a', 'too-few'],
+  ['aa', 'agreed'],
+  ['ab', 'tied'],
+  ['aab', 'agreed'],
+  ['abc', 'tied'],
+  ['aabb', 'tied'],
+  ['abaac', 'agreed'],
+] as const
+
+for (const [text, type] of table) {
+  test(`the votes "${text}" result in ${type}`, () => assert.equal(voteOnMaps(claims(text)).type, type))
+}
+
+test('names the dissenting holders regardless of response order', () => {
+  const verdict = voteOnMaps(claims('bab'))
+  assert.deepEqual(verdict, { type: 'agreed', key: 'b', voters: [0, 2], against: [1] })
+})
+
+test('accepts a map only if it has more votes than any other', () => {
+  fc.assert(
+    fc.property(fc.array(fc.constantFrom('a', 'b', 'c'), { maxLength: 9 }), (keys) => {
+      const verdict = voteOnMaps(keys.map((key, peer) => ({ peer, key })))
+      if (verdict.type !== 'agreed') return
+      const count = (key: string) => keys.filter((other) => other === key).length
+      for (const key of ['a', 'b', 'c']) {
+        assert.ok(key === verdict.key || count(key) < count(verdict.key))
+      }
+      assert.equal(verdict.voters.length + verdict.against.length, keys.length)
+    }),
+  )
+})

@@ -1,0 +1,167 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
+import { withLatestTags } from '../../../lib/mirror/tags/latest-tags.ts'
+import { fakeCatalog, fakeMember } from '../../support/fake-cluster.ts'
+import { a, b, createCluster, down, serves } from './tag-cluster.ts'
+
+describe('resolveTags: current', () => {
+  it('requests no tag that the cluster lacks, and follows the registry otherwise', async () => {
+    const { state, start } = createCluster()
+    const node = await start(0)
+    assert.deepEqual([await node.pull(a), state.checks], [['cluster', a], 0])
+    state.registry = serves(a)
+    assert.deepEqual(await node.pull(), ['unchanged', a])
+    state.registry = serves(b)
+    assert.deepEqual(await node.pull(), ['moved', b])
+  })
+
+  it('announces nothing new for a tag that has not moved', async () => {
+    const { state, start, announced } = createCluster()
+    const [first, second] = [await start(0), await start(1)]
+    await first.pull(a)
+    state.registry = serves(a)
+    const before = announced.get(0)
+    for (const node of [first, second]) await node.pull()
+    assert.equal(announced.get(0), before)
+    assert.deepEqual(announced.get(1), before)
+  })
+
+  it('serves the last build in an outage, also after a rollback on a node whose clock is behind', async () => {
+    const { state, start } = createCluster()
+    const [behind, second, third] = [await start(0, undefined, -3_600_000), await start(1), await start(2)]
+    await behind.pull(a)
+    state.registry = serves(b)
+    for (const node of [second, third]) await node.pull()
+    state.registry = serves(a)
+    await behind.pull()
+    await start(0, { digest: a, origin: 'pulled' })
+    state.registry = down
+    assert.deepEqual(await second.pull(), ['unchecked', a])
+  })
+
+  it('notes the build that a slow registry has served to containerd', async () => {
+    const { state, start } = createCluster()
+    for (const index of [0, 1]) await start(index, { digest: a, origin: 'pulled' })
+    state.registry = { state: 'undecided', problem: 'slow' }
+    assert.deepEqual(await (await start(2)).pull(b), ['registry', b])
+    state.registry = down
+    assert.deepEqual(await (await start(3)).pull(), ['unchecked', b])
+  })
+
+  for (const [state, hasCredentials, publicBy, basis] of [
+    ['refused', false, undefined, 'registry'],
+    ['refused', false, 'served', 'unchecked'],
+    ['refused', true, 'served', 'registry'],
+    ['refused', false, 'setting', 'unchecked'],
+    ['refused', true, 'setting', 'registry'],
+    ['refused', true, 'import', 'unchecked'],
+    ['missing', false, undefined, 'unchecked'],
+    ['missing', true, undefined, 'registry'],
+    ['missing', true, 'served', 'unchecked'],
+  ] as const) {
+    it(`without a second entry, a ${state} tag, ${hasCredentials ? 'with' : 'without'} the node's credentials and public by ${publicBy ?? 'default'}, is ${basis}`, async () => {
+      const cluster = createCluster({ publicBy: () => publicBy })
+      cluster.state.registry = { state, hasCredentials }
+      const node = await cluster.start(0, { digest: a, origin: 'pulled' })
+      assert.equal((await node.pull())[0], basis)
+    })
+  }
+
+  it('an import wins without a request, even after a pull and a restart of its node, until it is removed', async () => {
+    const { state, start } = createCluster()
+    const [importer, other] = [await start(0), await start(1)]
+    await other.pull(a)
+    state.registry = serves(a)
+    importer.put(b, 'imported')
+    assert.deepEqual(await importer.pull(), ['import', b])
+    const restarted = await start(0, { digest: b, origin: 'pulled' })
+    assert.deepEqual([await other.pull(), state.checks], [['import', b], 0])
+    restarted.remove()
+    state.registry = { state: 'refused', hasCredentials: false }
+    assert.deepEqual(await other.pull(), ['unchecked', b])
+    state.registry = serves(a)
+    assert.deepEqual(await other.pull(), ['moved', a])
+  })
+
+  it('an import from before the first start follows the registry, and one during a restart does not', async () => {
+    const { state, start } = createCluster()
+    state.registry = serves(b)
+    const node = await start(0, { digest: a, origin: 'imported', updatedMs: state.wallMs - 1 })
+    assert.deepEqual(await node.pull(), ['moved', b])
+    state.wallMs += 5_000
+    const restarted = await start(0, { digest: a, origin: 'imported', updatedMs: state.wallMs })
+    assert.deepEqual(await restarted.pull(), ['import', a])
+  })
+
+  it('orders preloaded archives by their creation time, and a node keeps its own if they have none', async () => {
+    for (const isDated of [true, false]) {
+      const { start, created } = createCluster()
+      if (isDated) created.set(a, '2001-01-01T00:00:00Z').set(b, '2001-02-01T00:00:00Z')
+      const old = await start(0, { digest: a, origin: 'imported' })
+      await start(1, { digest: a, origin: 'imported' })
+      const updated = await start(2, { digest: b, origin: 'imported' })
+      assert.deepEqual([(await updated.pull())[1], (await old.pull())[1]], [b, isDated ? b : a])
+    }
+  })
+
+  it('announces the age of a build from before its start only in a dispute', async () => {
+    const { state, start, announced } = createCluster()
+    await start(0, { digest: a, origin: 'pulled', updatedMs: state.wallMs })
+    await start(1, { digest: b, origin: 'pulled', updatedMs: state.wallMs })
+    assert.deepEqual([...announced.keys()], [1])
+  })
+
+  it('spares the next pulls a timeout that containerd has just had, but not that of a slow registry', async () => {
+    for (const [late, next] of [
+      ['unresponsive', 'unchecked'],
+      ['slow', 'registry'],
+    ] as const) {
+      const { state, start } = createCluster({ publicBy: () => 'served' })
+      const node = await start(0, { digest: a, origin: 'pulled' })
+      const basisAt = async (entry: MirrorEntry) => (await node.pull(undefined, entry))[0]
+      state.registry = { state: 'undecided', problem: '', late }
+      assert.equal(await basisAt('first'), 'registry')
+      state.wallMs += 3_000
+      assert.deepEqual([await basisAt('second'), await basisAt('first')], ['unchecked', next])
+      state.wallMs += 5_000
+      assert.equal(await basisAt('first'), 'registry')
+    }
+  })
+
+  it('a name that stays after its import was removed follows the registry', async () => {
+    const { state, start } = createCluster()
+    const node = await start(0, { digest: a, origin: 'imported' })
+    node.put(a, 'ended')
+    state.registry = serves(b)
+    assert.deepEqual(await node.pull(), ['moved', b])
+  })
+
+  it('a build follows the registry once it is pushed', async () => {
+    const { state, start } = createCluster()
+    const [builder, other] = [await start(0), await start(1)]
+    builder.put(a, 'built')
+    state.registry = serves(b)
+    assert.deepEqual(await other.pull(), ['import', a])
+    builder.put(a, 'pulled')
+    assert.deepEqual(await other.pull(), ['moved', b])
+  })
+
+  it('the import of an older node wins', async () => {
+    const { state, start } = createCluster({ olderImports: async () => [a] })
+    state.registry = serves(b)
+    assert.deepEqual(await (await start(0, { digest: a, origin: 'pulled' })).pull(), ['import', a])
+  })
+
+  it('counts the holders of latest together, whether or not they share that tag', () => {
+    const [one, two] = [fakeMember('one').record.peerId, fakeMember('two').record.peerId]
+    const catalog = {
+      ...fakeCatalog({ registries: [] }),
+      tagHolders: () => [one, two].map((holder) => ({ digest: a, holders: [holder] })),
+    }
+    const find = (registry: string) =>
+      withLatestTags(catalog, (name) => name === 'current.test').findTag(registry, 'web', 'latest')
+    assert.deepEqual(find('current.test'), { state: 'agreed', digest: a, holders: 2 })
+    assert.deepEqual(find('other.test'), { state: 'unknown' })
+  })
+})

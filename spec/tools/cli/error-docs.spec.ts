@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { describe, it } from 'node:test'
+import { errorCodes } from '../../../lib/base/core/errors.ts'
+import { explainOutcomes } from '../../../lib/base/core/explain-codes.ts'
+import { isRoutineMiss, requestReasons } from '../../../lib/base/core/request-reason.ts'
+import { installerCodes } from '../../../lib/tools/cluster-installer/plan/finding-codes.ts'
+
+const page = readFileSync(new URL('../../../docs/errors.md', import.meta.url), 'utf8')
+const rows = [...page.matchAll(/^\| `([A-Z_]+)` +\| (.+?) +\| (.+?) +\|$/gm)]
+
+describe('the error reference', () => {
+  it("lists exactly the error codes and the installer's codes, in order", () => {
+    assert.deepEqual(
+      rows.map(([, code]) => code),
+      [...Object.keys(errorCodes), ...installerCodes],
+    )
+  })
+
+  it('lists exactly the request reasons and the outcomes of explain, and marks the routine misses', () => {
+    const listed = [...page.matchAll(/^\| `([a-z-]+)` \| (.+?) \|/gm)]
+    assert.deepEqual(
+      listed.map(([, code]) => code),
+      [...requestReasons, ...explainOutcomes],
+    )
+    assert.deepEqual(
+      listed.filter(([, , result]) => result === 'Routine miss').map(([, code]) => code),
+      requestReasons.filter(isRoutineMiss),
+    )
+  })
+
+  it('gives a remedy for each code', () => {
+    for (const [, code, , remedy = ''] of rows) assert(remedy.length > 10, `${code} has no remedy`)
+  })
+})

@@ -1,0 +1,104 @@
+import assert from 'node:assert/strict'
+import { describe, it, type TestContext } from 'node:test'
+import { fakeKubectl } from '../../support/fake-kubectl.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
+
+async function withPod(test: TestContext, starling: string) {
+  const folder = await tempFolder('plugin')
+  test.after(() => folder[Symbol.asyncDispose]())
+  const kubectl = await fakeKubectl(folder.path, starling)
+  await kubectl.setPods(['a'])
+  return kubectl
+}
+
+describe('the kubectl plugin', () => {
+  it("passes kubectl's options to kubectl unchanged, and none into the pod", async (test) => {
+    const { plugin, received } = await withPod(test, 'echo "$@"')
+    const user = `o'neil "$(echo x)" *`
+    const options = [
+      '-nmirror',
+      '--as',
+      user,
+      '--token=a=b',
+      '--cluster',
+      'edge',
+      '--insecure-skip-tls-verify',
+      '-v4',
+    ]
+    assert.equal((await plugin('peers', ...options, '-o', 'json')).stdout, 'peers -o json\n')
+    const words = await received()
+    for (const word of ['--namespace=mirror', `--as=${user}`, '--token=a=b', '--cluster=edge', '-v=4'])
+      assert.ok(words.includes(word), word)
+    assert.ok(!words.some((word) => word.startsWith('--request-timeout')))
+  })
+
+  it('does not call the cluster healthy while a pod is not ready', async (test) => {
+    const { plugin, setPods } = await withPod(
+      test,
+      'case $* in *--help) echo --cluster --pods-not-ready ;; *) echo "$@" ;; esac',
+    )
+    assert.partialDeepStrictEqual(await plugin('status', '--cluster'), {
+      code: 0,
+      stdout: 'status --cluster\n',
+    })
+    await setPods(['a'], ['b'])
+    assert.partialDeepStrictEqual(await plugin('status', '-o', 'json'), {
+      code: 1,
+      stdout: 'status --cluster --pods-not-ready -o json\n',
+    })
+  })
+
+  it("waits for the revision of the chart's values", async (test) => {
+    const { plugin } = await withPod(
+      test,
+      'case $* in *--help) echo --cluster --revision ;; *) echo "$@" ;; esac',
+    )
+    assert.equal(
+      (await plugin('status', '--wait')).stdout,
+      'status --cluster --wait=5m --revision=0123abcd\n',
+    )
+  })
+
+  it('shows the status of a version without --cluster, and sends it no archive', async (test) => {
+    const { plugin, received } = await withPod(test, 'case $* in *--help) echo Usage ;; *) echo "$@" ;; esac')
+    assert.partialDeepStrictEqual(await plugin('status', '--cluster', '--wait'), {
+      code: 0,
+      stdout: 'status\n',
+    })
+    assert.equal((await plugin('import', '-')).code, 1)
+    assert.ok(!(await received()).includes('--step=receive'))
+  })
+
+  it('ends with the exit code of a failed step, although kubectl exec hangs', async (test) => {
+    const { plugin } = await withPod(
+      test,
+      'case $* in *=receive*) echo exit 2; exec sleep 600 ;; *) echo exit 0 ;; esac',
+    )
+    assert.partialDeepStrictEqual(await plugin('import', '-'), { code: 2, stderr: '' })
+  })
+
+  it("carries only a node's own report, under its own name", async (test) => {
+    const { plugin, setPods } = await withPod(
+      test,
+      `case $pod:$* in
+        *--help) echo starling plugin ;;
+        b:*=survey*) printf '%s\\n' 'holding {}' 'selected {}' 'patch {}' 'a holding {}' ;;
+        *=report*) cat ;;
+      esac; echo exit 0`,
+    )
+    await setPods(['a', 'b'])
+    const { stdout } = await plugin('remove', 'app', '--node=a')
+    assert.deepEqual(stdout.match(/.*\{\}/g), ['b holding {}'])
+  })
+
+  it('does not record a removal that another node has rejected', async (test) => {
+    const { plugin, setPods, received } = await withPod(
+      test,
+      `case $pod:$* in *=plan*) echo 'patch {"key":null}' ;; b:*=commit*) echo rejected ;; esac; echo exit 0`,
+    )
+    await setPods(['a', 'b'])
+    assert.deepEqual([(await plugin('remove', 'app')).code, (await received()).includes('patch')], [1, false])
+    await setPods(['a'])
+    assert.deepEqual([(await plugin('remove', 'app')).code, (await received()).includes('patch')], [0, true])
+  })
+})

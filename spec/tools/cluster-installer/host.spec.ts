@@ -1,0 +1,70 @@
+import assert from 'node:assert/strict'
+import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { it } from 'node:test'
+import { rootCertificates } from 'node:tls'
+import { readContainerdFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
+import { readHostCa } from '../../../lib/base/system/host-ca-files.ts'
+import { copyHostCas } from '../../../lib/tools/cluster-installer/pod/host-cas.ts'
+import { onHost } from '../../../lib/tools/cluster-installer/pod/host-files.ts'
+import { isSharedMount } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
+import { embeddedTable } from '../../base/config/hosts/k3s-model.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
+
+const pem = (body: string, label = 'CERTIFICATE') =>
+  `-----BEGIN ${label}-----\r\n${body}\r\n-----END ${label}-----\n`
+
+/** A content that starts with `-> ` is the target of a link. */
+async function hostWith(files: Readonly<Record<string, string>>) {
+  const root = await tempFolder('host')
+  for (const [name, content] of Object.entries(files)) {
+    const path = join(root.path, name)
+    await mkdir(dirname(path), { recursive: true })
+    await (content.startsWith('-> ') ? symlink(content.slice(3), path) : writeFile(path, content))
+  }
+  return root
+}
+
+it("copies the host's own CAs through absolute links, and no key", async () => {
+  await using host = await hostWith({
+    'etc/ssl/certs/ca-certificates.crt': `${rootCertificates[0]}\n${pem('company')}`,
+    'etc/ssl/certs/other.pem': '-> /usr/local/share/other.crt',
+    'etc/ssl/certs/loop.pem': '-> loop.pem',
+    'usr/local/share/other.crt': `\ufeff${pem('other')}${pem('company')}`,
+    'certs.d/a.test/hosts.toml': `server = "https://a.test"\nca = ["/pki/a.pem", "/pki/missing.pem"]\n${embeddedTable()}`,
+    'pki/a.pem': pem('key', 'PRIVATE KEY') + pem('registry'),
+    'var/lib/rancher/k3s/agent/server-ca.crt': pem('cluster'),
+  })
+  const copies = join(host.path, 'copies')
+  const skipped = await copyHostCas(host.path, '/certs.d', copies)
+  assert.deepEqual(
+    skipped.map((line) => /\/\S+\.pem/.exec(line)?.[0]),
+    ['/pki/missing.pem'],
+  )
+  assert.equal(await readFile(join(copies, 'system.pem'), 'utf8'), pem('company') + pem('other'))
+  assert.equal(await readHostCa('/pki/a.pem', copies), pem('registry'))
+  assert.equal(await readHostCa('/pki/missing.pem', copies), '')
+  await assert.rejects(readFile(join(copies, 'var/lib/rancher/k3s/agent/server-ca.crt')), { code: 'ENOENT' })
+})
+
+it("reads containerd's imports below the host's root, which no link leaves", async () => {
+  await using host = await hostWith({
+    'etc/containerd/config.toml': 'imports = ["/etc/containerd/conf.d/*.toml"]',
+    'etc/containerd/conf.d': '-> ../../../../../data',
+    'data/b.toml': 'version = 2',
+  })
+  const files = await readContainerdFiles('/etc/containerd/config.toml', (path) => onHost(host.path, path))
+  assert.deepEqual(files.map(({ path, content }) => [path, content.version]).at(1), [
+    '/etc/containerd/conf.d/b.toml',
+    2,
+  ])
+})
+
+it('takes the propagation of a directory from its innermost mount', () => {
+  const mounts = (...points: string[]) =>
+    points.map((point) => `1 0 0:1 / ${point} - tmpfs tmpfs rw\n`).join('')
+  assert.equal(isSharedMount(mounts('/ rw shared:1', '/run rw'), '/run/k3s'), false)
+  assert.equal(isSharedMount(mounts('/ rw', '/run rw master:2', '/run/k rw'), '/run/k3s'), true)
+  assert.equal(isSharedMount(mounts('/run rw', '/run rw shared:3'), '/run'), true)
+  assert.equal(isSharedMount('', '/run'), true)
+})

@@ -1,0 +1,271 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { RegistryFile } from '../../../lib/base/config/hosts/registry-blocks.ts'
+import { mirrorBypassed, warning } from '../../../lib/base/core/check-line.ts'
+import { valuesText } from '../../../lib/tools/cli/installer/text.ts'
+import { readNode } from '../../../lib/tools/cluster-installer/plan/distribution.ts'
+import type {
+  InstallFacts,
+  InstallFinding,
+  NodeInspection,
+} from '../../../lib/tools/cluster-installer/plan/facts.ts'
+import { droppedRegistries } from '../../../lib/tools/cluster-installer/plan/mirror-values.ts'
+import { inspectionRequest, planInstall } from '../../../lib/tools/cluster-installer/plan/plan.ts'
+import {
+  blockSettingOf,
+  type ChartValues,
+  withRemovalMarks,
+} from '../../../lib/tools/cluster-installer/plan/values.ts'
+import { readChart } from '../../../lib/tools/cluster-installer/release.ts'
+import { fc } from '../../support/fast-check.ts'
+
+const chart = await readChart()
+const program = { digest: 'a'.repeat(64), parts: 2, version: '1.2.3' }
+const pathsIn = (dataDir: string) => ({
+  socket: '/run/k3s/containerd/containerd.sock',
+  contentPath: `${dataDir}/agent/containerd/io.containerd.content.v1.content`,
+  certsDir: `${dataDir}/agent/etc/containerd/certs.d`,
+})
+const healthy: NodeInspection = {
+  version: program.version,
+  paths: pathsIn('/var/lib/rancher/k3s'),
+  isSocketMountShared: true,
+  takenPorts: ['TCP 5001'],
+  registries: [],
+  caFiles: [],
+  containerd: [],
+}
+
+/** The nodes are named n0, n1 and so on. */
+function factsOf(nodes: readonly Partial<NodeInspection>[], facts: Partial<InstallFacts> = {}): InstallFacts {
+  const inspections = new Map(nodes.map((node, index) => [`n${index}`, { ...healthy, ...node }]))
+  return {
+    ...chart,
+    program,
+    given: {},
+    release: undefined,
+    nodes: [],
+    ownPorts: new Map(),
+    inspections,
+    ...facts,
+  }
+}
+const plan = (...args: Parameters<typeof factsOf>) => planInstall(factsOf(...args))
+const codes = (findings: readonly InstallFinding[]) =>
+  findings.map(({ node = '', code }) => `${node} ${code}`.trim())
+const embedded = (name: string, isBlocked = false, hasEndpoint = false): RegistryFile => ({
+  name,
+  hasEndpoint,
+  hasEmbeddedMirror: true,
+  isBlocked,
+})
+const release = (version: string, values: ChartValues) => ({ name: 'starling', version, values })
+const nodeWith = (nodeInfo: Record<string, string>) =>
+  readNode({ metadata: { name: 'n0' }, status: { nodeInfo } })
+
+describe('the plan of a new installation', () => {
+  it("protects private images, trusts the nodes' CAs and avoids the embedded mirror's port", () => {
+    const { values, problems, warnings } = plan([{}, {}])
+    assert.partialDeepStrictEqual(values, {
+      private: 'credentials',
+      resolveTags: 'current',
+      keepUsed: { enabled: true },
+      hostCAs: true,
+      program,
+      ports: { p2p: 5011 },
+    })
+    assert.deepEqual([problems, warnings, values.mirrors], [[], [], { '*': {} }])
+  })
+
+  it('recognizes each distribution by its Nodes', () => {
+    const samples = {
+      k3s: { kubeletVersion: 'v1.34.1+k3s1' },
+      rke2: { kubeletVersion: 'v1.34.1+rke2r1' },
+      k0s: { kubeletVersion: 'v1.34.1+k0s' },
+      talos: { osImage: 'Talos (v1.11.0)' },
+      bottlerocket: { kubeletVersion: 'v1.33.5-eks-3025e55', osImage: 'Bottlerocket OS 1.49.0' },
+      eks: { kubeletVersion: 'v1.33.5-eks-3025e55' },
+      gke: { kubeletVersion: 'v1.34.1-gke.1829001' },
+    }
+    assert.deepEqual(Object.keys(samples).sort(), Object.keys(chart.presets).sort())
+    for (const [name, info] of Object.entries(samples))
+      assert.partialDeepStrictEqual(plan([], { nodes: [nodeWith(info)] }), {
+        distribution: name,
+        values: chart.presets[name],
+      })
+  })
+
+  it('moves every path of the preset to the actual data directory', () => {
+    const { values, problems } = plan([{ paths: pathsIn('/mnt/$& "a"') }])
+    assert.doesNotMatch(JSON.stringify(values), /rancher/)
+    assert.partialDeepStrictEqual(values.trust, { kubelet: { serverCa: '/mnt/$& "a"/agent/server-ca.crt' } })
+    assert.deepEqual(problems, [])
+  })
+
+  it('disables mount propagation if any node cannot provide it', () => {
+    assert.equal(plan([{}, { isSocketMountShared: false }]).effective.containerd?.mountPropagation, 'None')
+  })
+
+  it('names each node that would not work', () => {
+    const restart = { what: 'config_path', ...warning('CONTAINERD_RESTART_REQUIRED', '', mirrorBypassed) }
+    const nodes = [
+      {},
+      { takenPorts: ['UDP 5011', 'UDP 5002'] },
+      { containerd: [restart] },
+      { version: '1.2.2' },
+      { paths: pathsIn('/srv') },
+    ]
+    assert.deepEqual(codes(plan(nodes).problems), [
+      'n1 PORT_UNAVAILABLE',
+      'n2 CONTAINERD_RESTART_REQUIRED',
+      'n3 IMAGE_VERSION',
+      'n4 PATHS_DIFFER',
+      'n4 PATHS_DIFFER',
+    ])
+  })
+
+  it("prefers the operator's values, and inspects their ports", () => {
+    const given = {
+      private: 'auto',
+      hostCAs: false,
+      ports: { p2p: 7000 },
+      mirrors: { 'a.test': {} },
+      config: { 'disable-default-endpoint': false },
+    }
+    const facts = factsOf([{ registries: [embedded('docker.io', true)] }], { given })
+    const { values, warnings } = planInstall(facts)
+    for (const [key, value] of Object.entries(given)) assert.deepEqual(values[key], value)
+    assert.deepEqual(codes(warnings), ['n0 POLICY_DIFFERS', 'n0 POLICY_DIFFERS'])
+    assert.ok(inspectionRequest(facts).ports.includes(7000))
+  })
+
+  it('takes "*" without a value as the wildcard, unless the release uses it to remove the wildcard', () => {
+    const given = { mirrors: { '*': null, 'a.test': null } }
+    assert.deepEqual(plan([{}], { given }).values.mirrors?.['*'], {})
+    assert.equal(plan([{}], { given, release: release('0.6.0', given) }).values.mirrors?.['*'], null)
+  })
+
+  it("copies none of the nodes' policy, and its command keeps each block that needs the embedded mirror", () => {
+    const names = ['*', 'a.test', 'b.test:5000', 'index.docker.io']
+    const file = fc
+      .tuple(fc.constantFrom(...names), fc.boolean(), fc.boolean())
+      .map((args) => embedded(...args))
+    const node = fc.uniqueArray(file, { selector: ({ name }) => name })
+    const property = fc.property(fc.array(node, { minLength: 1, maxLength: 3 }), (files) => {
+      const nodes = files.map((registries) => ({ registries }))
+      const { values, warnings } = plan(nodes)
+      assert.deepEqual(values, plan(nodes.map(() => ({}))).values)
+      assert.deepEqual(
+        [values.mirrors, values.registryConfigs, blockSettingOf(values)],
+        [{ '*': {} }, undefined, undefined],
+      )
+      // Without the embedded mirror, K3s writes only the files that have an endpoint.
+      const lost = files.map((before) => {
+        const after = before.filter(({ hasEndpoint }) => hasEndpoint)
+        const fileOf = (name: string) => after.find((own) => own.name === name)
+        return before.filter(({ name, isBlocked }) => isBlocked && !(fileOf(name) ?? fileOf('*'))?.isBlocked)
+      })
+      assert.deepEqual(
+        codes(warnings),
+        lost.flatMap((own, index) => (own.length > 0 ? `n${index} POLICY_DIFFERS` : [])),
+      )
+      const blockedRegistries =
+        /blockedRegistries=\{(.*)\}/.exec(warnings[0]?.detail ?? '')?.[1]?.split(',') ?? []
+      assert.deepEqual(new Set(blockedRegistries), new Set(lost.flat().map(({ name }) => name)))
+      assert.deepEqual(plan(nodes, { given: { config: { blockedRegistries } } }).warnings, [])
+    })
+    fc.assert(property, { numRuns: 300 })
+  })
+})
+
+describe('the plan of an upgrade', () => {
+  const own = { image: { repository: 'localhost/starling', tag: 'old' }, resolveTags: 'fresh' }
+
+  const copied = {
+    mirrors: { 'docker.io': {}, 'a.test': {} },
+    registryConfigs: { 'a.test': {} },
+    config: { 'disable-default-registry-endpoint': true },
+  }
+  const upgrade = (values: ChartValues, set: ChartValues = {}) =>
+    plan([{}], { release: release('0.7.0', values), given: withRemovalMarks(set, set) })
+
+  it('keeps the policy that 0.7.0 has copied', () => {
+    assert.partialDeepStrictEqual(upgrade(copied).values, copied)
+    assert.deepEqual(upgrade(copied, { mirrors: { 'b.test': {} } }).blockedRegistries, [
+      'b.test',
+      'docker.io',
+    ])
+  })
+
+  it('keeps the other registries of a new installation when one mirror is added and removed', () => {
+    const one = { mirrors: { 'a.test': { endpoint: ['https://cache.test'] } } }
+    const added = upgrade(plan([{}]).values, one).values
+    assert.deepEqual(added.mirrors, { '*': {}, ...one.mirrors })
+    assert.deepEqual(plan([{}], { given: one, addsMirrors: true }).values.mirrors, added.mirrors)
+    assert.deepEqual(upgrade(added, { mirrors: { 'a.test': null } }).values.mirrors, { '*': {} })
+    const only = { mirrors: { ...one.mirrors, '*': null } }
+    assert.deepEqual(upgrade(added, only).values.mirrors, one.mirrors)
+    assert.deepEqual(
+      plan([{}], { given: withRemovalMarks(only, only), addsMirrors: true }).values.mirrors,
+      one.mirrors,
+    )
+  })
+
+  it('lists each registry that it would stop sharing', () => {
+    const dropped = (before: ChartValues, set: ChartValues) =>
+      droppedRegistries(release('0.9.0', before), upgrade(before, set).values)
+    assert.deepEqual(dropped({}, { mirrors: { 'a.test': {} } }), ['*'])
+    assert.deepEqual(dropped({}, { mirrors: null }), ['*'])
+    assert.deepEqual(dropped(copied, { mirrors: { 'a.test': null } }), ['a.test'])
+    assert.deepEqual(dropped(copied, { mirrors: { 'a.test': null, '*': {} } }), [])
+    assert.deepEqual(dropped(copied, {}), [])
+    const edited = { ...release('0.9.0', copied), written: { image: '', registries: ['a.test', 'b.test'] } }
+    assert.deepEqual(droppedRegistries(edited, copied), ['b.test'])
+  })
+
+  it('removes a key that --set gives the value null, and never shares more as a result', () => {
+    const { values, blockedRegistries } = upgrade(copied, {
+      mirrors: { 'a.test': null },
+      config: { 'disable-default-registry-endpoint': null },
+    })
+    assert.deepEqual([values.mirrors, values.config, blockedRegistries], [{ 'docker.io': {} }, {}, []])
+    assert.equal(upgrade(values, { mirrors: { 'docker.io': null } }).values.mirrors, null)
+    assert.equal(upgrade({ mirrors: null }, { mirrors: { 'a.test': null } }).values.mirrors, null)
+    assert.deepEqual(upgrade({}, { mirrors: { 'a.test': null } }).values.mirrors, {})
+  })
+
+  it('moves 0.6.0 to the Node.js image, and changes neither its ports nor its access rules', () => {
+    const { effective, warnings, problems } = plan([{ registries: [embedded('docker.io')] }], {
+      release: release('0.6.0', own),
+      ownPorts: new Map([['n0', [5001]]]),
+    })
+    assert.partialDeepStrictEqual(effective, {
+      program,
+      image: { repository: '' },
+      resolveTags: 'fresh',
+      keepUsed: { enabled: false },
+      ports: { p2p: 5001 },
+    })
+    assert.deepEqual(
+      [effective.private, effective.mirrors, problems, codes(warnings)],
+      ['', {}, [], ['IMAGE_REPLACED']],
+    )
+  })
+
+  it('keeps an image that the operator has chosen', () => {
+    const { values } = plan([{}], { release: release('0.7.0', own) })
+    assert.deepEqual([values.image, values.program], [own.image, undefined])
+    const retagged = plan([{}], { release: release('0.6.0', own), given: { image: { tag: 'new' } } })
+    assert.deepEqual(retagged.values.image, { ...own.image, tag: 'new' })
+  })
+})
+
+it('the values of a dry run hide credentials', () => {
+  const text = valuesText({
+    registryConfigs: { 'a.test': { auth: { username: 'me', password: 'hunter2' } } },
+    mirrors: { 'b.test': { endpoint: ['https://me:hunter2@cache.test'] } },
+    extraEnv: [{ name: 'HTTPS_PROXY', value: 'hunter2' }],
+  })
+  assert.doesNotMatch(text, /hunter2/)
+  assert.match(text, /HTTPS_PROXY.*cache\.test.*a\.test/s)
+})

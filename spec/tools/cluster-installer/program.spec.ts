@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { globSync } from 'node:fs'
+import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { it } from 'node:test'
+import { packProgram, programConfigMaps } from '../../../lib/tools/cluster-installer/program.ts'
+import { readChart } from '../../../lib/tools/cluster-installer/release.ts'
+import { runToEnd } from '../../support/processes.ts'
+import { projectDir, readPackageFile } from '../../support/project.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
+
+it("the chart's loader restores a packed program, also after its parts are gone, and unpacks nothing from a changed part", async () => {
+  await using dir = await tempFolder('program')
+  const path = (name: string) => join(dir.path, name)
+  for (const name of ['built/bin', 'built/lib', 'parts']) await mkdir(path(name), { recursive: true })
+  const content = randomBytes(2_000_000)
+  await writeFile(path('built/bin/starling'), content)
+  await writeFile(path('built/lib/a.js.map'), '')
+  const { digest, parts } = await packProgram(path('built'))
+  assert.ok(parts.length > 10, 'the order of the parts is numeric')
+  for (const part of programConfigMaps({ digest, parts }, 'n'.repeat(63)))
+    assert.ok(JSON.stringify(part).length < 250 * 1024, 'kubectl apply repeats it in an annotation')
+  for (const [index, part] of parts.entries()) await writeFile(path(`parts/${index}`), part)
+  const loader = await readFile(join(projectDir, 'deploy/helm/starling/load-program.cjs'), 'utf8')
+  const load = async (to: string) =>
+    (await runToEnd(process.execPath, ['-e', loader, digest, path('parts'), path(to)])).code
+
+  assert.deepEqual([await load('good'), await load('good')], [0, 0])
+  assert.ok(content.equals(await readFile(path('good/bin/starling'))))
+  assert.equal((await stat(path('good/bin/starling'))).mode & 0o100, 0o100)
+  assert.equal((await packProgram(path('good'))).digest, digest)
+  await writeFile(path('parts/1'), 'x', { flag: 'a' })
+  assert.equal(await load('bad'), 1)
+  await rm(path('parts/0'))
+  await rm(path('good/bin/starling'))
+  assert.deepEqual([await load('bad'), await load('good')], [1, 0], 'only an existing pod has a copy')
+  assert.deepEqual(globSync('{good,bad}/*/*', { cwd: dir.path }), ['good/bin/starling'])
+})
+
+it('the chart names the version of Node.js that the tests use', async () => {
+  const { defaults } = await readChart()
+  for (const version of Object.values(readPackageFile().optionalDependencies as object))
+    assert.partialDeepStrictEqual(defaults.program, { nodeTag: `${version}-bookworm-slim` })
+})
