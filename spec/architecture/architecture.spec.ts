@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { projectDir, readPackageFile } from '../support/project.ts'
 import { importsOf } from '../support/source-text.ts'
-import { barrels, importCycles, layerViolations, purityViolations, type SourceFile } from './layers.ts'
+import { areas, barrels, importCycles, layerViolations, purityViolations, type SourceFile } from './layers.ts'
 import { badNames, textViolations, tooLong } from './text-rules.ts'
 
 const read = (path: string): SourceFile => ({ path, text: readFileSync(join(projectDir, path), 'utf8') })
@@ -27,13 +27,9 @@ function trackedFiles(): SourceFile[] {
 }
 
 describe('the architecture', () => {
-  it('has sources in every layer', () => {
-    for (const folder of ['core', 'membership', 'catalog', 'network', 'registry', 'node', 'cli']) {
-      assert.ok(
-        product.some((file) => file.path.startsWith(`lib/${folder}/`)),
-        `lib/${folder} is empty`,
-      )
-    }
+  it('has exactly the seven areas', () => {
+    const found = new Set(product.flatMap(({ path }) => /^lib\/([^/]+)\//.exec(path)?.[1] ?? []))
+    assert.deepEqual(found, new Set(areas))
   })
 
   it('forbids imports from higher layers and sibling directories', () => {

@@ -36,15 +36,18 @@ describe('the architecture checker', () => {
   })
 
   for (const [from, to] of [
-    ['lib/base/core/a.ts', '../membership/b.ts'],
+    ['lib/base/core/a.ts', '../../cluster/membership/b.ts'],
     ['lib/cluster/membership/a.ts', '../catalog/b.ts'],
-    ['lib/mirror/registry/a.ts', '../network/b.ts'],
-    ['lib/cluster/trust/a.ts', '../node/b.ts'],
-    ['lib/node/a.ts', '../cli/b.ts'],
+    ['lib/mirror/registry/a.ts', '../../cluster/network/b.ts'],
+    ['lib/cluster/network/a.ts', '../../mirror/flights/b.ts'],
+    ['lib/images/keep/a.ts', '../prefetch/b.ts'],
+    ['lib/node/ops/a.ts', '../b.ts'],
+    ['lib/cluster/trust/a.ts', '../../node/b.ts'],
+    ['lib/node/a.ts', '../tools/cli/b.ts'],
     ['lib/node/a.ts', '../index.ts'],
     ['lib/node/a.ts', '../../spec/support/b.ts'],
-    ['lib/index.ts', './cli/b.ts'],
-    ['lib/stray/a.ts', '../core/b.ts'],
+    ['lib/index.ts', './tools/cli/b.ts'],
+    ['lib/stray/a.ts', '../base/core/b.ts'],
   ] as const) {
     it(`rejects an import of ${to} from ${from}`, () => {
       assert.equal(layerViolations([file(from, `import { x } from '${to}'`)]).length, 1)
@@ -53,9 +56,12 @@ describe('the architecture checker', () => {
 
   it('allows imports from lower layers', () => {
     const files = [
-      file('lib/mirror/registry/a.ts', "import { x } from '../core/b.ts'\nimport { y } from '../trust/c.ts'"),
-      file('lib/node/a.ts', "import { x } from '../registry/a.ts'\nimport { y } from './c.ts'"),
-      file('bin/starling.ts', "import { x } from '../lib/cli/main.ts'"),
+      file(
+        'lib/mirror/registry/a.ts',
+        "import { x } from '../../base/core/b.ts'\nimport { y } from '../../cluster/trust/c.ts'",
+      ),
+      file('lib/node/a.ts', "import { x } from '../mirror/registry/a.ts'\nimport { y } from './c.ts'"),
+      file('bin/starling.ts', "import { x } from '../lib/tools/cli/main.ts'"),
     ]
     assert.deepEqual(layerViolations(files), [])
   })

@@ -7,25 +7,56 @@ export interface SourceFile {
   readonly text: string
 }
 
+/** An area imports only from itself and from earlier areas. */
+export const areas: readonly string[] = ['base', 'adapters', 'cluster', 'mirror', 'images', 'node', 'tools']
+
+/** In addition, a module imports only from earlier rows. */
 const layers: readonly (readonly string[])[] = [
-  ['core'],
-  ['system'],
-  ['config', 'upstream', 'archive', 'stores', 'flights', 'catalog', 'membership', 'activity'],
-  ['access'],
-  ['tags'],
-  ['trust', 'routing', 'containerd-config'],
-  ['copies'],
-  ['network', 'registry', 'ops', 'pull', 'kubernetes'],
-  ['import', 'spread', 'keep', 'prefetch', 'export', 'supervisor'],
+  ['base/core'],
+  ['base/system'],
+  [
+    'base/config',
+    'base/archive',
+    'adapters/upstream',
+    'adapters/stores',
+    'cluster/catalog',
+    'cluster/membership',
+    'mirror/flights',
+    'mirror/activity',
+  ],
+  ['mirror/access'],
+  ['mirror/tags'],
+  ['adapters/containerd-config', 'cluster/trust', 'mirror/routing'],
+  ['images/copies'],
+  [
+    'adapters/kubernetes',
+    'adapters/ops-client',
+    'cluster/network',
+    'mirror/registry',
+    'images/pull',
+    'node/ops',
+  ],
+  ['cluster/peers'],
+  ['mirror/wiring'],
+  [
+    'cluster/supervisor',
+    'images/import',
+    'images/spread',
+    'images/keep',
+    'images/prefetch',
+    'images/export',
+    'images/lazy',
+  ],
   ['node'],
-  ['check', 'host-installer'],
-  ['cluster-installer'],
-  ['cli'],
+  ['tools/check', 'tools/host-installer'],
+  ['tools/cluster-installer'],
+  ['tools/cli'],
   ['bin'],
 ]
 
 const pureFolders = [
   'lib/base/core/',
+  'lib/base/archive/import-entries.ts',
   'lib/mirror/access/rules/',
   'lib/mirror/tags/rules/',
   'lib/cluster/membership/machine/',
@@ -42,14 +73,16 @@ const pureFolders = [
   'lib/tools/cluster-installer/plan/',
 ]
 
-/** `core`, `membership`, …, `bin`. Undefined for lib/index.ts and for files outside the product. */
-function folderOf(path: string): string | undefined {
-  const [top, second, third] = path.split('/')
+/** `base/core`, …, `node`, `bin`. Undefined for lib/index.ts and for files outside the product. */
+function moduleOf(path: string): string | undefined {
+  const [top, area, name] = path.split('/')
   if (top === 'bin') return 'bin'
-  return top === 'lib' && third !== undefined ? second : undefined
+  if (top !== 'lib' || name === undefined) return undefined
+  return area === 'node' && name !== 'ops' ? area : `${area}/${name}`
 }
 
-const layerOf = (folder: string) => layers.findIndex((layer) => layer.includes(folder))
+const areaOf = (module: string) => [...areas, 'bin'].indexOf(module.split('/')[0] ?? '')
+const layerOf = (module: string) => layers.findIndex((layer) => layer.includes(module))
 
 export function isPure(path: string): boolean {
   return pureFolders.some((folder) => path.startsWith(folder))
@@ -64,7 +97,7 @@ export function resolveImport(from: string, specifier: string): string | undefin
 export function layerViolations(files: readonly SourceFile[]): string[] {
   const found: string[] = []
   for (const file of files) {
-    const from = folderOf(file.path)
+    const from = moduleOf(file.path)
     if (from === undefined && file.path !== 'lib/index.ts') continue
     if (from !== undefined && layerOf(from) === -1) {
       found.push(`${file.path}: ${from} is in no layer`)
@@ -73,13 +106,14 @@ export function layerViolations(files: readonly SourceFile[]): string[] {
     for (const specifier of importsOf(file.text)) {
       const target = resolveImport(file.path, specifier)
       if (target === undefined) continue
-      const to = folderOf(target)
+      const to = moduleOf(target)
       const complain = (why: string) => found.push(`${file.path} imports ${target}: ${why}`)
       if (target === 'lib/index.ts') complain('the public face is for others')
       else if (to === undefined) complain('it is no product code')
       else if (from === undefined) {
-        if (to === 'cli' || to === 'bin') complain('the public face has no command line')
-      } else if (layerOf(to) > layerOf(from)) complain(`${to} stands above ${from}`)
+        if (to === 'tools/cli' || to === 'bin') complain('the public face has no command line')
+      } else if (areaOf(to) > areaOf(from) || layerOf(to) > layerOf(from))
+        complain(`${to} stands above ${from}`)
       else if (layerOf(to) === layerOf(from) && to !== from) complain(`${to} is a sibling of ${from}`)
     }
   }

@@ -9,7 +9,9 @@ import { fakeNodeView } from './fake-node-view.ts'
 import { ask } from './http.ts'
 import { recordingLog } from './recording-log.ts'
 
-const files = readdirSync(join(projectDir, 'lib', 'node', 'ops', 'page')).filter((name) => !name.endsWith('.ts'))
+const files = readdirSync(join(projectDir, 'lib', 'node', 'ops', 'page')).filter(
+  (name) => !name.endsWith('.ts'),
+)
 const maxSentBytes = 150 * 1024
 
 describe('the dashboard page', () => {
