@@ -22,6 +22,7 @@ import { createDiskWatch, watchedDisks } from '../images/copies/disk-watch.ts'
 import { ImportRequests } from '../images/import/cluster/import-requests.ts'
 import { createImagesFolder } from '../images/import/images-folder.ts'
 import { createClusterImports } from '../images/import/imports.ts'
+import { createListPuller } from '../images/import/list-puller.ts'
 import { createKeptImages } from '../images/keep/keep.ts'
 import { LazyCopies } from '../images/lazy/lazy-copies.ts'
 import { NodePrefetch } from '../images/prefetch/prefetch.ts'
@@ -179,6 +180,7 @@ export async function startNode(
       registryClient,
       transfers: activity.transfers,
       importedDigest: (name) => clusterImports.reconciler.buildOf(name)?.digest,
+      peerPuller: () => createListPuller(settings.current().config),
       emit: (event) => activity.events.add(event),
       limitDownloads: (rate) => mirror.limitDownloads(rate),
       serverCa: server?.serverCa,

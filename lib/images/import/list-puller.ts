@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { MirrorAccess } from '../../base/config/hosts/registry-hosts.ts'
+import { mirrorAccess } from '../../base/config/hosts/configure.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { imageLabels } from '../../base/core/image-labels.ts'
@@ -17,7 +17,9 @@ import { runJob } from './run-job.ts'
  * A puller for stores without CRI. It imports a one-line reference list, so it can fetch only from peers. It pins
  * nothing, because no kubelet collects images from such a store.
  */
-export function createListPuller({ store, dataDir }: NodeConfig, mirror: MirrorAccess): ImagePuller {
+export function createListPuller(config: NodeConfig): ImagePuller {
+  const { store, dataDir } = config
+  const mirror = mirrorAccess(config)
   // The labels of an import would pin the image and claim that it came from an archive.
   const labels = { [imageLabels.managed]: 'managed' }
 

@@ -4,6 +4,7 @@ import { parseJson } from '../../base/archive/documents.ts'
 import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
+import type { Digest } from '../../base/core/digest.ts'
 import type { KeptImage, UseReport } from '../../base/core/kept-image.ts'
 import { keptName, manifestOf } from '../../base/core/kept-image.ts'
 import type { RequestReport } from '../../base/core/lookup.ts'
@@ -15,7 +16,7 @@ import { withoutKept } from '../../base/core/store-view.ts'
 import { Poll } from '../../base/system/poll.ts'
 import { every } from '../../base/system/ticker.ts'
 import type { NetworkObserver, PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import type { NodePrefetch } from '../prefetch/prefetch.ts'
+import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
 import { keepStore } from './keep-store.ts'
 import { Losses, lossesFile } from './losses.ts'
@@ -50,7 +51,10 @@ export interface KeptImagesOptions {
   readonly role: 'server' | 'agent' | undefined
   readonly listPods?: ListPods | undefined
   readonly registryClient: RegistryClient
-  readonly prefetch: Pick<NodePrefetch, 'diskForCopies' | 'isBringing'>
+  readonly prefetch: {
+    diskForCopies(): Promise<DiskUsage | undefined>
+    isBringing(registry: string, digests: readonly Digest[]): boolean
+  }
   readonly clock: Clock
   readonly metrics: Metrics
   readonly log: Logger

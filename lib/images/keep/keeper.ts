@@ -16,7 +16,7 @@ import { type DiskUsage, diskLimits, spareBytes } from '../copies/plan/disk-spac
 import type { LocalImages } from './plan/local-images.ts'
 import type { MaskFacts } from './plan/masks.ts'
 import type { KeepResponse } from './plan/placement.ts'
-import { type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
+import { budgetsOf, type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
 import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
 import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
 import { KeepRefusals } from './refusals.ts'
@@ -341,16 +341,8 @@ export class Keeper {
     return this.#options.local.isUseKnown && this.#standings.size > 0 && this.#planner.cluster() !== undefined
   }
 
-  /** @param unknownBytes stands in for a budget that is unset, or is a share of a disk that the node cannot measure */
   #budgetBytes(unknownBytes: number): Space['budgetBytes'] {
-    const { used, rules } = this.#options.policy()
-    const budget = used?.budget ?? { bytes: unknownBytes }
-    const diskBytes = this.#disk?.sizeBytes
-    const shareOf = (percent: number) => (diskBytes ? Math.floor((diskBytes * percent) / 100) : unknownBytes)
-    return {
-      use: 'bytes' in budget ? budget.bytes : shareOf(budget.percent),
-      rule: rules?.budgetBytes ?? unknownBytes,
-    }
+    return budgetsOf(this.#options.policy(), this.#disk?.sizeBytes, unknownBytes)
   }
 
   #space(): Space {

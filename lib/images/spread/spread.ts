@@ -1,7 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import { type ImagePart, imageParts } from '../../base/archive/image-parts.ts'
-import { mirrorAccess } from '../../base/config/hosts/configure.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { type CatalogService, isMirrored } from '../../base/core/cluster.ts'
@@ -21,7 +20,6 @@ import type { NewEvent } from '../../mirror/activity/event-log.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { diskSpaceOf } from '../copies/disk-watch.ts'
-import { createListPuller } from '../import/list-puller.ts'
 import { createSpreadService, type SpreadService } from './service.ts'
 import type { SpreadUpstream } from './upstream.ts'
 import type { Measured } from './worker.ts'
@@ -37,6 +35,8 @@ export interface NodeSpreadOptions {
   readonly registryClient: Pick<RegistryClient, 'requestManifest'>
   /** The digest to which an import points a name on this node. */
   readonly importedDigest: (name: string) => Digest | undefined
+  /** Writes images from peers to the store, without CRI. */
+  readonly peerPuller: () => ImagePuller
   readonly emit: (event: NewEvent) => void
   /** Applies an additional download rate limit, or removes it if undefined. */
   readonly limitDownloads: (bytesPerSecond: number | undefined) => void
@@ -71,7 +71,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
     upstream: createSpreadUpstream(options),
     importedDigest: options.importedDigest,
     limit: options.limitDownloads,
-    puller: () => openPuller(settings.current()),
+    puller: () => openPuller(settings.current(), options.peerPuller()),
     requestedRoot(reference, sinceMs) {
       const asked = transfers.recent((report) => {
         const request = report.fromPeer ? undefined : contentRequestOf(report)
@@ -169,8 +169,7 @@ function privateImages({ config }: NodeSettings): (reference: Reference) => bool
 }
 
 /** Pulls through CRI if it is available. Otherwise Starling writes to the store itself. */
-async function openPuller({ config }: NodeSettings): Promise<ImagePuller> {
-  const own = createListPuller(config, mirrorAccess(config))
+async function openPuller({ config }: NodeSettings, own: ImagePuller): Promise<ImagePuller> {
   if (config.store.type === 'containerd') {
     const { openCriPuller } = await import('../../adapters/stores/containerd/puller.ts')
     const puller = await openCriPuller(config.store, { platform: hostPlatform(), hostDir: config.certsDir })

@@ -39,6 +39,16 @@ export function expiryOf(used: KeepUsedConfig, lastUsedMs: number): number {
   return Math.ceil(lastUsedMs + used.periodMs + 2 * resolutionMs({ used }))
 }
 
+/** @param unknownBytes stands in for a budget that is unset, or is a share of a disk that the node cannot measure */
+export function budgetsOf({ used, rules }: KeepPolicy, diskBytes: number | undefined, unknownBytes: number) {
+  const budget = used?.budget ?? { bytes: unknownBytes }
+  const shareOf = (percent: number) => (diskBytes ? Math.floor((diskBytes * percent) / 100) : unknownBytes)
+  return {
+    use: 'bytes' in budget ? budget.bytes : shareOf(budget.percent),
+    rule: rules?.budgetBytes ?? unknownBytes,
+  }
+}
+
 export function ruleFor({ rules }: KeepPolicy, name: Pick<KeptImage, 'registry' | 'repository'>) {
   return rules?.rules.find(({ images }) => isUnderPrefix([images], name.registry, name.repository))
 }
