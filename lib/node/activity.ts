@@ -1,9 +1,9 @@
 import type { UpstreamReach } from '../adapters/upstream/upstream-reach.ts'
+import { isMiss } from '../base/core/lookup.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
 import { every } from '../base/system/ticker.ts'
 import type { ImportRequests } from '../images/import/cluster/import-requests.ts'
 import { summarizeProblems } from '../mirror/activity/cluster-health.ts'
-import { isMiss } from '../mirror/activity/content-request.ts'
 import { EventLog } from '../mirror/activity/event-log.ts'
 import { ImageEvents } from '../mirror/activity/image-events.ts'
 import type { HealthReport } from '../mirror/activity/load.ts'
@@ -64,8 +64,7 @@ export function createActivity(options: ActivityOptions): Activity {
       if (kind === 'uploaded') rate.add(bytes)
     },
     (report) =>
-      options.importRequests?.has(report) === true ||
-      report.path.startsWith(`/v2/${installCheckRepository}/`),
+      options.importRequests?.has(report) === true || report.content?.repository === installCheckRepository,
   )
   const persistence = persistTraffic(history, dataDir, log)
   const ownLoad = (withHealth: boolean) => ({

@@ -402,7 +402,10 @@ export type RequestSource = 'local' | 'peer' | 'memory' | 'none' | 'redirect'
 /** One request to the registry API, for the log, the metrics and `starling status`. */
 export interface RequestReport {
   readonly method: string
+  /** For the log. A long path is truncated. */
   readonly path: string
+  /** Absent for other requests, such as listings, chunk maps and malformed ones. */
+  readonly content?: ContentRequest | undefined
   readonly registry: string | undefined
   readonly status: number
   readonly source: RequestSource
@@ -431,6 +434,19 @@ export interface RequestReport {
   readonly sizeBytes?: number
   /** The key under which the request's progress was reported, if it was. */
   readonly running?: string
+}
+
+/** The manifest or blob that a request names. */
+export interface ContentRequest {
+  readonly repository: string
+  readonly kind: 'manifests' | 'blobs'
+  /** Tag or digest. */
+  readonly target: string
+}
+
+/** Whether a local client had to fall back to the registry. A peer tries another holder instead. */
+export function isMiss({ fromPeer, status }: Pick<RequestReport, 'fromPeer' | 'status'>): boolean {
+  return !fromPeer && status >= 400
 }
 
 export interface PeerShare {

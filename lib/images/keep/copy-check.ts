@@ -6,7 +6,6 @@ import type { RequestReport } from '../../base/core/lookup.ts'
 import { parseManifest } from '../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 import { storeContent } from '../copies/store-content.ts'
 import type { LocalImages } from './plan/local-images.ts'
 
@@ -45,9 +44,9 @@ export class CopyCheck {
   }
 
   /** Call for each finished request. Returns whether it belongs to the start of a local pull. */
-  requested(report: Pick<RequestReport, 'path' | 'fromPeer'>): boolean {
+  requested(report: Pick<RequestReport, 'content' | 'fromPeer'>): boolean {
     const { local, clock } = this.#options
-    const request = report.fromPeer || this.#isStopped ? undefined : contentRequestOf(report)
+    const request = report.fromPeer || this.#isStopped ? undefined : report.content
     const copies = request?.kind === 'manifests' ? local.copies() : []
     if (request === undefined || copies.length === 0) return false
     const { repository, target } = request

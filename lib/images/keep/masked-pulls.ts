@@ -3,7 +3,6 @@ import { type KeptImage, keptName, manifestOf } from '../../base/core/kept-image
 import type { RequestReport } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 import type { LocalImages } from './plan/local-images.ts'
 
 const maxPulls = 64
@@ -22,8 +21,8 @@ export class MaskedPulls {
   }
 
   /** Call for each running and finished request of a pull. */
-  requested(report: Pick<RequestReport, 'path' | 'fromPeer' | 'status'>): void {
-    const target = report.fromPeer || report.status >= 400 ? undefined : contentRequestOf(report)?.target
+  requested(report: Pick<RequestReport, 'content' | 'fromPeer' | 'status'>): void {
+    const target = report.fromPeer || report.status >= 400 ? undefined : report.content?.target
     if (target === undefined || !isDigest(target) || this.#local.blob(target) === undefined) return
     for (const copy of this.#local.copiesWith(target)) {
       const isStart = target === manifestOf(copy) && report.status === 200 && copy.masks !== undefined

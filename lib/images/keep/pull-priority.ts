@@ -2,7 +2,6 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { RequestReport } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 import { backgroundRequestId } from '../copies/background.ts'
 
 /** A pull counts as running for this long after its last sign. That covers the interval of a peer's requests. */
@@ -30,7 +29,7 @@ export class PullPriority {
 
   /** Call for each running and finished request. */
   requested(report: RequestReport): void {
-    const request = report.id === backgroundRequestId ? undefined : contentRequestOf(report)
+    const request = report.id === backgroundRequestId ? undefined : report.content
     if (request?.kind !== 'blobs') return
     const nowMs = this.#clock.monotonicMs()
     const placedMs = report.fromPeer ? this.#placed.peek(request.target) : undefined

@@ -12,7 +12,6 @@ import type { Clock, Logger, Metrics, Rng, Service } from '../../base/core/ports
 import { formatReference, parseReference, type Reference } from '../../base/core/reference.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { StateFile } from '../../base/system/state-file.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { diskSpaceOf } from '../copies/disk-watch.ts'
 import { download } from '../copies/download.ts'
@@ -91,7 +90,7 @@ export class LazyCopies implements Service {
     const { lazy, source, registry } = report
     if (lazy !== true || source !== 'peer' || registry === undefined) return
     const { transfer, store } = this.#options.config()
-    const { repository = '', target: digest = '' } = contentRequestOf(report) ?? {}
+    const { repository = '', target: digest = '' } = report.content ?? {}
     if (transfer?.lazyPulls !== true || store.type !== 'containerd' || !isDigest(digest)) return
     this.#readMs = this.#options.clock.monotonicMs()
     this.#add({ registry, repository, tag: undefined, digest })

@@ -15,7 +15,6 @@ import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Subscribable } from '../../base/core/ports.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { byDigest } from '../../mirror/access/verdict.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { openBackgroundReader } from '../copies/background.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
@@ -121,7 +120,7 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
     service,
     follow,
     requested(report) {
-      if (report.fromPeer || report.lazy || contentRequestOf(report)?.kind !== 'blobs') return
+      if (report.fromPeer || report.lazy || report.content?.kind !== 'blobs') return
       pulledMs = clock.monotonicMs()
       service.prefetcher.pullStarted()
     },

@@ -15,7 +15,6 @@ import type { ImagePuller } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { readAuthority } from '../../cluster/trust/authority.ts'
 import { isListedPrivate } from '../../mirror/access/rules/image-access.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 import type { NewEvent } from '../../mirror/activity/event-log.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -74,7 +73,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
     puller: () => openPuller(settings.current(), options.peerPuller()),
     requestedRoot(reference, sinceMs) {
       const asked = transfers.recent((report) => {
-        const request = report.fromPeer ? undefined : contentRequestOf(report)
+        const request = report.fromPeer ? undefined : report.content
         return (
           request?.kind === 'manifests' &&
           request.repository === reference.repository &&

@@ -1,10 +1,9 @@
 import { evictOldest } from '../../base/core/bounded.ts'
-import type { RequestReport } from '../../base/core/lookup.ts'
+import { type ContentRequest, isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { isRoutineMiss } from '../../base/core/request-reason.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { formatSize } from '../../base/core/units.ts'
-import { type ContentRequest, contentRequestOf, isMiss } from './content-request.ts'
 import type { NewEvent } from './event-log.ts'
 
 /** A pull is considered finished after this long without a request for its repository. */
@@ -47,7 +46,7 @@ export class PullEvents {
   }
 
   ended(report: RequestReport): void {
-    const content = report.fromPeer ? undefined : contentRequestOf(report)
+    const content = report.fromPeer ? undefined : report.content
     if (content === undefined) return
     const { target } = content
     const pull = this.#known(report) ?? this.#pullOf(report, content)
@@ -66,7 +65,7 @@ export class PullEvents {
 
   answering(requests: readonly RequestReport[]): void {
     for (const report of requests) {
-      const content = report.fromPeer ? undefined : contentRequestOf(report)
+      const content = report.fromPeer ? undefined : report.content
       if (content === undefined) continue
       const pull = this.#known(report) ?? this.#pullOf(report, content)
       if (report.running !== undefined) this.#running.set(report.running, pull)

@@ -1,9 +1,8 @@
 import { evictOldest } from '../../base/core/bounded.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
-import type { RequestReport } from '../../base/core/lookup.ts'
+import { type ContentRequest, isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { OfferFilter } from '../../base/core/reference.ts'
-import { type ContentRequest, contentRequestOf, isMiss } from './content-request.ts'
 
 const maxManifests = 128
 const maxBlobs = 512
@@ -39,7 +38,7 @@ export class PullRequests {
     const { registry, fromPeer, id, lazy, method, startedAtMs, peers } = report
     // Starling's own commands send an ID.
     if (registry === undefined || fromPeer || id !== undefined || lazy) return
-    const content = contentRequestOf(report)
+    const content = report.content
     if (content === undefined || (content.kind === 'blobs' && method !== 'GET')) return
     const { kind, repository, target } = content
     const requests = this.#requests[kind]

@@ -1,8 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import type { StoreBlob, StoreChange } from '../../base/core/content-store.ts'
-import type { RequestReport } from '../../base/core/lookup.ts'
+import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { contentRequestOf, isMiss } from './content-request.ts'
 
 /** A blob that reaches the store later than this after a request is not attributed to that request. */
 const pullMs = 3_600_000
@@ -30,7 +29,7 @@ export class PulledContent {
 
   requested(report: RequestReport): void {
     if (report.fromPeer || report.method !== 'GET') return
-    const target = contentRequestOf(report)?.target
+    const target = report.content?.target
     if (target?.startsWith('sha256:') !== true) return
     const { servedBytes, from } = this.#requested.get(target) ?? { servedBytes: 0, from: 'mirror' }
     if (isMiss(report)) this.#requested.set(target, { servedBytes, from: 'registry' })

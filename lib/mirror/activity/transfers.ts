@@ -3,9 +3,8 @@
 
 import type { TransfersView, TransferView } from '../../base/core/activity-view.ts'
 import type { StoreBlob, StoreImage } from '../../base/core/content-store.ts'
-import type { RequestReport } from '../../base/core/lookup.ts'
+import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import { parseStoredName } from '../../base/core/reference.ts'
-import { contentRequestOf, isMiss } from './content-request.ts'
 import { Ring } from './ring.ts'
 
 /** The limit applies per category, so that peer requests cannot evict the record of a miss. */
@@ -43,7 +42,7 @@ export class Transfers {
     const shownId = running === undefined ? undefined : this.#ids.get(running)
     if (running !== undefined) this.#ids.delete(running)
     // Rejected peer requests are routine: the peer just tries another holder.
-    if ((fromPeer && status >= 400) || contentRequestOf(report) === undefined) return
+    if ((fromPeer && status >= 400) || report.content === undefined) return
     const ring = fromPeer ? this.#uploaded : isMiss(report) ? this.#missed : this.#served
     const name = pulledName(report)
     const outcome: Kept['outcome'] =
@@ -73,14 +72,14 @@ export class Transfers {
   /** Fills in the sizes of missed blobs once they appear in the store. */
   stored(blobs: readonly StoreBlob[]): void {
     const waiting = this.#missed.values().filter(({ storedBytes }) => storedBytes === undefined)
-    const targets = Map.groupBy(waiting, ({ report }) => contentRequestOf(report)?.target ?? '')
+    const targets = Map.groupBy(waiting, ({ report }) => report.content?.target ?? '')
     for (const { digest, sizeBytes } of targets.size === 0 ? [] : blobs)
       for (const kept of targets.get(digest) ?? []) kept.storedBytes = sizeBytes
   }
 
   /** Replaces the list of running requests of one thread. */
   answering(thread: string, requests: readonly RequestReport[]): void {
-    const content = requests.filter((report) => contentRequestOf(report) !== undefined)
+    const content = requests.filter((report) => report.content !== undefined)
     const keys = new Set(content.map(({ running }) => running))
     for (const { running } of this.#running.get(thread) ?? []) {
       if (running !== undefined && !keys.has(running)) this.#ids.delete(running)
@@ -118,7 +117,7 @@ const newestFirst = (a: Kept, b: Kept) => endMs(b.report) - endMs(a.report) || b
 
 /** The image name in a manifest request of containerd. Starling's own commands send an ID, and may store nothing. */
 function pulledName(report: RequestReport): string | undefined {
-  const request = report.fromPeer || report.id !== undefined ? undefined : contentRequestOf(report)
+  const request = report.fromPeer || report.id !== undefined ? undefined : report.content
   if (request?.kind !== 'manifests' || report.registry === undefined) return undefined
   return `${report.registry}/${request.repository}${request.target.includes(':') ? '@' : ':'}${request.target}`
 }
@@ -130,7 +129,7 @@ function stateOf(report: RequestReport): TransferView['state'] {
 
 function transferView(id: number, state: TransferView['state'], report: RequestReport): TransferView {
   const { registry = null, source, peers, fromPeer, client = '', durationMs, reason, reasonCode } = report
-  const { repository = '', target = '' } = contentRequestOf(report) ?? {}
+  const { repository = '', target = '' } = report.content ?? {}
   const hasContent = report.status < 400
   return {
     id,

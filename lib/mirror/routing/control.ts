@@ -112,7 +112,10 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
 /** A response that ends early for one of these reasons shows no fault. The node that has lost a source logs that itself. */
 const routineEnds: readonly RequestReason[] = ['requeued', 'disconnected', 'not-local']
 
-function logRequest({ running: _, sizeBytes: __, ...report }: RequestReport, log: Logger): void {
+function logRequest(
+  { running: _, sizeBytes: __, content: ___, ...report }: RequestReport,
+  log: Logger,
+): void {
   const hasFailed = report.incomplete || report.status >= 500
   const level = hasFailed && !routineEnds.includes(report.reasonCode) ? 'warn' : 'info'
   log[level]({ ...report, durationMs: Math.round(report.durationMs * 10) / 10 }, 'request')

@@ -3,12 +3,11 @@ import type { AnonymousProbeResult } from '../../adapters/upstream/registry-clie
 import type { CatalogService, TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
-import type { RequestReport } from '../../base/core/lookup.ts'
+import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
-import { contentRequestOf, isMiss } from '../activity/content-request.ts'
 import type { MachineTags } from './machine-tags.ts'
 
 /** Limits how long these checks delay a pull. After it, peers resolve the tag, so a distant peer fails no pull. */
@@ -102,7 +101,7 @@ export class TagSource {
   }
 
   requested(report: RequestReport): void {
-    const request = report.fromPeer || this.#attempts.size === 0 ? undefined : contentRequestOf(report)
+    const request = report.fromPeer || this.#attempts.size === 0 ? undefined : report.content
     if (request === undefined || !isDigest(request.target)) return
     const { target, repository } = request
     // The outcome of a redirect is unknown until the blob is stored.

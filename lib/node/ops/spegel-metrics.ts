@@ -113,7 +113,7 @@ export function createSpegelMetrics(own: Metrics, registry: Registry, nowMs: () 
       size.observe(labels, report.bytes)
       // Content that was believed to be local but came from a peer also counts as a mirror request.
       const isMirrored = !report.fromPeer && (local === false || source === 'peer')
-      if (!isMirrored || !/^\/v2\/.+\/(?:manifests|blobs)\//.test(path)) return
+      if (!isMirrored || report.content === undefined) return
       const hit = status >= 200 && status < 400
       if (hit) lastSuccess.set(nowMs() / 1000)
       requests.inc({ registry: registryLabel(name), cache: hit ? 'hit' : 'miss' })

@@ -28,7 +28,7 @@ export function createTrafficMetrics(metrics: Metrics): TrafficMetrics {
         return
       }
       // Count only GETs, because clients may send a HEAD for the same content first.
-      if (report.method !== 'GET' || !/^\/(?:v2|last)\/.+\/(?:manifests|blobs)\//.test(report.path)) return
+      if (report.method !== 'GET' || report.content === undefined) return
       metrics.count('starling_pulled_total', { from: sourceLabels[sourceOf(report)] })
     },
     moved(kind, bytes) {

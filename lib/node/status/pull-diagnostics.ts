@@ -10,7 +10,6 @@ import type { Clock } from '../../base/core/ports.ts'
 import { parseStoredName } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { imageKey, StoreView } from '../../base/core/store-view.ts'
-import { contentRequestOf } from '../../mirror/activity/content-request.ts'
 
 /** A request or download that is older than this does not belong to a pull that ends now. */
 const maxPullMs = 3_600_000
@@ -64,7 +63,7 @@ export class PullDiagnostics {
   }
 
   requested(report: RequestReport): void {
-    const request = report.fromPeer ? undefined : contentRequestOf(report)
+    const request = report.fromPeer ? undefined : report.content
     if (request === undefined) return
     this.#requested.set(request.target, true).set(request.repository, true)
     // Only Starling's own commands send an ID.

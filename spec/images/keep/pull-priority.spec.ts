@@ -4,10 +4,11 @@ import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { backgroundRequestId } from '../../../lib/images/copies/background.ts'
 import { PullPriority } from '../../../lib/images/keep/pull-priority.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
+import { parsedReport } from '../../support/request-report.ts'
 
 const digest = fakeDigest('layer')
 const report = (fields: Partial<RequestReport>) =>
-  ({ path: `/v2/app/blobs/${digest}`, ...fields }) as RequestReport
+  parsedReport({ path: `/v2/app/blobs/${digest}`, ...fields })
 
 /** The seconds out of 100 in which a copy may download, if `event` occurs in each. */
 function runningSeconds(event: (priority: PullPriority) => void, isDownloading = false): number {

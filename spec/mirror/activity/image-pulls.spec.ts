@@ -10,6 +10,7 @@ import { decodeLoadMessage, encodeLoadMessage } from '../../../lib/mirror/activi
 import { PullRequests } from '../../../lib/mirror/activity/pull-requests.ts'
 import { fakeLoad } from '../../support/fake-health.ts'
 import { fc } from '../../support/fast-check.ts'
+import { parsedReport } from '../../support/request-report.ts'
 
 const id = (name: string) => `sha256:${hash('sha256', name)}` as Digest
 const documents = {
@@ -38,7 +39,7 @@ function node() {
       peers: [],
       startedAtMs: ++time.nowMs,
     }
-    requests.record({ ...report, ...more } as RequestReport, more.status === 200)
+    requests.record(parsedReport({ ...report, ...more }), more.status === 200)
   }
   const download = (name: string, reachedBytes: number) => {
     request(`blobs/${id(name)}`)

@@ -14,12 +14,13 @@ import { Transfers } from '../../../lib/mirror/activity/transfers.ts'
 import { WarningEvents } from '../../../lib/mirror/activity/warning-events.ts'
 import { recordingLog } from '../../node/ops/recording-log.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
+import { parsedReport } from '../../support/request-report.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const digest = fakeDigest('layer')
 
 function reportOf(changes: Partial<RequestReport> = {}): RequestReport {
-  return {
+  return parsedReport({
     method: 'GET',
     path: `/v2/team/app/blobs/${digest}?ns=registry.test`,
     registry: 'registry.test',
@@ -35,7 +36,7 @@ function reportOf(changes: Partial<RequestReport> = {}): RequestReport {
     fromPeer: false,
     client: 'node-1',
     ...changes,
-  }
+  })
 }
 
 /** A clock that the test sets. */

@@ -5,6 +5,7 @@ import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { TagSource } from '../../../lib/mirror/tags/tag-source.ts'
 import { fakeCatalog, fakeDigest, fakeMember } from '../../support/fake-cluster.ts'
+import { parsedReport } from '../../support/request-report.ts'
 
 const registry = 'registry.test'
 const [digest, layer] = [fakeDigest('manifest'), fakeDigest('layer')]
@@ -38,7 +39,7 @@ function setUp(result: AnonymousProbeResult | 'hangs', layerIs: 'held' | 'absent
     },
     request(target: Digest, report: Partial<RequestReport> = {}) {
       const path = `/v2/app/blobs/${target}?ns=${registry}`
-      tags.requested({ path, registry, status: 404, fromPeer: false, ...report } as RequestReport)
+      tags.requested(parsedReport({ path, registry, status: 404, fromPeer: false, ...report }))
     },
   }
 }

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { createMetrics } from '../../../lib/node/ops/metrics.ts'
+import { parsedReport } from '../../support/request-report.ts'
 
-const report: RequestReport = {
+const report = parsedReport({
   method: 'GET',
-  path: '/v2/library/alpine/blobs/sha256:ab?ns=docker.io',
+  path: `/v2/library/alpine/blobs/sha256:${'ab'.repeat(32)}?ns=docker.io`,
   registry: 'docker.io',
   status: 200,
   source: 'peer',
@@ -19,7 +19,7 @@ const report: RequestReport = {
   fromPeer: false,
   local: false,
   client: 'containerd',
-}
+})
 
 async function linesOf(use: (node: ReturnType<typeof createMetrics>) => void): Promise<string[]> {
   const node = createMetrics({ strict: true, spegel: () => 1_700_000_000_500 })
@@ -44,6 +44,7 @@ describe('Spegel-compatible metrics', () => {
       spegel?.requested({
         ...report,
         path: '/v2/',
+        content: undefined,
         registry: undefined,
         local: undefined,
         source: 'memory',

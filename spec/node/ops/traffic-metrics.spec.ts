@@ -2,11 +2,12 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { createMetrics } from '../../../lib/node/ops/metrics.ts'
+import { parsedReport } from '../../support/request-report.ts'
 
 const blob = `/v2/team/app/blobs/sha256:${'a'.repeat(64)}`
 
 const report = (changes: Partial<RequestReport>) =>
-  ({
+  parsedReport({
     method: 'GET',
     path: blob,
     status: 200,
@@ -15,7 +16,7 @@ const report = (changes: Partial<RequestReport>) =>
     durationMs: 500,
     fromPeer: false,
     ...changes,
-  }) as RequestReport
+  })
 
 it('counts pulls by source, and uploads by bytes and duration', async () => {
   const { requested, moved, text } = createMetrics({ strict: true })

@@ -6,6 +6,7 @@ import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { PullDiagnostics } from '../../../lib/node/status/pull-diagnostics.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
+import { parsedReport } from '../../support/request-report.ts'
 
 /** The store changes and requests of one pull, as separate steps. */
 function setUp({ isListed = true } = {}) {
@@ -39,7 +40,7 @@ function setUp({ isListed = true } = {}) {
       named,
       request(changes: Partial<RequestReport> = {}) {
         const path = `/v2/${repository}/blobs/${layer.digest}`
-        results.requested({ method: 'GET', path, registry, fromPeer: false, ...changes } as RequestReport)
+        results.requested(parsedReport({ method: 'GET', path, registry, fromPeer: false, ...changes }))
         return this
       },
       begin() {

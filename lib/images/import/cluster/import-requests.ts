@@ -1,7 +1,6 @@
 import { isBuild, maxImports, sourceOf } from '../../../base/archive/import-entries.ts'
 import { evictOldest } from '../../../base/core/bounded.ts'
 import type { RequestReport } from '../../../base/core/lookup.ts'
-import { contentRequestOf } from '../../../mirror/activity/content-request.ts'
 import type { ImportReconciler } from './reconciler.ts'
 
 type Imports = Pick<ImportReconciler, 'buildOf' | 'entries' | 'storing'>
@@ -19,7 +18,7 @@ export class ImportRequests {
   /** Call it for every request, because it also notes the start of each pull. */
   has(report: RequestReport): boolean {
     const imports = this.#imports
-    const request = report.fromPeer || imports.entries().length === 0 ? undefined : contentRequestOf(report)
+    const request = report.fromPeer || imports.entries().length === 0 ? undefined : report.content
     if (request === undefined) return false
     const { repository, kind, target } = request
     const name = `${report.registry}/${repository}`

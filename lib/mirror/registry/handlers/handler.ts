@@ -1,13 +1,19 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { threadId } from 'node:worker_threads'
 import { describeError } from '../../../base/core/errors.ts'
-import type { RequestReport } from '../../../base/core/lookup.ts'
+import type { ContentRequest, RequestReport } from '../../../base/core/lookup.ts'
 import { mirrorOnlyHeader } from '../../../base/core/mirror-header.ts'
 import type { Logger } from '../../../base/core/ports.ts'
 import type { ClientVerdict } from '../../../cluster/trust/client-check.ts'
 import { ClientResponse } from '../http/client-response.ts'
 import { askAgain, type OciFailure } from '../http/oci-error.ts'
-import { hopHeader, parseRequest, type RegistryRequest, requestIdOf } from '../http/request.ts'
+import {
+  hopHeader,
+  parseRequest,
+  type RegistryRequest,
+  requestedContent,
+  requestIdOf,
+} from '../http/request.ts'
 import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { formatUploadLoad, uploadLoadHeader } from '../transfer/plan/upload-load.ts'
 import { abortReason, Exchange, sendFailure, unavailable } from './exchange.ts'
@@ -37,6 +43,7 @@ interface ReceivedRequest {
   readonly startedMs: number
   readonly out: ClientResponse
   readonly exchange: Exchange | undefined
+  readonly content: ContentRequest | undefined
   readonly refusal: OciFailure | undefined
 }
 
@@ -84,7 +91,8 @@ export class RegistryHandler {
     let refusal: OciFailure | undefined
     if (!client.ok) refusal = refusedClient(client.reason)
     else if ('failure' in parsed) refusal = parsed.failure
-    this.#reportAtEnd({ request, response, client, startedMs, out, exchange, refusal })
+    const content = 'value' in parsed ? requestedContent(parsed.value) : undefined
+    this.#reportAtEnd({ request, response, client, startedMs, out, exchange, content, refusal })
     if (refusal !== undefined || exchange === undefined) {
       sendFailure(out, refusal ?? refusedClient(''), request.method === 'HEAD')
       return
@@ -101,12 +109,13 @@ export class RegistryHandler {
 
   /** Tracks the request until its response closes, and then reports it. */
   #reportAtEnd(received: ReceivedRequest): void {
-    const { request, response, client, startedMs, out, exchange, refusal } = received
+    const { request, response, client, startedMs, out, exchange, content, refusal } = received
     const id = requestIdOf(request.headers)
     const startedAtMs = Date.now()
     const report = (): RequestReport => ({
       method: (request.method ?? '').slice(0, 20),
       path: (request.url ?? '').slice(0, maxReportedPathLength),
+      content,
       registry: exchange?.registry,
       status: out.status,
       source: exchange?.source ?? 'none',

@@ -3,7 +3,7 @@ import { isIP } from 'node:net'
 import { lastPath } from '../../../base/config/hosts/fresh-tags.ts'
 import { listedLayerParameter, unfinishedParameter } from '../../../base/core/candidate.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
-import type { MirrorEntry } from '../../../base/core/lookup.ts'
+import type { ContentRequest, MirrorEntry } from '../../../base/core/lookup.ts'
 import { secondEntryHeader, secondEntryPath } from '../../../base/core/mirror-header.ts'
 import { formatEndpoint, parseHostPort } from '../../../base/core/peer.ts'
 import { type Platform, parsePlatform } from '../../../base/core/platform.ts'
@@ -148,6 +148,15 @@ export function parseRequest(
       ...(platform === undefined || platform === 'all' ? {} : { platform }),
     },
   }
+}
+
+/** The content under which observers record a request. */
+export function requestedContent({ route, entry }: RegistryRequest): ContentRequest | undefined {
+  if (route.kind !== 'manifest' && route.kind !== 'blob') return undefined
+  // The first entry of hosts.toml has already reported the miss of a digest.
+  if (entry === 'second' && 'digest' in route) return undefined
+  const kind = route.kind === 'blob' ? 'blobs' : 'manifests'
+  return { repository: route.name, kind, target: 'tag' in route ? route.tag : route.digest }
 }
 
 /** Accepts only an IP address with a port, so that a redirect never names a host. */
