@@ -63,7 +63,7 @@ jobs:
       fail-fast: false
       matrix:
         part:
-          - registry/transfer/generated/mixes
+          - mirror/registry/transfer/generated/mixes
           - sim/busy-node
           - sim/detection
           - sim/first-rollout

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { it } from 'node:test'
 import { benchmarkChart, chartFile } from '../../scripts/benchmark-chart.ts'
 import { projectDir } from '../support/project.ts'
+import { findSpecs, nameOf } from '../support/test-run/spec-names.ts'
 import { sectionsWithoutClaims, securityClaims } from './security-claims.ts'
 
 const read = (page: string) => readFileSync(join(projectDir, page), 'utf8')
@@ -52,9 +53,10 @@ it('every section of the security page is linked to the tests that enforce it', 
     Object.keys(securityClaims),
     anchorsOf('docs/security.md').filter((anchor) => !sectionsWithoutClaims.includes(anchor)),
   )
+  const names = findSpecs().map(nameOf)
   const specs = Object.values(securityClaims).flatMap((claims) => Object.values(claims).flat())
   assert.deepEqual(
-    specs.filter((name) => !exists(`spec/${name}.spec.ts`)),
+    specs.filter((name) => !names.includes(name)),
     [],
   )
 })

@@ -1,4 +1,4 @@
-/** The specs that enforce each claim of docs/security.md, by section. `integration/gates` is `spec/integration/gates.spec.ts`. */
+/** The specs that enforce each claim of docs/security.md, by section. Each is named by its path in spec/, without suffixes. */
 export const securityClaims: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   'private-images': {
     'The registry authorizes each pull, and layers come from peers': ['integration/private-images'],

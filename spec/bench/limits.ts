@@ -16,12 +16,12 @@ import { tempFolder } from '../support/temp-folder.ts'
 import { readSource } from '../support/test-run/dependencies.ts'
 import { installMissingPackages, packagesOf } from '../support/test-run/packages.ts'
 import { runFile } from '../support/test-run/run-file.ts'
+import { nameOf } from '../support/test-run/spec-names.ts'
 import { describeFailures } from '../support/test-run/summary.ts'
 import type { Benchmark, Table } from './benchmark.ts'
 
 const fileTimeoutMs = 45 * 60_000
 
-const partOf = (file: string) => file.slice('spec/'.length, file.indexOf('.'))
 const mentions = (file: string, pattern: RegExp) => pattern.test(readSource(file) ?? '')
 const isSimulation = (file: string) => mentions(file, /\b(?:consecutiveSeeds|runCount)\(/)
 /** The other simulations only repeat their assertions more often. */
@@ -30,7 +30,7 @@ const measuringSpecs = globSync('spec/**/*.{spec,limits}.ts', { cwd: projectDir 
   .filter((file) => recordsMeasurements(file) || isSimulation(file))
   .sort()
 /** These parts use virtual time, and run every night. */
-export const simulatedParts = measuringSpecs.filter(isSimulation).map(partOf)
+export const simulatedParts = measuringSpecs.filter(isSimulation).map(nameOf)
 
 const rounded = (value: number) => Number(value.toPrecision(4))
 
@@ -69,7 +69,7 @@ async function measureSpec(file: string): Promise<Table> {
   const result = await runFile(file, fileTimeoutMs, { env: { [measurementsVariable]: path } })
   const lines = (await readFile(path, 'utf8')).split('\n').filter((line) => line !== '')
   const measurements = lines.map((line) => JSON.parse(line) as Measurement)
-  const table = tableOf(partOf(file), measurements)
+  const table = tableOf(nameOf(file), measurements)
   const misses = [
     ...table.misses,
     ...result.results
@@ -84,9 +84,9 @@ async function measureSpec(file: string): Promise<Table> {
 export const limits: Benchmark = {
   name: 'limits',
   title: 'Limits on real time, copies and memory; fails on a new or grown miss',
-  parts: [...new Set(measuringSpecs.map(partOf))],
+  parts: [...new Set(measuringSpecs.map(nameOf))],
   async run(log, { parts }) {
-    const files = measuringSpecs.filter((file) => parts?.includes(partOf(file)) ?? true)
+    const files = measuringSpecs.filter((file) => parts?.includes(nameOf(file)) ?? true)
     await installMissingPackages(packagesOf(files), log)
     if (!files.every(isSimulation)) process.env[builtVariable] = await builtBin()
     const tables: Table[] = []

@@ -1,3 +1,5 @@
+// Runs alone: a fast holder that is starved of CPU is not clearly faster than a slow one.
+
 import assert from 'node:assert/strict'
 import { appendFile, truncate } from 'node:fs/promises'
 import { after, afterEach, before, describe, it } from 'node:test'

@@ -1,3 +1,5 @@
+// Runs alone: if other files starve the holder, a trial can move the pull to the registry before the test kills that holder.
+
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { TransfersView } from '../../lib/base/core/activity-view.ts'

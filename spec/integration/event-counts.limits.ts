@@ -85,7 +85,7 @@ function countEvents(options: Parameters<typeof startLab>[0]): void {
   }
 
   // A leader that waits for a core can lose followers, which then claim each layer. Single rollouts therefore vary,
-  // and spec/sim/slow-nodes.spec.ts checks each one for requeues in virtual time.
+  // and the spec sim/slow-nodes checks each one for requeues in virtual time.
   it(`are few in the median of ${rollouts} rollouts of small layers`, async () => {
     const results: Counts[] = []
     for (let round = 0; round < rollouts; round++) results.push(await pull(`rollout-${round}`, [], lab.nodes))

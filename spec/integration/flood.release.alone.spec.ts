@@ -1,3 +1,5 @@
+// Runs alone: a node that is starved of CPU during the flood would be suspected.
+
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'

@@ -1,3 +1,5 @@
+// Runs alone: the load of other files changes which holder serves a piece.
+
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/base/core/digest.ts'

@@ -187,7 +187,7 @@ describe('an outage drill after the installation of the README', {
     await started('shop', 'api')
     await runIdleWorkloads()
     await isPredicted()
-    // The kubelet's own collection, which kubernetes-keep.spec.ts waits for, removes an unused image with all its names.
+    // The kubelet's own collection, which the spec kubernetes-keep waits for, removes an unused image with all its names.
     for (const node of cluster.machines) {
       const unused = (await ctr(node, 'images', 'ls'))
         .split('\n')

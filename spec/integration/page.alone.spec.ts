@@ -1,3 +1,5 @@
+// Runs alone: Chromium aborts requests with ERR_NETWORK_CHANGED when another file adds or removes a network interface.
+
 import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'

@@ -1,3 +1,5 @@
+// Runs alone: it measures fairness and event loop delay, which the load of other files changes.
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'

@@ -3,5 +3,5 @@
 import { suiteSettings } from '../support/installed.ts'
 
 suiteSettings.resolveTags = true
-await import('../integration/private-credentials.spec.ts')
+await import('../integration/private-credentials.long.spec.ts')
 await import('../integration/embedded-mirror.spec.ts')

@@ -4,4 +4,4 @@ import { addedSettings, installedSettings } from '../support/installed.ts'
 
 Object.assign(addedSettings, installedSettings)
 await import('../integration/airgap-containerd.spec.ts')
-await import('../integration/cluster-import.spec.ts')
+await import('../integration/cluster-import.long.spec.ts')

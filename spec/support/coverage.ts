@@ -6,12 +6,12 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { projectDir } from './project.ts'
-import { findSpecs, isPreRelease, startsNodes } from './test-run/groups.ts'
 import { userEnv } from './test-run/run-file.ts'
+import { findSpecs, startsNodes, tierOf } from './test-run/spec-names.ts'
 
 const words = process.argv.slice(2)
-const files = findSpecs('all')
-  .filter((file) => !isPreRelease(file))
+const files = findSpecs()
+  .filter((file) => tierOf(file) !== 'release')
   .filter((file) => (words.length === 0 ? !startsNodes(file) : words.some((word) => file.includes(word))))
 if (files.length === 0) {
   process.stderr.write(`no spec file has ${words.join(' or ')} in its path\n`)

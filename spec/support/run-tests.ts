@@ -12,20 +12,12 @@ import { builtVariable } from './starling-program.ts'
 import { forbidFetching } from './test-cache.ts'
 import { changedSince, specsOf, splitAffected } from './test-run/changed.ts'
 import { readSource } from './test-run/dependencies.ts'
-import {
-  findSpecs,
-  folderOf,
-  groupsOf,
-  hasRepetitions,
-  isPreRelease,
-  nodeFlagsOf,
-  startsNodes,
-  type TestGroup,
-} from './test-run/groups.ts'
+import { groupsOf, hasRepetitions, nodeFlagsOf, type TestGroup } from './test-run/groups.ts'
 import { type RunnerOptions, readOptions } from './test-run/options.ts'
 import { installMissingPackages, packagesOf } from './test-run/packages.ts'
 import { type FileResult, type NameFilter, runFile } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
+import { findSpecs, folderOf, startsNodes, tierOf } from './test-run/spec-names.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
 
 /** One `FileResult` per line, with the duration of each test. `--rest` continues the file of the quick run. */
@@ -101,19 +93,20 @@ function select({ words, all, rest, release = false, changed: revision }: Runner
   specs: readonly string[]
   deferred: readonly string[]
 } {
-  const selection = rest ? 'rest' : all || release || words.length > 0 ? 'all' : 'quick'
+  const selection = rest || all || release || words.length > 0 ? 'all' : 'quick'
   const isNamed = (file: string) => words.length === 0 || words.some((word) => file.includes(word))
   const isOfRun = (file: string) =>
     release
-      ? isPreRelease(file) || hasRepetitions(file)
-      : !isPreRelease(file) || (words.length > 0 && folderOf(file) !== 'pre-release')
-  const specs = findSpecs(selection).filter(isNamed).filter(isOfRun)
+      ? tierOf(file) === 'release' || hasRepetitions(file)
+      : tierOf(file) !== 'release' || (words.length > 0 && folderOf(file) !== 'pre-release')
+  const named = findSpecs().filter((file) => isNamed(file) && !(rest && tierOf(file) === 'quick'))
+  const specs = named.filter((file) => isOfRun(file) && (selection === 'all' || tierOf(file) === 'quick'))
   const unknown = words.find((word) => !specs.some((file) => file.includes(word)))
   if (unknown !== undefined)
     fail(`no selected spec file has ${unknown} in its path; spec/pre-release needs --release`)
   if (revision === undefined) return { specs, deferred: [] }
   const changed = changedFiles(revision)
-  const affected = specsOf(changed, findSpecs(rest ? 'rest' : 'all').filter(isNamed), readSource)
+  const affected = specsOf(changed, named, readSource)
   print(`${changed.length} files changed, which affects ${affected.length} spec files`)
   const { complete, deferred } = splitAffected(affected.filter(isOfRun), changed, selection)
   return { specs: complete, deferred: [...deferred, ...affected.filter((file) => !isOfRun(file))] }

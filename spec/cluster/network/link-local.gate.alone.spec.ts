@@ -1,3 +1,5 @@
+// Runs alone: it adds an address to the host, for which a node of another file would renew its certificate.
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'

@@ -109,7 +109,7 @@ export function publicTagTests(getCluster: () => KubeCluster): void {
     assert.equal(await buildOn(second, image), digest)
 
     await refusePod(cluster, 'no-secret', { image: missing, on: second })
-    // The event names the model's embedded mirror, which does not listen. kubernetes-outage.spec.ts checks events without it.
+    // The event names the model's embedded mirror, which does not listen. The spec kubernetes-outage checks events without it.
     assert.ok((await problemsOn(second)).includes('PULL_FAILING'))
     await undo.disposeAsync()
     await push('team/later', '1', 'later build')

@@ -1,3 +1,5 @@
+// Runs alone: it adds an address to the host, for which a node of another file would renew its certificate.
+
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'

@@ -40,7 +40,7 @@ describe('the specs affected by a change', () => {
     const complete = [
       'spec/a.spec.ts',
       'spec/integration/read-ahead.spec.ts',
-      'spec/cluster/network/bus.spec.ts',
+      'spec/cluster/network/bus.gate.spec.ts',
     ]
     const deferred = ['spec/integration/flood.spec.ts', 'spec/integration/spread.spec.ts']
     assert.deepEqual(splitAffected([...complete, ...deferred], changed, 'quick'), { complete, deferred })

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { basename, dirname } from 'node:path/posix'
 import { projectDir } from '../project.ts'
 import { dependencyReader, type ReadText } from './dependencies.ts'
-import { folderOf, isQuick, type Selection, startsNodes } from './groups.ts'
+import { folderOf, nameOf, startsNodes, tierOf } from './spec-names.ts'
 
 /** A change to one of these files can affect every spec. */
 const basics: ReadonlySet<string> = new Set(['package.json', 'package-lock.json', 'tsconfig.json'])
@@ -38,10 +38,16 @@ export function specsOf(changed: readonly string[], specs: readonly string[], re
  * Splits the affected specs into those that run completely, and those whose slow tests are deferred. A changed spec always runs, and so
  * does the spec of a changed source.
  */
-export function splitAffected(affected: readonly string[], changed: readonly string[], selection: Selection) {
-  const own = new Set(changed.map((path) => path.replace(/^lib\/(.*)\.ts$/, 'spec/$1.spec.ts')))
+export function splitAffected(
+  affected: readonly string[],
+  changed: readonly string[],
+  selection: 'quick' | 'all',
+) {
+  const own = new Set(changed.map((path) => path.replace(/^lib\/(.*)\.ts$/, '$1')))
   const { complete = [], deferred = [] } = Object.groupBy(affected, (spec) =>
-    selection !== 'quick' || own.has(spec) || isQuick(spec) ? 'complete' : 'deferred',
+    selection === 'all' || own.has(spec) || own.has(nameOf(spec)) || tierOf(spec) === 'quick'
+      ? 'complete'
+      : 'deferred',
   )
   return { complete, deferred }
 }

@@ -6,10 +6,10 @@ import { it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { runToEnd } from '../processes.ts'
 import { tempFolder } from '../temp-folder.ts'
-import { findSpecs } from './groups.ts'
 import { packages, packagesOf } from './packages.ts'
 import { withoutServices } from './services.ts'
 import { findShellScripts } from './shell-lint.ts'
+import { findSpecs } from './spec-names.ts'
 import { printSummary } from './summary.ts'
 
 const runner = fileURLToPath(new URL('../run-tests.ts', import.meta.url))
@@ -26,11 +26,11 @@ it('prints help, and reports a mistake without a stack trace', async () => {
 
 it('selects only the packages that the specs need', () => {
   assert.deepEqual(
-    packagesOf(['spec/base/core/byte-range.spec.ts', 'spec/base/config/config-file.spec.ts']),
+    packagesOf(['spec/base/core/byte-range.spec.ts', 'spec/base/config/config-file.gate.spec.ts']),
     [],
   )
-  assert.deepEqual(packagesOf(['spec/adapters/kubernetes/pause-program.spec.ts']), ['qemu-user'])
-  assert.deepEqual(packagesOf(findSpecs('all')), Object.keys(packages))
+  assert.deepEqual(packagesOf(['spec/adapters/kubernetes/pause-program.gate.spec.ts']), ['qemu-user'])
+  assert.deepEqual(packagesOf(findSpecs()), Object.keys(packages))
 })
 
 it('finds shell scripts without an extension, and no other programs', () => {

@@ -1,3 +1,5 @@
+// Runs alone: its real-time process takes a core away from all other files for seconds.
+
 import assert from 'node:assert/strict'
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
