@@ -4,6 +4,7 @@ import { dirname, resolve } from 'node:path'
 import type { NodeConfig } from '../core/config.ts'
 import { type ErrorCode, StarlingError, systemErrorCode } from '../core/errors.ts'
 import { maxTextSizeBytes } from '../system/decode-text.ts'
+import { adviseForProcess } from '../system/deployment-kind.ts'
 import { readIpv6Interfaces } from '../system/ipv6.ts'
 import { isSmallMachine } from '../system/machine-size.ts'
 import { type LoadedConfig, parseConfigFile } from './config-file.ts'
@@ -66,7 +67,7 @@ export async function readConfig(file: string, role?: NodeRole): Promise<NodeCon
   return (await readConfigFile(file, role)).config
 }
 
-/** Like `readConfig`, with the document that `starling config show` prints. */
+/** Like `readConfig`, with the document that `starling config show` prints. Later fixes refer to this file. */
 export async function readConfigFile(file: string, role?: NodeRole): Promise<LoadedConfig> {
   if (file.includes('\0') || file === '') {
     throw new StarlingError('CONFIG_INVALID', 'the path of the file is empty or contains a NUL character')
@@ -86,6 +87,7 @@ export async function readConfigFile(file: string, role?: NodeRole): Promise<Loa
       position: { file },
     })
   }
+  adviseForProcess({ configFile: resolve(file), config: read.config })
   const [, revision, unchosen] = chartHeader.exec(new TextDecoder().decode(content)) ?? []
   if (revision === undefined) return read
   return { ...read, config: { ...read.config, revision, ...(unchosen && { unchosen: unchosen.split(' ') }) } }

@@ -1,3 +1,5 @@
+import { adviseFor, type Deployment } from '../core/advice.ts'
+
 /** Where Starling runs, which determines the wording of hints. In a pod, users edit chart values instead of files. */
 export type Place = 'machine' | 'pod'
 
@@ -13,4 +15,10 @@ export function sectionToChange(
 ): string {
   if (place === 'machine') return `${section} in ${file}`
   return `${section === 'mirrors' ? 'mirrors' : 'registryConfigs'} in the chart values`
+}
+
+/** Words all further fixes for this process's pod or host, and for the configuration that it has read. */
+export function adviseForProcess(files: Omit<Deployment, 'namespace'> = {}): void {
+  const namespace = deploymentKind() === 'pod' ? process.env.STARLING_POD_NAMESPACE || 'starling' : undefined
+  adviseFor({ namespace, ...files })
 }

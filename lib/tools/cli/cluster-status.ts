@@ -151,6 +151,6 @@ function problemLines(nodes: readonly NodeHealthView[]): string[] {
             ...(rest === '' ? [] : [`On each:${rest}`]),
           ],
     )
-    return [heading, ...[...lines, ...alsoOn(others), `Fix: ${reports[0]?.fix}.`].map((line) => `  ${line}`)]
+    return [heading, ...[...lines, ...alsoOn(others), `Fix: ${reports[0]?.fix}`].map((line) => `  ${line}`)]
   })
 }

@@ -14,7 +14,7 @@ export interface CliContext {
 
 export const exitCodes = { ok: 0, failed: 1, usage: 2, noNode: 3 } as const
 
-export const defaultConfigFile = '/etc/starling/config.yaml'
+export { defaultConfigFile } from '../../base/core/advice.ts'
 
 const usageCodes: ReadonlySet<ErrorCode> = new Set([
   'USAGE',

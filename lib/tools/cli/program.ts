@@ -1,5 +1,6 @@
 import { Command, CommanderError } from 'commander'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { adviseForProcess } from '../../base/system/deployment-kind.ts'
 import { version } from '../../base/system/version.ts'
 import { type CliContext, exitCodeOf, exitCodes } from './context.ts'
 
@@ -43,6 +44,7 @@ export async function runProgram(
   argv: readonly string[],
   context: CliContext,
 ): Promise<void> {
+  adviseForProcess()
   try {
     if (argv.length === 0) program.outputHelp()
     else await program.parseAsync([...argv], { from: 'user' })

@@ -158,7 +158,7 @@ function problemLines({ problems, problemDetails }: StatusView): readonly string
     group.flatMap(({ code, severity, message, fix }, index) => [
       ...(index === 0 ? [`${code} (${severity})`] : []),
       `  ${message}`,
-      ...(index === group.length - 1 ? [`  Fix: ${fix}.`] : []),
+      ...(index === group.length - 1 ? [`  Fix: ${fix}`] : []),
     ]),
   )
 }
