@@ -8,11 +8,12 @@ import { EventLog } from '../mirror/activity/event-log.ts'
 import { ImageEvents } from '../mirror/activity/image-events.ts'
 import type { HealthReport } from '../mirror/activity/load.ts'
 import { memberEvent } from '../mirror/activity/member-events.ts'
-import { PullEvents } from '../mirror/activity/pull-events.ts'
+import { pullEvents } from '../mirror/activity/pull-events.ts'
 import { PullRequests } from '../mirror/activity/pull-requests.ts'
 import { PulledContent } from '../mirror/activity/pulled-content.ts'
 import { isDown } from '../mirror/activity/roll-call.ts'
-import { installCheckRepository, Traffic, type TrafficKind } from '../mirror/activity/traffic.ts'
+import { RunningPulls, type TrackedRequest } from '../mirror/activity/running-pulls.ts'
+import { installCheckRepository, type TrafficKind, trafficKindOf } from '../mirror/activity/traffic.ts'
 import { persistTraffic } from '../mirror/activity/traffic-file.ts'
 import { TrafficHistory } from '../mirror/activity/traffic-history.ts'
 import { Transfers } from '../mirror/activity/transfers.ts'
@@ -49,7 +50,6 @@ export interface Activity extends ClusterWatch {
 
 export function createActivity(options: ActivityOptions): Activity {
   const { clock, log, dataDir, view, upstream, moved } = options
-  const transfers: Transfers = new Transfers((name) => images.has(name))
   const history = new TrafficHistory(clock)
   const events = new EventLog(clock)
   const emit = events.add.bind(events)
@@ -58,14 +58,13 @@ export function createActivity(options: ActivityOptions): Activity {
     history.add(kind, bytes)
     moved?.(kind, bytes)
   }
-  const traffic = new Traffic(
-    (kind, bytes) => {
-      count(kind, bytes)
-      if (kind === 'uploaded') rate.add(bytes)
-    },
-    (report) =>
-      options.importRequests?.has(report) === true || report.content?.repository === installCheckRepository,
-  )
+  const countTraffic = ({ report, newBytes }: TrackedRequest) => {
+    if (options.importRequests?.has(report) || report.content?.repository === installCheckRepository) return
+    const kind = trafficKindOf(report)
+    if (kind === undefined || newBytes <= 0) return
+    count(kind, newBytes)
+    if (kind === 'uploaded') rate.add(newBytes)
+  }
   const persistence = persistTraffic(history, dataDir, log)
   const ownLoad = (withHealth: boolean) => ({
     lastHour: history.sum(lastHourSlots),
@@ -76,7 +75,8 @@ export function createActivity(options: ActivityOptions): Activity {
   const watch = createClusterWatch(options, ownLoad, requests)
   const { cluster, rollCaller } = watch
   const pulled = new PulledContent(clock, count)
-  const pulls = new PullEvents(clock, emit)
+  const pulls = new RunningPulls(clock, pullEvents(emit))
+  const transfers: Transfers = new Transfers(pulls, (name) => images.has(name))
   const images = new ImageEvents(emit, (image) => transfers.imageStored(image))
   const warnings = new WarningEvents(emit)
   const problemLog = new ProblemLog(log)
@@ -125,19 +125,17 @@ export function createActivity(options: ActivityOptions): Activity {
     events,
     observer: {
       requested(report) {
-        transfers.ended(report)
-        traffic.ended(report)
+        const request = pulls.ended(report)
+        transfers.ended(request)
+        countTraffic(request)
         pulled.requested(report)
-        pulls.ended(report)
         requests.record(report, false)
         if (report.fromPeer) return
         history.add('requests', 1)
         if (isMiss(report)) history.add('misses', 1)
       },
       answering(thread, reports) {
-        transfers.answering(thread, reports)
-        traffic.answering(thread, reports)
-        pulls.answering(reports)
+        for (const request of pulls.progressed(thread, reports)) countTraffic(request)
         for (const report of reports) requests.record(report, true)
       },
       stored(change) {

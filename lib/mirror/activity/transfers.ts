@@ -6,6 +6,7 @@ import type { StoreBlob, StoreImage } from '../../base/core/content-store.ts'
 import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import { parseStoredName } from '../../base/core/reference.ts'
 import { Ring } from './ring.ts'
+import type { RunningPulls, TrackedRequest } from './running-pulls.ts'
 
 /** The limit applies per category, so that peer requests cannot evict the record of a miss. */
 const maxKept = 256
@@ -21,33 +22,29 @@ interface Kept {
   outcome: Pick<TransferView, 'image' | 'registryProblem'>
 }
 
-/** Tracks running and recently finished manifest and blob requests. */
+/** Lists running and recently finished manifest and blob requests. */
 export class Transfers {
   readonly #served = new Ring<Kept>(maxKept)
   readonly #missed = new Ring<Kept>(maxKept)
   readonly #uploaded = new Ring<Kept>(maxKept)
-  /** Running requests by thread. */
-  readonly #running = new Map<string, readonly RequestReport[]>()
-  readonly #ids = new Map<string, number>()
+  readonly #pulls: RunningPulls
   readonly #hasImage: (name: string) => boolean
-  #lastId = 0
 
   /** @param hasImage whether the local store has an image of this name */
-  constructor(hasImage: (name: string) => boolean) {
+  constructor(pulls: RunningPulls, hasImage: (name: string) => boolean) {
+    this.#pulls = pulls
     this.#hasImage = hasImage
   }
 
-  ended(report: RequestReport): void {
-    const { running, fromPeer, status } = report
-    const shownId = running === undefined ? undefined : this.#ids.get(running)
-    if (running !== undefined) this.#ids.delete(running)
+  ended({ id, report }: TrackedRequest): void {
+    const { fromPeer, status } = report
     // Rejected peer requests are routine: the peer just tries another holder.
     if ((fromPeer && status >= 400) || report.content === undefined) return
     const ring = fromPeer ? this.#uploaded : isMiss(report) ? this.#missed : this.#served
     const name = pulledName(report)
     const outcome: Kept['outcome'] =
       name === undefined ? {} : { image: this.#hasImage(name) ? 'present' : 'absent' }
-    ring.push({ id: shownId ?? ++this.#lastId, report, outcome })
+    ring.push({ id, report, outcome })
   }
 
   /** Attributes a new image to its latest request, so that earlier attempts remain incomplete. */
@@ -77,25 +74,10 @@ export class Transfers {
       for (const kept of targets.get(digest) ?? []) kept.storedBytes = sizeBytes
   }
 
-  /** Replaces the list of running requests of one thread. */
-  answering(thread: string, requests: readonly RequestReport[]): void {
-    const content = requests.filter((report) => report.content !== undefined)
-    const keys = new Set(content.map(({ running }) => running))
-    for (const { running } of this.#running.get(thread) ?? []) {
-      if (running !== undefined && !keys.has(running)) this.#ids.delete(running)
-    }
-    for (const { running = '' } of content) {
-      if (!this.#ids.has(running)) this.#ids.set(running, ++this.#lastId)
-    }
-    if (content.length > 0) this.#running.set(thread, content)
-    else this.#running.delete(thread)
-  }
-
   view(): TransfersView {
-    const running = [...this.#running.values()].flat().flatMap((report) => {
-      const id = this.#ids.get(report.running ?? '')
-      return id === undefined ? [] : [transferView(id, 'running', report)]
-    })
+    const running = this.#pulls
+      .requests()
+      .flatMap(({ id, report }) => (report.content ? transferView(id, 'running', report) : []))
     return { running: running.sort((a, b) => a.id - b.id), recent: this.recent() }
   }
 

@@ -5,9 +5,10 @@ import { describe, it } from 'node:test'
 import type { StoreBlob } from '../../../lib/base/core/content-store.ts'
 import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import type { NewEvent } from '../../../lib/mirror/activity/event-log.ts'
-import { PullEvents } from '../../../lib/mirror/activity/pull-events.ts'
+import { pullEvents } from '../../../lib/mirror/activity/pull-events.ts'
 import { PulledContent } from '../../../lib/mirror/activity/pulled-content.ts'
-import { Traffic } from '../../../lib/mirror/activity/traffic.ts'
+import { RunningPulls, type TrackedRequest } from '../../../lib/mirror/activity/running-pulls.ts'
+import { trafficKindOf } from '../../../lib/mirror/activity/traffic.ts'
 import { persistTraffic } from '../../../lib/mirror/activity/traffic-file.ts'
 import { TrafficHistory } from '../../../lib/mirror/activity/traffic-history.ts'
 import { Transfers } from '../../../lib/mirror/activity/transfers.ts'
@@ -51,23 +52,28 @@ function handClock() {
   }
 }
 
+function observed() {
+  const pulls = new RunningPulls(handClock(), { missed() {}, finished() {} })
+  return { pulls, transfers: new Transfers(pulls, () => false) }
+}
+
 describe('transfers', () => {
   it('keep their id after they finish', () => {
-    const transfers = new Transfers(() => false)
-    transfers.answering('1', [reportOf({ running: '1-1', bytes: 10, sizeBytes: 1000 })])
+    const { transfers, pulls } = observed()
+    pulls.progressed('1', [reportOf({ running: '1-1', bytes: 10, sizeBytes: 1000 })])
     const [running] = transfers.view().running
     assert.deepEqual([running?.state, running?.bytes, running?.sizeBytes], ['running', 10, 1000])
-    transfers.ended(reportOf())
-    transfers.ended(reportOf({ running: '1-1' }))
+    transfers.ended(pulls.ended(reportOf()))
+    transfers.ended(pulls.ended(reportOf({ running: '1-1' })))
     const { running: none, recent } = transfers.view()
     assert.equal(none.length, 0)
     assert.deepEqual(recent.map(({ id }) => id).sort(), [running?.id, (running?.id ?? 0) + 1])
   })
 
   it('keep their start times and their order if a thread reports late', () => {
-    const transfers = new Transfers(() => false)
-    transfers.ended(reportOf({ startedAtMs: 2000 }))
-    transfers.ended(reportOf({ startedAtMs: 1000 }))
+    const { transfers, pulls } = observed()
+    transfers.ended(pulls.ended(reportOf({ startedAtMs: 2000 })))
+    transfers.ended(pulls.ended(reportOf({ startedAtMs: 1000 })))
     assert.deepEqual(
       transfers.recent().map(({ startedAt }) => Date.parse(startedAt)),
       [2000, 1000],
@@ -75,16 +81,17 @@ describe('transfers', () => {
   })
 
   it('end when their thread exits', () => {
-    const transfers = new Transfers(() => false)
-    transfers.answering('1', [reportOf({ running: '1-1' })])
-    transfers.answering('1', [])
+    const { transfers, pulls } = observed()
+    pulls.progressed('1', [reportOf({ running: '1-1' })])
+    pulls.progressed('1', [])
     assert.deepEqual(transfers.view().running, [])
   })
 
   it('are retained per category, so peer requests cannot evict a miss', () => {
-    const transfers = new Transfers(() => false)
-    transfers.ended(reportOf({ status: 404, reason: 'nobody has it', bytes: 300 }))
-    for (let count = 0; count < 5000; count++) transfers.ended(reportOf({ fromPeer: true, client: 'node-2' }))
+    const { transfers, pulls } = observed()
+    transfers.ended(pulls.ended(reportOf({ status: 404, reason: 'nobody has it', bytes: 300 })))
+    for (let count = 0; count < 5000; count++)
+      transfers.ended(pulls.ended(reportOf({ fromPeer: true, client: 'node-2' })))
     const { recent } = transfers.view()
     assert.ok(recent.length < 1000)
     const missed = recent.find(({ state }) => state === 'missed')
@@ -94,8 +101,8 @@ describe('transfers', () => {
 })
 
 it('report the size of a missed blob once containerd has stored it', () => {
-  const transfers = new Transfers(() => false)
-  transfers.ended(reportOf({ status: 404, sizeBytes: 9 }))
+  const { transfers, pulls } = observed()
+  transfers.ended(pulls.ended(reportOf({ status: 404, sizeBytes: 9 })))
   const sizes = () => transfers.recent().map(({ sizeBytes }) => sizeBytes)
   assert.deepEqual(sizes(), [null])
   transfers.stored([{ digest, sizeBytes: 5000, sources: [], children: undefined }])
@@ -103,9 +110,9 @@ it('report the size of a missed blob once containerd has stored it', () => {
 })
 
 it('a failed attempt keeps its outcome after a successful retry', () => {
-  const transfers = new Transfers(() => false)
+  const { transfers, pulls } = observed()
   const miss = (startedAtMs: number) =>
-    transfers.ended(reportOf({ path: '/v2/team/app/manifests/1', status: 404, startedAtMs }))
+    transfers.ended(pulls.ended(reportOf({ path: '/v2/team/app/manifests/1', status: 404, startedAtMs })))
   miss(0)
   miss(100_000)
   transfers.registryUnreachable('registry.test', 'refused', 110_000)
@@ -125,13 +132,17 @@ describe('the traffic of a node', () => {
   it('is counted exactly once, while the request runs', () => {
     const clock = handClock()
     const history = new TrafficHistory(clock)
-    const traffic = new Traffic((what, bytes) => history.add(what, bytes))
-    traffic.answering('1', [reportOf({ running: '1-1', bytes: 400, source: 'peer' })])
+    const { pulls } = observed()
+    const count = ({ report, newBytes }: TrackedRequest) => {
+      const kind = trafficKindOf(report)
+      if (kind !== undefined) history.add(kind, newBytes)
+    }
+    pulls.progressed('1', [reportOf({ running: '1-1', bytes: 400, source: 'peer' })]).forEach(count)
     clock.pass(60_000)
-    traffic.answering('1', [reportOf({ running: '1-1', bytes: 900, source: 'peer' })])
-    traffic.ended(reportOf({ running: '1-1', bytes: 1000, source: 'peer' }))
-    traffic.ended(reportOf({ fromPeer: true, bytes: 7 }))
-    traffic.ended(reportOf({ status: 404, bytes: 300 }))
+    pulls.progressed('1', [reportOf({ running: '1-1', bytes: 900, source: 'peer' })]).forEach(count)
+    count(pulls.ended(reportOf({ running: '1-1', bytes: 1000, source: 'peer' })))
+    count(pulls.ended(reportOf({ fromPeer: true, bytes: 7 })))
+    count(pulls.ended(reportOf({ status: 404, bytes: 300 })))
     const { slots } = history.view()
     assert.deepEqual(
       slots.map(({ neighbours, given, here }) => [neighbours, given, here]),
@@ -200,7 +211,10 @@ describe('events', () => {
   it('summarize a pull in one or two events regardless of its request count', () => {
     const clock = handClock()
     const told: string[] = []
-    const pulls = new PullEvents(clock, ({ code, text }) => told.push(`${code}: ${text}`))
+    const pulls = new RunningPulls(
+      clock,
+      pullEvents(({ code, text }) => told.push(`${code}: ${text}`)),
+    )
     pulls.ended(reportOf({ method: 'HEAD', path: '/v2/team/app/manifests/1?ns=registry.test' }))
     for (const peer of ['node-2', 'node-3'])
       pulls.ended(reportOf({ source: 'peer', peers: [peer], bytes: 1024 }))
@@ -209,7 +223,7 @@ describe('events', () => {
     pulls.sweep()
     assert.deepEqual(told, ['missed: registry.test/team/app:1: downloaded from the registry'])
     clock.pass(10_000)
-    pulls.answering([reportOf()])
+    pulls.progressed('1', [reportOf()])
     pulls.sweep()
     assert.equal(told.length, 1)
     clock.pass(10_000)
@@ -222,7 +236,10 @@ describe('events', () => {
 
   it('report the first fault of a pull with its reason, even after a routine miss', () => {
     const events: NewEvent[] = []
-    const pulls = new PullEvents(handClock(), (event) => events.push(event))
+    const pulls = new RunningPulls(
+      handClock(),
+      pullEvents((event) => events.push(event)),
+    )
     for (const reasonCode of ['no-holder', 'holders-failed', 'holders-unusable', 'no-holder'] as const)
       pulls.ended(reportOf({ status: 404, reason: 'node-2', reasonCode }))
     assert.deepEqual(
@@ -237,7 +254,10 @@ describe('events', () => {
   it('distinguish pulls of one repository by tag', () => {
     const clock = handClock()
     const told: string[] = []
-    const pulls = new PullEvents(clock, ({ text }) => told.push(text))
+    const pulls = new RunningPulls(
+      clock,
+      pullEvents(({ text }) => told.push(text)),
+    )
     pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
     pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
     const next = { path: '/v2/team/app/manifests/2?ns=registry.test', status: 404, reason: 'nobody knows it' }
@@ -253,11 +273,14 @@ describe('events', () => {
   it('name the tag of a request that was first reported while it was running', () => {
     const clock = handClock()
     const subjects: string[] = []
-    const pulls = new PullEvents(clock, ({ subject }) => subjects.push(subject))
+    const pulls = new RunningPulls(
+      clock,
+      pullEvents(({ subject }) => subjects.push(subject)),
+    )
     for (const tag of ['1', '2']) {
       const path = `/v2/team/app/manifests/${tag}?ns=registry.test`
       const request = reportOf({ method: 'HEAD', path, running: tag })
-      pulls.answering([request])
+      pulls.progressed('1', [request])
       pulls.ended(request)
       pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
     }
@@ -269,12 +292,15 @@ describe('events', () => {
   it('attribute a layer to its original tag while another tag is being pulled', () => {
     const clock = handClock()
     const told: string[] = []
-    const pulls = new PullEvents(clock, ({ text }) => told.push(text))
+    const pulls = new RunningPulls(
+      clock,
+      pullEvents(({ text }) => told.push(text)),
+    )
     const layer = { source: 'peer', peers: ['node-2'], running: '1' } as const
     pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
-    pulls.answering([reportOf({ ...layer, bytes: 500 })])
+    pulls.progressed('1', [reportOf({ ...layer, bytes: 500 })])
     pulls.ended(reportOf({ path: '/v2/team/app/manifests/2?ns=registry.test', bytes: 24 }))
-    pulls.answering([reportOf({ ...layer, bytes: 900 })])
+    pulls.progressed('1', [reportOf({ ...layer, bytes: 900 })])
     pulls.ended(reportOf({ ...layer, bytes: 1000 }))
     clock.pass(10_000)
     pulls.sweep()
@@ -296,4 +322,11 @@ describe('events', () => {
       'cleared resolved: node-1 does not answer',
     ])
   })
+})
+
+it('a transfer keeps its target if the logged path is truncated', () => {
+  const { transfers, pulls } = observed()
+  const report = reportOf({ path: `/v2/${'a'.repeat(240)}/blobs/${digest}` })
+  transfers.ended(pulls.ended({ ...report, path: report.path.slice(0, 300) }))
+  assert.equal(transfers.recent()[0]?.target, digest)
 })
