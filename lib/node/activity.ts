@@ -1,6 +1,7 @@
 import type { UpstreamReach } from '../adapters/upstream/upstream-reach.ts'
 import { isMiss } from '../base/core/lookup.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
+import { addedBy } from '../base/core/store-view.ts'
 import { every } from '../base/system/ticker.ts'
 import type { ImportRequests } from '../images/import/cluster/import-requests.ts'
 import { summarizeProblems } from '../mirror/activity/cluster-health.ts'
@@ -142,8 +143,7 @@ export function createActivity(options: ActivityOptions): Activity {
         requests.stored(change)
         pulled.stored(change)
         images.stored(change)
-        if (change.type === 'blob-put') transfers.stored([change.blob])
-        else if (change.type === 'image-put' || change.type === 'snapshot') transfers.stored(change.blobs)
+        transfers.stored(addedBy(change).blobs)
       },
       memberChanged(change) {
         const event = memberEvent(change)

@@ -138,3 +138,8 @@ const connectionReasons: Readonly<Record<string, string>> = {
 export function connectionProblem(error: unknown): string {
   return connectionReasons[systemErrorCode(error) ?? ''] ?? describeError(error)
 }
+
+/** For `catch`: turns a missing file into undefined, and rethrows any other error. */
+export function ignoreMissing(error: unknown): undefined {
+  if (systemErrorCode(error) !== 'ENOENT') throw error
+}

@@ -110,5 +110,4 @@ export interface AttestationRegistry {
   own(): Attestation
   /** Whether the attestation's certificate is valid for this node name. */
   isNamed(attestation: Attestation, name: string): boolean
-  onAttested(listener: (attestation: Attestation) => void): () => void
 }

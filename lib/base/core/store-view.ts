@@ -109,3 +109,10 @@ export class StoreView {
     return changed + this.images.size + this.blobs.size - known
   }
 }
+
+/** The images and blobs that a change reports as present. */
+export function addedBy(change: StoreChange): { images: readonly StoreImage[]; blobs: readonly StoreBlob[] } {
+  if (change.type === 'snapshot') return change
+  if (change.type === 'image-put') return { images: [change.image], blobs: change.blobs }
+  return { images: [], blobs: change.type === 'blob-put' ? [change.blob] : [] }
+}

@@ -1,7 +1,7 @@
 import { type FSWatcher, watch } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { systemErrorCode } from '../core/errors.ts'
+import { ignoreMissing } from '../core/errors.ts'
 
 /** Inotify reports nothing for a network file system, a new mount or a replaced ancestor. */
 const defaultFallbackMs = 30_000
@@ -53,9 +53,7 @@ export class FileChanges {
    */
   async #watch(path: string, only?: string): Promise<'directory' | 'file' | undefined> {
     // Stat asynchronously first, so that a hung file system cannot block the thread in inotify_add_watch.
-    const stats = await stat(path).catch((error: unknown) => {
-      if (systemErrorCode(error) !== 'ENOENT') throw error
-    })
+    const stats = await stat(path).catch(ignoreMissing)
     if (stats === undefined) return undefined
     if (this.#unchanged === undefined) throw new Error('a file has already changed')
     const watcher = watch(path, { persistent: false }, (_event, name) => {

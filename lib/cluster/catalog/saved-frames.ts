@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { constants } from 'node:fs'
-import { type FileHandle, open } from 'node:fs/promises'
-import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { open } from 'node:fs/promises'
+import { ignoreMissing, StarlingError } from '../../base/core/errors.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
 
 /** Maximum file size, for both writing and reading. */
@@ -59,14 +59,9 @@ async function* gather(frames: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
  * @throws StarlingError WIRE_MALFORMED if the file is corrupt, too large or not a regular file
  */
 export async function readSavedFrames(path: string): Promise<readonly Uint8Array[]> {
-  let file: FileHandle
-  try {
-    // Without O_NONBLOCK opening a named pipe would wait for its writer for ever.
-    file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)
-  } catch (error) {
-    if (systemErrorCode(error) === 'ENOENT') return []
-    throw error
-  }
+  // Without O_NONBLOCK opening a named pipe would wait for its writer for ever.
+  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK).catch(ignoreMissing)
+  if (file === undefined) return []
   try {
     const status = await file.stat()
     if (!status.isFile()) throw damaged('not a regular file')

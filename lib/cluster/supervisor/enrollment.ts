@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { isDeepStrictEqual } from 'node:util'
 import { describeError } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
@@ -207,7 +208,7 @@ export class Enrollment {
     await store.update((state) => {
       const known = nodeOf(state, name)
       const isSame = known?.peerId === peerId && known.role === role && known.tokenId === tokenId
-      if (isSame && sameList(known.p2p, p2p)) return state
+      if (isSame && isDeepStrictEqual(known.p2p, p2p)) return state
       const next = withNode(state, name, { password, peerId, role, p2p, tokenId }, store.name)
       const isDemoted = known?.role === 'server' && role === 'agent'
       return isDemoted ? withServer(next, name, { urls: [] }, store.name) : next
@@ -333,8 +334,4 @@ function namesOfServers({ servers }: ClusterState, node: string | undefined): Re
       urls.length === 0 ? [] : [...hostsOf(urls), ...[name, ...names].map(comparableHost)],
     ),
   )
-}
-
-function sameList(a: readonly string[], b: readonly string[]): boolean {
-  return JSON.stringify(a) === JSON.stringify(b)
 }

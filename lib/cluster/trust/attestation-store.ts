@@ -59,7 +59,6 @@ export class AttestationStore implements AttestationRegistry, Service {
   readonly #ownerOfKey = new Map<string, PeerId>()
   /** Verified attestations by hash. Peers present the same attestation repeatedly. */
   readonly #checked = createLru<string, Attestation>(checkedCacheEntries)
-  readonly #listeners = new Set<(attestation: Attestation) => void>()
   readonly #unsubscribe: () => void
   readonly #kubeletsOnly: boolean
   #isLive: (peerId: PeerId) => boolean = () => true
@@ -171,11 +170,6 @@ export class AttestationStore implements AttestationRegistry, Service {
     return this.#kubeletsOnly ? attestation.subject === name : isNamedIn(attestation, name)
   }
 
-  onAttested(listener: (attestation: Attestation) => void): () => void {
-    this.#listeners.add(listener)
-    return () => void this.#listeners.delete(listener)
-  }
-
   /** @throws AttestationRefusedError */
   #check(bytes: Uint8Array): Attestation {
     const id = hash('sha256', bytes, 'base64')
@@ -221,7 +215,6 @@ export class AttestationStore implements AttestationRegistry, Service {
     this.#entries.set(peerId, { attestation, expiryLogged: false })
     this.#ownerOfKey.set(key, peerId)
     this.#changed()
-    for (const listener of this.#listeners) listener(attestation)
     return true
   }
 

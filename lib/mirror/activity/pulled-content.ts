@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache'
 import type { StoreBlob, StoreChange } from '../../base/core/content-store.ts'
 import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { addedBy } from '../../base/core/store-view.ts'
 
 /** A blob that reaches the store later than this after a request is not attributed to that request. */
 const pullMs = 3_600_000
@@ -39,10 +40,7 @@ export class PulledContent {
 
   /** Counts each stored blob once. It is counted again only after a new request. */
   stored(change: StoreChange): void {
-    if (this.#requested.size === 0) return
-    if (change.type === 'blob-put') this.#blobStored(change.blob)
-    else if (change.type === 'image-put' || change.type === 'snapshot')
-      for (const blob of change.blobs) this.#blobStored(blob)
+    if (this.#requested.size > 0) for (const blob of addedBy(change).blobs) this.#blobStored(blob)
   }
 
   #blobStored({ digest, sizeBytes }: StoreBlob): void {

@@ -68,6 +68,7 @@ export class Transfers {
 
   /** Fills in the sizes of missed blobs once they appear in the store. */
   stored(blobs: readonly StoreBlob[]): void {
+    if (blobs.length === 0) return
     const waiting = this.#missed.values().filter(({ storedBytes }) => storedBytes === undefined)
     const targets = Map.groupBy(waiting, ({ report }) => report.content?.target ?? '')
     for (const { digest, sizeBytes } of targets.size === 0 ? [] : blobs)

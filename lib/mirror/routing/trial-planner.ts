@@ -160,7 +160,7 @@ export class TrialPlanner {
         ...this.#timing(pull),
         unclear: pull.unclearTrial,
         // A slow download looks slow from every zone, but a slow link only from those behind it.
-        zones: suspect.kind === 'waiting' ? zones() : 1,
+        zones: suspect.kind === 'waiting' ? zones : () => 1,
         isExcused: this.#isExcused(pull, initial),
       },
     )

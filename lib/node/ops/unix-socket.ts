@@ -1,7 +1,7 @@
 import { chmod, lstat, mkdir, unlink } from 'node:fs/promises'
 import { connect, type Server } from 'node:net'
 import { dirname } from 'node:path'
-import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { ignoreMissing, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 
 const probeTimeoutMs = 1000
 
@@ -12,10 +12,7 @@ function socketFailed(path: string, message: string, hint: string, cause?: unkno
 }
 
 async function occupantOf(path: string): Promise<Occupant> {
-  const stat = await lstat(path).catch((error: unknown) => {
-    if (systemErrorCode(error) === 'ENOENT') return undefined
-    throw error
-  })
+  const stat = await lstat(path).catch(ignoreMissing)
   if (stat === undefined) return 'nothing'
   if (!stat.isSocket()) {
     throw socketFailed(path, 'already exists and is not a socket', 'move the file or change ops.socket')

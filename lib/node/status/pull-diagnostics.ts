@@ -3,13 +3,13 @@
 import { LRUCache } from 'lru-cache'
 import { type CheckLine, mirrorBypassed, warning } from '../../base/core/check-line.ts'
 import { isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
-import type { StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
+import type { StoreChange, StoreImage } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { parseStoredName } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
-import { imageKey, StoreView } from '../../base/core/store-view.ts'
+import { addedBy, imageKey, StoreView } from '../../base/core/store-view.ts'
 
 /** A request or download that is older than this does not belong to a pull that ends now. */
 const maxPullMs = 3_600_000
@@ -76,7 +76,7 @@ export class PullDiagnostics {
   stored(change: StoreChange): void {
     this.#forgetAfterRestart()
     // The first snapshot is skipped, because it lists earlier pulls. A later snapshot may include part of a current pull.
-    const { images, blobs } = this.#hasSnapshot ? contentOf(change) : { images: [], blobs: [] }
+    const { images, blobs } = this.#hasSnapshot ? addedBy(change) : { images: [], blobs: [] }
     this.#hasSnapshot ||= change.type === 'snapshot'
     for (const { digest } of blobs) {
       if (this.#store.blobs.has(digest)) continue
@@ -165,12 +165,6 @@ export class PullDiagnostics {
     this.#hasSnapshot = false
     for (const evidence of [this.#pulls, this.#downloads, this.#storedSinceBypass]) evidence.clear()
   }
-}
-
-function contentOf(change: StoreChange): { images: readonly StoreImage[]; blobs: readonly StoreBlob[] } {
-  if (change.type === 'snapshot') return change
-  if (change.type === 'image-put') return { images: [change.image], blobs: change.blobs }
-  return { images: [], blobs: change.type === 'blob-put' ? [change.blob] : [] }
 }
 
 const namesOf = (pulls: readonly Pull[]) =>

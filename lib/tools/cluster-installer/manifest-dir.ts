@@ -4,7 +4,7 @@ import { globSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { parseAllDocuments } from 'yaml'
-import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { describeError, ignoreMissing, StarlingError } from '../../base/core/errors.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import { agentFile, kustomization, manifestFiles } from './manifest-files.ts'
 import type { HelmRelease } from './plan/facts.ts'
@@ -67,9 +67,7 @@ export async function readManifestDir(
 
 async function readOwnFiles(dir: string): Promise<Map<string, string>> {
   // A glob would hide that the path is a file, or unreadable.
-  await readdir(dir).catch((error: unknown) => {
-    if (systemErrorCode(error) !== 'ENOENT') throw error
-  })
+  await readdir(dir).catch(ignoreMissing)
   const texts = new Map<string, string>()
   for (const path of globSync(ownFiles, { cwd: dir }).sort()) {
     const text = await readFile(join(dir, path), 'utf8')

@@ -106,10 +106,6 @@ export class MemoryAttestations implements AttestationRegistry {
   isNamed(attestation: Attestation, name: string): boolean {
     return isNamedIn(attestation, name)
   }
-
-  onAttested(): () => void {
-    return () => {}
-  }
 }
 
 export interface TestHost {

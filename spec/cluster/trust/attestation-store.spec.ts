@@ -76,20 +76,14 @@ function refusals(): Record<string, number> {
 }
 
 describe('attestation store', () => {
-  test("accepts a peer's attestation and notifies listeners once", async () => {
+  test("accepts a peer's attestation, also repeatedly", async () => {
     const store = await openStore()
-    const told: PeerId[] = []
-    const end = store.onAttested(({ peerId }) => told.push(peerId))
     const { peerId, attestation } = peer(0)
     assert.equal(store.isAttested(peerId), false)
     assert.equal(store.admit(attestation.bytes)?.peerId, peerId)
     assert.equal(store.admit(attestation.bytes)?.peerId, peerId)
     assert.equal(store.admit(makeAttestation(peer(0).set).bytes)?.peerId, peerId)
     assert.equal(store.isAttested(peerId), true)
-    assert.deepEqual(told, [peerId])
-    end()
-    store.admit(peer(1).attestation.bytes)
-    assert.deepEqual(told, [peerId])
   })
 
   test('the local node is attested without a stored entry', async () => {

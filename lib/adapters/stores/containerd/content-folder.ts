@@ -3,7 +3,7 @@ import { constants } from 'node:fs'
 import { access, lstat, opendir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
-import { systemErrorCode } from '../../../base/core/errors.ts'
+import { ignoreMissing, systemErrorCode } from '../../../base/core/errors.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
 
 export const defaultContentPath = '/var/lib/containerd/io.containerd.content.v1.content'
@@ -75,12 +75,8 @@ export async function readSmallFile(contentPath: string, digest: Digest): Promis
   const size = await fileSize(contentPath, digest)
   if (size === undefined || size > maxManifestSizeBytes) return undefined
   const path = blobPath(contentPath, digest)
-  const bytes = await readFile(path, { flag: constants.O_RDONLY | constants.O_NOFOLLOW }).catch(absent)
+  const bytes = await readFile(path, { flag: constants.O_RDONLY | constants.O_NOFOLLOW }).catch(ignoreMissing)
   return bytes !== undefined && bytes.length <= maxManifestSizeBytes ? bytes : undefined
-}
-
-function absent(error: unknown): undefined {
-  if (systemErrorCode(error) !== 'ENOENT') throw error
 }
 
 export function matchesDigest(bytes: Uint8Array, digest: Digest): boolean {

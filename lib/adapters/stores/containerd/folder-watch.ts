@@ -2,7 +2,7 @@ import { type FSWatcher, watch } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
-import { describeError, systemErrorCode } from '../../../base/core/errors.ts'
+import { describeError, ignoreMissing, systemErrorCode } from '../../../base/core/errors.ts'
 
 export interface FolderWatchListener {
   /** A blob file was created or removed. */
@@ -140,10 +140,5 @@ export class FolderWatch {
 
 /** Returns undefined if the path does not exist. */
 async function inodeOf(path: string): Promise<number | undefined> {
-  try {
-    return (await stat(path)).ino
-  } catch (error) {
-    if (systemErrorCode(error) === 'ENOENT') return undefined
-    throw error
-  }
+  return (await stat(path).catch(ignoreMissing))?.ino
 }

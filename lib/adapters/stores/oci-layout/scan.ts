@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { forEachBounded } from '../../../base/core/bounded.ts'
 import type { StoreBlob, StoreImage } from '../../../base/core/content-store.ts'
 import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
-import { systemErrorCode } from '../../../base/core/errors.ts'
+import { ignoreMissing, systemErrorCode } from '../../../base/core/errors.ts'
 import { type FindNode, isIndexMediaType, treeBounds, walkImage } from '../../../base/core/image-tree.ts'
 import { type ParsedManifest, parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
@@ -95,13 +95,8 @@ async function listDigests(path: string): Promise<{ digests: readonly Digest[]; 
 }
 
 async function fileSize(file: string): Promise<number | undefined> {
-  try {
-    const stats = await lstat(file)
-    return stats.isFile() ? stats.size : undefined
-  } catch (error) {
-    if (systemErrorCode(error) === 'ENOENT') return undefined
-    throw error
-  }
+  const stats = await lstat(file).catch(ignoreMissing)
+  return stats?.isFile() ? stats.size : undefined
 }
 
 /** Returns `wrong` on a digest mismatch, and `other` if the blob is oversized or not a manifest. */

@@ -41,13 +41,6 @@ export class BucketHasher {
     this.#length += hashSizeBytes
   }
 
-  /** Appends concatenated keys. */
-  addPacked(keys: Uint8Array): void {
-    this.#reserve(keys.length)
-    this.#buffer.set(keys, this.#length)
-    this.#length += keys.length
-  }
-
   /** Writes the bucket's hash, or zeros if the bucket is empty. */
   finish(target: BucketHashes, bucket: number): void {
     const at = bucket * hashSizeBytes

@@ -31,8 +31,8 @@ export interface TrialFacts {
   readonly unclear: UnclearTrial | undefined
   /** The suspect is not the bottleneck. */
   readonly isExcused: boolean
-  /** The number of zones that may run this trial, and that therefore divide `trialShare`. */
-  readonly zones: number
+  /** Counts the zones that may run this trial, and that therefore divide `trialShare`. */
+  readonly zones: () => number
 }
 
 export interface TrialBlob extends PendingBlob {
@@ -52,11 +52,11 @@ export interface TrialBlob extends PendingBlob {
 export function chooseTrialBlob(choices: readonly PendingBlob[], facts: TrialFacts): TrialBlob | undefined {
   const { comparison, samples, self, overheadMs, unclear } = facts
   const { farCostMs, margin, trialMargin, burstBytes } = sourcePolicy
-  const trialShare = sourcePolicy.trialShare / Math.min(facts.zones, margin)
   const { suspect, remainingBytes, pullRate } = comparison
   const reason = trialReason(comparison, samples, self)
   // If a leader's replacement is slow too, the registry is the likelier cause, so it gets a single cheap trial.
   if (reason === undefined || (suspect.isReplacement && unclear !== undefined)) return undefined
+  const trialShare = sourcePolicy.trialShare / Math.min(facts.zones(), margin)
   // A leader shows that the registry is at least as fast as it is. A follower may be passing on a holder's data.
   const leaderRate = suspect.kind === 'link' || suspect.isFollower ? 0 : suspect.bytesPerSecond
   const seenRate = Math.max(suspect.averageRate, ...samples.map(({ bytesPerSecond }) => bytesPerSecond))

@@ -141,7 +141,6 @@ export class FakeHost {
       get: (peerId) => this.attested.get(peerId),
       own: () => this.attestation(),
       isNamed: () => true,
-      onAttested: () => () => undefined,
       admit: (bytes) => {
         const attestation = this.network.attestationOf(bytes)
         if (attestation !== undefined) this.attested.set(attestation.peerId, attestation)

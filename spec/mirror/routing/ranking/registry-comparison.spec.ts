@@ -78,7 +78,7 @@ test("a leader's replacement is compared with the registry once, and only with a
       self,
       overheadMs: 200,
       slowStartMs: 0,
-      zones: 1,
+      zones: () => 1,
       isExcused: false,
       unclear: isRepeated ? { sizeBytes: 1000, durationMs: 500 } : undefined,
     })?.remainingBytes
@@ -95,7 +95,7 @@ test('a leader with capacity costs a large layer only if the zone has seen the r
       overheadMs: 200,
       slowStartMs: 0,
       unclear: undefined,
-      zones: 1,
+      zones: () => 1,
       isExcused,
     }
     return chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], facts)
