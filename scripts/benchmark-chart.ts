@@ -1,9 +1,9 @@
-/** `npm run docs:chart` draws docs/benchmarks.svg from the first table in docs/benchmarks.md. */
+/** `npm run docs:chart` draws docs/reference/benchmarks.svg from the first table in docs/reference/benchmarks.md. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { projectDir } from '../spec/support/project.ts'
 
-export const chartFile = join(projectDir, 'docs', 'benchmarks.svg')
+export const chartFile = join(projectDir, 'docs/reference/benchmarks.svg')
 
 const width = 720
 const barLeft = 100
@@ -48,7 +48,7 @@ function group([workload = '', ...cells]: readonly string[], top: number): strin
 }
 
 export function benchmarkChart(): string {
-  const rows = rowsOf(readFileSync(join(projectDir, 'docs', 'benchmarks.md'), 'utf8'))
+  const rows = rowsOf(readFileSync(join(projectDir, 'docs/reference/benchmarks.md'), 'utf8'))
   const height = headerHeight + rows.length * groupHeight
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" font-family="sans-serif" font-size="13" fill="#1f2328">`,

@@ -1,4 +1,4 @@
-/** `npm run docs:commands` generates docs/commands.md from the help text of the command line. */
+/** `npm run docs:commands` generates docs/reference/commands.md from the help text of the command line. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command } from 'commander'
@@ -7,7 +7,7 @@ import { createProgram } from '../lib/tools/cli/main.ts'
 import { outputOption } from '../lib/tools/cli/output.ts'
 import { projectDir } from '../spec/support/project.ts'
 
-export const commandReferenceFile = join(projectDir, 'docs', 'commands.md')
+export const commandReferenceFile = join(projectDir, 'docs/reference/commands.md')
 
 const introduction = `# Command reference
 

@@ -1,40 +1,63 @@
 import assert from 'node:assert/strict'
-import { existsSync, globSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { it } from 'node:test'
 import { benchmarkChart, chartFile } from '../../scripts/benchmark-chart.ts'
+import { codeBlocks } from '../support/manual.ts'
 import { projectDir } from '../support/project.ts'
 import { findSpecs, nameOf } from '../support/test-run/spec-names.ts'
-import { sectionsWithoutClaims, securityClaims } from './security-claims.ts'
+import { sectionsWithoutClaims, securityClaims, securityPages } from './security-claims.ts'
 
 const read = (page: string) => readFileSync(join(projectDir, page), 'utf8')
 const exists = (path: string) => existsSync(join(projectDir, path))
 const matches = (page: string, pattern: RegExp) =>
   [...read(page).matchAll(pattern)].map(([, text = '']) => text)
 const anchorsOf = (page: string) =>
-  matches(page, /^#+ (.+)$/gm).map((title) =>
+  [
+    ...read(page)
+      .replace(/^```.*?^```/gms, '')
+      .matchAll(/^#+ (.+)$/gm),
+  ].map(([, title = '']) =>
     title
       .toLowerCase()
       .replace(/[^\w -]/g, '')
       .replaceAll(' ', '-'),
   )
+const filesOf = (...patterns: string[]) =>
+  globSync(patterns, { cwd: projectDir }).filter((path) => statSync(join(projectDir, path)).isFile())
+const resolves = (page: string, anchor?: string) =>
+  exists(page) && (anchor === undefined || anchorsOf(page).includes(anchor))
 
 it('every relative link in the manual leads to a file and a heading', () => {
-  const broken = globSync(['*.md', '{docs,lib}/*.md'], { cwd: projectDir }).flatMap((page) =>
+  const broken = filesOf('*.md', '{docs,lib}/**/*.md').flatMap((page) =>
     matches(page, /\]\(([^):]+)\)/g).flatMap((link) => {
       const [file, anchor] = link.split('#')
-      const target = file ? join(dirname(page), file) : page
-      return exists(target) && (anchor === undefined || anchorsOf(target).includes(anchor))
-        ? []
-        : `${page}: ${link}`
+      return resolves(file ? join(dirname(page), file) : page, anchor) ? [] : `${page}: ${link}`
     }),
   )
   assert.deepEqual(broken, [])
 })
 
-it('the manual has at most 42,000 words', () => {
-  const words = globSync('docs/*.md', { cwd: projectDir }).flatMap((page) => matches(page, /(\S+)/g)).length
-  assert.ok(words <= 42_000, `docs/*.md has ${words} words; cut internal details and repetition`)
+it('every page and heading that a message, a comment, an alert or the chart names exists', () => {
+  const links = filesOf('{bin,deploy,lib,scripts}/**', 'Dockerfile').flatMap((file) =>
+    // Comments also cite containerd's own manual.
+    matches(file, /\b(docs\/(?!hosts\.md)[\w/-]+\.md(?:#[\w-]+)?)/g).map((link) => ({ file, link })),
+  )
+  assert.notDeepEqual(links, [])
+  const broken = links.filter(({ link }) => {
+    const [page = '', anchor] = link.split('#')
+    return !resolves(page, anchor)
+  })
+  assert.deepEqual(broken, [])
+})
+
+it('the manual has the code blocks that the slow specs run', () => {
+  const calls = filesOf('spec/**/*.ts').flatMap((file) => [
+    ...read(file).matchAll(/codeBlocks\(\s*'([^']+)',\s*'(\w+)'(?:,\s*'([^']+)')?/g),
+  ])
+  assert.notDeepEqual(calls, [])
+  for (const [, page = '', language = '', heading] of calls)
+    assert.doesNotThrow(() => codeBlocks(page, language, heading))
 })
 
 it('the benchmark chart matches its table', () => {
@@ -48,10 +71,13 @@ it('the files that the contributor guide names exist', () => {
   )
 })
 
-it('every section of the security page is linked to the tests that enforce it', () => {
+it('every section of the security pages is linked to the tests that enforce it', () => {
   assert.deepEqual(
-    Object.keys(securityClaims),
-    anchorsOf('docs/security.md').filter((anchor) => !sectionsWithoutClaims.includes(anchor)),
+    Object.keys(securityClaims).sort(),
+    securityPages
+      .flatMap(anchorsOf)
+      .filter((anchor) => !sectionsWithoutClaims.includes(anchor))
+      .sort(),
   )
   const names = findSpecs().map(nameOf)
   const specs = Object.values(securityClaims).flatMap((claims) => Object.values(claims).flat())

@@ -1,4 +1,12 @@
-/** The specs that enforce each claim of docs/security.md, by section. Each is named by its path in spec/, without suffixes. */
+/** The pages that make claims about security. */
+export const securityPages: readonly string[] = [
+  'docs/concepts/access.md',
+  'docs/guides/compromised-nodes.md',
+  'docs/guides/proxy.md',
+  'docs/internals/threat-model.md',
+]
+
+/** The specs that enforce each claim of those pages, by section. Each is named by its path in spec/, without suffixes. */
 export const securityClaims: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   'private-images': {
     'The registry authorizes each pull, and layers come from peers': ['integration/private-images'],

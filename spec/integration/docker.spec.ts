@@ -77,7 +77,10 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     await waitForFile(company)
     for (const { index, run } of lab.hosts.slice(0, 2)) {
       const command = `starling() { ${process.execPath} ${starlingBin} "$@" --config ${lab.cluster.node(index).configFile}; }`
-      await run('sh', ['-ec', [command, ...codeBlocks('docs/install.md', 'sh', 'Docker')].join('\n')])
+      await run('sh', [
+        '-ec',
+        [command, ...codeBlocks('docs/install/standalone.md', 'sh', 'Docker')].join('\n'),
+      ])
     }
   })
   after(() => undo.disposeAsync())

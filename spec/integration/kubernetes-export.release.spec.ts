@@ -74,7 +74,7 @@ it('a node joins during an outage with only the exported archive, and starts a w
   }, waiting)
 
   await registry.stop()
-  const [command] = codeBlocks('docs/export.md', 'sh', 'Add a node during an outage')
+  const [command] = codeBlocks('docs/guides/export.md', 'sh', 'Add a node during an outage')
   test.diagnostic(await shell(`{\n${command}} 2>&1; kubectl starling images`))
 
   const added = await cluster.addMachine({ zone: 'a' })
@@ -129,7 +129,7 @@ it('an empty cluster without a registry starts Starling and the workloads from t
       return new Set(used.map(({ repository }) => repository)).size === images.length
     }, waiting)
     await cluster.registry.stop()
-    const [command] = codeBlocks('docs/export.md', 'sh', 'Prepare a recovery')
+    const [command] = codeBlocks('docs/guides/export.md', 'sh', 'Prepare a recovery')
     test.diagnostic(await shell(`{\n${command}} 2>&1`))
     await copyFile(join(cluster.dir, 'clone', 'recovery.tar'), archive)
     const listed = await shell(

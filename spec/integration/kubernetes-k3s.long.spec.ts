@@ -19,7 +19,7 @@ import { pluginTests } from './kubernetes/plugin.ts'
 import { restrictedNetworkTests } from './kubernetes/restricted-network.ts'
 
 const programs = await findKubernetes()
-const page = 'docs/k3s.md'
+const page = 'docs/start/k3s.md'
 
 it("the README's installation commands are those of the K3s page", () => {
   const [commands = ''] = codeBlocks('README.md', 'sh', 'Install')

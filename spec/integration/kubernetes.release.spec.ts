@@ -142,7 +142,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.deepEqual(named, ['host namespaces', 'hostPath volumes', 'hostPort', 'seLinuxOptions'], stderr)
     const remedy =
       /kubectl (label .*pod-security.*)/.exec(
-        codeBlocks('docs/kubernetes.md', 'sh', 'With an image of your own').join(),
+        codeBlocks('docs/install/kubernetes.md', 'sh', 'With an image of your own').join(),
       )?.[1] ?? ''
     await kubectl(...remedy.replace('starling', 'baseline').split(' '))
     await eventually(
@@ -314,7 +314,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await eventually(async () => (await keysOn(first)) === 'identity.key\n', { timeoutMs: 60_000 })
     await second.boot()
     await second.pull(registryImage)
-    const [command = ''] = codeBlocks('docs/kubernetes.md', 'sh', 'Uninstall')
+    const [command = ''] = codeBlocks('docs/install/uninstall.md', 'sh', 'Uninstall')
     await second.type('sh', '-c', command)
     assert.equal(await hostsFiles(second), untouched)
     assert.equal(await keysOn(second), '')

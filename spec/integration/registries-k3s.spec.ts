@@ -10,9 +10,9 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { skipLab, wrongBlobs } from './containerd-lab.ts'
 
-/** The registries.yaml that docs/registries.md tells users of K3s and RKE2 to write, for the node of this test. */
+/** The registries.yaml that docs/reference/registries.md tells users of K3s and RKE2 to write, for the node of this test. */
 async function documented(registry: string, mirror: string, trustDir: string): Promise<string> {
-  const page = await readFile(new URL('../../docs/registries.md', import.meta.url), 'utf8')
+  const page = await readFile(new URL('../../docs/reference/registries.md', import.meta.url), 'utf8')
   const block = /```yaml\n([^`]*)```/.exec(page.slice(page.indexOf('## With K3s and RKE2')))?.[1] ?? ''
   return block
     .replaceAll('docker.io', registry)

@@ -25,7 +25,7 @@ let agent: ClusterNode
 
 /** The command blocks under a heading of the page, each as a list of lines. */
 async function stepsUnder(heading: string): Promise<readonly string[][]> {
-  const page = await readFile(join(projectDir, 'docs', 'upgrading.md'), 'utf8')
+  const page = await readFile(join(projectDir, 'docs/install/upgrade.md'), 'utf8')
   const section = page.split(/^## /m).find((part) => part.startsWith(`${heading}\n`)) ?? ''
   const blocks = [...section.matchAll(/(?:^ {4}\S.*\n)+/gm)].map(([block]) => block.trim().split(/\n +/))
   assert.notEqual(blocks.length, 0, `the page has no commands under "${heading}"`)
@@ -77,7 +77,7 @@ async function pack(program: string, name: string, version?: string): Promise<vo
 const versionsOf = async (node: ClusterNode) =>
   (await node.ops<PeerView[]>('peers')).filter(({ state }) => state === 'alive').map(({ version }) => version)
 
-describe('docs/upgrading.md', { skip: skipWithout('npm', 'tar') || skipWithoutReleased() }, () => {
+describe('docs/install/upgrade.md', { skip: skipWithout('npm', 'tar') || skipWithoutReleased() }, () => {
   before(async () => {
     nodes = await createJoinedNodes()
     await pack(await releasedBin(), 'OLD')

@@ -11,11 +11,11 @@ import { tempFolder } from '../support/temp-folder.ts'
 const helm = await findOrFetch('helm')
 const named = (items: Record<string, unknown>[], name: string) => items.find((item) => item.name === name)
 
-it('the values in docs/security.md give the pod a proxy and a company CA', {
+it('the values in docs/guides/proxy.md give the pod a proxy and a company CA', {
   skip: 'missing' in helm && helm.missing,
 }, async () => {
   await using folder = await tempFolder('chart')
-  const page = await readFile(join(projectDir, 'docs', 'security.md'), 'utf8')
+  const page = await readFile(join(projectDir, 'docs/guides/proxy.md'), 'utf8')
   const values = join(folder.path, 'values.yaml')
   await writeFile(values, /^extraEnv:[^`]+/m.exec(page)?.[0] ?? '')
   const chart = join(projectDir, 'deploy', 'helm', 'starling')

@@ -134,7 +134,7 @@ podAnnotations: {}
 podLabels: {}
 # Labels for every object that the chart creates.
 commonLabels: {}
-# Additional environment variables, such as HTTPS_PROXY. See docs/security.md for proxies and company CAs.
+# Additional environment variables, such as HTTPS_PROXY. See docs/guides/proxy.md for proxies and company CAs.
 extraEnv: []
 extraInitContainers: []
 extraVolumes: []

@@ -2,7 +2,7 @@ import type { ErrorReason } from './error-reason.ts'
 import { withoutSecrets } from './secret-text.ts'
 
 /**
- * All error codes, which docs/errors.md explains. The descriptions are literal types in the released API, so they must not
+ * All error codes, which docs/reference/errors.md explains. The descriptions are literal types in the released API, so they must not
  * be reworded.
  */
 export const errorCodes = {

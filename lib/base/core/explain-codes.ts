@@ -1,4 +1,4 @@
-/** The predicted results of a pull; docs/errors.md explains each. */
+/** The predicted results of a pull; docs/reference/errors.md explains each. */
 export const explainOutcomes = [
   'cluster',
   'tag-from-registry',

@@ -1,6 +1,6 @@
 /**
  * The reasons for which a transfer abandons its source, each with its description for the request's log line.
- * docs/transfers.md lists the same codes.
+ * docs/internals/transfers.md lists the same codes.
  */
 export const leaveReasons = {
   failed: 'the request failed',

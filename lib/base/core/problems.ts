@@ -1,5 +1,5 @@
 // The catalog of problems that status, check, the dashboard, the log and the metrics report. A released code keeps its
-// meaning. docs/troubleshooting.md lists the same entries.
+// meaning. docs/reference/problems.md lists the same entries.
 
 import { choice, object, type TypeOf, text } from './api/shape.ts'
 

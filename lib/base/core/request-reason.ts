@@ -1,4 +1,4 @@
-/** The codes for how a registry request was handled; docs/errors.md explains each. */
+/** The codes for how a registry request was handled; docs/reference/errors.md explains each. */
 export const requestReasons = [
   'pending',
   'local',

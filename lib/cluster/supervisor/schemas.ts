@@ -97,7 +97,7 @@ export const supervisorSchemas = {
   Failure: object({
     error: object(
       {
-        code: text(64, 'Error code, listed in docs/errors.md'),
+        code: text(64, 'Error code, listed in docs/reference/errors.md'),
         message: text(2000, 'Single-line error message'),
         reason: text(64, 'Reason code of a rejection'),
       },

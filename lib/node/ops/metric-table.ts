@@ -17,7 +17,7 @@ const histogram = (help: string, buckets: readonly number[], ...labels: string[]
   buckets,
 })
 
-/** All Starling metrics. Tests check this table against the call sites and docs/metrics.md. */
+/** All Starling metrics. Tests check this table against the call sites and docs/reference/metrics.md. */
 export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_node_info: gauge('Always 1; the labels identify the node', 'node', 'version', 'role', 'zone'),
   starling_ready: gauge('1 if the node is ready to serve its content'),

@@ -92,7 +92,7 @@ async function restoreHosts(session: InstallerSession): Promise<void> {
   if (ready.length === 0 && failed.length > 0) throw new InstallProblems(failed)
   const skipped = [...result.skipped, ...failed]
   session.report(`Cleaned up ${ready.length} of ${ready.length + skipped.length} nodes.`)
-  const hint = 'to remove its mirror entries, pins and keys, see docs/kubernetes.md#uninstall'
+  const hint = 'to remove its mirror entries, pins and keys, see docs/install/uninstall.md'
   session.warn(skipped.map((finding) => ({ ...finding, detail: `${finding.detail}; ${hint}` })))
 }
 

@@ -5,8 +5,8 @@ import { it } from 'node:test'
 import { configJsonSchema } from '../../../lib/base/config/config-file.ts'
 import { projectDir } from '../../support/project.ts'
 
-it('docs/configuration.md has every key of config.yaml, and no other', () => {
-  const text = readFileSync(join(projectDir, 'docs', 'configuration.md'), 'utf8')
+it('docs/reference/settings.md has every key of config.yaml, and no other', () => {
+  const text = readFileSync(join(projectDir, 'docs/reference/settings.md'), 'utf8')
   const keys = Object.keys(configJsonSchema.properties as object)
   const named = new Set(
     [...text.matchAll(/`([a-zA-Z][\w-]*)(?:[.:][^`]*)?`/g)].map((match) => match[1] ?? ''),

@@ -4,8 +4,8 @@ import { describe, it } from 'node:test'
 import { problemCatalog } from '../../../lib/base/core/problems.ts'
 
 describe('the catalog of problems', () => {
-  it('has the codes, severities and fixes of the troubleshooting page', async () => {
-    const page = await readFile(new URL('../../../docs/troubleshooting.md', import.meta.url), 'utf8')
+  it('has the codes, severities and fixes of the reference', async () => {
+    const page = await readFile(new URL('../../../docs/reference/problems.md', import.meta.url), 'utf8')
     const rows = page.replaceAll('`', '').matchAll(/^\| ([A-Z_]+) \| (\w+) \| .+ \| (.+) \|$/gm)
     assert.deepEqual(
       Array.from(rows, ([, code, severity, fix]) => [code, { severity, fix }]),

@@ -4,9 +4,9 @@ import { describe, it } from 'node:test'
 import { metricTable } from '../../../lib/node/ops/metric-table.ts'
 import { createMetrics } from '../../../lib/node/ops/metrics.ts'
 
-const page = readFileSync(new URL('../../../docs/metrics.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../../docs/reference/metrics.md', import.meta.url), 'utf8')
 
-/** The metric rows in docs/metrics.md. */
+/** The metric rows in docs/reference/metrics.md. */
 const shown = page.split('\n').filter((line) => /^\| `[a-z]+_\w+(?:\{[\w,]+\})?` \| /.test(line))
 
 function row(name: string, labels: readonly string[], help: string): string {
@@ -19,7 +19,7 @@ function typeOf(name: string): string {
   return name.endsWith('_duration_seconds') || name === 'http_response_size_bytes' ? 'histogram' : 'gauge'
 }
 
-describe('docs/metrics.md', () => {
+describe('docs/reference/metrics.md', () => {
   it('lists exactly the Starling metrics, in source order', () => {
     const wanted = Object.entries(metricTable).map(([name, { labels, help }]) => row(name, labels, help))
     assert.deepEqual(

@@ -7,7 +7,7 @@ import { createProgram } from '../../../lib/tools/cli/main.ts'
 import { commandReference, commandReferenceFile, helpOf } from '../../../scripts/command-reference.ts'
 import { projectDir } from '../../support/project.ts'
 
-const pages = [...globSync('*.md', { cwd: projectDir }), ...globSync('docs/*.md', { cwd: projectDir })]
+const pages = [...globSync('*.md', { cwd: projectDir }), ...globSync('docs/**/*.md', { cwd: projectDir })]
 
 interface Documented {
   readonly page: string
@@ -19,14 +19,14 @@ const allHelp = (command: Command): string => helpOf(command) + command.commands
 
 /** Extracts `starling` and `npm` commands from inline code and code blocks, without trailing comments. */
 function commandsOf(page: string): Documented[] {
-  const help = page === 'docs/commands.md' ? allHelp(idleProgram().program) : ''
+  const help = page === 'docs/reference/commands.md' ? allHelp(idleProgram().program) : ''
   const text = readFileSync(join(projectDir, page), 'utf8') + help
   const inline = [...text.matchAll(/`([^`\n]+)`/g)].map(([, code = '']) => code)
   // In help text, only the examples are commands. A wrapped description can also start with "starling".
   const lines = text
     .replaceAll('\\\n', ' ')
     .split('\n')
-    .filter((line) => page !== 'docs/commands.md' || line.startsWith('  $ '))
+    .filter((line) => page !== 'docs/reference/commands.md' || line.startsWith('  $ '))
   return [...inline, ...lines]
     .flatMap((line) => line.replace(/\s#\s.*$/, '').split(/&&|\||;/))
     .map((command) =>
@@ -94,7 +94,7 @@ describe('commands in the documentation', () => {
   it('match the help text in the command reference', () => {
     assert(
       readFileSync(commandReferenceFile, 'utf8') === commandReference(),
-      'docs/commands.md is out of date; run npm run docs:commands',
+      'docs/reference/commands.md is out of date; run npm run docs:commands',
     )
   })
 

@@ -6,7 +6,7 @@ import { explainOutcomes } from '../../../lib/base/core/explain-codes.ts'
 import { isRoutineMiss, requestReasons } from '../../../lib/base/core/request-reason.ts'
 import { installerCodes } from '../../../lib/tools/cluster-installer/plan/finding-codes.ts'
 
-const page = readFileSync(new URL('../../../docs/errors.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../../docs/reference/errors.md', import.meta.url), 'utf8')
 const rows = [...page.matchAll(/^\| `([A-Z_]+)` +\| (.+?) +\| (.+?) +\|$/gm)]
 
 describe('the error reference', () => {

@@ -1,4 +1,4 @@
-# Prometheus alerting rules for Starling. See docs/metrics.md for the metrics.
+# Prometheus alerting rules for Starling. See docs/reference/metrics.md for the metrics.
 # A replaced pod briefly has two series with the same instance, so aggregate with max before a sum or a join.
 groups:
   - name: starling

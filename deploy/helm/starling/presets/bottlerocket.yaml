@@ -2,7 +2,7 @@
 #   [[settings.container-registry.mirrors]]
 #   registry = "docker.io"
 #   endpoint = ["http://127.0.0.1:5004"]
-# With private: credentials, auto or resolveTags: fresh, also list each registry's endpoints. See docs/registries.md#starlings-own-requests.
+# With private: credentials, auto or resolveTags: fresh, also list each registry's endpoints. See docs/reference/registries.md#starlings-own-requests.
 containerd:
   manageHosts: false
 ports: {plain: 5004}

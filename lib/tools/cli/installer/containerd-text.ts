@@ -5,12 +5,12 @@ import { printable } from '../output.ts'
 /** The step after the edit, on the platforms that generate containerd's files. */
 const nextSteps: Readonly<Partial<Record<KubeDistribution, string>>> = {
   eks: "Then restart containerd. Nodeadm rewrites that file at each boot, so also add the lines to spec.containerd.config of the NodeConfig in the nodes' user data.",
-  gke: 'Then restart containerd. GKE rewrites that file at each boot; see docs/kubernetes.md#gke.',
+  gke: 'Then restart containerd. GKE rewrites that file at each boot; see docs/install/kubernetes.md#gke.',
   k0s: 'Then restart k0s.',
   talos:
     'Talos writes that file from its machine configuration: add it to machine.files with "op: create", and reboot the node.',
 }
-const usualStep = 'Then restart containerd. For examples, see docs/kubernetes.md#prepare-containerd.'
+const usualStep = 'Then restart containerd. For examples, see docs/install/kubernetes.md#prepare-containerd.'
 
 /** The lines to paste into containerd's configuration, once for all the nodes that need the same ones. Empty if none does. */
 export function containerdEditsText(

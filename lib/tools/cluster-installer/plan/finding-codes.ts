@@ -1,4 +1,4 @@
-/** The codes of the installer's own findings, in the order of docs/errors.md. It also reports the problem codes of a node. */
+/** The codes of the installer's own findings, in the order of docs/reference/errors.md. It also reports the problem codes of a node. */
 export const installerCodes = [
   'CLUSTER_MISMATCH',
   'PERMISSION_MISSING',

@@ -8,7 +8,7 @@ import { projectDir } from '../../../support/project.ts'
 import { skipWithout } from '../../../support/requirements.ts'
 import { alertRules, rulesFile } from './alert-rules.ts'
 
-const page = readFileSync(join(projectDir, 'docs', 'metrics.md'), 'utf8')
+const page = readFileSync(join(projectDir, 'docs/reference/metrics.md'), 'utf8')
 
 describe('the alerts', () => {
   const skip = skipWithout('promtool')
