@@ -47,6 +47,8 @@ export interface Activity extends ClusterWatch {
   readonly transfers: Transfers
   readonly history: TrafficHistory
   readonly events: EventLog
+  /** Counts traffic that no request of a pull shows. */
+  count(kind: TrafficKind, bytes: number): void
 }
 
 export function createActivity(options: ActivityOptions): Activity {
@@ -94,6 +96,7 @@ export function createActivity(options: ActivityOptions): Activity {
       ...(status.keep && {
         kept: { usedBytes, budgetBytes: Math.min(budgetBytes, Number.MAX_SAFE_INTEGER) },
       }),
+      ...(status.prefetches && { prefetches: status.prefetches.map(({ state }) => state) }),
       totals: history.totals(),
       configRevision: options.config().revision,
       downPeers: cluster
@@ -124,6 +127,7 @@ export function createActivity(options: ActivityOptions): Activity {
     transfers,
     history,
     events,
+    count,
     observer: {
       requested(report) {
         const request = pulls.ended(report)

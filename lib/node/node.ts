@@ -19,6 +19,8 @@ import { ServiceStack } from '../base/system/service-stack.ts'
 import { createCopyGuard } from '../cluster/peers/copy-guard.ts'
 import { loadCredentials } from '../cluster/trust/files.ts'
 import { createDiskWatch, watchedDisks } from '../images/copies/disk-watch.ts'
+import { createImageUses } from '../images/copies/image-uses.ts'
+import { PullPriority } from '../images/copies/pull-priority.ts'
 import { ImportRequests } from '../images/import/cluster/import-requests.ts'
 import { createImagesFolder } from '../images/import/images-folder.ts'
 import { createClusterImports } from '../images/import/imports.ts'
@@ -185,8 +187,10 @@ export async function startNode(
       limitDownloads: (rate) => mirror.limitDownloads(rate),
       serverCa: server?.serverCa,
     })
-    const copying = { ...common, settings, network: () => network(), listPods }
-    const prefetch = new NodePrefetch(copying)
+    const priority = new PullPriority(clock, () => network()?.flights.hasRoles() === true)
+    const uses = createImageUses(() => settings.current().config, common)
+    const copying = { ...common, priority, uses, settings, network: () => network(), listPods }
+    const prefetch = new NodePrefetch({ ...copying, onUsed: (bytes) => activity.count('peers', bytes) })
     const kept = createKeptImages({
       ...copying,
       imports: () => clusterImports.reconciler.entries(),
@@ -240,7 +244,10 @@ export async function startNode(
         importedBuild: (name) => clusterImports.reconciler.buildOf(name),
         trustChanged: () => settings.reload(),
         unfinished: () => prefetch.unfinished(),
-        observer: combineObservers([kept.observer, prefetch], [activity.observer, pulls, lazyCopies, others]),
+        observer: combineObservers(
+          [priority, kept.observer, prefetch],
+          [activity.observer, pulls, lazyCopies, others],
+        ),
       },
     })
     network = () => mirror.network()

@@ -9,85 +9,26 @@ import { ContainerdClient } from '../../lib/adapters/stores/containerd/client.ts
 import { leasePrefetch } from '../../lib/adapters/stores/containerd/prefetch-leases.ts'
 import { Snapshots, unpackObstacle } from '../../lib/adapters/stores/containerd/snapshots.ts'
 import type { Digest } from '../../lib/base/core/digest.ts'
-import type { PrefetchView } from '../../lib/base/core/ops-view.ts'
 import { SpoolState } from '../../lib/base/core/spool.ts'
 import { hostPlatform } from '../../lib/base/system/host-platform.ts'
-import { createLogger } from '../../lib/base/system/logger.ts'
-import { type DownloadSources, LayerDownloads } from '../../lib/images/prefetch/downloads.ts'
 import { chainedLayers } from '../../lib/images/prefetch/plan/layers.ts'
-import { stalledMs, type WantedBuild } from '../../lib/images/prefetch/plan/planner.ts'
-import { Prefetcher, type PrefetcherOptions } from '../../lib/images/prefetch/prefetcher.ts'
+import { stalledMs } from '../../lib/images/prefetch/plan/planner.ts'
+import { DownloadTurn } from '../../lib/images/prefetch/plan/turns.ts'
 import { MarkGossip } from '../images/prefetch/gossip.ts'
 import { fastestSnapshotter, startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
-import { bytesBlob, type PlatformImage } from '../support/oci-image.ts'
+import { bytesBlob } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { beyondGate, testedReleases } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { skipLab } from './containerd-lab.ts'
 import { waiting } from './keep-lab.ts'
-import { demandingImage, filesOf, prefetchLeases } from './prefetch-lab.ts'
+import { filesOf, prefetchLeases } from './prefetch-lab.ts'
+import { bytesOf, documents, image, type Options, prefetcherOn } from './prefetcher.ts'
 
 const name = 'registry.test/team/app:1'
-const image = await demandingImage('store', 300_000)
-const bytesOf = ({ blobs }: PlatformImage, digest: Digest) => blobs.get(digest)?.bytes() ?? assert.fail()
-const documents = [
-  await buffer(bytesOf(image, image.root.digest)),
-  await buffer(bytesOf(image, image.config.digest)),
-] as const
-
-type Options = Omit<PrefetcherOptions, 'downloads'> & DownloadSources
-
-function prefetcherOn(
-  { socket, contentPath }: TestContainerd,
-  snapshotter: string,
-  more: Partial<Options> = {},
-) {
-  const [time, outcomes] = [{ aheadMs: 0 }, [] as unknown[]]
-  const options: Options = {
-    socket,
-    cluster: () => new MarkGossip([0]).view(0),
-    claim() {},
-    contentPath: () => contentPath,
-    readImage: async () => documents,
-    openPeers: async () => ({ read: (_, digest) => bytesOf(image, digest), [Symbol.dispose]() {} }),
-    spareBytes: async () => 2 ** 30,
-    mayCrossZones: () => false,
-    isInImage: () => false,
-    isPulling: () => false,
-    clock: { monotonicMs: () => performance.now() + time.aheadMs, wallMs: () => Date.now() + time.aheadMs },
-    metrics: { count: (_, labels) => outcomes.push(labels?.outcome), observe() {}, set() {} },
-    log: createLogger({ level: 'error' }),
-    ...more,
-  }
-  const downloads = new LayerDownloads(options)
-  const prefetcher = new Prefetcher({ ...options, downloads })
-  const build = { registry: 'registry.test', repository: 'team/app', digest: image.root.digest }
-  const wanted: WantedBuild = {
-    ...build,
-    workload: 'DaemonSet default/app',
-    snapshotter,
-    untilMs: Date.now() + stalledMs,
-    mayStart: true,
-  }
-  /** Repeats a plan until the prefetch has a state, and a reason if it is waiting. */
-  const reaches = (state: PrefetchView['state'], plan = [wanted]) =>
-    eventually(async () => {
-      await prefetcher.apply(plan)
-      return prefetcher.views().find((one) => one.state === state && (state !== 'waiting' || one.reason))
-    }, waiting)
-  return {
-    prefetcher,
-    downloads,
-    wanted,
-    reaches,
-    time,
-    outcomes,
-    [Symbol.asyncDispose]: () => prefetcher.stop(false),
-  }
-}
 
 for (const release of await testedReleases())
   describe(`prefetches in containerd ${release.series}`, { skip: skipLab || release.skip }, () => {
@@ -167,6 +108,52 @@ for (const release of await testedReleases())
         [[], [], [before]],
       )
       await node.reaches('ready')
+    })
+
+    it('are released as soon as their workload has left, and count as no saved traffic', async (t) => {
+      const onUsed = t.mock.fn()
+      let hasLeft = false
+      await using node = start({ hasLeft: () => hasLeft, onUsed })
+      await node.reaches('ready')
+      hasLeft = true
+      await node.prefetcher.apply([node.wanted])
+      assert.deepEqual(
+        [await stored(), node.outcomes, node.prefetcher.views(), onUsed.mock.calls],
+        [[], ['unused'], [], []],
+      )
+    })
+
+    it('unpack the first layers while a peer has the only turn for the last one', async () => {
+      const digests = image.layers.map(({ digest }) => digest)
+      const [gossip, read] = [new MarkGossip([0, 0, 0]), [] as Digest[]]
+      for (const digest of digests) gossip.hold(1, digest)
+      gossip.advance()
+      const turn = new DownloadTurn('registry.test', digests)
+      while (!turn.step(gossip.view(2), gossip.nowMs)) gossip.advance(100)
+      gossip.announce(2, 'claims', turn.claims())
+      for (const digest of digests.slice(0, -1)) gossip.hold(2, digest)
+      gossip.advance()
+      await using node = start({
+        cluster: () => gossip.view(0, { offers: (_, digest) => read.includes(digest) }),
+        openPeers: async () => ({
+          read(_, digest) {
+            read.push(digest)
+            return bytesOf(image, digest)
+          },
+          [Symbol.dispose]() {},
+        }),
+      })
+      await node.prefetcher.apply([node.wanted])
+      await eventually(
+        async () => (await snapshots('ls')).match(/Committed/g)?.length === digests.length - 1,
+        waiting,
+      )
+      assert.deepEqual(read, digests.slice(0, -1))
+      assert.ok(node.downloads.isClaimed('registry.test', digests))
+      gossip.hold(2, digests.at(-1) ?? '')
+      gossip.advance()
+      await node.reaches('ready')
+      assert.deepEqual(read, digests)
     })
 
     it('write nothing unless the disk can spare the unpacked size too', async () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
-import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import type { ClusterHealthView, ExplainView } from '../../lib/base/core/activity-view.ts'
 import { releaseImages } from '../../lib/tools/cli/commands/cleanup.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -27,12 +27,13 @@ describe('a rolling update of a private image with prefetch', { skip: skipPrefet
   let later: LabNode
   let image: PlatformImage
   const snapshots = async () => later.containerd.ctr('snapshots', '--snapshotter', lab.snapshotter, 'ls')
+  const savedBytes = async () => (await later.starling.ops<ClusterHealthView>('cluster')).traffic.savedBytes
   const released = (outcome: string) =>
     later.starling.metric('starling_prefetches_total', `outcome="${outcome}"`)
 
   /** Updates the first node's pod, and waits until the second node has unpacked its image. */
   async function update(tag: string): Promise<void> {
-    image = await demandingImage(tag)
+    image = await demandingImage(tag, 100_000)
     await lab.push(`team/app:${tag}`, image)
     await lab.runPod(0, { images: [appName(tag)], revision: tag })
     lab.upstream.forget()
@@ -97,8 +98,11 @@ describe('a rolling update of a private image with prefetch', { skip: skipPrefet
 
   it('gives the pull its snapshots with the files of an ordinary one, and then ends its lease', async () => {
     const unpacked = (await snapshots()).match(/^sha256:\S+/gm)
+    const savedBefore = await savedBytes()
     await lab.runPod(1, { images: [appName('1')], revision: '1' })
     await eventually(async () => (await released('used')) === 1, waiting)
+    const layerBytes = image.layers.reduce((sum, { size }) => sum + size, 0)
+    await eventually(async () => (await savedBytes()) - savedBefore >= layerBytes, waiting)
     assert.deepEqual([await prefetchLeases(later), await prefetchesOn(later)], [[], []])
     assert.deepEqual((await snapshots()).match(/^sha256:\S+/gm), unpacked)
     const [ordinary = '', prefetched] = await Promise.all(

@@ -8,6 +8,7 @@ import { parseConfig } from '../../lib/base/config/config-file.ts'
 import { mirrorUrl } from '../../lib/base/config/hosts/hosts-toml.ts'
 import { parseRegistries } from '../../lib/base/config/registries-file.ts'
 import { advertisedEndpoints } from '../../lib/cluster/network/addresses.ts'
+import { prefetchText } from '../../lib/tools/cluster-installer/plan/prefetch-values.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
@@ -86,6 +87,16 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       )
     }
     assert.doesNotMatch((await render()).stdout, /prefetch|list-pods/)
+  })
+
+  it("lets the pods get a Deployment's scale only if they prefetch Deployments", async () => {
+    const offered = /--set '(.*)'/.exec(prefetchText({}))?.[1] ?? assert.fail()
+    assert.deepEqual((await configWith(offered)).prefetch?.kinds, ['DaemonSet', 'StatefulSet'])
+    assert.doesNotMatch((await render('--set', offered)).stdout, /deployments\/scale/)
+    assert.match(
+      (await render('--set', 'prefetch.enabled=true')).stdout,
+      /\[deployments\/scale\], verbs: \[get\]/,
+    )
   })
 
   it('with externalIP, advertises one address for a Node that has no other', async () => {

@@ -66,7 +66,7 @@ export interface ConfigDocument {
   readonly keep?: KeepDocument
   readonly keepBudget?: string
   readonly keepUsed?: KeepUsedDocument
-  readonly prefetch?: { readonly enabled?: boolean }
+  readonly prefetch?: { readonly enabled?: boolean; readonly kinds?: readonly string[] }
   readonly 'disable-default-registry-endpoint'?: boolean
   readonly 'disable-default-endpoint'?: boolean
   readonly blockedRegistries?: readonly string[]

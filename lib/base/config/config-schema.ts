@@ -1,4 +1,5 @@
 import type { KubeletFiles, TrustFiles } from '../core/config.ts'
+import { workloadKinds } from '../core/pods.ts'
 import { keepBudgetSchema, keepSchema, keepUsedSchema } from './keep-section.ts'
 import { privateSchema } from './private-names.ts'
 import {
@@ -300,6 +301,7 @@ export const configJsonSchema: Schema = {
     keepUsed: keepUsedSchema,
     prefetch: section('Unpacking the image of a rolling update before a pod needs it', {
       enabled: flag("Prefetch the build of a workload's first updated pod on its other nodes", false),
+      kinds: list({ type: 'string', enum: workloadKinds }, 'The kinds of workload to prefetch; default: all'),
     }),
   }),
 }

@@ -68,7 +68,10 @@ export function toNodeConfig(
     ...(keep !== undefined && { keep }),
     ...(keepUsed !== undefined && { keepUsed }),
     ...(document.prefetch.enabled && {
-      prefetch: { evictionPercent: document.keepUsed.evictionPercent },
+      prefetch: {
+        evictionPercent: document.keepUsed.evictionPercent,
+        ...(document.prefetch.kinds && { kinds: document.prefetch.kinds }),
+      },
     }),
     ...(server !== undefined && { join: { server, token, tokenFile: document.tokenFile } }),
     ...(role !== undefined && { role }),

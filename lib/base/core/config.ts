@@ -234,7 +234,7 @@ export interface NodeConfig {
   /** Present if enabled. */
   readonly keepUsed?: KeepUsedConfig
   /** Present if enabled. It has the disk limits of kept copies, even if those are off. */
-  readonly prefetch?: { readonly evictionPercent: number }
+  readonly prefetch?: { readonly evictionPercent: number; readonly kinds?: readonly string[] }
   /** Present if the node joins a server, which then issues the trust files in `dataDir`. */
   readonly join?: JoinConfig
   readonly supervisor?: SupervisorConfig

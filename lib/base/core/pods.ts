@@ -34,3 +34,6 @@ export function userIdOf({ namespace, pullSecrets }: Pick<PodFacts, 'namespace' 
 
 export const isUserId = (value: unknown): value is string =>
   typeof value === 'string' && /^[\w-]{16}$/.test(value)
+
+/** The workloads whose rolling updates can be prefetched. */
+export const workloadKinds = ['DaemonSet', 'StatefulSet', 'Deployment'] as const

@@ -14,17 +14,16 @@ import { openBackgroundReader } from '../copies/background.ts'
 import { unavailable } from '../copies/download.ts'
 import { openKeptStore } from '../copies/kept-store.ts'
 import type { PeerContent } from '../copies/peer-content.ts'
+import { type PullPriority, pauseWhile } from '../copies/pull-priority.ts'
 import { readBlob, registryContent } from '../copies/sources.ts'
 import { storeContent } from '../copies/store-content.ts'
 import { type KeptContent, readKeptContent } from './content.ts'
 import type { LocalImages } from './plan/local-images.ts'
 import { type MaskFacts, maskRule, masksOf } from './plan/masks.ts'
-import type { PullPriority } from './pull-priority.ts'
 
 /** The time within which the store reports a change. */
 const reportTimeoutMs = 15_000
 const pollMs = 25
-const prefetchPollMs = 250
 /** Pulls can pause a prefetch for longer than a copy should be missing. */
 const maxPrefetchWaitMs = 600_000
 
@@ -32,7 +31,7 @@ export interface CopyWriterOptions extends MaskFacts {
   readonly config: () => NodeConfig
   readonly local: LocalImages
   readonly priority: PullPriority
-  /** Whether a prefetch is bringing one of these blobs to this node or its zone. */
+  /** See `NodePrefetch.isPrefetching`. */
   readonly isPrefetching?: (registry: string, digests: readonly Digest[]) => boolean
   readonly readManifest: (image: KeptImage, digest: Digest) => Promise<Uint8Array | undefined>
   /** Whether this node offers a blob to its peers. A copy must not expose any other. */
@@ -144,23 +143,20 @@ export class CopyWriter {
     signal: AbortSignal,
     undo: AsyncDisposableStack,
   ) {
-    const { config, priority, isOnPeer, registryOf, claim, isPrefetching } = this.#options
-    const before = () => priority.turn(signal)
+    const { config, local, priority, isOnPeer, registryOf, claim, isPrefetching } = this.#options
+    const before = () => pauseWhile(() => priority.pausesCopies(), signal)
     const unheld = this.#unheld(image, content.blobs).map(({ digest }) => digest)
     const client = unheld.length > 0 ? registryOf(image) : undefined
     if (client !== undefined) undo.use(await claim(image, unheld, signal))
     const reader = undo.adopt(this.#options.reader(), (opened) => opened?.close())
-    // A prefetch has the blobs as soon as this copy would, and they would cross its link twice.
+    // A prefetch has the blobs as soon as this copy would, and they would cross its link twice. A pod also needs it sooner.
     const digests = content.blobs.map(({ digest }) => digest)
     const untilMs = performance.now() + maxPrefetchWaitMs
     const mustPause = () => performance.now() < untilMs && isPrefetching?.(image.registry, digests) === true
-    const pace = {
-      mustPause,
-      async before() {
-        do await before()
-        while (mustPause() && (await delay(prefetchPollMs, true, { signal })))
-      },
-    }
+    const pace = { mustPause, before: () => pauseWhile(() => mustPause() || priority.pausesCopies(), signal) }
+    // Prefetched blobs are read from the store, which has no pace.
+    if (!local.copy(keptName(image)) && !local.contentOf(image).isComplete)
+      await pauseWhile(mustPause, signal)
     const peers: PeerContent = {
       read: undo.use(await openBackgroundReader(config(), image, pace, signal)).read,
       has: async (_kind, digest) => !unheld.includes(digest) || isOnPeer(image.registry, digest),

@@ -1,4 +1,3 @@
-import type { ImageUseWatch } from '../../adapters/stores/containerd/image-use.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import { parseJson } from '../../base/archive/documents.ts'
 import type { Entry } from '../../base/archive/import-entries.ts'
@@ -16,7 +15,9 @@ import { withoutKept } from '../../base/core/store-view.ts'
 import { Poll } from '../../base/system/poll.ts'
 import { every } from '../../base/system/ticker.ts'
 import type { NetworkObserver, PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import type { ImageUses, UseSubscription } from '../copies/image-uses.ts'
 import type { DiskUsage } from '../copies/plan/disk-space.ts'
+import type { PullPriority } from '../copies/pull-priority.ts'
 import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
 import { keepStore } from './keep-store.ts'
 import { Losses, lossesFile } from './losses.ts'
@@ -25,7 +26,6 @@ import { type KeepRequest, parseRequest, parseResponse, parseRules, rulesRequest
 import { LocalImages } from './plan/local-images.ts'
 import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from './plan/policy.ts'
 import { PodUsers } from './pod-users.ts'
-import { PullPriority } from './pull-priority.ts'
 import { KeepReconciler } from './reconciler.ts'
 import { revisionOf, rulesMark, ServerRules } from './server-rules.ts'
 import type { KeepState } from './status.ts'
@@ -51,9 +51,11 @@ export interface KeptImagesOptions {
   readonly role: 'server' | 'agent' | undefined
   readonly listPods?: ListPods | undefined
   readonly registryClient: RegistryClient
+  readonly priority: PullPriority
+  readonly uses: ImageUses
   readonly prefetch: {
     diskForCopies(): Promise<DiskUsage | undefined>
-    isBringing(registry: string, digests: readonly Digest[]): boolean
+    isPrefetching(registry: string, digests: readonly Digest[]): boolean
   }
   readonly clock: Clock
   readonly metrics: Metrics
@@ -111,11 +113,11 @@ function keepOnNetwork(
   const log = rest.log.child({ part: 'keep' })
   const config = () => settings.current().config
   const local = new LocalImages()
-  const priority = new PullPriority(clock, () => network()?.flights.hasRoles() === true)
+  const { priority } = rest
   let known: { readonly inputs: readonly unknown[]; readonly policy: KeepPolicy } | undefined
   let applied: KeepPolicy | undefined
   let watched: PeerNetwork | undefined
-  let uses: Promise<ImageUseWatch> | undefined
+  let uses: UseSubscription | undefined
   let hasClusterChanged = true
   let pulling: { untilMs: number; readonly stop: () => void } | undefined
 
@@ -163,7 +165,7 @@ function keepOnNetwork(
     network,
     priority,
     registryClient,
-    isPrefetching: (registry, digests) => prefetch.isBringing(registry, digests),
+    isPrefetching: (registry, digests) => prefetch.isPrefetching(registry, digests),
   })
   const losses = new Losses({
     ...common,
@@ -230,21 +232,16 @@ function keepOnNetwork(
 
   function watchUses(isOn: boolean): void {
     const { store } = config()
-    void uses?.then((watch) => (isOn ? watch.listIn(0) : watch.close()))
+    if (isOn) uses?.listIn(0)
+    else uses?.close()
     if (store.type !== 'containerd') reconciler.used({ current: [], started: [], collected: undefined })
-    if (!isOn || store.type !== 'containerd') uses = undefined
+    if (!isOn) uses = undefined
     else {
-      uses ??= import('../../adapters/stores/containerd/image-use.ts').then(
-        ({ ImageUseWatch }) =>
-          new ImageUseWatch({
-            ...store,
-            intervalMs: () => Math.min(maxListingIntervalMs, resolutionMs(policy()) / 2),
-            onReport,
-            onFailure: () => reconciler.used(undefined),
-            clock,
-            log,
-          }),
-      )
+      uses ??= rest.uses.subscribe({
+        intervalMs: () => Math.min(maxListingIntervalMs, resolutionMs(policy()) / 2),
+        onReport,
+        onFailure: () => reconciler.used(undefined),
+      })
     }
   }
 
@@ -265,19 +262,14 @@ function keepOnNetwork(
     reconciler.clusterChanged()
   }
 
-  function answering(report: RequestReport): void {
-    priority.requested(report)
-    maskedPulls.requested(report)
-  }
-
   return {
-    answering,
+    answering: (report: RequestReport) => maskedPulls.requested(report),
     state(): KeepState | undefined {
       const state = reconciler.state()
       return state && { ...state, lost: losses.list(), vanished: losses.vanished() }
     },
     requested(report: RequestReport): void {
-      answering(report)
+      maskedPulls.requested(report)
       if (!check.requested(report)) return
       const stop = pulling?.stop ?? every(duringPull.intervalMs, watchPull)
       pulling = { untilMs: clock.monotonicMs() + duringPull.forMs, stop }
@@ -297,7 +289,7 @@ function keepOnNetwork(
       // The pull may need the space of each masked layer as soon as it has stored its own.
       if (maskedPulls.isRunning) reconciler.clusterChanged(true)
       // Containerd may have restarted, and the first containers follow soon.
-      if (change.type === 'snapshot') void uses?.then((watch) => watch.listIn(0))
+      if (change.type === 'snapshot') uses?.listIn(0)
     },
     tick(): void {
       if (watched !== network()) {

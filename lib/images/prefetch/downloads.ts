@@ -18,13 +18,13 @@ import type { Clock } from '../../base/core/ports.ts'
 import { createSpool, type Spool, SpoolState } from '../../base/core/spool.ts'
 import type { BackgroundReader } from '../copies/background.ts'
 import type { DownloadPace } from '../copies/download.ts'
+import { pauseWhile } from '../copies/pull-priority.ts'
 import type { PrefetchCluster } from './plan/cluster.ts'
 import { PeerPulls } from './plan/peer-pulls.ts'
-import { DownloadTurn, soleDownloader } from './plan/turns.ts'
-import type { PullYield } from './pull-yield.ts'
+import { DownloadTurn, downloaders, soleDownloader } from './plan/turns.ts'
 
 const pollMs = 100
-/** Each write waits for containerd's acknowledgement, which takes milliseconds on a busy node. */
+/** Containerd acknowledges each write, which takes milliseconds on a busy node. */
 const writeBytes = 2 ** 20
 /** After this wait for a download's turn, the node's other prefetches may run. */
 const maxTurnMs = 15_000
@@ -49,7 +49,8 @@ export interface DownloadSources {
 export interface LayerRequest {
   readonly build: BlobName
   readonly layers: readonly StoredBlob[]
-  readonly pulls: PullYield
+  /** Whether containerd is pulling any image. */
+  readonly isPulling: () => boolean
   readonly signal: AbortSignal
 }
 
@@ -66,6 +67,7 @@ export class LayerDownloads implements UnfinishedLayers {
   readonly #sources: DownloadSources
   /** The layers that the current prefetch is downloading, or has no turn for yet. */
   #wanted: readonly Digest[] = []
+  #turn: DownloadTurn | undefined
   /** The last one is being written. The others stay, because the catalog lists them only a moment after their commit. */
   #begun: BegunLayer[] = []
   /** When a pull has last requested one of the wanted layers. */
@@ -78,13 +80,18 @@ export class LayerDownloads implements UnfinishedLayers {
   }
 
   /** Returns why the download must wait, or undefined once it may start. `release` must follow either way. */
-  async awaitTurn({ build: { registry }, layers, pulls, signal }: LayerRequest): Promise<string | undefined> {
+  async awaitTurn({
+    build: { registry },
+    layers,
+    isPulling,
+    signal,
+  }: LayerRequest): Promise<string | undefined> {
     const { cluster, claim, mayCrossZones, clock } = this.#sources
     const digests = this.#remote(registry, layers)
-    if (digests.length === 0) return undefined
     const turn = new DownloadTurn(registry, digests)
     this.#wanted = digests
-    await pulls.turn(signal)
+    this.#turn = turn
+    if (digests.length === 0) return undefined
     for (const untilMs = clock.monotonicMs() + maxTurnMs; ; await delay(pollMs, undefined, { signal })) {
       const view = cluster()
       const holders = digests.map((digest) => view?.holders(registry, digest))
@@ -92,7 +99,7 @@ export class LayerDownloads implements UnfinishedLayers {
       if (!mayCrossZones() && holders.some((one) => !one?.near))
         return 'its layers are only in other zones, and transfer.metered is set'
       // A node that is pulling would only block the others.
-      if (pulls.isPaused) return 'containerd is pulling an image'
+      if (isPulling()) return 'containerd is pulling an image'
       const mayStart = turn.step(view, clock.monotonicMs())
       claim(turn.claims())
       this.waitReason = mayStart ? undefined : 'other nodes download it first'
@@ -108,26 +115,31 @@ export class LayerDownloads implements UnfinishedLayers {
   }
 
   /**
-   * @param onStored `isNew` is false for a layer that a pull has stored meanwhile
+   * Call after `awaitTurn`. Returns why the remaining layers must wait, if they get no further turn.
+   * @param onStored `source` is `copy` for a layer of a kept copy, and `pull` for one that a pull has stored meanwhile
    * @throws StarlingError NOT_FOUND, PEER_UNREACHABLE, STORE_UNAVAILABLE, DISK_FULL
    */
   async download(
     request: LayerRequest,
     client: ContainerdClient,
     lease: string,
-    onStored: (layer: StoredBlob, isNew: boolean) => void,
-  ): Promise<void> {
-    const { build, layers, pulls, signal } = request
-    if (layers.length === 0) return
-    const { openPeers, clock } = this.#sources
-    using peers = await openPeers(build, this.#paceOf(request), signal)
+    onStored: (layer: StoredBlob, source: 'peer' | 'copy' | 'pull') => void,
+  ): Promise<string | undefined> {
+    const { build, layers, isPulling, signal } = request
+    if (layers.length === 0) return undefined
+    using peers = await this.#sources.openPeers(build, this.#paceOf(request), signal)
     // As after a pull, the label limits a private layer to its repository.
     const labels = Object.fromEntries([sourceLabel({ ...build, tag: undefined })])
-    for (const layer of layers) {
+    for (const [index, layer] of layers.entries()) {
       const { digest, sizeBytes } = layer
+      if (this.#wanted.includes(digest) && !this.#turn?.covers(digest)) {
+        await this.#offered({ ...request, layers: layers.slice(0, index) })
+        const obstacle = await this.awaitTurn({ ...request, layers: layers.slice(index) })
+        if (obstacle !== undefined) return obstacle
+      }
       // A ref that ends in the digest would look like a pull's download.
       const ref = `${lease}-${digest.slice(-16)}`
-      await pulls.turn(signal)
+      await pauseWhile(isPulling, signal)
       const isNew = !(await client.contentInfo(criNamespace, digest))
       if (isNew) {
         const begun: BegunLayer = { ...build, digest, sizeBytes, ref }
@@ -137,18 +149,25 @@ export class LayerDownloads implements UnfinishedLayers {
           yield* peers.read('blobs', digest, sizeBytes)
           begun.isReceived = true
         }
-        await writeBlob(client, { namespace: criNamespace, lease, ref }, data(), labels, writeBytes)
+        const place = { namespace: criNamespace, lease, ref }
+        await writeBlob(client, place, data(), labels, { chunkBytes: writeBytes, digest })
       }
-      onStored(layer, isNew)
+      onStored(layer, !isNew ? 'pull' : this.#wanted.includes(digest) ? 'peer' : 'copy')
     }
-    // The claim ends only when peers can see the new holder, or another node would cross the zones too.
+    await this.#offered(request)
+    return undefined
+  }
+
+  /** A turn ends only when peers can see the new holder, or another node would cross the zones too. */
+  async #offered({ build, layers, signal }: LayerRequest): Promise<void> {
+    const { clock } = this.#sources
     const untilMs = clock.monotonicMs() + offerMs
     while (this.#remote(build.registry, layers).length > 0 && clock.monotonicMs() < untilMs)
       await delay(pollMs / 4, undefined, { signal })
   }
 
-  #paceOf({ build: { registry }, pulls, signal }: LayerRequest): DownloadPace {
-    const { cluster, clock } = this.#sources
+  #paceOf({ build: { registry }, isPulling, signal }: LayerRequest): DownloadPace {
+    const { cluster, claim, clock } = this.#sources
     let peerPulls = new PeerPulls()
     const mustPause = () => {
       // That pull needs the same layers, so no turn may overlap it.
@@ -157,20 +176,16 @@ export class LayerDownloads implements UnfinishedLayers {
         return true
       }
       const [view, digest] = [cluster(), this.#begun.at(-1)?.digest]
+      claim(this.#turn?.claims((one) => view?.offers(registry, one) === true) ?? [])
       const yields =
         view &&
         digest &&
         !view.offers(registry, digest) &&
         peerPulls.mustPause(view, registry, view.holders(registry, digest).near === 0, clock.monotonicMs())
       this.waitReason = yields ? 'another node is pulling an image' : undefined
-      return yields || pulls.isPaused
+      return yields || isPulling()
     }
-    return {
-      mustPause,
-      async before() {
-        while (mustPause()) await delay(pollMs, undefined, { signal })
-      },
-    }
+    return { mustPause, before: () => pauseWhile(mustPause, signal) }
   }
 
   #remote(registry: string, layers: readonly StoredBlob[]): Digest[] {
@@ -178,14 +193,10 @@ export class LayerDownloads implements UnfinishedLayers {
     return layers.flatMap(({ digest }) => (cluster?.offers(registry, digest) ? [] : digest))
   }
 
-  /** Whether one of the blobs is on its way to this node, or to the peer that has the zone's only turn. */
-  isBringing(registry: string, digests: readonly Digest[]): boolean {
+  /** Whether a peer in this zone is downloading one of the blobs for its prefetch. */
+  isClaimed(registry: string, digests: readonly Digest[]): boolean {
     const view = this.#sources.cluster()
-    return digests.some(
-      (digest) =>
-        view?.offers(registry, digest) === false &&
-        (this.#wanted.includes(digest) || soleDownloader(view, registry, digest) !== undefined),
-    )
+    return digests.some((digest) => view && downloaders(view, registry, digest).length > 0)
   }
 
   sourceOf(blob: BlobName, includesPeers: boolean): PeerId | undefined {

@@ -13,10 +13,10 @@ import type { PrefetchView } from '../../base/core/ops-view.ts'
 import { formatSize } from '../../base/core/units.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { estimateDiskBytes } from '../copies/plan/disk-space.ts'
+import { pauseWhile, runBetweenPulls } from '../copies/pull-priority.ts'
 import type { LayerDownloads } from './downloads.ts'
 import { chainedLayers } from './plan/layers.ts'
 import type { WantedBuild } from './plan/planner.ts'
-import type { PullYield } from './pull-yield.ts'
 
 const pollMs = 25
 /** A lease is replaced once the update's progress would extend it by this much. */
@@ -42,6 +42,10 @@ export class PrefetchJob {
   reason: string | undefined
   /** The size of the blobs and snapshots that it has written or taken over. */
   writtenBytes = 0
+  /** The size of the blobs among them that came from peers. */
+  downloadedBytes = 0
+  /** The layers that had no snapshot when it last began to run. */
+  packed: readonly ChainedLayer[] = []
   /** Whether containerd may have a lease of it. */
   isLeased = false
   readonly #sources: JobSources
@@ -92,7 +96,7 @@ export class PrefetchJob {
    * Continues from the state of the store. It ends `ready`, `skipped`, or `waiting` if it should be repeated.
    * @throws StarlingError NOT_FOUND, PEER_UNREACHABLE, STORE_UNAVAILABLE, STORE_INVALID, DISK_FULL
    */
-  async run(client: ContainerdClient, pulls: PullYield, signal: AbortSignal): Promise<void> {
+  async run(client: ContainerdClient, isPulling: () => boolean, signal: AbortSignal): Promise<void> {
     const { snapshotter } = this.wanted
     if (this.#layers === undefined) {
       const obstacle = unpackObstacle(await client.version(), snapshotter)
@@ -112,8 +116,8 @@ export class PrefetchJob {
       packed.push(layer)
       if (!(await client.contentInfo(criNamespace, layer.digest))) missing.set(layer.digest, layer)
     }
-    if (this.writtenBytes === 0)
-      this.writtenBytes = await this.#earlierBytes(client, snapshots, layers, packed)
+    this.packed = packed
+    if (this.writtenBytes === 0) await this.#countEarlierData(client, snapshots, layers)
     this.#unpackedBytes = sizeOf(layers) - sizeOf(packed)
     const blobs = [...missing.values()]
     const { downloads } = this.#sources
@@ -121,31 +125,35 @@ export class PrefetchJob {
     claimed.defer(() => downloads.release())
     const failure = new AbortController()
     const both = AbortSignal.any([signal, failure.signal])
-    const request = { build: this.wanted, layers: blobs, pulls, signal: both }
-    const obstacle = (await this.#spaceObstacle(blobs, packed)) ?? (await downloads.awaitTurn(request))
+    const request = { build: this.wanted, layers: blobs, isPulling, signal: both }
+    if (blobs.length > 0) await pauseWhile(isPulling, signal)
+    let obstacle = (await this.#spaceObstacle(blobs, packed)) ?? (await downloads.awaitTurn(request))
     if (obstacle !== undefined) return this.set('waiting', obstacle)
 
     // Each layer is unpacked while the later ones arrive. The first failure stops both.
     const unpack = async () => {
       for (const layer of packed) {
         this.set('downloading')
-        while (missing.has(layer.digest)) await delay(pollMs, undefined, { signal: both })
+        for (; missing.has(layer.digest); await delay(pollMs, undefined, { signal: both }))
+          if (obstacle !== undefined) return
         this.set('unpacking')
-        await pulls.run((step) => snapshots.unpack(layer, lease, step), both)
+        await runBetweenPulls((step) => snapshots.unpack(layer, lease, step), isPulling, both)
         this.#unpackedBytes += layer.sizeBytes
         const snapshotBytes = await snapshots.sizeBytes(layer.chainId)
         this.writtenBytes += snapshotBytes
       }
     }
-    const download = downloads
-      .download(request, client, lease, ({ digest, sizeBytes }, isNew) => {
-        if (isNew) this.writtenBytes += sizeBytes
+    const download = async () => {
+      using _ = claimed
+      obstacle = await downloads.download(request, client, lease, ({ digest, sizeBytes }, source) => {
+        if (source !== 'pull') this.writtenBytes += sizeBytes
+        if (source === 'peer') this.downloadedBytes += sizeBytes
         missing.delete(digest)
       })
-      .finally(() => claimed.dispose())
-    await Promise.all([download, unpack()].map((work) => work.catch((error) => failure.abort(error))))
+    }
+    await Promise.all([download(), unpack()].map((work) => work.catch((error) => failure.abort(error))))
     failure.signal.throwIfAborted()
-    this.set('ready')
+    this.set(obstacle === undefined ? 'ready' : 'waiting', obstacle)
   }
 
   /** Leases the layers before anything relies on them, because the kubelet may collect the image that shares some. */
@@ -162,20 +170,17 @@ export class PrefetchJob {
     return this.#lease.name
   }
 
-  /** The size of the data that an earlier process has prefetched: the stored layers that belong to no image. */
-  async #earlierBytes(
-    client: ContainerdClient,
-    snapshots: Snapshots,
-    layers: readonly ChainedLayer[],
-    packed: readonly ChainedLayer[],
-  ): Promise<number> {
-    let bytes = 0
+  /** Counts the data that an earlier process has prefetched: the stored layers that belong to no image. */
+  async #countEarlierData(client: ContainerdClient, snapshots: Snapshots, layers: readonly ChainedLayer[]) {
+    let [blobBytes, snapshotBytes] = [0, 0]
     for (const layer of layers) {
       if (this.#sources.isInImage(this.wanted.registry, layer.digest)) continue
       if (!(await client.contentInfo(criNamespace, layer.digest))) continue
-      bytes += layer.sizeBytes + (packed.includes(layer) ? 0 : await snapshots.sizeBytes(layer.chainId))
+      blobBytes += layer.sizeBytes
+      if (!this.packed.includes(layer)) snapshotBytes += await snapshots.sizeBytes(layer.chainId)
     }
-    return bytes
+    this.downloadedBytes = blobBytes
+    this.writtenBytes = blobBytes + snapshotBytes
   }
 
   async #spaceObstacle(missing: readonly ChainedLayer[], packed: readonly ChainedLayer[]) {

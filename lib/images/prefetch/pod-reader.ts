@@ -1,4 +1,4 @@
-// Reads the workload of a pod from the Kubernetes API. It needs only the permission to list pods.
+// Reads the workload of a pod from the Kubernetes API. It needs the permissions to list pods, and to get a Deployment's scale.
 
 import { hash } from 'node:crypto'
 import { type ApiClient, responseError } from '../../adapters/kubernetes/api-client.ts'
@@ -34,6 +34,7 @@ interface Pod {
 }
 
 export interface PodSpecFacts extends Omit<WorkloadPod, 'builds' | 'snapshotter'> {
+  readonly workloadName: string
   readonly images: readonly { readonly name: string; readonly isAlwaysPulled: boolean }[]
 }
 
@@ -62,6 +63,22 @@ export function podReader(send: ApiClient, node: string, signal: AbortSignal): R
   }
 }
 
+/**
+ * Whether a Deployment has at most one replica. Its pods cannot show that: one old and one new pod also occur with two replicas. False
+ * without the permission, which a role of version 0.10.0 lacks. Throws if the request fails.
+ */
+export type HasOneReplica = (namespace: string, name: string) => Promise<boolean>
+
+export function scaleReader(send: ApiClient, signal: AbortSignal): HasOneReplica {
+  return async (namespace, name) => {
+    const path = `namespaces/${encodeURIComponent(namespace)}/deployments/${encodeURIComponent(name)}`
+    const response = await send('GET', `/apis/apps/v1/${path}/scale`, signal)
+    if (response.status === 403 || response.status === 404) return false
+    if (response.status !== 200) throw responseError(response)
+    return (JSON.parse(response.text).spec?.replicas ?? 0) <= 1
+  }
+}
+
 /** A pod's author chooses its labels and owners, but not its namespace. So the namespace is part of the workload's identity. */
 function specFactsOf({ metadata, spec, status }: Pod): PodSpecFacts | undefined {
   const { namespace, uid, labels = {} } = metadata
@@ -73,9 +90,10 @@ function specFactsOf({ metadata, spec, status }: Pod): PodSpecFacts | undefined 
   const revision = labels[isDeployment ? 'pod-template-hash' : 'controller-revision-hash']
   // A Deployment names each ReplicaSet after itself and the template's hash.
   if (!revision || (isDeployment && !owner.name.endsWith(`-${revision}`))) return undefined
-  const workload = isDeployment
-    ? `Deployment ${namespace}/${owner.name.slice(0, -revision.length - 1)}`
-    : `${owner.kind} ${namespace}/${owner.name}`
+  const [kind, workloadName] = isDeployment
+    ? ['Deployment', owner.name.slice(0, -revision.length - 1)]
+    : [owner.kind, owner.name]
+  const workload = `${kind} ${namespace}/${workloadName}`
   const volumes = (spec.volumes ?? []).map(({ image }) => ({
     image: image?.reference,
     imagePullPolicy: image?.pullPolicy,
@@ -87,5 +105,5 @@ function specFactsOf({ metadata, spec, status }: Pod): PodSpecFacts | undefined 
         : [],
   )
   const workloadId = hash('sha256', `${workload} ${isDeployment ? '' : owner.uid}`)
-  return { uid, workloadId, workload, revision, createdMs, images }
+  return { uid, workloadId, kind, workloadName, workload, revision, createdMs, images }
 }

@@ -7,7 +7,7 @@ import { offerFilter } from '../../base/config/tag-policy.ts'
 import type { CatalogMark, CatalogService } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import type { BlobName, RequestReport } from '../../base/core/lookup.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
@@ -19,17 +19,17 @@ import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { openBackgroundReader } from '../copies/background.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
 import { diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
+import type { PullPriority } from '../copies/pull-priority.ts'
 import type { PrefetchCluster } from './plan/cluster.ts'
-import { podReader } from './pod-reader.ts'
-import { PrefetchService } from './service.ts'
+import { podReader, scaleReader } from './pod-reader.ts'
+import { PrefetchService, type PrefetchServiceOptions } from './service.ts'
 
-/** Covers the time between a pull's request and its first snapshot, and the interval at which running requests are reported. */
-const pullQuietMs = 2000
 /** A search for a build's names reads the complete catalog. */
 const namesValidMs = 30_000
 const maxNamedBuilds = 256
 
-export interface NodePrefetchOptions {
+export interface NodePrefetchOptions extends Pick<PrefetchServiceOptions, 'uses' | 'onUsed'> {
+  readonly priority: Pick<PullPriority, 'hasOwnPull'>
   readonly settings: Subscribable<NodeSettings>
   readonly network: () => PeerNetwork | undefined
   /** Present if the pod may list pods. */
@@ -43,7 +43,6 @@ export interface RunningPrefetch {
   readonly service: PrefetchService
   /** Subscribes to the current peer network, if it is a new one. */
   follow(): void
-  requested(report: RequestReport): void
   stop(releases: boolean): Promise<void>
 }
 
@@ -51,11 +50,12 @@ export interface RunningPrefetch {
 export function startPrefetch(socket: string, options: NodePrefetchOptions): RunningPrefetch {
   const { settings, network, clock } = options
   const config = () => settings.current().config
-  const hasFlights = () => network()?.flights.hasRoles() === true
+  const api = createPodClient(process.env)
   const stopped = new AbortController()
   const names = createLru<string, { readonly atMs: number; readonly repositories: string[] }>(maxNamedBuilds)
   let followed: { readonly network: PeerNetwork | undefined; readonly ends: (() => void)[] } | undefined
-  let pulledMs = -Infinity
+  /** Valid until the catalog changes. */
+  let view: PrefetchCluster | undefined
 
   /** Replacing one service's marks costs as much as all marks of the node. */
   function marksOf(service: 'prefetch' | 'prefetch-claims' | 'prefetch-pulls') {
@@ -81,10 +81,14 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
   const service = new PrefetchService({
     ...options,
     socket,
-    readPods: podReader(createPodClient(process.env), process.env.NODE_NAME ?? '', stopped.signal),
+    readPods: podReader(api, process.env.NODE_NAME ?? '', stopped.signal),
+    hasOneReplica: scaleReader(api, stopped.signal),
+    isSelected: (kind) => config().prefetch?.kinds?.includes(kind) ?? true,
     cluster() {
       const current = network()
-      return current?.hasInventory() ? { ...prefetchCluster(current, config()), repositoriesOf } : undefined
+      if (current !== followed?.network || !current?.hasInventory()) return undefined
+      view ??= { ...prefetchCluster(current, config), repositoriesOf }
+      return view
     },
     announce: marksOf('prefetch'),
     claim: marksOf('prefetch-claims'),
@@ -96,20 +100,23 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
     },
     announcePull: marksOf('prefetch-pulls'),
     listDownloads: async () => network()?.flights.list() ?? [],
-    hasFlights,
+    hasFlights: () => network()?.flights.hasRoles() === true,
     async spareBytes() {
       const disk = await contentDisk(config(), network()?.store.source())
       return disk && spareBytes(disk, diskLimits(config().prefetch?.evictionPercent).admit)
     },
     mayCrossZones: () => config().transfer?.metered !== true,
     isInImage: (registry, digest) => network()?.catalog.localOrigin(registry, digest).heldIn.length !== 0,
-    isPulling: () => clock.monotonicMs() - pulledMs < pullQuietMs || hasFlights(),
+    isPulling: () => options.priority.hasOwnPull(),
   })
 
   function follow(current = network()): void {
     if (followed !== undefined && followed.network === current) return
     for (const end of followed?.ends ?? []) end()
-    const changed = () => service.changed()
+    const changed = () => {
+      view = undefined
+      service.changed()
+    }
     const ends = current ? [current.catalog.onChanged(changed), current.membership.onChange(changed)] : []
     followed = { network: current, ends }
     changed()
@@ -119,11 +126,6 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
   return {
     service,
     follow,
-    requested(report) {
-      if (report.fromPeer || report.lazy || report.content?.kind !== 'blobs') return
-      pulledMs = clock.monotonicMs()
-      service.prefetcher.pullStarted()
-    },
     stop(releases) {
       stopped.abort()
       for (const end of followed?.ends ?? []) end()
@@ -142,10 +144,10 @@ async function readImage({ registry, repository, digest: root }: BlobName, netwo
   return manifestBytes && configBytes && ([manifestBytes, configBytes] as const)
 }
 
-/** Returns the view for one decision, which caches its lookups. */
+/** The view caches its lookups of marks. */
 function prefetchCluster(
   { catalog, membership, imageAccess }: PeerNetwork,
-  config: NodeConfig,
+  config: () => NodeConfig,
 ): Omit<PrefetchCluster, 'repositoriesOf'> {
   const { peerId: self, zone } = membership.self().record
   const marks = new Map<string, ReturnType<CatalogService['markValues']>>()
@@ -167,6 +169,6 @@ function prefetchCluster(
     offers: (registry, digest) => catalog.hasLocal(registry, digest),
     // Unlike `down`, that state opens no image through `public.duringOutage`.
     isPublic: (build) => imageAccess.images.accessOf(byDigest(build, build.digest), 'obstructed').isOpen,
-    isExcluded: ({ registry, repository }) => offerFilter(config).excludes(registry, repository),
+    isExcluded: ({ registry, repository }) => offerFilter(config()).excludes(registry, repository),
   }
 }

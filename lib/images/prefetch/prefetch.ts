@@ -3,7 +3,7 @@
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
-import type { RequestReport, UnfinishedLayers } from '../../base/core/lookup.ts'
+import type { UnfinishedLayers } from '../../base/core/lookup.ts'
 import type { PrefetchView } from '../../base/core/ops-view.ts'
 import type { Service } from '../../base/core/ports.ts'
 import { type Problem, problemsOf } from '../../base/core/problems.ts'
@@ -85,17 +85,10 @@ export class NodePrefetch implements Service {
     return this.#running?.service.downloads
   }
 
-  /** See `LayerDownloads.isBringing`. */
-  isBringing(registry: string, digests: readonly Digest[]): boolean {
-    return this.#running?.service.downloads.isBringing(registry, digests) === true
-  }
-
-  answering(_thread: string, reports: readonly RequestReport[]): void {
-    for (const report of reports) this.requested(report)
-  }
-
-  requested(report: RequestReport): void {
-    this.#running?.requested(report)
+  /** Whether this node is prefetching one of the blobs, or a peer in its zone is downloading one for that. */
+  isPrefetching(registry: string, digests: readonly Digest[]): boolean {
+    const { prefetcher, downloads } = this.#running?.service ?? {}
+    return Boolean(prefetcher?.isWorkingOn(digests) || downloads?.isClaimed(registry, digests))
   }
 
   /** Measures the image disk for kept copies. Prefetched data leaves first, so it counts as free space. */
@@ -113,11 +106,12 @@ export class NodePrefetch implements Service {
   problems(): Problem[] {
     if (this.#config().prefetch === undefined) return []
     const failure = this.#running?.service.problem
-    const message =
-      this.#options.listPods && this.#criSocket()
-        ? failure && `prefetch cannot read the workloads of this node's pods: ${failure}`
-        : 'prefetch.enabled needs the containerd namespace k8s.io, and Starling in a Kubernetes pod with --list-pods'
-    return problemsOf('CONFIG_INEFFECTIVE', message)
+    if (this.#options.listPods && this.#criSocket())
+      return problemsOf('CONFIG_INEFFECTIVE', failure && `prefetch cannot read this node's pods: ${failure}`)
+    return problemsOf(
+      'CONFIG_INEFFECTIVE',
+      'prefetch.enabled needs the containerd namespace k8s.io, and Starling in a Kubernetes pod with --list-pods',
+    )
   }
 
   async stop(): Promise<void> {

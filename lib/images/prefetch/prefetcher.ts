@@ -4,6 +4,7 @@ import { releasePrefetches } from '../../adapters/stores/containerd/prefetch-lea
 import { Snapshots } from '../../adapters/stores/containerd/snapshots.ts'
 import { criNamespace } from '../../adapters/stores/containerd/timed-pins.ts'
 import { backoffMs } from '../../base/core/backoff.ts'
+import type { Digest } from '../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { PrefetchView } from '../../base/core/ops-view.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
@@ -11,12 +12,14 @@ import { SerialQueue } from '../../base/system/serial-queue.ts'
 import { within } from '../../base/system/within.ts'
 import { type JobSources, jobIdOf, PrefetchJob } from './job.ts'
 import type { WantedBuild } from './plan/planner.ts'
-import { PullYield } from './pull-yield.ts'
 
 const maxJobs = 64
 /** Lets an announcing node restart, or another one take over, before an update counts as abandoned. */
 const abandonedMs = 60_000
 const watchMs = 500
+/** A layer can unpack to a thousand times its size, at the speed of the disk. */
+const diskWatchMs = 50
+const noSpace = 'the node needed the disk space'
 /** An older unfinished layer is the remainder of an interrupted pull. */
 const extractionMs = 600_000
 /** An unresponsive containerd must not delay a shutdown. */
@@ -28,6 +31,10 @@ export interface PrefetcherOptions extends JobSources {
   readonly socket: string
   /** Whether the mirror sees a pull on this node. */
   readonly isPulling: () => boolean
+  /** Whether a workload is known to have no pod on this node any more. */
+  readonly hasLeft: (workload: string) => boolean
+  /** Receives the size of the downloads that a pull has used. */
+  readonly onUsed: (sizeBytes: number) => void
   readonly clock: Clock
   readonly metrics: Metrics
   readonly log: Logger
@@ -47,14 +54,13 @@ export class Prefetcher {
   readonly #options: PrefetcherOptions
   readonly #entries = new Map<string, Entry>()
   readonly #changes = new SerialQueue()
-  readonly #pulls = new PullYield()
   #running:
     | { readonly job: PrefetchJob; readonly stop: AbortController; readonly done: Promise<void> }
     | undefined
   /** An earlier process may have left leases. They wait, so that this one can take over their snapshots. */
   #sweepMs: number
-  /** The running work also pauses until it first knows of the pulls. */
-  #hasLooked = false
+  /** Whether containerd shows a pull. The running work also pauses while that is unknown. */
+  #showsPull: boolean | undefined
   #isStopped = false
 
   constructor(options: PrefetcherOptions) {
@@ -71,7 +77,7 @@ export class Prefetcher {
 
   #waitReason({ state }: PrefetchJob): string | undefined {
     if (state === 'ready') return undefined
-    if (this.#pulls.isPaused && this.#hasLooked) return 'containerd is pulling an image'
+    if (this.#showsPull || this.#options.isPulling()) return 'containerd is pulling an image'
     return state === 'unpacking' ? undefined : this.#options.downloads.waitReason
   }
 
@@ -80,16 +86,17 @@ export class Prefetcher {
     return this.#entries.size > 0 || this.#options.clock.monotonicMs() >= this.#sweepMs
   }
 
-  /** Stops the running work immediately. */
-  pullStarted(): void {
-    if (this.#running !== undefined) this.#pulls.set(true)
+  /** Whether the running prefetch downloads or unpacks one of these layers. */
+  isWorkingOn(digests: readonly Digest[]): boolean {
+    return this.#running?.job.packed.some(({ digest }) => digests.includes(digest)) === true
   }
 
   /** Starts, continues and ends prefetches. Never rejects. */
   async apply(wanted: readonly WantedBuild[]): Promise<void> {
     if (!this.isActive && wanted.length === 0) return
     await this.#change(async (client) => {
-      const byId = byJob(wanted, this.#options.clock.wallMs())
+      const staying = wanted.filter(({ workload }) => !this.#options.hasLeft(workload))
+      const byId = byJob(staying, this.#options.clock.wallMs())
       for (const [id, entry] of this.#entries) await this.#review(client, entry, byId.get(id))
       for (const [id, build] of byId) {
         if (!build.mayStart || this.#entries.has(id) || this.#entries.size >= maxJobs) continue
@@ -104,7 +111,7 @@ export class Prefetcher {
   }
 
   async #review(client: ContainerdClient, entry: Entry, wanted: WantedBuild | undefined): Promise<void> {
-    const { clock } = this.#options
+    const { hasLeft, clock } = this.#options
     const { job } = entry
     job.wanted = wanted ?? job.wanted
     entry.unwantedMs = wanted ? undefined : (entry.unwantedMs ?? clock.monotonicMs())
@@ -112,9 +119,10 @@ export class Prefetcher {
     const isAbandoned = clock.monotonicMs() - (entry.unwantedMs ?? Infinity) >= abandonedMs
     if (await client.image(criNamespace, job.reference)) await this.#end(client, job, 'pulled')
     else if (clock.wallMs() >= job.wanted.untilMs) await this.#end(client, job, 'stalled')
+    else if (hasLeft(job.wanted.workload)) await this.#end(client, job, 'left')
     else if (isAbandoned) await this.#end(client, job, 'abandoned')
     // The lease could keep a damaged blob, which the pull would then reuse.
-    else if (job.state === 'skipped' && job.isLeased) await this.#release(client, job, 'failed')
+    else if (job.state === 'skipped' && job.isLeased) await this.#release(client, job, 'skipped')
   }
 
   async #sweep(client: ContainerdClient): Promise<void> {
@@ -152,18 +160,18 @@ export class Prefetcher {
     for (const { job } of this.#entries.values()) {
       if (!job.isLeased) continue
       await this.#release(client, job, 'no-space')
-      job.set('skipped', 'the node needed the disk space')
+      job.set('skipped', noSpace)
     }
     await this.#sweep(client)
   }
 
-  async #end(client: ContainerdClient, job: PrefetchJob, cause: 'pulled' | 'stalled' | 'abandoned') {
+  async #end(client: ContainerdClient, job: PrefetchJob, cause: 'pulled' | 'stalled' | 'left' | 'abandoned') {
     await this.#release(client, job, cause)
     this.#entries.delete(job.id)
   }
 
   async #release(client: ContainerdClient, job: PrefetchJob, cause: string): Promise<void> {
-    const { metrics, log } = this.#options
+    const { onUsed, metrics, log } = this.#options
     const running = this.#running?.job === job ? this.#running : undefined
     running?.stop.abort()
     await running?.done
@@ -172,9 +180,10 @@ export class Prefetcher {
     job.isLeased = false
     if (job.writtenBytes === 0) return
     const outcome = cause !== 'pulled' ? 'unused' : job.state === 'ready' ? 'used' : 'partly-used'
+    if (cause === 'pulled') onUsed(job.downloadedBytes)
     metrics.count('starling_prefetches_total', { outcome })
     log.info({ image: job.reference, outcome, cause, sizeBytes: job.writtenBytes }, 'released a prefetch')
-    job.writtenBytes = 0
+    job.writtenBytes = job.downloadedBytes = 0
   }
 
   #startNext(): void {
@@ -193,7 +202,7 @@ export class Prefetcher {
   }
 
   async #run(entry: Entry, stop: AbortController): Promise<void> {
-    const { socket, isPulling, clock, log } = this.#options
+    const { socket, isPulling, spareBytes, clock, log } = this.#options
     const { job } = entry
     const [client, { signal }] = [new ContainerdClient(socket), stop]
     const snapshots = new Snapshots(client, job.wanted.snapshotter)
@@ -201,28 +210,30 @@ export class Prefetcher {
     const look = async () => {
       const startedMs = await snapshots.lastExtractionMs().catch(() => Infinity)
       const isPulled = await client.image(criNamespace, job.reference).catch(() => true)
-      if (signal.aborted) return
-      this.#hasLooked = true
-      this.#pulls.set(isPulling() || Boolean(isPulled) || clock.wallMs() - startedMs < extractionMs)
+      if (!signal.aborted) this.#showsPull = Boolean(isPulled) || clock.wallMs() - startedMs < extractionMs
     }
-    this.#pulls.set(true)
-    this.#hasLooked = false
-    const watching = (async () => {
-      for (; !signal.aborted; await delay(watchMs, undefined, { signal }).catch(() => {})) await look()
-    })()
+    const checkDisk = async () => {
+      if (job.state === 'unpacking' && (await spareBytes()) === 0) stop.abort(noSpace)
+    }
+    const repeat = async (check: () => Promise<void>, intervalMs: number) => {
+      for (; !signal.aborted; await delay(intervalMs, undefined, { signal }).catch(() => {})) await check()
+    }
+    this.#showsPull = undefined
+    const watching = Promise.all([repeat(look, watchMs), repeat(checkDisk, diskWatchMs)])
     const [wasReady, fields] = [
       job.state === 'ready',
       { image: job.reference, workload: job.wanted.workload },
     ]
     let hasFailed = false
     try {
-      await job.run(client, this.#pulls, signal)
+      await job.run(client, () => this.#showsPull !== false || isPulling(), signal)
       if (job.state === 'skipped') log.info({ ...fields, reason: job.reason }, 'skipped a prefetch')
       if (job.state === 'ready' && !wasReady)
         log.info({ ...fields, sizeBytes: job.writtenBytes }, 'prefetched an image')
     } catch (error) {
       const reason = describeError(error)
-      if (signal.aborted) job.set('waiting', 'no update needs it')
+      if (signal.reason === noSpace) job.set('skipped', noSpace)
+      else if (signal.aborted) job.set('waiting', 'no update needs it')
       else if (error instanceof StarlingError && error.code === 'STORE_INVALID') job.set('skipped', reason)
       else job.failed(reason)
       hasFailed = !signal.aborted

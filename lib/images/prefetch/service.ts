@@ -1,16 +1,14 @@
 // Prefetching: once the first pod of a rolling update has its image, the workload's other nodes unpack that build ahead of their pulls.
 
 import { ContainerdClient } from '../../adapters/stores/containerd/client.ts'
-import { ImageUseWatch } from '../../adapters/stores/containerd/image-use.ts'
-import { criNamespace } from '../../adapters/stores/containerd/timed-pins.ts'
 import type { CatalogMark } from '../../base/core/cluster.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { UseReport } from '../../base/core/kept-image.ts'
 import { every } from '../../base/system/ticker.ts'
+import type { ImageUses, UseSubscription } from '../copies/image-uses.ts'
 import { type DownloadSources, LayerDownloads } from './downloads.ts'
-import { NodePods } from './node-pods.ts'
+import { NodePods, type NodePodsOptions } from './node-pods.ts'
 import { type PrefetchPlan, PrefetchPlanner } from './plan/planner.ts'
-import type { ReadPods } from './pod-reader.ts'
 import { Prefetcher, type PrefetcherOptions } from './prefetcher.ts'
 import { PullAnnouncer, type PullAnnouncerOptions } from './pull-announcer.ts'
 
@@ -19,12 +17,15 @@ const tickMs = 1000
 const planGapMs = 250
 /** Events report the containers, so a listing only covers a lost one. */
 const listingMs = 600_000
+/** No event reports the end of a pod whose containers remain, or that had none. */
+const listingWithPrefetchMs = 10_000
 
 export interface PrefetchServiceOptions
-  extends Omit<PrefetcherOptions, 'downloads'>,
+  extends Omit<PrefetcherOptions, 'downloads' | 'hasLeft'>,
+    NodePodsOptions,
     DownloadSources,
     PullAnnouncerOptions {
-  readonly readPods: ReadPods
+  readonly uses: Pick<ImageUses, 'subscribe'>
   readonly announce: (marks: readonly CatalogMark[]) => void
 }
 
@@ -32,18 +33,19 @@ export interface PrefetchServiceOptions
 export class PrefetchService {
   readonly prefetcher: Prefetcher
   readonly downloads: LayerDownloads
-  /** Why the node's pods are unknown. */
+  /** Why the node's pods are unknown. A single failure is no problem, because a retry follows within seconds. */
   problem: string | undefined
   readonly #options: PrefetchServiceOptions
   readonly #planner = new PrefetchPlanner()
   readonly #pulls: PullAnnouncer
   readonly #pods: NodePods
-  readonly #containers: ImageUseWatch
+  readonly #containers: UseSubscription
   readonly #stopTicks: () => void
   #wanted: PrefetchPlan['wanted'] = []
   #plannedMs = -Infinity
   #dueMs = 0
   #timer: NodeJS.Timeout | undefined
+  #failures = 0
   #isApplying = false
   #isStopped = false
 
@@ -51,15 +53,16 @@ export class PrefetchService {
     this.#options = options
     this.downloads = new LayerDownloads(options)
     this.#pulls = new PullAnnouncer(options)
-    this.prefetcher = new Prefetcher({ ...options, downloads: this.downloads })
-    this.#pods = new NodePods(options.readPods)
-    this.#containers = new ImageUseWatch({
-      ...options,
-      namespaces: [criNamespace],
+    this.#pods = new NodePods(options)
+    const hasLeft = (workload: string) => this.#pods.hasLeft(workload)
+    this.prefetcher = new Prefetcher({ ...options, downloads: this.downloads, hasLeft })
+    this.#containers = options.uses.subscribe({
       intervalMs: () => listingMs,
       onReport: (report) => this.#containersListed(report),
     })
     this.#stopTicks = every(tickMs, () => {
+      if (this.prefetcher.views().length > 0 && this.#failures === 0)
+        this.#containers.listIn(listingWithPrefetchMs)
       if (options.clock.monotonicMs() >= this.#dueMs) this.changed()
       else if (this.prefetcher.isActive) this.#apply()
     })
@@ -68,11 +71,16 @@ export class PrefetchService {
   async #containersListed({ current, isPartial }: UseReport): Promise<boolean> {
     if (isPartial) return false
     const client = new ContainerdClient(this.#options.socket)
-    const problem = await this.#pods.update(current, client).then(() => undefined, describeError)
+    const workloads = [...this.#wanted, ...this.prefetcher.views()].map(({ workload }) => workload)
+    const problem = await this.#pods
+      .update(current, client)
+      .then(() => this.#pods.follow(workloads))
+      .then(() => undefined, describeError)
     client.close()
-    if (problem !== undefined && this.problem === undefined && !this.#isStopped)
+    this.#failures = problem === undefined ? 0 : this.#failures + 1
+    if (this.#failures === 2 && !this.#isStopped)
       this.#options.log.warn({ error: problem }, "cannot read the workloads of this node's pods")
-    this.problem = problem
+    this.problem = this.#failures >= 2 ? problem : undefined
     this.changed()
     return problem === undefined
   }

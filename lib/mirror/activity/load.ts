@@ -1,5 +1,6 @@
 // The messages with which a node queries the traffic and health of its peers.
 
+import { prefetchStates } from '../../base/core/api/enums.ts'
 import { maxDatagramBodySizeBytes } from '../../base/core/messaging.ts'
 import { type UnlistedImage, unlistedReasons } from '../../base/core/outage-readiness.ts'
 import type { Severity } from '../../base/core/problems.ts'
@@ -28,6 +29,8 @@ export interface HealthReport {
   readonly configRevision?: string | undefined
   /** The space of the node's kept copies. Absent if it keeps none by its settings, and up to 0.8.0. */
   readonly kept?: { readonly usedBytes: number; readonly budgetBytes: number }
+  /** The state of each prefetch. Absent without `prefetch.enabled`, and up to 0.10.0. */
+  readonly prefetches?: readonly (typeof prefetchStates)[number][]
 }
 
 export interface NodeLoad {
@@ -87,6 +90,8 @@ const field = {
   withUnlisted: 40,
   unlistedId: 41,
   unlisted: 42,
+  /** One digit for each prefetch: the index of its state. */
+  prefetches: 50,
 } as const
 const unlistedField = { reference: 1, reason: 2 } as const
 export const maxUnlisted = 1_000
@@ -147,6 +152,8 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
   })
   writer.string(field.configRevision, health?.configRevision)
   writer.uint(field.keptBytes, health?.kept?.usedBytes).uint(field.keptBudgetBytes, health?.kept?.budgetBytes)
+  const states = health?.prefetches?.map((state) => prefetchStates.indexOf(state))
+  writer.string(field.prefetches, states?.join('').slice(0, maxMessageLength))
   const downPeers = health?.downPeers.slice(0, Math.ceil(maxMessageLength / downPeerLength)) ?? []
   writer.messages(field.downPeer, downPeers, (entry, peer) => {
     for (const [index, key] of identityFields.entries()) entry.string(index + 1, peer[key])
@@ -172,7 +179,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const pulls: ImagePull[] = []
   const unlisted: UnlistedImage[] = []
   let rollCall: RollCall | undefined
-  const revision: { configRevision?: string } = {}
+  const optional: { configRevision?: string; prefetches?: (typeof prefetchStates)[number][] } = {}
   readVersioned(
     body,
     (part) => {
@@ -188,7 +195,9 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
       else if (part.number === field.unlisted && unlisted.length < maxUnlisted)
         unlisted.push(readUnlisted(part))
-      else if (part.number === field.configRevision) revision.configRevision = part.string()
+      else if (part.number === field.configRevision) optional.configRevision = part.string()
+      else if (part.number === field.prefetches)
+        optional.prefetches = [...part.string()].flatMap((digit) => prefetchStates[Number(digit)] ?? [])
       else if (part.number === field.downPeer) downPeers.push(readIdentity(part))
       else if (part.number === field.problem && problems.length < maxProblems)
         problems.push(readProblem(part))
@@ -220,7 +229,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const load = {
     lastHour: readTraffic(field.lastHour),
     uploadBytesPerSecond: read(field.rate),
-    ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers, ...revision, ...space } }),
+    ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers, ...optional, ...space } }),
     ...(numbers.has(field.pullCount) && { pullCount: read(field.pullCount), pulls }),
     ...(numbers.has(field.unlistedId) && { unlistedId: read(field.unlistedId), unlisted }),
   }

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
 import type { Digest } from '../../../lib/base/core/digest.ts'
+import { workloadKinds } from '../../../lib/base/core/pods.ts'
 import { parseReference } from '../../../lib/base/core/reference.ts'
 import { NodePods } from '../../../lib/images/prefetch/node-pods.ts'
 import type { PrefetchCluster } from '../../../lib/images/prefetch/plan/cluster.ts'
@@ -19,7 +20,15 @@ export class PlannedNode {
   readonly #index: number
   readonly #gossip: MarkGossip
   readonly #planner = new PrefetchPlanner()
-  readonly #known = new NodePods(podReader(this.api.send, 'node', new AbortController().signal))
+  /** Of every Deployment. */
+  replicas = 3
+  kinds: readonly string[] = workloadKinds
+  readonly known = new NodePods({
+    readPods: podReader(this.api.send, 'node', new AbortController().signal),
+    hasOneReplica: async () => this.replicas === 1,
+    isSelected: (kind) => this.kinds.includes(kind),
+    clock: { monotonicMs: () => this.#gossip.nowMs, wallMs: () => this.#gossip.nowMs },
+  })
   readonly view: PrefetchCluster
   #pods: { object: ReturnType<typeof podObject>; running: readonly string[] }[] = []
   #count = 0
@@ -54,7 +63,7 @@ export class PlannedNode {
       })),
     )
     let digest = ''
-    return this.#known.update(uses, {
+    return this.known.update(uses, {
       async criImage(image) {
         const [name = '', seed = ''] = image.split('#')
         const reference = parseReference(name)
@@ -68,7 +77,7 @@ export class PlannedNode {
   }
 
   plan() {
-    const plan = this.#planner.step(this.#known.current(), this.view, this.#gossip.nowMs)
+    const plan = this.#planner.step(this.known.current(), this.view, this.#gossip.nowMs)
     this.#gossip.announce(this.#index, 'prefetch', plan.marks)
     return plan
   }

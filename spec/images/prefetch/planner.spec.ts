@@ -55,6 +55,39 @@ for (const kind of ['DaemonSet', 'StatefulSet', 'Deployment'] as const)
     ])
   })
 
+it("a Deployment's single replica triggers nothing when it moves to another node", async () => {
+  const { replace, wanted, node } = await running(version('1', { kind: 'Deployment' }), 2)
+  node(0).replicas = 1
+  await replace(0, version('2', { kind: 'Deployment' }))
+  assert.deepEqual([node(0).plan().marks, wanted(1)], [[], []])
+})
+
+it('a node prefetches only for the selected kinds', async () => {
+  const { replace, wanted, node } = await running(version('1', { kind: 'Deployment' }))
+  node(1).kinds = ['DaemonSet', 'StatefulSet']
+  await replace(0, version('2', { kind: 'Deployment' }))
+  assert.deepEqual([wanted(1), wanted(2)], [[], [buildDigest(app('2'))]])
+})
+
+it('a workload has left a node once the API server lists no pod there, not even a pending one', async () => {
+  const { gossip, node } = await running(version('1'), 1)
+  const [{ known, api }, workload] = [node(0), 'DaemonSet default/app']
+  async function after(seconds: number, ...pods: RunningPod[]) {
+    await node(0).run(...pods)
+    api.requests.length = 0
+    await known.follow([workload])
+    gossip.advance(seconds * 1000)
+    await known.follow([workload])
+    return { hasLeft: known.hasLeft(workload), requests: api.requests.length }
+  }
+  assert.deepEqual(await after(30, version('1')), { hasLeft: false, requests: 0 })
+  assert.deepEqual(await after(10), { hasLeft: false, requests: 0 })
+  assert.deepEqual(await after(30, version('2', { running: [] })), { hasLeft: false, requests: 1 })
+  assert.deepEqual(await after(30), { hasLeft: true, requests: 1 })
+  assert.deepEqual(await after(30), { hasLeft: true, requests: 0 })
+  assert.deepEqual(await after(0, version('1')), { hasLeft: false, requests: 0 })
+})
+
 it('each changed image of a pod is wanted, also by digest and from another registry', async () => {
   const byDigest = (seed: string) => `other.test/init:any@${buildDigest(seed)}`
   const { replace, wanted } = await running({

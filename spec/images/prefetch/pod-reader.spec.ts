@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { podReader } from '../../../lib/images/prefetch/pod-reader.ts'
+import { podReader, scaleReader } from '../../../lib/images/prefetch/pod-reader.ts'
 import { podApi, podObject } from './pods.ts'
 
 const { signal } = new AbortController()
@@ -39,3 +39,13 @@ it('finds no workload for a finished pod, or for one without a covered controlle
 
 it('fails if the API server refuses the request', () =>
   assert.rejects(podReader(async () => ({ status: 403, text: '' }), 'node', signal)(), /403/))
+
+it('takes a Deployment for a single replica only if its scale shows that', async () => {
+  const hasOne = (status: number, replicas?: number) =>
+    scaleReader(async () => ({ status, text: JSON.stringify({ spec: { replicas } }) }), signal)(
+      'default',
+      'app',
+    )
+  assert.deepEqual(await Promise.all([hasOne(200, 1), hasOne(200, 2), hasOne(403)]), [true, false, false])
+  await assert.rejects(hasOne(500))
+})

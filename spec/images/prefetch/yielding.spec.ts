@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { syncBuiltinESMExports } from 'node:module'
 import { it } from 'node:test'
 import type { Digest } from '../../../lib/base/core/digest.ts'
+import { runBetweenPulls } from '../../../lib/images/copies/pull-priority.ts'
 import { downloadingRegistries, OwnPulls, PeerPulls } from '../../../lib/images/prefetch/plan/peer-pulls.ts'
 import { DownloadTurn, soleDownloader } from '../../../lib/images/prefetch/plan/turns.ts'
-import { PullYield } from '../../../lib/images/prefetch/pull-yield.ts'
 import { hopHeader, parseRequest } from '../../../lib/mirror/registry/http/request.ts'
 import { fc } from '../../support/fast-check.ts'
 import { MarkGossip } from './gossip.ts'
@@ -70,20 +71,62 @@ it('one node at a time reads from the first holder, and its peers can find it', 
   }
 })
 
+for (const zones of [
+  [0, 0, 0],
+  [1, 0, 0],
+])
+  it(`a node follows another one's download layer by layer, in the zones ${zones}`, () => {
+    const digests = [...'abc'].map((digit) => `sha256:${digit.repeat(64)}` as Digest)
+    const gossip = new MarkGossip(zones, 200)
+    for (const one of digests) gossip.hold(0, one)
+    gossip.advance(200)
+    function awaitTurn(node: number, wanted: readonly Digest[]): DownloadTurn | undefined {
+      const turn = new DownloadTurn(registry, wanted)
+      for (let tick = 0; tick < 60; tick++, gossip.advance(tickMs)) {
+        if (turn.step(gossip.view(node), gossip.nowMs)) return turn
+        gossip.announce(node, 'claims', turn.claims())
+      }
+      return undefined
+    }
+    const first = awaitTurn(1, digests) ?? assert.fail()
+    for (const [index, layer] of digests.entries()) {
+      assert.equal(awaitTurn(2, digests.slice(index)), undefined)
+      gossip.hold(1, layer)
+      gossip.announce(
+        1,
+        'claims',
+        first.claims((one) => digests.indexOf(one) <= index),
+      )
+      const turn = awaitTurn(2, digests.slice(index))
+      assert.deepEqual(
+        digests.filter((one) => turn?.covers(one)),
+        [layer],
+      )
+    }
+  })
+
 it('unpacking that pulls keep aborting is repeated at growing intervals', async (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] })
+  t.mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'Date'] })
   syncBuiltinESMExports()
-  const pulls = new PullYield()
+  let isPulling = false
   const startsMs: number[] = []
-  const done = pulls.run(async (signal) => {
-    if (startsMs.push(Date.now()) === 4) return
-    pulls.set(true)
-    pulls.set(false)
-    signal.throwIfAborted()
-  }, t.signal)
+  const done = runBetweenPulls(
+    async (signal) => {
+      if (startsMs.push(Date.now()) === 4) return
+      isPulling = true
+      await once(signal, 'abort')
+      isPulling = false
+      signal.throwIfAborted()
+    },
+    () => isPulling,
+    t.signal,
+  )
   for (let tick = 0; tick < 50; tick++, t.mock.timers.tick(tickMs)) await new Promise(setImmediate)
   await done
-  assert.deepEqual(startsMs, [0, 500, 1500, 3500])
+  assert.deepEqual(
+    startsMs,
+    [0, 500, 1500, 3500].map((ms, aborts) => ms + aborts * tickMs),
+  )
 })
 
 it('only an authenticated peer can request unfinished data', () => {

@@ -24,6 +24,10 @@ rules:
   # RBAC cannot restrict a list to the pods of one node.
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   {{- end }}
+  {{- $prefetch := include "starling.config" . | fromYaml | dig "prefetch" dict }}
+  {{- if and $prefetch.enabled (dig "kinds" (list "Deployment") $prefetch | has "Deployment") }}
+  - {apiGroups: [apps], resources: [deployments/scale], verbs: [get]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

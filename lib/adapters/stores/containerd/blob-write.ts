@@ -13,7 +13,8 @@ const stepTimeoutMs = 60_000
 type WriteStream = ClientDuplexStream<WriteMessage, { offset: number; digest: string }>
 
 /**
- * Streams a blob into containerd while computing its digest. Each chunk is acknowledged before the next is sent.
+ * Streams a blob into containerd. It reads the next chunk while containerd writes the previous one.
+ * @param options.digest spares the computation of the digest; containerd verifies it either way
  * @throws StarlingError STORE_UNAVAILABLE, DISK_FULL, or any error from `source`
  */
 export async function writeBlob(
@@ -21,22 +22,26 @@ export async function writeBlob(
   place: { readonly namespace: string; readonly lease: string; readonly ref: string },
   source: AsyncIterable<Uint8Array>,
   labels: Labels = {},
-  chunkBytes = stepBytes,
+  options: { readonly chunkBytes?: number; readonly digest?: Digest } = {},
 ): Promise<StoredBlob> {
-  const { ref } = place
+  const [{ ref }, { chunkBytes = stepBytes }] = [place, options]
   const hash = createHash('sha256')
   const stream = client.write(place.namespace, place.lease)
   const answers = stream[Symbol.asyncIterator]()
   let offset = 0
   try {
-    await step(stream, answers, { action: 0, ref })
+    let written = Promise.resolve(await step(stream, answers, { action: 0, ref }))
+    // A buffer can be reused after its acknowledgement.
+    let [buffer, spare] = [new Uint8Array(chunkBytes), new Uint8Array(chunkBytes)]
     const send = async (data: Uint8Array): Promise<void> => {
-      hash.update(data)
-      await step(stream, answers, { action: 1, ref, offset, data })
+      if (options.digest === undefined) hash.update(data)
+      await written
+      written = step(stream, answers, { action: 1, ref, offset, data })
+      // The failure is thrown when it is awaited, unless the source fails first.
+      written.catch(() => {})
       offset += data.length
+      ;[buffer, spare] = [spare, buffer]
     }
-    // The buffer can be reused after each acknowledgement, because gRPC sends a copy.
-    const buffer = new Uint8Array(chunkBytes)
     let filled = 0
     for await (const piece of source) {
       for (let at = 0; at < piece.length; ) {
@@ -50,7 +55,8 @@ export async function writeBlob(
       }
     }
     if (filled > 0) await send(buffer.subarray(0, filled))
-    const digest = `sha256:${hash.digest('hex')}` as Digest
+    await written
+    const digest = options.digest ?? (`sha256:${hash.digest('hex')}` as Digest)
     // Committing an existing blob does not add it to the lease, so protect it from garbage collection explicitly.
     const resource = { id: digest, type: 'content' } as const
     await client.change('leaseAdd', { id: place.lease, resource }, place.namespace)

@@ -67,6 +67,7 @@ export class ImageUseWatch {
     const client = this.#client ?? this.#connect()
     try {
       const report = { ...(await this.#list(client)), started: this.#started.splice(0) }
+      if (this.#isClosed) return
       this.#failedReports =
         (await onReport(report)) === false || report.isPartial ? this.#failedReports + 1 : 0
       this.listIn(
@@ -99,7 +100,7 @@ export class ImageUseWatch {
   }
 
   #disconnect(client: ContainerdClient): void {
-    if (this.#client === client) {
+    if (this.#client === client && !this.#isClosed) {
       this.#client = undefined
       this.#options.onFailure?.()
     }

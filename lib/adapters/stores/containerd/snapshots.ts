@@ -13,7 +13,7 @@ import {
   isNotFound,
   toUnavailable,
 } from './client.ts'
-import { methodOf } from './protocol.ts'
+import { type Method, methodOf } from './protocol.ts'
 import { criNamespace } from './timed-pins.ts'
 
 /** A layer, and the snapshot that it yields on top of its parent (OCI image specification, "Layer ChainID"). */
@@ -96,23 +96,18 @@ export class Snapshots {
     const [client, snapshotter] = [this.#client, this.#snapshotter]
     const key = `starling-prefetch-${randomBytes(12).toString('hex')}`
     const labels = { 'containerd.io/snapshot.ref': chainId }
-    const call = <A extends object>(
-      method: Parameters<typeof client.unary<object, A>>[0],
-      request: object,
-    ) => {
+    // Containerd may complete a cancelled Prepare after the removal below, so only Apply is cancelled.
+    const change = <A extends object>(method: Method<object, A>, request: object) => {
       signal.throwIfAborted()
-      // Containerd may complete a cancelled Prepare after the removal below, so only Apply is cancelled.
-      return method.path === methods.apply.path
-        ? client.unary(method, request, criNamespace, applyTimeoutMs, lease, signal)
-        : client.unary(method, request, criNamespace, snapshotTimeoutMs, lease)
+      const named = { snapshotter, key, labels, ...request }
+      return client.unary(method, named, criNamespace, snapshotTimeoutMs, lease)
     }
     try {
-      const { mounts } = await call(methods.prepare, { snapshotter, key, parent, labels })
-      const { applied } = await call(methods.apply, {
-        diff: { mediaType, digest, size },
-        mounts,
-        syncFs: true,
-      }).catch((error: unknown) => {
+      const { mounts } = await change(methods.prepare, { parent })
+      signal.throwIfAborted()
+      const request = { diff: { mediaType, digest, size }, mounts, syncFs: true }
+      const applying = client.unary(methods.apply, request, criNamespace, applyTimeoutMs, lease, signal)
+      const { applied } = await applying.catch((error: unknown) => {
         const { code } = ((error instanceof StarlingError && error.cause) || {}) as Partial<ServiceError>
         if (code === undefined || interruptions.includes(code)) throw error
         throw new StarlingError('STORE_INVALID', `cannot unpack the layer ${digest}: ${describeError(error)}`)
@@ -124,7 +119,7 @@ export class Snapshots {
           `the layer ${digest} unpacks to ${found} instead of ${diffId}`,
         )
       }
-      await call(methods.commit, { snapshotter, name: chainId, key, labels })
+      await change(methods.commit, { name: chainId })
     } catch (error) {
       // If this fails too, the snapshot goes with the lease.
       await client.unary(methods.remove, { snapshotter, key }, criNamespace).catch(() => {})

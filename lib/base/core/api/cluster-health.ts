@@ -1,11 +1,11 @@
 import { severities } from '../problems.ts'
-import { memberState } from './enums.ts'
+import { memberState, prefetchStates } from './enums.ts'
 import { choice, flag, list, nullable, number, object, optional, text, time } from './shape.ts'
 
 const totals = {
   /** When counting began. Restarts do not reset the totals. */
   since: time,
-  /** Registry traffic saved: the bytes that pulls received from peers. */
+  /** Registry traffic saved: the bytes that pulls received from peers, also through a prefetch. */
   savedBytes: number,
   /** Bytes that pulls received from registries. */
   registryBytes: number,
@@ -32,6 +32,8 @@ export const nodeHealth = object(
     configRevision: optional(text),
     /** The space of its kept copies. Absent without `keep` and `keepUsed`, and up to 0.8.0. */
     kept: optional(object({ usedBytes: number, budgetBytes: number })),
+    /** The state of each of its prefetches. Absent without `prefetch.enabled`, and up to 0.10.0. */
+    prefetches: optional(list(choice(...prefetchStates))),
     /** One entry per code, errors first. */
     problems: list(
       object({

@@ -27,4 +27,5 @@ export const whereCode: TypedSchema<WhereCode> = choice(
   'unknown-yet',
 )
 
+/** The order is on the wire. */
 export const prefetchStates = ['waiting', 'downloading', 'unpacking', 'ready', 'skipped'] as const

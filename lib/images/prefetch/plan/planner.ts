@@ -35,11 +35,14 @@ export interface WorkloadPod {
   readonly uid: string
   /** A hash in hexadecimal, which includes the namespace. */
   readonly workloadId: string
+  readonly kind: string
   /** Such as `DaemonSet kube-system/cilium`. */
   readonly workload: string
   /** The hash of its template. */
   readonly revision: string
   readonly createdMs: number
+  /** Its Deployment has no other replica, so no other node will need its images. */
+  readonly isOnlyReplica?: boolean
   readonly snapshotter: string
   readonly builds: readonly PodBuild[]
 }
@@ -105,7 +108,8 @@ export class PrefetchPlanner {
 /** Each build of a revision once, with its newest pod. */
 function ownAnnouncements(pods: readonly WorkloadPod[], cluster: PrefetchCluster): HeardAnnouncement[] {
   const all = pods
-    .toSorted((a, b) => a.createdMs - b.createdMs)
+    .filter(({ isOnlyReplica }) => !isOnlyReplica)
+    .sort((a, b) => a.createdMs - b.createdMs)
     .flatMap(({ builds, createdMs, revision }) =>
       builds
         .filter(({ registry, digest, isNamed }) => isNamed && cluster.offers(registry, digest))

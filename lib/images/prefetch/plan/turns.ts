@@ -28,14 +28,18 @@ const claimMark = (registry: string, digest: Digest): CatalogMark => ({
   ...prefetchMark(registry, digestHex(digest), 'download'),
 })
 
+/** The peers in this node's zone that have claimed a turn for a layer. */
+export const downloaders = (cluster: PrefetchCluster, registry: string, digest: Digest) =>
+  cluster.marked(claimMark(registry, digest)).filter(({ peerId }) => cluster.isNear(peerId))
+
 /**
  * The state of a layer in this node's zone. One node at a time brings it into the zone, or reads it from the first holder there,
  * because that holder may be behind a slow link too. Each further holder feeds two nodes.
  */
 function layerIn(cluster: PrefetchCluster, registry: string, digest: Digest) {
   const holders = cluster.holders(registry, digest).near
-  const rivals = cluster.marked(claimMark(registry, digest)).filter(({ peerId }) => cluster.isNear(peerId))
-  return { holders, rivals, places: 1 + readersPerHolder * Math.max(0, holders - 1) }
+  const rivals = downloaders(cluster, registry, digest)
+  return { digest, holders, rivals, places: 1 + readersPerHolder * Math.max(0, holders - 1) }
 }
 
 /** The peer that has the zone's only turn for a layer. */
@@ -45,52 +49,66 @@ export function soleDownloader(
   digest: Digest,
 ): string | undefined {
   // Every blob request of a pull comes here, and counting holders costs more than this.
-  if (cluster.marked(claimMark(registry, digest)).length === 0) return undefined
+  if (downloaders(cluster, registry, digest).length === 0) return undefined
   const { places, rivals } = layerIn(cluster, registry, digest)
   return places === 1 ? rivals.map(({ peerId }) => peerId).sort()[0] : undefined
 }
 
-/** One node's wait for its turn to download some layers. */
+/**
+ * One node's wait for its turn to download some layers. The turn ends before the first layer without a free place, so a node follows
+ * another one layer by layer, and unpacks meanwhile.
+ */
 export class DownloadTurn {
   readonly #registry: string
   readonly #digests: readonly Digest[]
   #freeSinceMs: number | undefined
-  #claimedMs: number | undefined
+  #claimedMs = 0
+  /** The layers of the turn, in their state before the claim. */
+  #claimed: ReturnType<typeof layerIn>[] = []
 
   constructor(registry: string, digests: readonly Digest[]) {
     this.#registry = registry
     this.#digests = digests
   }
 
-  /** The marks that this node must announce, from a step until its download has ended. */
-  claims(): CatalogMark[] {
-    if (this.#claimedMs === undefined) return []
-    return [
-      downloadingMark(this.#registry),
-      ...this.#digests.map((digest) => claimMark(this.#registry, digest)),
-    ]
+  covers(digest: Digest): boolean {
+    return this.#claimed.some((layer) => layer.digest === digest)
+  }
+
+  /**
+   * The marks that this node must announce, from a step until its download has ended.
+   * @param isOffered whether a layer has arrived. If it has crossed zones, its claim then ends, because it occupies the only place.
+   */
+  claims(isOffered?: (digest: Digest) => boolean): CatalogMark[] {
+    if (this.#claimed.length === 0) return []
+    const open = this.#claimed.filter(({ digest, holders }) => holders > 0 || !isOffered?.(digest))
+    return [downloadingMark(this.#registry), ...open.map(({ digest }) => claimMark(this.#registry, digest))]
   }
 
   /** Returns whether the download may start. */
   step(cluster: PrefetchCluster, nowMs: number): boolean {
     const layers = this.#digests.map((digest) => layerIn(cluster, this.#registry, digest))
-    const exclusive = layers.filter(({ places }) => places === 1)
-    if (this.#claimedMs === undefined) {
-      const places = Math.min(...layers.map((layer) => layer.places - layer.rivals.length))
-      this.#freeSinceMs = places > 0 ? (this.#freeSinceMs ?? nowMs) : undefined
+    if (this.#claimed.length === 0) {
+      const taken = layers.findIndex(({ places, rivals }) => rivals.length >= places)
+      const free = taken === -1 ? layers : layers.slice(0, taken)
+      this.#freeSinceMs = free.length > 0 ? (this.#freeSinceMs ?? nowMs) : undefined
       if (this.#freeSinceMs === undefined) return false
-      const gone = Math.min(...layers.map(({ holders, rivals }) => holders + rivals.length))
+      const places = Math.min(...free.map((layer) => layer.places - layer.rivals.length))
+      const gone = Math.min(...free.map(({ holders, rivals }) => holders + rivals.length))
       const delayMs = turnDelayMs(this.#digests.at(-1) ?? '', cluster.self, cluster.size().near, places, gone)
       if (nowMs - this.#freeSinceMs < delayMs) return false
+      this.#claimed = free
       this.#claimedMs = nowMs
-    } else if (exclusive.some(({ rivals }) => rivals.some(({ peerId }) => peerId < cluster.self))) {
-      this.#claimedMs = this.#freeSinceMs = undefined
-      return false
+    }
+    const exclusive = layers.filter(({ digest, places }) => places === 1 && this.covers(digest))
+    if (exclusive.some(({ rivals }) => rivals.some(({ peerId }) => peerId < cluster.self))) {
+      this.#claimed = []
+      this.#freeSinceMs = undefined
     }
     // A rival that does not yield has already begun.
     return exclusive.every(
       ({ holders, rivals }) =>
-        rivals.length === 0 && nowMs - (this.#claimedMs ?? nowMs) >= (holders === 0 ? settleMs : roundMs),
+        rivals.length === 0 && nowMs - this.#claimedMs >= (holders === 0 ? settleMs : roundMs),
     )
   }
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { backgroundRequestId } from '../../../lib/images/copies/background.ts'
-import { PullPriority } from '../../../lib/images/keep/pull-priority.ts'
+import { PullPriority } from '../../../lib/images/copies/pull-priority.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { parsedReport } from '../../support/request-report.ts'
 
@@ -17,7 +17,7 @@ function runningSeconds(event: (priority: PullPriority) => void, isDownloading =
   let seconds = 0
   for (; nowMs < 100_000; nowMs += 1000) {
     event(priority)
-    if (!priority.isPaused()) seconds += 1
+    if (!priority.pausesCopies()) seconds += 1
   }
   return seconds
 }
@@ -45,4 +45,15 @@ it('the requests for a copy count as no pull on either node', () => {
     priority.requested(report({ fromPeer: true }))
   }
   assert.equal(runningSeconds(copying), 100)
+})
+
+it("a prefetch yields to containerd's requests, but not to those of peers, snapshotters or copies", () => {
+  const yields = [{}, { fromPeer: true }, { lazy: true as const }, { id: backgroundRequestId }].map(
+    (fields) => {
+      const priority = new PullPriority({ monotonicMs: () => 0, wallMs: () => 0 }, () => false)
+      priority.answering('thread', [report(fields)])
+      return priority.hasOwnPull()
+    },
+  )
+  assert.deepEqual(yields, [true, false, false, false])
 })
