@@ -1,7 +1,8 @@
 import { createReadStream, globSync, lstatSync } from 'node:fs'
-import { loadavg } from 'node:os'
+import { cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { workloadKinds } from '../../lib/base/core/pods.ts'
 import { parseDurationMs } from '../../lib/base/core/units.ts'
 import {
   isServing,
@@ -10,7 +11,6 @@ import {
   type RolloutCluster,
   startRolloutCluster,
   type WorkloadKind,
-  workloadKinds,
 } from '../integration/kubernetes/rolling-updates.ts'
 import { sleepingImage } from '../support/kube/images.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
@@ -18,9 +18,12 @@ import { buildImage, type LayerSpec } from '../support/oci-image.ts'
 import { projectDir } from '../support/project.ts'
 import type { TarFile } from '../support/tar.ts'
 import type { Benchmark } from './benchmark.ts'
+import { builds } from './support/builds.ts'
 
 const modes = ['prefetch', 'Starling', 'no mirror'] as const
-type Mode = (typeof modes)[number]
+type Mode = (typeof modes)[number] | 'baseline prefetch'
+/** Runs only prefetching, with the installer's kept copies and pods that are ready after 15 s, also with `STARLING_BASELINE`. */
+const shortPart = 'second-pull'
 
 const layerCount = 6
 /** These files compress to about 100 MiB. */
@@ -96,7 +99,7 @@ async function update(
     periodSeconds: 1,
     timeoutSeconds: 10,
   }
-  const unused = async () => (mode === 'prefetch' ? await lab.released('unused') : 0)
+  const unused = async () => (mode.endsWith('prefetch') ? await lab.released('unused') : 0)
   await lab.deploy(kind, name, { containers: [{ name: 'app', image: before }] })
   await lab.rolledOut(kind, name)
   const [unusedBefore, load, latencies] = [await unused(), loadavg()[0] ?? 0, probeLatency(lab)]
@@ -139,7 +142,8 @@ function missesOf(results: readonly Result[]): string[] {
       results.filter((one) => one.kind === kind && one.mode === wanted && one.readySeconds === readySeconds)
     if (mode !== 'prefetch') return []
     if (readySeconds > 0) {
-      const limitMs = Math.min(...other('no mirror').flatMap((one) => one.pullsMs)) / 10
+      const ordinaryMs = Math.min(...other('no mirror').flatMap((one) => one.pullsMs))
+      const limitMs = Math.min((pullsMs[0] ?? 0) / 5, ordinaryMs / 10)
       const isMet = pullsMs.length === 3 && pullsMs.slice(1).every((ms) => ms < limitMs)
       return isMet ? [] : `${kind}: a later pull took over ${seconds(limitMs)} s`
     }
@@ -152,7 +156,7 @@ function missesOf(results: readonly Result[]): string[] {
 export const rollingUpdate: Benchmark = {
   name: 'rolling-update',
   title: 'Rolling updates on three nodes with real kubelets',
-  parts: workloadKinds,
+  parts: [...workloadKinds, shortPart],
   async run(log, { quick, parts, rounds = 1 }) {
     const programs = await findKubernetes()
     if ('missing' in programs) return { columns: ['skipped'], rows: [[programs.missing]] }
@@ -176,16 +180,29 @@ export const rollingUpdate: Benchmark = {
     await lab.rolledOut('DaemonSet', 'probe')
 
     const results: Result[] = []
-    const kinds = workloadKinds.filter((kind) => parts?.includes(kind) ?? (!quick || kind === 'DaemonSet'))
-    for (const mode of modes) {
+    const isShort = parts?.includes(shortPart) === true
+    const named = workloadKinds.filter((kind) => parts?.includes(kind))
+    const selected = named.length > 0 ? named : workloadKinds.slice(0, quick || isShort ? 1 : undefined)
+    const kinds = Array.from({ length: rounds }, () => selected).flat()
+    async function measure(kind: WorkloadKind, mode: Mode, readySeconds: number): Promise<void> {
+      results.push(await update(lab, `app${results.length}`, kind, mode, readySeconds))
+      log(JSON.stringify(results.at(-1)))
+    }
+    for (const kind of isShort ? kinds : [])
+      for (const [name, bin] of await builds()) {
+        // That deletes the kept copies of the last update.
+        if (results.length > 0) await lab.shell('kubectl starling uninstall --yes')
+        await lab.install(true, { keeps: true, plugin: join(bin, '../kubectl-starling') })
+        await measure(kind, name === 'Baseline' ? 'baseline prefetch' : 'prefetch', 15)
+        for (const { time, node, msg, outcome = '' } of await lab.logged(image.root.digest))
+          log(`${time} ${node} ${msg} ${outcome}`)
+      }
+    for (const mode of isShort ? [] : modes) {
       await (mode === 'no mirror'
         ? lab.shell('kubectl starling uninstall --yes')
         : lab.install(mode === 'prefetch'))
       for (const readySeconds of { 'no mirror': [15], Starling: [0], prefetch: [15, 0] }[mode])
-        for (const kind of Array.from({ length: rounds }, () => kinds).flat()) {
-          results.push(await update(lab, `app${results.length}`, kind, mode, readySeconds))
-          log(JSON.stringify(results.at(-1)))
-        }
+        for (const kind of kinds) await measure(kind, mode, readySeconds)
     }
     const sizeBytes = image.layers.slice(base.layers.length).reduce((sum, { size }) => sum + size, 0)
     const fileCount = layers.flatMap(({ files = [] }) => files).length
@@ -195,7 +212,9 @@ export const rollingUpdate: Benchmark = {
         'ready after (s)',
         'mode',
         'rollout (s)',
-        'pulls (s)',
+        'pull 1 (s)',
+        'pull 2 (s)',
+        'pull 3 (s)',
         'downtimes (s)',
         'unused',
         'median latency (ms)',
@@ -209,13 +228,14 @@ export const rollingUpdate: Benchmark = {
           one.readySeconds,
           one.mode,
           seconds(one.rolloutMs),
-          one.pullsMs.map(seconds).join(' '),
+          ...[0, 1, 2].map((index) => seconds(one.pullsMs[index] ?? Number.NaN)),
           one.downtimesMs.map(seconds).join(' '),
           one.unused,
           ...one.latenciesMs.map((ms) => ms.toFixed(1)),
           one.load.toFixed(1),
         ]),
       notes: [
+        `All nodes share ${cpus().length} cores of ${cpus()[0]?.model}.`,
         `The update adds ${fileCount} files in ${layerCount} gzip layers of ${Math.round(sizeBytes / 2 ** 20)} MiB to a private image, and replaces one pod at a time.`,
         'The latency is that of another pod on each node, which writes 4 KiB to its disk for each request. The load is the average before the update.',
       ],

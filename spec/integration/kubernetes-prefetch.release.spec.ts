@@ -2,11 +2,17 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
-import { starlingOn } from '../support/kube/chart.ts'
-import { sleepingImage } from '../support/kube/images.ts'
+import { allShare, inStarling, starlingOn, starlingPodOn } from '../support/kube/chart.ts'
+import { nodeImage, sleepingImage } from '../support/kube/images.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
-import { privateHost, type RolloutCluster, startRolloutCluster } from './kubernetes/rolling-updates.ts'
+import { buildImage } from '../support/oci-image.ts'
+import {
+  privateHost,
+  publicNodeImage,
+  type RolloutCluster,
+  startRolloutCluster,
+} from './kubernetes/rolling-updates.ts'
 
 const programs = await findKubernetes()
 const waiting = { timeoutMs: 120_000, intervalMs: 1000 }
@@ -54,6 +60,22 @@ describe('prefetch with real kubelets', { skip: 'missing' in programs && program
       return true
     }, waiting)
 
+  const kubectl = (...args: string[]) => lab.cluster.control.kubectl(...args)
+
+  /** Waits until the nodes hold no prefetch, and checks that no pull has failed. Returns the wait in seconds. */
+  async function nothingLeft(nodes: readonly KubeMachine[] = lab.cluster.machines): Promise<number> {
+    const startedMs = performance.now()
+    for (const node of nodes) await eventually(async () => (await leasesOn(node)).length === 0, waiting)
+    const seconds = Math.round((performance.now() - startedMs) / 1000)
+    for (const node of nodes) {
+      const lists = await node.type('sh', '-c', 'ctr -n k8s.io snapshots ls && ctr -n k8s.io content active')
+      assert.doesNotMatch(lists, /starling-prefetch/)
+    }
+    const failures = await lab.cluster.control.get('events?fieldSelector=reason=Failed')
+    assert.doesNotMatch(JSON.stringify(failures), /ErrImagePull/)
+    return seconds
+  }
+
   before(async () => {
     if ('missing' in programs) return
     lab = await startRolloutCluster(programs, undo)
@@ -66,6 +88,88 @@ describe('prefetch with real kubelets', { skip: 'missing' in programs && program
     const rules = await lab.cluster.control.kubectl('auth', 'can-i', '--list', as)
     assert.match(rules, /^pods .*\[list\]/m)
     assert.doesNotMatch(rules, /secrets|update|patch|delete/)
+  })
+
+  it('skips a single replica, and drops the prefetches of Deployments that have moved', async (t) => {
+    const counts = [1, 2, 3]
+    for (const version of [0, 1, 2]) {
+      for (const replicas of counts) {
+        const image = await push(`team/web-${replicas}`, `web ${replicas} ${version}`)
+        // The default strategy and placement.
+        const pod = { containers: [{ name: 'web', image }], affinity: undefined }
+        await lab.deploy('Deployment', `web-${replicas}`, pod, {
+          replicas,
+          strategy: undefined,
+          minReadySeconds: version && 10,
+        })
+      }
+      for (const replicas of counts) await lab.rolledOut('Deployment', `web-${replicas}`)
+      const seconds = await nothingLeft()
+      t.diagnostic(`released ${seconds} s after the rollouts`)
+      assert.ok(seconds <= 60, `${seconds} s`)
+    }
+    const released = await lab.logged('released a prefetch')
+    for (const replicas of counts) {
+      const own = released.filter(({ image }) => String(image).includes(`/web-${replicas}@`))
+      t.diagnostic(
+        `${replicas} replicas: ${own.map(({ outcome, cause }) => `${outcome} (${cause})`).join(', ')}`,
+      )
+      assert.equal(own.length > 0, replicas > 1)
+    }
+    await kubectl('delete', 'deployments', '--all')
+  })
+
+  it('drops the prefetch of a drained node', async (t) => {
+    const update = (image: string, partition: number) =>
+      lab.deploy(
+        'StatefulSet',
+        'queue',
+        { containers: [{ name: 'queue', image }] },
+        { updateStrategy: { rollingUpdate: { partition } } },
+      )
+    await update(await push('team/queue', 'queue 1'), 0)
+    await lab.rolledOut('StatefulSet', 'queue')
+    const image = await push('team/queue', 'queue 2')
+    await update(image, 2)
+    await arePrefetched(image)
+    const name = (await lab.podsOf('queue'))[0]?.spec.nodeName ?? assert.fail()
+    await kubectl('drain', name, '--ignore-daemonsets')
+    const seconds = await nothingLeft(lab.cluster.machines.filter((node) => node.name === name))
+    t.diagnostic(`released ${seconds} s after the drain`)
+    assert.ok(seconds <= 60, `${seconds} s`)
+    assert.equal((await Promise.all(lab.cluster.machines.map(leasesOn))).flat().length, 1)
+    await kubectl('uncordon', name)
+    await update(image, 0)
+    await lab.rolledOut('StatefulSet', 'queue')
+    await nothingLeft()
+    await kubectl('delete', 'statefulset/queue')
+  })
+
+  it('covers an update of Starling itself', async () => {
+    const layers = [{ sizeBytes: 200_000 }]
+    const next = await buildImage({
+      seed: 'next',
+      base: await nodeImage(),
+      layers,
+      env: ['PATH=/usr/bin:/bin'],
+    })
+    await lab.cluster.registry.store('mirror/node', '2', next)
+    const daemonSet = [...inStarling, 'daemonset/starling']
+    const updateBy = (type: string) =>
+      kubectl('patch', ...daemonSet, '-p', JSON.stringify({ spec: { updateStrategy: { type } } }))
+    await updateBy('OnDelete')
+    await kubectl('set', 'image', ...daemonSet, `*=${publicNodeImage.replace(/1$/, '2')}`)
+    await kubectl(
+      'delete',
+      ...inStarling,
+      await starlingPodOn(lab.cluster, lab.cluster.machines[0] ?? assert.fail()),
+    )
+    await allShare(lab.cluster)
+    await arePrefetched(publicNodeImage.replace(/:1$/, `@${next.root.digest}`))
+    await updateBy('RollingUpdate')
+    await kubectl('rollout', 'status', ...daemonSet, '--timeout=110s')
+    await allShare(lab.cluster)
+    await nothingLeft()
   })
 
   it('covers an init container by digest and a moved tag, a rollback, and uninstall', async () => {

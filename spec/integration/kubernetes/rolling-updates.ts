@@ -1,8 +1,9 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { workloadKinds } from '../../../lib/base/core/pods.ts'
 import { newestContainerd, releasePath } from '../../support/containerd-release.ts'
 import { eventually } from '../../support/eventually.ts'
-import { allShare } from '../../support/kube/chart.ts'
+import { allShare, inStarling, starlingPodOn } from '../../support/kube/chart.ts'
 import { registryName, startKubernetes } from '../../support/kube/cluster.ts'
 import { nodeImage } from '../../support/kube/images.ts'
 import { standardLayout } from '../../support/kube/layouts.ts'
@@ -10,7 +11,6 @@ import type { KubePrograms } from '../../support/kube/programs.ts'
 import { openWorkstation } from '../../support/kube/workstation.ts'
 import { htpasswd, pullSecret } from '../../support/upstream-registry.ts'
 
-export const workloadKinds = ['DaemonSet', 'StatefulSet', 'Deployment'] as const
 export type WorkloadKind = (typeof workloadKinds)[number]
 
 const { root } = standardLayout
@@ -54,10 +54,10 @@ export async function startRolloutCluster(programs: KubePrograms, undo: AsyncDis
     registry,
     shell,
     podsOf,
-    /** Runs the installer. Kept copies are off, so that a deleted image leaves no layers. */
-    async install(prefetches: boolean): Promise<string> {
-      const values = `--set keepUsed.enabled=false --set prefetch.enabled=${prefetches}`
-      const output = await shell(`kubectl starling install --node-image ${publicNodeImage} ${values}`)
+    /** Runs the installer. Kept copies are off by default, so that a deleted image leaves no layers. */
+    async install(prefetches: boolean, { keeps = false, plugin = 'kubectl starling' } = {}): Promise<string> {
+      const values = `--set keepUsed.enabled=${keeps} --set prefetch.enabled=${prefetches}`
+      const output = await shell(`${plugin} install --node-image ${publicNodeImage} ${values}`)
       await allShare(cluster)
       return output
     },
@@ -94,6 +94,16 @@ export async function startRolloutCluster(programs: KubePrograms, undo: AsyncDis
         (await node.run('sh', ['-c', script])).code === 0
       for (const node of machines)
         await eventually(() => isRemoved(node), { timeoutMs: 120_000, intervalMs: 1000 })
+    },
+    /** The lines of Starling's pods that mention a text, oldest first. */
+    async logged(text: string): Promise<Record<string, unknown>[]> {
+      const logs = machines.map(async (node) => {
+        const log = await control.kubectl('logs', ...inStarling, await starlingPodOn(cluster, node))
+        return log
+          .split('\n')
+          .flatMap((line) => (line.includes(text) ? { ...JSON.parse(line), node: node.name } : []))
+      })
+      return (await Promise.all(logs)).flat().sort((a, b) => (a.time < b.time ? -1 : 1))
     },
     /** The count of `starling_prefetches_total` on all nodes. */
     async released(outcome: 'used' | 'partly-used' | 'unused'): Promise<number> {
