@@ -11,7 +11,7 @@ import { hasNeverStarted, isPodReady, nodeOf, podProblem } from './plan/rollout.
 import { cleanupName } from './plan/task-pods.ts'
 import { peerPortsText } from './plan/values.ts'
 import { inspectNodes, refuseSecondInstallation, requirePermissions } from './preflight.ts'
-import { type PackedProgram, packOwnProgram, prunePrograms, storeProgram } from './program.ts'
+import { type PackedProgram, packOwnProgram, prunePrograms, storeProgram, unusedParts } from './program.ts'
 import {
   applyRelease,
   findRelease,
@@ -48,7 +48,7 @@ export async function installOnCluster(
   const { tools } = session
   const start = await readFacts(session, options)
   const plan = await inspectAndPlan(session, start, options, {
-    undo: () => undoPreparation(tools.uninterruptible(), start.isNewNamespace),
+    undo: (created) => undoPreparation(tools.uninterruptible(), start.isNewNamespace, created),
     isApplied: true,
   })
   if (plan !== undefined) await rollOut(session, start.facts, plan)
@@ -148,13 +148,20 @@ export async function readFacts(
   return { facts, program, isNewNamespace }
 }
 
-async function undoPreparation(tools: ClusterTools, isNewNamespace: boolean): Promise<void> {
+/** Deletes only this run's objects. Any other stored program may be in use by a directory's installation. */
+async function undoPreparation(
+  tools: ClusterTools,
+  isNewNamespace: boolean,
+  created: readonly string[],
+): Promise<void> {
   // Another run may have installed the release while this one waited for confirmation.
   const release = await findRelease(tools)
-  if (release !== undefined) return prunePrograms(tools, await programsInHistory(tools, release))
-  return isNewNamespace
-    ? tools.delete('namespace', [tools.namespace], '--wait=false')
-    : prunePrograms(tools, [])
+  if (release === undefined && isNewNamespace)
+    return tools.delete('namespace', [tools.namespace], '--wait=false')
+  await tools.delete(
+    'configmap',
+    unusedParts(created, release ? await programsInHistory(tools, release) : []),
+  )
 }
 
 async function rollOut(

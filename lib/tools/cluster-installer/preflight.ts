@@ -49,7 +49,8 @@ export async function refuseSecondInstallation(
 ): Promise<void> {
   if (release !== undefined) return
   // If the account may not list other namespaces, the inspection still finds the ports in use.
-  const [other] = await tools.listNamed('daemonsets', 'starling', '--all-namespaces').catch(() => [])
+  const list = (...scope: string[]) => tools.listNamed('daemonsets', 'starling', ...scope)
+  const [other] = await list('--all-namespaces').catch(() => list())
   if (other === undefined) return
   const { namespace } = other.metadata
   const tool = isFromDirectory(other)

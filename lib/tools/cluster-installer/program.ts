@@ -96,6 +96,10 @@ export async function storeProgram(
   if (needed.length > 0) await tools.create(needed)
 }
 
+/** The names of the ConfigMaps whose program's digest is not in `kept`. */
+export const unusedParts = (names: readonly string[], kept: readonly string[]) =>
+  names.filter((name) => !kept.some((digest) => name.startsWith(prefixOf(digest))))
+
 /** Deletes every stored program whose digest is not in `kept`. */
 export async function prunePrograms(tools: ClusterTools, kept: readonly string[]): Promise<void> {
   // The table does not include the ConfigMaps' content.
@@ -105,9 +109,5 @@ export async function prunePrograms(tools: ClusterTools, kept: readonly string[]
     `--selector=${nameLabel}=${programName}`,
     '--no-headers',
   ])
-  const names: readonly string[] = table.match(/^\S+/gm) ?? []
-  await tools.delete(
-    'configmap',
-    names.filter((name) => !kept.some((digest) => name.startsWith(prefixOf(digest)))),
-  )
+  await tools.delete('configmap', unusedParts(table.match(/^\S+/gm) ?? [], kept))
 }
