@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { diskLimits } from '../../../lib/images/copies/plan/disk-space.ts'
+import { admit, excess, maxCopies, type Space } from '../../../lib/images/keep/plan/space.ts'
+import type { SizedCopy } from '../../../lib/images/keep/plan/value.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+import { keptCopy } from '../../support/fixtures.ts'
+
+const ample: Space = {
+  disk: { sizeBytes: 1e12, freeBytes: 9e11 },
+  limits: diskLimits(),
+  budgetBytes: { use: 1e9, rule: 1e9 },
+  fixed: new Set(),
+  collectable: new Map(),
+  isStored: () => true,
+  hasKubelet: true,
+  isUseKnown: true,
+  marginMs: 10,
+}
+
+function usedAt(second: number): SizedCopy {
+  const digest = fakeDigest(`${second}`)
+  const copy = keptCopy({ repository: `app-${second}`, digest, lastUsedMs: 1000 * second })
+  return { copy, blobs: [{ digest, sizeBytes: 1 }], role: 'last', isRunning: false, isUnsure: false }
+}
+
+const full = Array.from({ length: maxCopies }, (_, index) => usedAt(index + 1))
+const newest = usedAt(maxCopies + 1)
+
+it('a node with the maximum number of copies admits one only in place of a less valuable one', () => {
+  assert.deepEqual(admit(newest, full.slice(1), ample), [])
+  assert.deepEqual(admit(newest, full, ample), [usedAt(1)])
+  assert.equal(admit(usedAt(0), full, ample), undefined)
+})
+
+it('a node releases only the copies beyond that number', () => {
+  const none = { urgent: [], overBudget: [], pressed: [] }
+  assert.deepEqual(excess(full, ample), none)
+  assert.deepEqual(excess([...full, newest], ample), { ...none, overBudget: [usedAt(1)] })
+})

@@ -1,0 +1,192 @@
+import assert from 'node:assert/strict'
+import { describe, it, type TestContext } from 'node:test'
+import { Command } from 'commander'
+import { host, hostFacts, imageName, main, removalStep } from './fake-host.ts'
+import { onCluster } from './fake-kubernetes.ts'
+import { type Outcome, runInProcess, type Scene, typeAtPrompts } from './scene.ts'
+
+const restart = 'systemctl try-restart containerd'
+const hostsFile = 'certs.d/registry.test/hosts.toml'
+const upgrade = onCluster('install', { installedBy: 'helm' })
+const uninstall = onCluster('uninstall', { installedBy: 'helm' })
+
+/** A command, its scene, its further options, and changes that it makes without `--dry-run`. */
+const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
+  ['starling configure', host.configure, [], [hostsFile, 'config.toml']],
+  [
+    'starling cleanup',
+    host.cleanup,
+    [],
+    [hostsFile, 'config.toml', 'releasePodPins', 'releasePrefetches', 'deleteAllCopies'],
+  ],
+  [
+    'starling install server',
+    host.installServer,
+    ['--restart-containerd'],
+    ['write a file', 'config.toml', restart],
+  ],
+  [
+    'starling install agent',
+    host.installAgent,
+    ['--restart-containerd'],
+    ['write a file', 'config.toml', restart],
+  ],
+  ['starling remove', host.remove, [], ['store/index.json']],
+  ['starling spread', host.spread, [], ['spread-start']],
+  ['starling plugin remove', host.commitRemoval, ['--yes'], ['store/index.json']],
+  ['kubectl starling install', onCluster('install'), ['--yes'], ['helm upgrade', 'Namespace starling']],
+  ['kubectl starling install, as an upgrade', upgrade, ['--yes'], ['helm upgrade']],
+  [
+    'kubectl starling install, to a directory',
+    onCluster('install', { writesDirectory: true }),
+    ['--yes'],
+    ['kustomization.yaml'],
+  ],
+  ['kubectl starling uninstall', uninstall, ['--yes'], ['helm uninstall', 'patch starling-cleanup']],
+]
+
+/** A command, its scene, the option that skips its prompts, their number, and the change that they guard. */
+const prompts: readonly (readonly [string, Scene, string, number, string])[] = [
+  ['starling install server', host.installServer, '--restart-containerd', 1, restart],
+  ['starling install agent', host.installAgent, '--restart-containerd', 1, restart],
+  ['starling uninstall', host.uninstall, '--restart-containerd', 1, restart],
+  ['kubectl starling install', upgrade, '--yes', 2, 'helm upgrade'],
+  ['kubectl starling uninstall', uninstall, '--yes', 1, 'helm uninstall'],
+]
+
+function assertUnchanged({ code, changes, output }: Outcome, expectedCode = 0): void {
+  assert.deepEqual({ code, changes, output }, { code: expectedCode, changes: [], output })
+}
+
+function assertChanged({ changes, output }: Outcome, expected: readonly string[]): void {
+  for (const change of expected)
+    assert.ok(changes.includes(change), `no ${change} in [${changes}]\n${output}`)
+}
+
+/** The full names of the commands that have one of these options. */
+async function commandsWith(t: TestContext, ...flags: readonly string[]): Promise<Set<string>> {
+  const installer = await import('../../../lib/tools/cli/installer/main.ts')
+  const parse = t.mock.method(Command.prototype, 'parseAsync', async () => {})
+  for (const program of [main, installer.main]) await runInProcess(program, ['any', 'command'])
+  const namesIn = (command: Command, name = command.name()): string[] => [
+    ...(command.options.some(({ long = '' }) => flags.includes(long)) ? [name] : []),
+    ...command.commands.flatMap((child) => namesIn(child, `${name} ${child.name()}`)),
+  ]
+  return new Set(parse.mock.calls.flatMap((call) => namesIn(call.this as Command)))
+}
+
+describe('--dry-run', () => {
+  it('is tested here for every command that has it', async (t) => {
+    assert.deepEqual(
+      new Set(dryRuns.map(([title]) => title.split(',')[0])),
+      await commandsWith(t, '--dry-run'),
+    )
+  })
+
+  for (const [title, run, options, changes] of dryRuns) {
+    it(`changes nothing in ${title}`, async (t) => assertUnchanged(await run(t, ...options, '--dry-run')))
+    it(`is all that prevents the changes of ${title}`, async (t) =>
+      assertChanged(await run(t, ...options), changes))
+  }
+
+  it('creates temporary objects only in the mode server', async (t) => {
+    const install = onCluster('install', { countsTemporary: true })
+    await t.test('client', async (t) => assertUnchanged(await install(t, '--yes', '--dry-run=client')))
+    await t.test('server', async (t) =>
+      assertChanged(await install(t, '--yes', '--dry-run=server'), ['DaemonSet starling-inspect']),
+    )
+  })
+
+  it('is implied by configure --check', async (t) => assertUnchanged(await host.configure(t, '--check'), 1))
+})
+
+describe('a confirmation', () => {
+  it('is tested here for every command that has one', async (t) => {
+    const tested = [...prompts.map(([command]) => command), 'starling plugin remove']
+    assert.deepEqual(new Set(tested), await commandsWith(t, '--yes', '--restart-containerd'))
+  })
+
+  for (const [command, run, option, count, change] of prompts) {
+    const agreeing = (length: number) => Array<string>(length).fill('y\n')
+
+    it(`lets ${command} proceed`, async (t) => {
+      const shown = typeAtPrompts(t, ...agreeing(count))
+      assertChanged(await run(t), [change])
+      assert.equal(shown.length, count)
+    })
+
+    it(`is skipped by ${command} ${option}`, async (t) => {
+      const shown = typeAtPrompts(t)
+      assertChanged(await run(t, option), [change])
+      assert.deepEqual(shown, [])
+    })
+
+    for (let agreed = 0; agreed < count; agreed++)
+      for (const [name, keys] of Object.entries({ Enter: '\n', 'not yet': 'not yet\n', 'Ctrl-D': '\u0004' }))
+        it(`is declined by "${name}" at prompt ${agreed + 1} of ${command}`, async (t) => {
+          const shown = typeAtPrompts(t, ...agreeing(agreed), keys)
+          const outcome = await run(t)
+          assert.equal(shown.length, agreed + 1)
+          // A host's installer finishes without the restart.
+          if (change === restart)
+            assert.deepEqual([outcome.code, outcome.changes.includes(restart)], [0, false], outcome.output)
+          else assertUnchanged(outcome, 1)
+        })
+  }
+
+  it('of a restart is declined without a terminal', async (t) => {
+    t.mock.getter(process, 'stdin', () => ({ isTTY: false }))
+    const { code, changes } = await host.installServer(t)
+    assert.deepEqual([code, changes.includes(restart)], [0, false])
+  })
+
+  for (const options of [[], ['--yes'], ['--keep-image']])
+    it(`is ${options.length === 0 ? 'requested' : `skipped with ${options}`} by the plan that ends an import`, async (t) => {
+      const { output } = await host.planRemoval(t, ...options)
+      assert.match(output, /^exit 0$/m)
+      assert.equal(/^confirm$/m.test(output), options.length === 0)
+    })
+})
+
+describe('starling uninstall', () => {
+  for (const [fact, title] of [
+    ['hasRecord', 'that starling install has not set up'],
+    ['hasSystemd', 'whose node it cannot stop'],
+  ] as const)
+    it(`refuses a host ${title}`, async (t) => {
+      t.mock.property(hostFacts, fact, false)
+      assertUnchanged(await host.uninstall(t), 2)
+    })
+})
+
+describe("a pod's part of a removal", () => {
+  for (const option of ['--node=another', '--keep-image'])
+    it(`deletes nothing with ${option}`, async (t) => {
+      const outcome = await host.commitRemoval(t, option)
+      assertUnchanged(outcome)
+      assert.match(outcome.output, /^exit 0$/m)
+    })
+
+  for (const [title, name, options] of [
+    ['another image', 'registry.test/other:1', []],
+    ['an image that should stay', imageName, ['--keep-image']],
+  ] as const)
+    it(`rejects a plan that deletes ${title}`, async (t) => {
+      const { patchMessages } = await import('../../../lib/tools/cli/plugin/config-map.ts')
+      const { StepInput } = await import('../../../lib/images/import/cluster/messages.ts')
+      const plan = `a ${patchMessages(new StepInput(''), [{ name, revision: 1 }])}`
+      const outcome = await removalStep('commit', plan)(t, ...options)
+      assertUnchanged(outcome)
+      assert.match(outcome.output, /^rejected$/m)
+    })
+})
+
+describe("another tool's installation", () => {
+  for (const command of ['install', 'uninstall'] as const)
+    for (const isNamespaced of [false, true])
+      it(`is left alone by ${command}, with an account for ${isNamespaced ? 'one namespace' : 'the cluster'}`, async (t) => {
+        const outcome = await onCluster(command, { installedBy: 'another tool', isNamespaced })(t, '--yes')
+        assertUnchanged(outcome, 1)
+        assert.match(outcome.output, /ALREADY_INSTALLED/)
+      })
+})

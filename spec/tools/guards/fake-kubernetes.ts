@@ -1,0 +1,172 @@
+// The cluster installer, with kubectl, Helm and a cluster of one node in memory.
+
+import { mkdir, readdir } from 'node:fs/promises'
+import { StarlingError } from '../../../lib/base/core/errors.ts'
+import { version } from '../../../lib/base/system/version.ts'
+import type { NodeInspection } from '../../../lib/tools/cluster-installer/plan/facts.ts'
+import { type KubeObject, nameLabel } from '../../../lib/tools/cluster-installer/plan/objects.ts'
+import type { ToolOptions } from '../../../lib/tools/cluster-installer/run-tool.ts'
+import { ClusterTools } from '../../../lib/tools/cluster-installer/tools.ts'
+import { runInProcess, type Scene, scratchDir } from './scene.ts'
+
+interface Setup {
+  /** The tool that manages a running Starling. */
+  readonly installedBy?: 'helm' | 'another tool'
+  /** The account may not list other namespaces. */
+  readonly isNamespaced?: boolean
+  readonly writesDirectory?: boolean
+  /** Also reports the objects that exist only during the command. */
+  readonly countsTemporary?: boolean
+}
+
+const objectOf = (kind: string, name: string, label = name, rest = {}): KubeObject => ({
+  apiVersion: 'v1',
+  kind,
+  metadata: { name, uid: name, namespace: 'starling', labels: { [nameLabel]: label } },
+  ...rest,
+})
+const idOf = ({ kind, metadata }: KubeObject) => `${kind} ${metadata.name}`
+const conditions = [{ type: 'Ready', status: 'True' }]
+const nodeInfo = { architecture: 'amd64', containerRuntimeVersion: 'containerd://2.1.0' }
+const paths = {
+  socket: '/run/containerd/containerd.sock',
+  contentPath: '/var/lib/containerd/io.containerd.content.v1.content',
+  certsDir: '/etc/containerd/certs.d',
+}
+const pod = {
+  containers: [{ name: 'starling', image: 'node' }],
+  volumes: [{ name: 'certs', hostPath: { path: paths.certsDir } }],
+}
+const agent = objectOf('DaemonSet', 'starling', 'starling', {
+  spec: { template: { metadata: {}, spec: pod } },
+})
+const inspection: NodeInspection = {
+  version,
+  paths,
+  isSocketMountShared: true,
+  takenPorts: [],
+  registries: [],
+  caFiles: [],
+  containerd: [],
+}
+
+/** A DaemonSet has its ready pod immediately. */
+function withPod(object: KubeObject): KubeObject[] {
+  if (object.kind !== 'DaemonSet') return [object]
+  const { name, labels } = object.metadata
+  const metadata = { name, labels, ownerReferences: [{ uid: object.metadata.uid }] }
+  return [
+    Object.assign({ status: { desiredNumberScheduled: 1 } }, object),
+    objectOf('Pod', name, name, { metadata, spec: { ...pod, nodeName: 'a' }, status: { conditions } }),
+  ]
+}
+
+/** An unknown request throws, so that a new kind of change cannot pass as a read. */
+class FakeKubernetes {
+  objects = [
+    objectOf('Namespace', 'kube-system'),
+    objectOf('Node', 'a', 'a', { status: { conditions, nodeInfo } }),
+  ]
+  /** The changes that `objects` does not show. */
+  readonly changes: string[] = []
+  readonly #setup: Setup
+
+  constructor(setup: Setup) {
+    this.#setup = setup
+    if (setup.installedBy !== undefined)
+      this.objects.push(
+        objectOf('Namespace', 'starling'),
+        agent,
+        objectOf('ConfigMap', 'starling-program-other-0', 'starling-program'),
+      )
+  }
+
+  kubectl(args: readonly string[], input = ''): string {
+    const [verb = '', resources = '', ...names] = args.filter((arg) => !arg.startsWith('-'))
+    const label = args
+      .find((arg) => arg.startsWith('--selector='))
+      ?.split('=')
+      .at(-1)
+    const isSelected = ({ kind, metadata }: KubeObject) =>
+      resources.split(',').some((resource) => resource.replace(/s$/, '') === kind.toLowerCase()) &&
+      (names.length === 0 || names.includes(metadata.name)) &&
+      (label === undefined || metadata.labels?.[nameLabel] === label)
+    switch (verb) {
+      case 'config':
+        return 'test\nhttps://cluster.test'
+      case 'version':
+        return '{"serverVersion": {"gitVersion": "v1.34.0"}}'
+      case 'logs':
+        return JSON.stringify(inspection)
+      case 'get': {
+        if (this.#setup.isNamespaced && args.includes('--all-namespaces')) throw new Error('forbidden')
+        const items = this.objects.flatMap(withPod).filter(isSelected)
+        if (args.includes('--no-headers')) return items.map(({ metadata }) => metadata.name).join('\n')
+        return JSON.stringify(names.length === 1 ? items[0] : { items }) ?? ''
+      }
+      case 'create':
+        return this.#create(JSON.parse(input).items)
+      case 'delete':
+        if (resources === 'namespace')
+          this.objects = this.objects.filter(({ kind }) => kind === 'Node' || kind === 'Namespace')
+        this.objects = this.objects.filter((object) => !isSelected(object))
+        return ''
+      case 'patch':
+        this.changes.push(`patch ${names}`)
+        return ''
+    }
+    throw new Error(`unexpected: kubectl ${args.join(' ')}`)
+  }
+
+  #create(items: readonly KubeObject[]): string {
+    if (items[0]?.kind === 'SelfSubjectAccessReview') return 'true,'.repeat(items.length)
+    this.objects.push(...items)
+    if (this.#setup.countsTemporary) this.changes.push(...items.map(idOf))
+    return ''
+  }
+
+  helm([verb, name]: readonly string[]): string {
+    const release = { name: 'starling', chart: `starling-${version}`, app_version: version }
+    switch (verb) {
+      case 'template':
+        return name === 'starling-probe' ? 'kube-system' : JSON.stringify(agent)
+      case 'list':
+        return JSON.stringify(this.#setup.installedBy === 'helm' ? [release] : [])
+      case 'get':
+        return '{}'
+      case 'history':
+        return '[{"revision": 1, "status": "deployed"}]'
+      case 'uninstall':
+        this.changes.push('helm uninstall')
+        return this.kubectl(['delete', 'daemonset', 'starling'])
+      case 'upgrade':
+        this.changes.push('helm upgrade')
+        throw new StarlingError('INSTALL_FAILED', 'the fake cluster cannot roll out a release')
+    }
+    throw new Error(`unexpected: helm ${verb}`)
+  }
+}
+
+export function onCluster(command: 'install' | 'uninstall', setup: Setup = {}): Scene {
+  return async (t, ...options) => {
+    const { main } = await import('../../../lib/tools/cli/installer/main.ts')
+    const cluster = new FakeKubernetes(setup)
+    t.mock.method(
+      ClusterTools.prototype,
+      'run',
+      async (program: string, args: readonly string[], more?: ToolOptions) => {
+        if (program === 'kubectl') return cluster.kubectl(args, more?.input)
+        if (program === 'helm') return cluster.helm(args)
+        // The only other program is the build, whose output may be empty.
+        await mkdir(args[1] ?? '')
+        return ''
+      },
+    )
+    const dir = await scratchDir(t)
+    const before = new Set(cluster.objects.map(idOf))
+    const target = setup.writesDirectory ? [`--output-dir=${dir}`] : []
+    const result = await runInProcess(main, ['installer', command, ...target, ...options])
+    const changed = before.symmetricDifference(new Set(cluster.objects.map(idOf)))
+    return { ...result, changes: [...cluster.changes, ...changed, ...(await readdir(dir))] }
+  }
+}
