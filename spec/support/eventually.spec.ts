@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { repeatUntil } from './eventually.ts'
+import { eventually, repeatUntil, WaitTimeoutError } from './eventually.ts'
 
 test('repeatUntil stops at the first round that returns true', async () => {
   let rounds = 0
@@ -16,3 +16,21 @@ test('repeatUntil fails on a bad round, even if the next one would pass', async 
   }
   await assert.rejects(repeatUntil(round), { code: 'ERR_ASSERTION' })
 })
+
+for (const wait of [eventually, repeatUntil]) {
+  test(`${wait.name} names its condition and its caller at the timeout`, async () => {
+    const node = { isReady: false }
+    await assert.rejects(
+      wait(async () => node.isReady, { timeoutMs: 0 }),
+      /node\.isReady at eventually\.spec\.ts:\d+/,
+    )
+  })
+
+  test(`${wait.name} fails if its check never returns`, async () => {
+    using _keepsProcessAlive = setInterval(() => {}, 60_000)
+    await assert.rejects(
+      wait(() => new Promise<boolean>(() => {}), { timeoutMs: 0, overrunMs: 0 }),
+      WaitTimeoutError,
+    )
+  })
+}
