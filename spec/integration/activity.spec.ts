@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type {
   ClusterActivityView,
   ExplainView,
@@ -9,14 +8,14 @@ import type {
 } from '../../lib/base/core/activity-view.ts'
 import { imageSizeBytes, pullThrough } from '../support/cluster/pull.ts'
 import { putImage } from '../support/cluster/put-image.ts'
+import { waitHolders } from '../support/cluster/views.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 
 const name = 'registry.test/team/app:1'
+const layers = [{ sizeBytes: 300_000 }, { sizeBytes: 5000 }]
 let image: PlatformImage
-/** Bytes that the holder served before the pull, because `explain` requested the manifest. */
-let givenBefore = 0
 let cluster: Cluster
 
 const sum = ({ slots }: HistoryView, what: 'here' | 'neighbours' | 'given') =>
@@ -24,34 +23,16 @@ const sum = ({ slots }: HistoryView, what: 'here' | 'neighbours' | 'given') =>
 
 const given = async () => sum(await cluster.node(0).ops<HistoryView>('history'), 'given')
 
-/** Workers report their transfers in batches, so the last one may still be missing. */
-const settledGiven = () =>
-  eventually(async () => {
-    const bytes = await given()
-    await delay(1000)
-    return bytes > 0 && bytes === (await given()) ? bytes : undefined
-  })
-
 describe('activity reports for a pull between nodes', () => {
   before(async () => {
-    image = await buildImage({ seed: 'shared', layers: [{ sizeBytes: 300_000 }, { sizeBytes: 5000 }] })
+    image = await buildImage({ seed: 'shared', layers })
     cluster = await createCluster({ nodes: 2 })
     await putImage(cluster.node(0), name, image)
-    await eventually(async () => (await cluster.node(1).ops<ExplainView>(`explain/${name}`)).code === 'peers')
+    await waitHolders([cluster.node(1)], name, [cluster.node(0)], 10_000)
   })
   after(() => cluster?.dispose())
 
-  it('explain the pull in advance, even if only a peer has the manifest', async () => {
-    const { content, steps } = await cluster.node(1).ops<ExplainView>(`explain/${name}`)
-    assert.deepEqual(
-      content.map(({ kind, here, holders }) => [kind, here, ...holders]),
-      ['manifest', 'config', 'layer', 'layer'].map((kind) => [kind, false, 'node-1']),
-    )
-    assert.match(steps.find(({ step }) => step === 'order')?.text ?? '', /^node-1 is tried first/)
-  })
-
   it('list the transfer on both nodes, with its source and its client', async () => {
-    givenBefore = await settledGiven()
     assert.equal(await pullThrough(cluster.node(1), name, image), imageSizeBytes(image))
     const layer = image.layers[0]
     const find = async (node: number) => {
@@ -76,12 +57,27 @@ describe('activity reports for a pull between nodes', () => {
     assert.equal(neighbours + here, imageSizeBytes(image))
     // The tag lookup also fetched the manifest. The same thread then has it in memory, but another requests it again.
     assert.ok([0, image.root.size].includes(here), `${here} bytes from here`)
-    await eventually(async () => (await given()) - givenBefore === neighbours + image.root.size)
+    // Before that, the node has read the manifest and the configuration to learn the build's platform.
+    const lookupBytes = 2 * image.root.size + image.config.size
+    await eventually(async () => (await given()) === neighbours + lookupBytes)
   })
 
   it('sum up the activity of the whole cluster on one node', async () => {
     const { asked, answered, nodes, given: all } = await cluster.node(0).ops<ClusterActivityView>('activity')
     assert.deepEqual([asked, answered, nodes.map(({ name }) => name)], [2, 2, ['node-1', 'node-2']])
     assert.equal(all, await given())
+  })
+
+  // This test is last, because `explain` requests the manifest, which the tests above would count.
+  it('explain a pull in advance, even if only a peer has the manifest', async () => {
+    const next = 'registry.test/team/app:2'
+    await putImage(cluster.node(0), next, await buildImage({ seed: 'next', layers }))
+    await eventually(async () => (await cluster.node(1).ops<ExplainView>(`explain/${next}`)).code === 'peers')
+    const { content, steps } = await cluster.node(1).ops<ExplainView>(`explain/${next}`)
+    assert.deepEqual(
+      content.map(({ kind, here, holders }) => [kind, here, ...holders]),
+      ['manifest', 'config', 'layer', 'layer'].map((kind) => [kind, false, 'node-1']),
+    )
+    assert.match(steps.find(({ step }) => step === 'order')?.text ?? '', /^node-1 is tried first/)
   })
 })

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict'
 import { appendFile, truncate } from 'node:fs/promises'
 import { after, afterEach, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { createContainerdReader } from '../../lib/adapters/stores/containerd/blob-reader.ts'
 import type { PeerView } from '../../lib/base/core/ops-view.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { beyondGate } from '../support/scope.ts'
 import { type BadHoldersLab, startBadHoldersLab } from './bad-holders-lab.ts'
@@ -144,7 +144,7 @@ describe('a CRI pull from a bad holder', { skip: skipLab || skipWithoutNamespace
       what: 'the download starts',
     })
     containerd.pause()
-    await delay(2000)
+    await elapse(2000, "containerd's pause")
     await lab.network.setLink(0, false)
     containerd.resume()
     await pulled

@@ -1,9 +1,9 @@
 import { readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { createCluster } from '../support/cluster.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeDockerArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
@@ -65,7 +65,7 @@ export async function measureImport(options: {
   })
   const seconds = (performance.now() - startedMs) / 1000
   // Include a peak that occurs just after the import.
-  await delay(500)
+  await elapse(500, 'the end of the measured period')
   const peakRssBytes = await peakOf(node.pid ?? 0)
   await rm(file)
   return { archiveBytes, peakRssBytes, seconds, bytesPerSecond: archiveBytes / seconds }

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { open, truncate } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { hostPlatform } from '../../lib/base/system/host-platform.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, type PlatformImage, type TestImage } from '../support/oci-image.ts'
 import { release090, releasedBin, skipWithoutReleased } from '../support/released.ts'
@@ -221,7 +221,7 @@ describe('kept copies after an upgrade from 0.9.0', {
     // Two copies of every layer do not fit, and a fast pull can outrun their exchange. The kubelet retries after ten seconds.
     await attempt().catch((error) => {
       test.diagnostic(`the first attempt failed: ${error}`)
-      return delay(10_000).then(attempt)
+      return elapse(10_000, "the kubelet's back-off").then(attempt)
     })
     assert.deepEqual(downloads(), [])
     await eventually(async () => (await keptObjects(second)).includes(image.config.digest), waiting)

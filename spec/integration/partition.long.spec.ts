@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { builtBin } from '../support/built.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import type { CuttableNetwork } from '../support/cluster/network.ts'
@@ -10,6 +9,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { holdersOf, viewOf, waitHolders, waitState } from '../support/cluster/views.ts'
 import { type Cluster, createCluster, type NodeConfigFile } from '../support/cluster.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
@@ -102,7 +102,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
       const cut = (isUp: boolean) => Promise.all([2, 3].map((index) => network.setLink(index, isUp)))
       await cut(false)
       cluster.node(3).pause()
-      await delay(cutForMs)
+      await elapse(cutForMs, 'the outage')
       await cut(true)
       cluster.node(3).resume()
     },
@@ -197,7 +197,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     assert.deepEqual(await holdersOf(cluster.node(1), ofRight), [])
     assert.deepEqual(await holdersOf(cluster.node(2), ofLeft), [])
 
-    await delay(cutForMs)
+    await elapse(cutForMs, 'the outage')
     await network.heal()
     const healedMs = performance.now()
     await waitState(all, all, 'alive', hangMs)

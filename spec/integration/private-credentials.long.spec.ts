@@ -3,7 +3,6 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { after, before, beforeEach, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import { forgedImage } from '../mirror/access/histories/contents.ts'
 import { modes } from '../mirror/access/histories/model.ts'
@@ -11,6 +10,7 @@ import { startRealWorld } from '../mirror/access/histories/real-world.ts'
 import { describeFinding, runHistory } from '../mirror/access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { createContainer, waitAllKept } from '../support/containers.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { suiteSettings, withoutInstalled } from '../support/installed.ts'
 import { codeBlocks } from '../support/manual.ts'
@@ -304,7 +304,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
       await setPrivate(starling, 'credentials', { public: { duringOutage: true } })
     await pull(first, name, pullSecret)
     await shows(second, name, 'public-during-outage')
-    await using distant = await startTokenRegistry(world.lab, { intercept: () => delay(500) })
+    await using distant = await startTokenRegistry(world.lab, {
+      intercept: () => elapse(500, "the registry's latency"),
+    })
     world.setRegistry('unreachable')
     route(distant, [first, third])
     await assert.rejects(pull(second, name))

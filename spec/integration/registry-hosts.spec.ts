@@ -12,6 +12,7 @@ import { upstreamHosts } from '../../lib/base/config/hosts/upstream-hosts.ts'
 import { parseRegistries } from '../../lib/base/config/registries-file.ts'
 import type { ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../support/containerd.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
@@ -73,7 +74,7 @@ describe("Starling's requests follow containerd's", { skip: containerdAvailable(
     const { method, url = '', headers } = request
     const [, host = ''] = url.split('/')
     if (method === 'HEAD' && url.includes('/manifests/')) seen.push({ host, url })
-    if (host === 'slow' && method === 'HEAD') await new Promise((resolve) => setTimeout(resolve, 300))
+    if (host === 'slow' && method === 'HEAD') await elapse(300, "the host's latency")
     const isAuthorized = host === '401' && headers.authorization !== undefined
     if (/^\d/.test(host) && !isAuthorized) return void response.writeHead(Number(host)).end()
     serveImage(request, response)

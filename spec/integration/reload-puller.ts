@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type ClientTls, type Fetched, fetchRegistry } from '../support/cluster/registry-client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import type { PlatformImage } from '../support/oci-image.ts'
 
@@ -67,7 +67,7 @@ export class Puller {
         }
       }
       if (isWhole) this.pulls += 1
-      await delay(pauseMs)
+      await elapse(pauseMs, 'the pace of pulls')
     }
   }
 

@@ -3,7 +3,6 @@ import { X509Certificate } from 'node:crypto'
 import { readFile, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { createOpsClient } from '../../lib/adapters/ops-client/client.ts'
 import type { PeerView } from '../../lib/base/core/ops-view.ts'
 import { createSupervisorClient } from '../../lib/cluster/supervisor/client.ts'
@@ -14,6 +13,7 @@ import { putImage } from '../support/cluster/put-image.ts'
 import { fetchRegistry } from '../support/cluster/registry-client.ts'
 import { revocationTimes } from '../support/cluster/revocation-times.ts'
 import { waitHolders, waitState } from '../support/cluster/views.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { runToEnd } from '../support/processes.ts'
@@ -75,7 +75,7 @@ function keepPulling(node: ClusterNode): { stop(): Promise<{ pulls: number; fail
   const loop = (async () => {
     while (!isOver) {
       await once().catch((error) => failures.push(String(error)))
-      await delay(100)
+      await elapse(100, 'the pace of pulls')
     }
   })()
   return {

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { createJoinedNodes, type JoinedNodes } from '../support/cluster/joined-nodes.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type ClientTls, fetchRegistry } from '../support/cluster/registry-client.ts'
+import { elapse } from '../support/elapse.ts'
 import { runToEnd } from '../support/processes.ts'
 
 const perSecond = 300
@@ -48,7 +48,7 @@ describe('300 unauthenticated connections per second from the address of a membe
           if (typeof answer === 'string' || answer.status !== 200) {
             failed.push(typeof answer === 'string' ? answer : String(answer.status))
           }
-          await delay(20)
+          await elapse(20, 'the pace of requests')
         }
       }
       await Promise.all([member(), member(), member()])

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { seededRng } from '../sim/random.ts'
 import { openCri } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { type RealisticImage, realisticImage } from '../support/realistic-image.ts'
 import { faults } from './faults.ts'
@@ -55,7 +55,6 @@ interface Round {
 type FaultTimes = Readonly<Record<'injected' | 'active' | 'repaired', string>>
 
 const now = () => new Date().toISOString()
-const sleep = (durationMs: number) => delay(durationMs, undefined, { ref: false })
 
 function startPulls({ pulls, reference, image }: Round, machines: readonly Machine[]): void {
   for (const machine of machines) pulls.set(machine, startPull(machine, reference, image.host.config.digest))
@@ -161,7 +160,7 @@ async function pullDuringFault(round: Round) {
     (role === 'holder' ? pullers : [victim]).some((node) => watchLayer(node, layer)() < layer.size)
   const wasTransferring = isTransferring()
   const injected = now()
-  const minDuration = sleep(plan.minFaultMs)
+  const minDuration = elapse(plan.minFaultMs, 'the shortest fault', { ref: false })
   await using repair = new AsyncDisposableStack()
   const target = { role, victim, machines: [victim, ...faultyControls], pull: round.pulls.get(victim) }
   await fault.inject(
@@ -179,14 +178,17 @@ async function pullDuringFault(round: Round) {
   const missed = timing === 'during' && !(fault.isImmediate ? wasTransferring : isTransferring())
   if (role === 'first') {
     startPulls(round, target.machines)
-    await delay(headStartMs)
+    await elapse(headStartMs, "the first pull's head start")
   }
   if (timing === 'before') startAll()
 
   // The fault outlasts the tolerance if necessary, so that its repair cannot rescue a stalled pull.
   const unaffected = pullers.filter((node) => node !== victim || effect === undefined)
   await resultOf(round, testbed.control)
-  await Promise.race([Promise.all(unaffected.map((node) => resultOf(round, node))), sleep(hangMs)])
+  await Promise.race([
+    Promise.all(unaffected.map((node) => resultOf(round, node))),
+    elapse(hangMs, 'the longest fault', { ref: false }),
+  ])
   await Promise.race([resultOf(round, victim), minDuration])
   return { victim, missed, injected, active, repaired: now() }
 }
@@ -208,7 +210,7 @@ async function waitForVictim({
       .filter(({ bytes }) => bytes > 0)
       .sort((a, b) => b.bytes - a.bytes)[rank]
     if (receiver !== undefined) return plan.role === 'holder' ? holders[0] : receiver.node
-    await delay(20)
+    await elapse(20, 'the sampling interval')
   }
   return undefined
 }
@@ -242,8 +244,9 @@ async function compareVictim(
 async function failedWithLink(round: Round, victim: MirrorNode, outageStart: string): Promise<boolean> {
   const { error, code } = await resultOf(round, victim)
   if (round.plan.fault !== 'link-down' || error === undefined) return false
-  await delay(noticeMs)
-  return isUnavoidableFailure({ error, code, outageStart, logs: victim.starling.logs() })
+  // The marker of `requestLog` passes only one of the workers.
+  await elapse(noticeMs, "the delay of the other workers' log lines")
+  return isUnavoidableFailure({ error, code, outageStart, logs: await victim.starling.requestLog() })
 }
 
 function waitForCri({ name, containerd }: Machine): Promise<unknown> {

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises'
+import { elapse } from './elapse.ts'
 
 /** A rate limiter that all callers share, in order of arrival. */
 export class Bucket {
@@ -33,6 +33,6 @@ export class Bucket {
     const now = performance.now()
     if (now - this.#freeMs > this.#creditMs) this.#freeMs = now
     this.#freeMs += bytes / this.#bytesPerMs
-    if (this.#freeMs - now > 2) await delay(this.#freeMs - now)
+    if (this.#freeMs - now > 2) await elapse(this.#freeMs - now, 'the rate limit')
   }
 }

@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs'
 import { after, before, describe, it } from 'node:test'
 import type { ContentStore } from '../../lib/base/core/content-store.ts'
 import type { Digest } from '../../lib/base/core/digest.ts'
+import { elapse } from './elapse.ts'
 import { eventually } from './eventually.ts'
 import { buildArtifact, buildImage, buildIndex, hostPlatform, type TestImage, without } from './oci-image.ts'
 import { expectedBytes, Recording, readAll } from './store-testing.ts'
@@ -249,7 +250,7 @@ export function contentStoreContract(
       await store.start(async (change) => {
         listening += 1
         most = Math.max(most, listening)
-        await new Promise((resolve) => setTimeout(resolve, 15))
+        await elapse(15, 'a slow listener')
         listening -= 1
         told.hear(change)
       })

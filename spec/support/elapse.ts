@@ -6,6 +6,6 @@ import { setTimeout as delay } from 'node:timers/promises'
  * The test must also pass if this takes longer. To wait for an effect, use `eventually`.
  * @param _represents what the time stands for, such as "the registry's latency"
  */
-export function elapse(durationMs: number, _represents: string, options?: TimerOptions): Promise<void> {
+export function elapse(durationMs: number, _represents: string, options?: TimerOptions): Promise<undefined> {
   return delay(durationMs, undefined, options)
 }

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { Agent, createServer, type RequestListener } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import { Agent, createServer, type RequestListener, type ServerResponse } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { httpRequest, jsonBody } from '../../../lib/base/system/http-request.ts'
 import { TimeoutError } from '../../../lib/base/system/within.ts'
 
@@ -25,23 +24,35 @@ test('sends a JSON body with its length in bytes', async (t) => {
 })
 
 test('the header timeout closes the connection, and also ends a request that waits for a socket', async (t) => {
-  const closed = Promise.withResolvers<void>()
-  const url = await serve(t, (request) => request.socket.once('close', () => closed.resolve()))
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const arrived = Promise.withResolvers<Socket>()
+  const url = await serve(t, (request) => arrived.resolve(request.socket))
   const agent = new Agent({ maxSockets: 1 })
   const first = httpRequest(url, { agent, headTimeoutMs: 1000 }).catch((error: unknown) => error)
   const queued = httpRequest(url, { agent, headTimeoutMs: 10 }).catch((error: unknown) => error)
+  const closed = once(await arrived.promise, 'close')
+  t.mock.timers.tick(10)
   assert.equal(await Promise.race([first, queued]), await queued)
   assert.ok((await queued) instanceof TimeoutError)
+  t.mock.timers.tick(990)
   assert.ok((await first) instanceof TimeoutError)
-  await closed.promise
+  await closed
 })
 
 test('a body outlasts the header timeout, but not the signal', async (t) => {
-  const url = await serve(t, (_, response) => response.write('begun'))
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const arrived = Promise.withResolvers<ServerResponse>()
+  const url = await serve(t, (_, response) => {
+    response.flushHeaders()
+    arrived.resolve(response)
+  })
   const stop = new AbortController()
   const response = await httpRequest(url, { headTimeoutMs: 1000, signal: stop.signal })
+  t.mock.timers.tick(1100)
+  const sender = await arrived.promise
+  sender.write('late')
+  assert.equal(String(await once(response, 'data')), 'late')
   const body = text(response)
-  assert.equal(await Promise.race([body, delay(1100, 'open')]), 'open')
   stop.abort()
   await assert.rejects(body, { code: 'ECONNRESET' })
 })

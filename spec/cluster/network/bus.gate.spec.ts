@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { type TestContext, test } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { BroadcastVerdict } from '../../../lib/base/core/messaging.ts'
 import { maxBroadcastSizeBytes, topicOf } from '../../../lib/cluster/network/bus.ts'
 import { eventually } from '../../support/eventually.ts'
@@ -51,13 +50,18 @@ function hears(host: Listener, text: string): boolean {
 
 let serial = 0
 /** Publishes until every host has received a message, because the mesh forms asynchronously. */
-async function whole(from: Listener, to: readonly Listener[]): Promise<void> {
-  await eventually(async () => {
-    const text = `hello ${serial++}`
-    await from.host.publish(registry, Buffer.from(text))
-    await delay(50)
-    return to.every((host) => hears(host, text))
-  })
+async function whole(from: Listener, to: readonly Listener[], topic = registry): Promise<void> {
+  const sent: string[] = []
+  await eventually(
+    async () => {
+      if (sent.some((text) => to.every((host) => hears(host, text)))) return true
+      const text = `hello ${serial++}`
+      sent.push(text)
+      await from.host.publish(topic, Buffer.from(text))
+      return false
+    },
+    { intervalMs: 50 },
+  )
 }
 
 test('a message reaches all five nodes of a chain, once each', async (t) => {
@@ -91,12 +95,11 @@ test('a node receives no messages for a registry between leaving and rejoining i
   assert.ok(a && b)
   await whole(a, [b])
   b.host.leave(registry)
-  await eventually(async () => {
-    const before = b.heard.length
-    await a.host.publish(registry, randomBytes(16))
-    await delay(100)
-    return b.heard.length === before
-  })
+  await a.host.publish(registry, Buffer.from('missed'))
+  // One stream carries all topics in order, so a later message proves that this one is not in transit.
+  for (const { host } of [a, b]) host.join('other.example.com')
+  await whole(a, [b], 'other.example.com')
+  assert.ok(!hears(b, 'missed'))
   b.host.join(registry)
   await whole(a, [b])
 })
@@ -109,7 +112,8 @@ test('only accepted messages are relayed', async (t) => {
     b.verdict = verdict
     await a.host.publish(registry, Buffer.from(verdict))
     await eventually(() => hears(b, verdict))
-    await delay(100)
+    // A relayed message would arrive before this one.
+    await whole(b, [c])
     assert.ok(!hears(c, verdict), `${verdict} was relayed`)
     assert.equal(b.recorder.counted('starling_broadcast_received_total', { verdict }), 1)
   }

@@ -1,13 +1,17 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { type TestContext, test } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { rpcProtocols } from '../../../lib/base/core/messaging.ts'
+import { readAllFrames } from '../../../lib/cluster/network/frame-stream.ts'
 import { encodeEnd, encodeFrame } from '../../../lib/cluster/network/frames.ts'
+import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
+import { useLoopTime } from '../../support/loop-time.ts'
 import { makeTestAuthority, makeTestCluster } from '../../support/test-trust.ts'
 import { startRawPeer } from './raw-peer.ts'
 import { startHost, type TestHost, type TestHostOptions } from './test-host.ts'
+
+useLoopTime()
 
 const authority = await makeTestAuthority()
 const options = { timeoutMs: 5_000, maxAnswerSizeBytes: 64 * 2 ** 20 }
@@ -113,7 +117,20 @@ test('a slow reader applies backpressure and still receives the complete respons
   stream.pause()
   stream.send(encodeFrame(Uint8Array.of(1)))
   await eventually(() => produced > 0)
-  await delay(300)
+  // A round trip on the same connection delivers every window update that could release more frames.
+  b.host.handle(rpcProtocols.probe, () => [])
+  const probe = await raw.open(b, rpcProtocols.probe)
+  await eventually(
+    async () => {
+      const before = produced
+      for (let trip = 0; trip < 5; trip++) {
+        probe.send(encodeFrame(Uint8Array.of(1)))
+        await readAllFrames(probe, { maxFrameSizeBytes: 100, signal: AbortSignal.timeout(10_000) })
+      }
+      return produced === before
+    },
+    { what: 'the handler stops producing frames' },
+  )
   const ahead = produced
   assert.ok(ahead < 64, `${ahead} of 256 frames were made for a reader that reads nothing`)
   stream.resume()
@@ -157,7 +174,7 @@ test('a handler stops producing frames after the client has gone', async (t) => 
       for (;;) {
         produced++
         yield new Uint8Array(64 * 1024)
-        await delay(1)
+        await elapse(1, 'the work for one frame')
       }
     } finally {
       finished = true
@@ -219,7 +236,7 @@ test('a handler error resets the stream instead of truncating the response', asy
 test('a request to an unresponsive handler times out', async (t) => {
   const [a, b] = await pair(t)
   b.host.handle(rpcProtocols.probe, async function* () {
-    await delay(60_000, undefined, { ref: false })
+    await new Promise(() => {})
     yield Uint8Array.of(1)
   })
   // The timeout also covers a handshake, which can take longer on a busy machine.
@@ -272,13 +289,19 @@ test('requests over the per-peer concurrency limit are rejected and the others s
 
 test('outbound requests are limited per peer', async (t) => {
   const [a, b] = await pair(t, { rpcLimits: { maxOutboundPerPeer: 2 } })
+  const released = Promise.withResolvers<void>()
   b.host.handle(rpcProtocols.probe, async function* () {
-    await delay(300)
+    await released.promise
     yield Uint8Array.of(1)
   })
-  const results = await Promise.allSettled(
-    Array.from({ length: 5 }, () => a.host.request(b.peerId, rpcProtocols.probe, new Uint8Array(), options)),
+  const all = Array.from({ length: 5 }, () =>
+    a.host.request(b.peerId, rpcProtocols.probe, new Uint8Array(), options),
   )
+  let rejections = 0
+  for (const request of all) request.catch(() => rejections++)
+  await eventually(() => rejections === 3)
+  released.resolve()
+  const results = await Promise.allSettled(all)
   assert.equal(results.filter(({ status }) => status === 'fulfilled').length, 2)
 })
 

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
+import { setImmediate } from 'node:timers/promises'
 import type { MessageStream, Stream } from '@libp2p/interface'
 import { multiaddrConnectionPair } from '@libp2p/utils'
 import { streamMuxer } from '../../../lib/cluster/network/stream-muxer.ts'
+import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
 
 /** Frame types (the second header byte) and the header size, from "Framing" in the yamux specification. */
@@ -72,7 +73,7 @@ test('transfers much larger than the window complete even if the reader pauses',
   fill()
   for (let pause = 0; pause < 5; pause++) {
     end.stream.pause()
-    await delay(20)
+    await elapse(20, "the reader's pause")
     const { receivedBytes } = end
     end.stream.resume()
     await eventually(() => end.receivedBytes > receivedBytes || receivedBytes === sentBytes, {
@@ -92,7 +93,9 @@ test('an idle connection stays open, and an unresponsive one closes within ten s
   const pass = async (seconds: number) => {
     for (let second = 0; second < seconds; second++) {
       t.mock.timers.tick(1_000)
-      await delay(5)
+      // The connection is in memory, and delivers a ping and its response within two turns.
+      await setImmediate()
+      await setImmediate()
     }
   }
   const stream = await ends[0]?.createStream()

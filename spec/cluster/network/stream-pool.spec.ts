@@ -1,15 +1,18 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { rpcProtocols } from '../../../lib/base/core/messaging.ts'
 import type { PeerId } from '../../../lib/base/core/peer-id.ts'
 import { readAllFrames, readFirstFrame } from '../../../lib/cluster/network/frame-stream.ts'
 import { encodeEnd, encodeFrame } from '../../../lib/cluster/network/frames.ts'
 import type { RpcLimits } from '../../../lib/cluster/network/rpc-limits.ts'
+import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
+import { useLoopTime } from '../../support/loop-time.ts'
 import { makeTestAuthority, makeTestCredentials } from '../../support/test-trust.ts'
 import { type RawPeer, startRawPeer } from './raw-peer.ts'
 import { startHost, type TestHost } from './test-host.ts'
+
+useLoopTime()
 
 const authority = await makeTestAuthority()
 
@@ -42,7 +45,7 @@ test('limits apply to every request on a reused stream', async (t) => {
     const stream = await raw.open(b, rpcProtocols.probe)
     stream.send(encodeFrame(Uint8Array.of(1)))
     await readAllFrames(stream, { maxFrameSizeBytes: 100, signal: AbortSignal.timeout(5_000) })
-    await delay(300)
+    await elapse(300, 'an idle period beyond the request timeout')
     assert.equal(refused(), 0, 'a stream may rest')
     stream.send(bytes)
     await eventually(() => refused() === 1 && stream.status !== 'open')

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { PeerId } from '../../../lib/base/core/peer-id.ts'
 import { createValue } from '../../../lib/base/core/value.ts'
 import type { ClusterStore } from '../../../lib/cluster/supervisor/cluster-store.ts'
@@ -21,8 +20,6 @@ import { makeTestAuthority } from '../../support/test-trust.ts'
 
 const me = 'server-1'
 const password = { salt: '', hash: '' }
-/** Longer than two polling intervals of the rotation coordinator. */
-const someLooksMs = 1_300
 
 const memberOf = (name: string, change: Partial<PresentMember> = {}): PresentMember => {
   return { name, peerId: `id of ${name}` as PeerId, isPresent: true, ...change }
@@ -57,10 +54,14 @@ describe('the rotation coordinator', () => {
         return value.current()
       },
     }
+    let polls = 0
     conductor = createRotationController({
       store,
       acknowledged: () => acknowledged,
-      presence: () => presence,
+      presence() {
+        polls++
+        return presence
+      },
       clock,
       log: recordingLog(),
       metrics: countingMetrics(),
@@ -76,7 +77,8 @@ describe('the rotation coordinator', () => {
         for (const name of names) acknowledged[name] = { revision, heardMs: clock.wallMs() }
       },
       async assertStays(wanted: string) {
-        await delay(someLooksMs)
+        const before = polls
+        await eventually(() => polls >= before + 2, { what: 'two polls of the coordinator' })
         assert.equal(stage(), wanted)
       },
     }

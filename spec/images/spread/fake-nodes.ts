@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../lib/base/core/credentials.ts'
 import type { Digest } from '../../../lib/base/core/digest.ts'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
@@ -9,6 +8,7 @@ import type { SpreadView } from '../../../lib/base/core/spread.ts'
 import { createValue } from '../../../lib/base/core/value.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { createSpreadService, type SpreadService } from '../../../lib/images/spread/service.ts'
+import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
 import { fakeDigest, fakeMember, recordingLog, recordingMetrics } from '../../support/fake-cluster.ts'
 import type { TestAuthority } from '../../support/test-trust.ts'
@@ -99,7 +99,7 @@ export function fakeNodes(count: number, { serverCa }: TestAuthority): FakeNode[
       pulls: [],
       rates: [],
       isAllowed: true,
-      onPull: async () => void (await delay(5)),
+      onPull: () => elapse(5, 'a pull'),
       freeBytes: 900 * mib,
       order: async (body) => (await service.admin['spread-start']?.(body)) as SpreadView,
       async ended(id) {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
 import { errorWith } from '../../support/errors.ts'
 import { eventually } from '../../support/eventually.ts'
@@ -85,7 +84,10 @@ describe('an order to spread images', () => {
     }
     const ended = first.order({ images: [`${image}@${digest}`] }).then(({ id }) => first.ended(id))
     // The disk check cancels this pull while it runs.
-    third.onPull = async (_name, signal) => void (await delay(5000, undefined, { signal }))
+    third.onPull = async (_name, signal) => {
+      await eventually(() => signal.aborted)
+      signal.throwIfAborted()
+    }
     const view = await ended
     assert.deepEqual(
       rows(view).map(([name, state, reason]) => [name, state, reason?.slice(0, 16)]),
@@ -103,10 +105,11 @@ describe('an order to spread images', () => {
   it('can be cancelled on all nodes and resumed, and limits the rate only while it runs', async () => {
     const { nodes, first, second } = start(2)
     const begun = Promise.withResolvers<void>()
-    const cut = Promise.withResolvers<void>()
+    const cut = Promise.withResolvers<boolean>()
     second.onPull = async (_name, signal) => {
       begun.resolve()
-      await delay(5000, undefined, { signal }).catch(() => cut.resolve())
+      cut.resolve(eventually(() => signal.aborted))
+      await cut.promise
     }
     const { id } = await first.order({ images: [image], bytesPerSecond: 2 ** 20 })
     await begun.promise

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { readFile, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { createOpsClient } from '../../../lib/adapters/ops-client/client.ts'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
 import type { Rng } from '../../../lib/base/core/ports.ts'
@@ -11,6 +10,7 @@ import { seededRng } from '../../sim/random.ts'
 import { createJoinedNodes, firstToken, type JoinedNodes } from '../../support/cluster/joined-nodes.ts'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { waitState } from '../../support/cluster/views.ts'
+import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
 
 const waits = { timeoutMs: 90_000, intervalMs: 100 }
@@ -89,7 +89,7 @@ export async function runKilledRound(round: KilledRound, cluster: RoundNodes): P
 async function runRound(round: KilledRound, { servers, agents }: RoundNodes): Promise<void> {
   const { kind, remedy, conductor, victim, lifeMs } = round
   await admin(conductor, `rotate-${kind}`)
-  await delay(lifeMs)
+  await elapse(lifeMs, 'the time until the next kill')
   await victim.kill()
   const survivor = servers.find((server) => server !== victim) as ClusterNode
   if (remedy !== 'wait') await actOn(survivor, remedy === 'abort' ? 'rotation-abort' : 'rotation-continue')

@@ -2,11 +2,12 @@
  * A proxy in front of a node's registry API. It presents the node's certificate and injects the fault that the parent
  * process last selected. It runs in the node's network namespace: `front.ts TRUST_DIR ADDRESS REGISTRY_PORT OWN_PORT`.
  */
+
 import { readFileSync } from 'node:fs'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Agent, createServer, request } from 'node:https'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
+import { elapse } from '../../support/elapse.ts'
 import { closesAfterBytes, crawlBytesPerSecond, type Fault, type FrontReport } from './faults.ts'
 
 const [trustDir = '', address = '', registryPort, ownPort] = process.argv.slice(2)
@@ -40,7 +41,7 @@ async function crawl(answer: IncomingMessage, response: ServerResponse): Promise
   for await (const chunk of answer as AsyncIterable<Buffer>) {
     for (let at = 0; at < chunk.length && !response.destroyed; at += stepBytes) {
       response.write(chunk.subarray(at, at + stepBytes))
-      await delay(100)
+      await elapse(100, 'a slow link')
     }
   }
   response.end()

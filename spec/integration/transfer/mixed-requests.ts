@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto'
 import { readdirSync, readlinkSync } from 'node:fs'
 import { Agent, request } from 'node:https'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { LayoutWriter } from '../../../lib/adapters/stores/oci-layout/writer.ts'
@@ -20,6 +19,7 @@ import {
   type TestPlane,
 } from '../../mirror/registry/harness.ts'
 import { type HostilePeer, misbehaviours, startHostilePeer } from '../../mirror/registry/hostile-peer.ts'
+import { elapse } from '../../support/elapse.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 
@@ -194,7 +194,7 @@ export class MixedRequests implements AsyncDisposable {
         try {
           for await (const _ of response) {
             if (how === 'drop') break
-            if (how === 'slow') await delay(2)
+            if (how === 'slow') await elapse(2, 'a slow client')
           }
           if (how !== 'drop' && !response.complete) throw new Error(`${method} ${path} ended early`)
           resolve()

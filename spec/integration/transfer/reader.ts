@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
+import { elapse } from '../../support/elapse.ts'
 
 export interface Reading {
   /** Closes the connection after this many bytes. */
@@ -34,7 +34,7 @@ export async function readSome(node: ClusterNode, path: string, reading: Reading
     for await (const chunk of response as AsyncIterable<Buffer>) {
       bytes += chunk.length
       if (bytes >= stopAtBytes) break
-      if (pauseMs > 0) await delay(pauseMs, undefined, signal === undefined ? {} : { signal })
+      if (pauseMs > 0) await elapse(pauseMs, 'a slow client', signal === undefined ? {} : { signal })
     }
   } catch (error) {
     if (signal?.aborted !== true) throw error

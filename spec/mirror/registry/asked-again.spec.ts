@@ -2,9 +2,12 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { test } from 'node:test'
 import type { CredentialSet } from '../../../lib/base/core/credentials.ts'
+import { useLoopTime } from '../../support/loop-time.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 import { blobPath, candidateOf, digestOf, fetchFrom, startPlane } from './harness.ts'
 import { startHostilePeer } from './hostile-peer.ts'
+
+useLoopTime()
 
 const limits = { stallTimeoutMs: 600 }
 const large = randomBytes(6_000_000)

@@ -14,6 +14,8 @@ export interface Download {
   readonly bytes: Uint8Array
   reachedBytes: number
   state: GrowingState
+  /** How often a reader has checked the progress. */
+  looks: number
 }
 
 /** Blobs in memory, and downloads in progress. */
@@ -21,7 +23,7 @@ export class GrowingBlobs extends MemoryBlobs {
   readonly downloads = new Map<Digest, Download>()
 
   begin(digest: Digest, bytes: Uint8Array, reachedBytes: number): Download {
-    const download: Download = { bytes, reachedBytes, state: 'open' }
+    const download: Download = { bytes, reachedBytes, state: 'open', looks: 0 }
     this.downloads.set(digest, download)
     return download
   }
@@ -33,11 +35,14 @@ export class GrowingBlobs extends MemoryBlobs {
         const download = this.downloads.get(digest)
         if (download === undefined) return undefined
         return {
-          look: async () => ({
-            state: download.state,
-            reachedBytes: download.reachedBytes,
-            sizeBytes: download.bytes.length,
-          }),
+          look: async () => {
+            download.looks++
+            return {
+              state: download.state,
+              reachedBytes: download.reachedBytes,
+              sizeBytes: download.bytes.length,
+            }
+          },
           read: async (target, offset) => {
             const part = download.bytes.subarray(
               offset,

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { Direction } from '../../support/cluster/namespaces.ts'
 import type { LogLine } from '../../support/cluster/node-process.ts'
 import { createContainer } from '../../support/containers.ts'
+import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
 import {
   type RealisticImage,
@@ -103,7 +103,7 @@ export class Scene {
   /** Starts a pull on the faulty first node, and resolves after its head start. */
   async lead(image: PushedImage): Promise<void> {
     this.#faulty.push(this.#start(this.first, image))
-    await delay(headStartMs)
+    await elapse(headStartMs, "the first pull's head start")
   }
 
   /** Pulls on healthy nodes and on the control concurrently. */

@@ -1,5 +1,5 @@
 import { availableParallelism } from 'node:os'
-import { setTimeout as delay } from 'node:timers/promises'
+import { elapse } from '../../support/elapse.ts'
 import { endBy, startOwned } from '../../support/processes.ts'
 import type { RealisticImageSpec } from '../../support/realistic-image.ts'
 import { restartEmpty } from '../history.ts'
@@ -109,7 +109,9 @@ export const situations = {
       await scene.lead(image)
       await Promise.all([
         scene.pull(scene.others, image),
-        delay(1000).then(() => scene.pullUnrelated(scene.others.slice(-1), unrelated)),
+        elapse(1000, 'the delay of an unrelated pull').then(() =>
+          scene.pullUnrelated(scene.others.slice(-1), unrelated),
+        ),
       ])
     },
   },
@@ -149,7 +151,7 @@ export const situations = {
         await Promise.all(others.map((node) => scene.waitForData(node, image)))
         await testbed.network.setLink(first.index, false)
         scene.mark('LINK DOWN')
-        await delay(8000)
+        await elapse(8000, 'the length of the fault')
         await testbed.network.setLink(first.index, true)
         scene.mark('LINK UP')
       }

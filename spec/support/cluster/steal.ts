@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises'
+import { elapse } from '../elapse.ts'
 import type { ClusterNode } from './node-process.ts'
 
 /** Periodically takes the CPU away from a process, like an overcommitted hypervisor. */
@@ -16,9 +16,9 @@ export function stealCores(
   const run = async () => {
     while (!over) {
       node.pause()
-      await delay(stolenMs)
+      await elapse(stolenMs, 'stolen CPU time')
       node.resume()
-      await delay(periodMs - stolenMs)
+      await elapse(periodMs - stolenMs, 'the remaining CPU time')
     }
   }
   const running = run()

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { WhereView } from '../../../lib/base/core/ops-view.ts'
 import { hasLiveHolder } from '../cluster/views.ts'
+import { elapse } from '../elapse.ts'
 import { eventually } from '../eventually.ts'
 import { writeOciArchive } from '../oci-files.ts'
 import { projectDir, readPackageFile } from '../project.ts'
@@ -105,7 +105,7 @@ export async function whilePulling(
       const id = await node.pull(image)
       const names = `$(ctr -n k8s.io images ls -q | grep -e ${image.replace(/:[^:]*$/, '')} -e ${id})`
       await node.type('sh', '-c', `ctr -n k8s.io images rm --sync ${names}`)
-      await delay(200)
+      await elapse(200, 'the pace of pulls')
     }
   })()
   try {

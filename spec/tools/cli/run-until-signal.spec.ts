@@ -18,12 +18,13 @@ async function run(
   signals: readonly (readonly [says: string, signal: NodeJS.Signals])[],
 ): Promise<Run> {
   const program = `
+    import { once } from 'node:events'
+    import { setImmediate as nextTurn } from 'node:timers/promises'
     import { createLogger } from ${moduleOf('base/system/logger.ts')}
     import { runUntilSignal } from ${moduleOf('tools/cli/run-until-signal.ts')}
     import { exitCodeOf } from ${moduleOf('tools/cli/context.ts')}
     import { StarlingError } from ${moduleOf('base/core/errors.ts')}
     const log = createLogger({ level: 'info' })
-    const wait = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
     const code = await runUntilSignal({ log, graceMs: 1000, exitCodeOf, start: async () => { ${start} } })
     log.flush()
     process.exit(code)`
@@ -48,7 +49,7 @@ async function run(
   return { code, lines, messages: lines.map((line) => String(line.msg)) }
 }
 
-const node = "log.info({}, 'up'); return { stop: async () => { await wait(20); log.info({}, 'stopping') } }"
+const node = "log.info({}, 'up'); return { stop: async () => { await nextTurn(); log.info({}, 'stopping') } }"
 
 describe('a node in the foreground', () => {
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
@@ -60,7 +61,7 @@ describe('a node in the foreground', () => {
   }
 
   it('handles a signal during startup', async () => {
-    const slow = `log.info({}, 'soon'); await wait(200); ${node}`
+    const slow = `log.info({}, 'soon'); await once(process, 'SIGTERM'); ${node}`
     const { code, messages } = await run(slow, [['soon', 'SIGTERM']])
     assert.equal(code, 0)
     assert.deepEqual(messages, ['soon', 'stopping the node', 'up', 'stopping', 'the node has stopped'])
@@ -102,7 +103,7 @@ describe('a node in the foreground', () => {
 
   for (const [what, start] of [
     ['an uncaught exception', `setTimeout(() => { throw new Error('boom') }, 10); ${node}`],
-    ['an unhandled rejection', `void wait(10).then(() => { throw new Error('boom') }); ${node}`],
+    ['an unhandled rejection', `void nextTurn().then(() => { throw new Error('boom') }); ${node}`],
   ] as const) {
     it(`logs one line and exits with code 1 on ${what}`, async () => {
       const { code, lines } = await run(start, [])

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test'
 import { createContainerdStore } from '../../../../lib/adapters/stores/containerd/store.ts'
 import type { ContentStore, StoreChange } from '../../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
 import { beyondGate } from '../../../support/scope.ts'
 import { type ScriptedContainerd, startScripted, stringField } from '../../../support/scripted-containerd.ts'
@@ -145,7 +146,7 @@ describe('events from a scripted containerd', () => {
     await store.start(async (change: StoreChange) => {
       sizes.push(change.type === 'snapshot' ? change.images.length : 1)
       told.hear(change)
-      await new Promise((resolve) => setTimeout(resolve, 5))
+      await elapse(5, 'a slow listener')
     })
     await eventually(() => told.changes.length > 0)
     for (let index = 0; index < 10_000; index += 1) {

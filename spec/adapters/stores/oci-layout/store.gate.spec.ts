@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
-import { truncateSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { appendFileSync, truncateSync, watch, writeFileSync } from 'node:fs'
 import files, {
   appendFile,
   chmod,
   mkdir,
   mkdtemp,
-  open,
   rename,
   rm,
   symlink,
@@ -15,11 +15,13 @@ import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import { blobPath } from '../../../../lib/adapters/stores/oci-layout/layout.ts'
 import { createOciLayoutStore } from '../../../../lib/adapters/stores/oci-layout/store.ts'
 import { LayoutWriter } from '../../../../lib/adapters/stores/oci-layout/writer.ts'
 import type { ContentStore } from '../../../../lib/base/core/content-store.ts'
 import { digestHex } from '../../../../lib/base/core/digest.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
 import { namedDescriptor, writeOciLayout } from '../../../support/oci-files.ts'
 import { buildImage } from '../../../support/oci-image.ts'
@@ -41,6 +43,15 @@ describe('the OCI image layout store', () => {
     await store.stop()
     await rm(folder, { recursive: true })
   })
+
+  /** Replaces the store with one whose clock is stopped. Returns a function that ends the quiet period of every blob. */
+  function stopClock(): () => void {
+    let nowMs = 0
+    store = createOciLayoutStore({ path, ...ports, clock: { ...ports.clock, monotonicMs: () => nowMs } })
+    return () => {
+      nowMs += 60_000
+    }
+  }
 
   const warnings = (): string[] =>
     ports.lines
@@ -192,17 +203,17 @@ describe('the OCI image layout store', () => {
   })
 
   it('reports a blob written in place with its final size after writes stop', async () => {
+    const endQuietPeriod = stopClock()
     const image = await buildImage({ seed: 'in-place', layers: [{ sizeBytes: 400_000 }] })
     await writeOciLayout(path, [])
     const told = await Recording.of(store)
     const { digest, size } = image.layers[0]!
     const bytes = await expectedBytes(image, digest)
-    const file = await open(join(path, 'blobs', 'sha256', digestHex(digest)), 'wx')
     for (let offset = 0; offset < size; offset += 50_000) {
-      await file.write(bytes.subarray(offset, offset + 50_000))
-      await new Promise((resolve) => setTimeout(resolve, 30))
+      appendFileSync(blobPath(path, digest), bytes.subarray(offset, offset + 50_000))
+      await store.audit()
     }
-    await file.close()
+    endQuietPeriod()
     await eventually(() => told.view.blobs.has(digest))
     const sizes = told.changes.flatMap((change) =>
       change.type === 'blob-put' ? [change.blob.sizeBytes] : [],
@@ -222,9 +233,12 @@ describe('the OCI image layout store', () => {
       const stats = await lstat(name)
       if (name !== file || isWritten) return stats
       isWritten = true
+      const watcher = watch(file)
+      const changed = once(watcher, 'change')
       await appendFile(file, await expectedBytes(image, digest))
       // The event arrives before the scan continues with the earlier size.
-      await new Promise((resolve) => setTimeout(resolve, 50))
+      await changed.finally(() => watcher.close())
+      await setImmediate()
       return stats
     })
     syncBuiltinESMExports()
@@ -239,6 +253,7 @@ describe('the OCI image layout store', () => {
   })
 
   it('does not rescan on every write to a blob', async () => {
+    const endQuietPeriod = stopClock()
     const image = await buildImage({ seed: 'many-writes', layers: [{ sizeBytes: 300 }] })
     await writeOciLayout(path, [])
     const told = await Recording.of(store)
@@ -247,8 +262,9 @@ describe('the OCI image layout store', () => {
     for (const byte of await expectedBytes(image, digest)) {
       await appendFile(join(blobs, digestHex(digest)), Uint8Array.of(byte))
       await appendFile(join(blobs, 'beside.tmp'), 'x')
-      await new Promise((resolve) => setTimeout(resolve, 3))
+      await elapse(3, 'a slow writer')
     }
+    endQuietPeriod()
     await eventually(() => told.view.blobs.has(digest))
     const looks = [...ports.counts].filter(([name]) => name.includes('being-written'))
     assert.ok(looks.every(([, count]) => count <= 4) && looks.length <= 1, JSON.stringify(looks))

@@ -5,8 +5,9 @@ import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { availableParallelism } from 'node:os'
 import { describe, it } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { elapse } from '../../../support/elapse.ts'
+import { eventually } from '../../../support/eventually.ts'
 import { measure } from '../../../support/limits.ts'
 import { endBy, isRunning, runOrFail, runToEnd, startOwned } from '../../../support/processes.ts'
 import { skipWithout } from '../../../support/requirements.ts'
@@ -14,6 +15,8 @@ import { skipWithout } from '../../../support/requirements.ts'
 const program = fileURLToPath(new URL('watched-child.ts', import.meta.url))
 /** Four times the watchdog timeout of the child program. */
 const longMs = 2000
+/** The child program prints a line at this interval. */
+const beatMs = 100
 
 async function start(command: readonly string[], ...args: string[]): Promise<ChildProcess> {
   const [file = '', ...rest] = [...command, process.execPath, program, ...args]
@@ -57,16 +60,18 @@ describe('a process with the thread watchdog', { concurrency: true }, () => {
   it('keeps running after being suspended and resumed', async () => {
     const child = await start([])
     child.kill('SIGSTOP')
-    await sleep(longMs)
+    await elapse(longMs, 'the suspension')
     child.kill('SIGCONT')
-    await sleep(longMs)
+    let beats = 0
+    child.stdout?.on('data', () => beats++)
+    await eventually(() => beats >= longMs / beatMs || !isRunning(child), { timeoutMs: 30_000 })
     assert.ok(isRunning(child))
     await endBy(child, 'SIGKILL')
   })
 
   it('keeps running while the Node inspector is open', async () => {
     const child = await start(['env', 'NODE_OPTIONS=--inspect=127.0.0.1:0'], 'main', 'waits')
-    await sleep(longMs)
+    await elapse(longMs, 'a stop at a breakpoint')
     assert.ok(isRunning(child))
     await endBy(child, 'SIGKILL')
   })
@@ -84,7 +89,7 @@ describe('a process with the thread watchdog on an overloaded core', () => {
     const greedy = startOwned('taskset', greed, { stdio: 'ignore' })
     // This ID pins only the main thread, so the second thread keeps running and observes the starvation.
     await runOrFail('taskset', ['--cpu-list', '--pid', core, String(child.pid)])
-    await sleep(2 * longMs)
+    await elapse(2 * longMs, 'the starvation')
     await endBy(greedy, 'SIGKILL')
     assert.ok(isRunning(child))
     await endBy(child, 'SIGKILL')

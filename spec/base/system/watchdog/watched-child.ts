@@ -2,9 +2,10 @@
  * A program with a watchdog and a worker thread. The arguments select which thread hangs (`main` or `worker`)
  * and how. Without arguments, it keeps running.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
+
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { startWatchdog, watchOthers } from '../../../../lib/base/system/watchdog/watchdog.ts'
+import { elapse } from '../../../support/elapse.ts'
 
 const [who = '', how] = isMainThread ? process.argv.slice(2) : (workerData as string[])
 
@@ -16,8 +17,8 @@ if (isMainThread) {
   new Worker(new URL(import.meta.url), { workerData: [who, how] }).on('message', () => block(0.2))
 } else watchOthers()
 
-setInterval(() => {}, 1000)
-await sleep(100)
+setInterval(() => isMainThread && who === '' && process.stdout.write('running\n'), 100)
+await elapse(100, 'normal operation before the hang')
 if (isMainThread) process.stdout.write('ready\n')
 if (who === (isMainThread ? 'main' : 'worker')) {
   if (how === 'waits') block()

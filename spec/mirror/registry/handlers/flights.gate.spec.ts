@@ -5,6 +5,7 @@ import { normaliseTransfer } from '../../../../lib/base/config/transfer-section.
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import { foundIn } from '../../../../lib/base/core/lookup.ts'
 import { heldTailSizeBytes } from '../../../../lib/base/core/spool.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
 import { measure } from '../../../support/limits.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
@@ -75,7 +76,7 @@ test('a follower streams a blob while its parent is still downloading it', async
   const growing = download(0, 0)
   const answer = pull()
   for (let reached = 500_000; reached <= bytes.length; reached += 500_000) {
-    await new Promise((resolve) => setTimeout(resolve, 30))
+    await elapse(30, "the pace of the parent's download")
     growing.reachedBytes = reached
   }
   growing.state = 'done'
@@ -170,7 +171,7 @@ test('reports the current offset to the control plane while streaming from a par
 test('a range request waits until the parent has downloaded the range', async () => {
   const growing = download(0, half)
   const answer = pull('bytes=5000000-5000099')
-  await new Promise((resolve) => setTimeout(resolve, 200))
+  await eventually(() => growing.looks >= 2, { what: 'the parent waits for the range' })
   growing.reachedBytes = bytes.length
   const { status, body } = await answer
   assert.equal(status, 206)

@@ -3,11 +3,12 @@ import { once } from 'node:events'
 import type { Agent } from 'node:https'
 import { connect as connectTcp } from 'node:net'
 import { before, test } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
+import { startLoopTime } from '../../../support/loop-time.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import {
   blobPath,
@@ -53,6 +54,8 @@ const isRefused = (server: TestPlane) =>
   )
 
 test('shutdown completes responses that are still buffered for slow clients', async () => {
+  // In real time, a busy machine would look like transfers that have filled their buffers.
+  using _ = startLoopTime()
   await using holder = await startPlane(node('two'), { host: '127.0.11.91' })
   await using server = await startPlane(node('one'), { host: '127.0.11.92' })
   server.control.candidates = [candidateOf(node('two'), holder.endpoint)]
@@ -68,7 +71,7 @@ test('shutdown completes responses that are still buffered for slow clients', as
   const sent = () => holder.control.requests.length
   await eventually(async () => {
     const before = sent()
-    await delay(300)
+    await elapse(300, 'clients that do not read')
     return before > 0 && sent() === before && server.plane.requestsInFlight() > 0
   })
   const stopped = server.plane.stop(graceMs)

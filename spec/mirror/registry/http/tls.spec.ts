@@ -10,6 +10,7 @@ import { hasHardwareAes } from '../../../../lib/base/system/cpu-features.ts'
 import { issueServingCertificate } from '../../../../lib/cluster/trust/certificates.ts'
 import { assertMentions } from '../../../support/errors.ts'
 import { eventually } from '../../../support/eventually.ts'
+import { startLoopTime } from '../../../support/loop-time.ts'
 import {
   makeTestAuthority,
   makeTestCluster,
@@ -251,6 +252,7 @@ function recordTypes(stream: Buffer): number[] {
 }
 
 test('a truncated body ends with close_notify and FIN, even while the client is still sending', async () => {
+  using _ = startLoopTime()
   const body = randomBytes(6_000_000)
   await using asking = await startPlane(node('server'), {
     host: '127.0.11.6',

@@ -5,6 +5,7 @@ import type { BlobReader } from '../../../../lib/base/core/content-store.ts'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import { LocalStore } from '../../../../lib/mirror/registry/local/local-store.ts'
 import { eventually } from '../../../support/eventually.ts'
+import { startLoopTime } from '../../../support/loop-time.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import {
   blobPath,
@@ -52,6 +53,7 @@ const failures: readonly (readonly [string, () => Promise<number>])[] = [
 for (const [says, then] of failures) {
   for (const offset of [0, 1_000_000]) {
     test(`a local read that ${says} at ${offset} resumes from a peer, or ends early`, async () => {
+      using _ = startLoopTime()
       await using holder = await startPlane(node('two'), { host: '127.0.11.61' })
       holder.control.local.put(body)
       const control = new SpecControl()

@@ -77,7 +77,8 @@ test('matches out-of-order responses to their requests', async () => {
   assert.deepEqual(await first, { found: true, registry: 'r', names: ['first'] })
 })
 
-test('rejects a request if the control plane times out, fails or has too many pending', async () => {
+test('rejects a request if the control plane times out, fails or has too many pending', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
   const control = new SpecControl()
   const silent = Object.assign(Object.create(control) as SpecControl, {
     lookup: () => new Promise<LookupAnswer>(() => {}),
@@ -86,6 +87,7 @@ test('rejects a request if the control plane times out, fails or has too many pe
   using pair = channel(silent, { timeoutMs: 30, maxInFlight: 1 })
   const waiting = pair.client.lookup(query)
   await assert.rejects(pair.client.list({ registry: undefined, repository: undefined }), /too many lookups/)
+  t.mock.timers.tick(30)
   await assert.rejects(waiting, { code: 'INTERNAL', message: /0\.03 s/ })
   await assert.rejects(pair.client.list({ registry: undefined, repository: undefined }), /on fire/)
 })

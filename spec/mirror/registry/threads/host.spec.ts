@@ -99,12 +99,16 @@ test('a worker that crashes is replaced, with a log line and a metric', async ()
 
 test('shutdown lets a transfer finish within the grace period, and refuses new connections', async () => {
   const body = randomBytes(5_000_000)
+  const refusing = Promise.withResolvers<void>()
   await using slow = await startHostilePeer(node('hostile'), '127.0.11.36', body, ({ response, head }) => {
     head()
     response.write(body.subarray(0, 4_900_000))
-    setTimeout(() => response.end(body.subarray(4_900_000)), 300)
+    void refusing.promise.then(() => response.end(body.subarray(4_900_000)))
   })
-  await using stopping = await startWorkerNode(node('one'), '127.0.11.37', { graceMs: 3000 })
+  await using stopping = await startWorkerNode(node('one'), '127.0.11.37', {
+    graceMs: 60_000,
+    limits: { stallTimeoutMs: 60_000 },
+  })
   stopping.control.candidates = [candidateOf(node('hostile'), slow.endpoint)]
   const pull = fetchFrom(stopping.endpoint, node('two'), blobPath(digestOf(body)))
   await eventually(() => slow.seen.requests === 1)
@@ -115,6 +119,7 @@ test('shutdown lets a transfer finish within the grace period, and refuses new c
       () => true,
     ),
   )
+  refusing.resolve()
   assert.ok((await pull).body.equals(body))
   await stopped
 })

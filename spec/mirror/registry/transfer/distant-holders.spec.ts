@@ -5,10 +5,11 @@ import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import type { Endpoint } from '../../../../lib/base/core/peer.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
+import { useLoopTime } from '../../../support/loop-time.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import { blobPath, candidateOf, clientTls, digestOf, fetchFrom, startPlane } from '../harness.ts'
 import { startHostilePeer } from '../hostile-peer.ts'
@@ -27,7 +28,7 @@ async function startLongLink(target: Endpoint, roundTripMs: number) {
   const sockets: Socket[] = []
   const server = createServer(async (client) => {
     sockets.push(client.on('error', () => {}))
-    await delay(roundTripMs)
+    await elapse(roundTripMs, 'the TCP handshake')
     if (client.destroyed) return
     const upstream = connect(target).on('error', () => {})
     sockets.push(upstream)
@@ -48,6 +49,7 @@ async function startLongLink(target: Endpoint, roundTripMs: number) {
 }
 
 describe('the timeouts for a holder', { concurrency: true }, () => {
+  useLoopTime()
   for (const [says, limits, known, outcome] of [
     ['by default allow an unknown round trip of 600 ms', {}, {}, 'complete'],
     ['grow with a known round trip', { stallTimeoutMs: 500 }, { roundTripMs: 600 }, 'complete'],
@@ -77,7 +79,7 @@ describe('the timeouts for a holder', { concurrency: true }, () => {
       '127.0.11.4',
       small,
       async ({ head, response }) => {
-        await delay(3000)
+        await elapse(3000, "the holder's latency")
         head()
         response.end(small)
       },
@@ -126,7 +128,7 @@ describe('the bytes that cross the network', { concurrency: true }, () => {
       receivedBytes += chunk.length
       if (pauses === 2 || receivedBytes < (pauses + 1) * 2 * mib) continue
       pauses++
-      await Promise.all([delay(700), eventually(() => parked() > 0)])
+      await Promise.all([elapse(700, "the client's pause"), eventually(() => parked() > 0)])
     }
     await eventually(() => holder.plane.requestsInFlight() === 0)
     const sent = holder.control.requests.map(({ bytes }) => bytes)

@@ -7,6 +7,9 @@ import type { Candidate, TransferReport } from '../../../../lib/base/core/lookup
 import type { PeerAnswer, PeerBody, PeerRequest } from '../../../../lib/mirror/registry/peers/peer-client.ts'
 import { runTransfer } from '../../../../lib/mirror/registry/transfer/transfer.ts'
 import { fc } from '../../../support/fast-check.ts'
+import { useLoopTime } from '../../../support/loop-time.ts'
+
+useLoopTime()
 
 const sizeBytes = 600_000
 const body = createHash('shake256', { outputLength: sizeBytes }).update('random holders').digest()

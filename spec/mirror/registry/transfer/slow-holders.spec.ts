@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import type { HolderRequest, TransferProgress, TransferReport } from '../../../../lib/base/core/lookup.ts'
 import { within } from '../../../../lib/base/system/within.ts'
 import { defaultRegistryLimits } from '../../../../lib/mirror/registry/limits.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
 import { fakeMember, fakeMembership } from '../../../support/fake-cluster.ts'
+import { useLoopTime } from '../../../support/loop-time.ts'
 import { testSelector } from '../../../support/source-selector.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import { blobPath, candidateOf, digestOf, fetchFrom, SpecControl, startIdle, startPlane } from '../harness.ts'
@@ -70,7 +71,7 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
       head()
       for (let sent = 0; sent < 400 && !response.destroyed; sent++) {
         response.write(blob.subarray(sent, sent + 1))
-        await delay(50)
+        await elapse(50, 'a trickle of data')
       }
     },
   )
@@ -91,6 +92,7 @@ it('a holder that trickles data is left for the registry while no chunk arrives'
 })
 
 describe('the only holder, if its first three requests stall', { concurrency: true }, () => {
+  useLoopTime()
   const blob = randomBytes(mib)
   const stallTimeoutMs = 600
   for (const [index, [where, isReachable, status, requests]] of (
@@ -180,7 +182,7 @@ describe('a holder that is slow for a good reason', { concurrency: true }, () =>
           let sent = 0
           for (; number === 1 && requests < 3 && sent < 100; sent++) {
             response.write(blob.subarray(sent, sent + 1))
-            await delay(50)
+            await elapse(50, 'a trickle of data')
           }
           response.end(blob.subarray(sent))
         },
