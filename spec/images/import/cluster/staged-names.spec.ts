@@ -26,7 +26,13 @@ async function stageTwice(t: TestContext) {
   const writer = await openWriter(config.store)
   t.after(() => writer.close())
   for (const id of ['a', 'ab'])
-    await importArchive({ path, writer, platform: undefined, hostPlatform: hostPlatform(), plan: stagingPlan(config, id, []) })
+    await importArchive({
+      path,
+      writer,
+      platform: 'all',
+      hostPlatform: hostPlatform(),
+      plan: stagingPlan(config, id, []),
+    })
   const tags = async () => (await writer.images()).map((one) => one.name.split(/[:@]/)[1]).sort()
   return { writer, tags }
 }
