@@ -1,16 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { appendFileSync, truncateSync, watch, writeFileSync } from 'node:fs'
-import files, {
-  appendFile,
-  chmod,
-  mkdir,
-  mkdtemp,
-  rename,
-  rm,
-  symlink,
-  writeFile,
-} from 'node:fs/promises'
+import files, { appendFile, chmod, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
