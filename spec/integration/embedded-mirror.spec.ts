@@ -220,9 +220,13 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
     const routeTo = async (host: string) => contactedHosts(parse(await hostsOf(second, host)), 'fork')
     const { registryUrl } = second.starling
     assert.deepEqual(await routeTo(hubAlias), [registryUrl])
-    const secondEntry = [`https://${hubAlias}`, `https://${hubAlias}#attempt-2`, `${registryUrl}/after`]
-    const upstream = suiteSettings.resolveTags === 'current' ? secondEntry : ['registry']
-    assert.deepEqual(await routeTo('docker.io'), [registryUrl, ...upstream])
+    const secondEntry = [
+      `https://${hubAlias}#attempt-1`,
+      `https://${hubAlias}#attempt-2`,
+      `${registryUrl}/after`,
+    ]
+    const between = suiteSettings.resolveTags === 'current' ? secondEntry : []
+    assert.deepEqual(await routeTo('docker.io'), [registryUrl, ...between, 'registry'])
   })
 
   it('serves a public image in an outage that was pulled by digest through a pull-only mirror', async (test) => {

@@ -103,3 +103,5 @@ async function hasSameDependencies(source: string): Promise<boolean> {
 
 /** Version 0.9.0, the first one with kept copies. */
 export const release090 = '79ecf6ef'
+/** Version 0.10.0, which made the mirror the `server` of hosts.toml. */
+export const release0100 = 'ce4ce1fd'

@@ -116,8 +116,8 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
       // The registry gets a copy of `_default`, and nothing of K3s's former file.
       for (const node of nodes()) {
         const text = await eventually(() => node.type('cat', `${certsDir}/${host}/hosts.toml`))
-        assert.match(text, /^server = "[^"]+\/after"$/m)
-        assert.ok(text.includes(`[host."https://${host}"]`))
+        assert.match(text, /^server = ""$/m)
+        assert.ok(text.includes(`[host."https://${host}#attempt-1"]`))
         assert.ok(!text.includes(companyCa))
       }
     })

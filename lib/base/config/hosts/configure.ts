@@ -8,6 +8,7 @@ import { StarlingError } from '../../core/errors.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
 import { resolveTagsOf } from '../tag-policy.ts'
 import { registryUrl } from './configured-hosts.ts'
+import { withFreshTags } from './fresh-tags.ts'
 import { hasSettings, type RegistryHosts, usesReferrers, withoutReferrers } from './host-entry.ts'
 import { type HostsDisk, nodeHostsDisk } from './hosts-disk.ts'
 import { visiblePaths, withoutBadFiles } from './hosts-files.ts'
@@ -143,7 +144,7 @@ export async function configureHosts(options: ConfigureOptions): Promise<Configu
   return change.result
 }
 
-/** Adds the mirror's second entry under `resolveTags: current`. Only a running node can keep copies of `_default` up to date. */
+/** Adds the mirror's second entry under `resolveTags: current` or `fresh`. Only a running node can keep copies of `_default` up to date. */
 function withSecondEntries(
   files: readonly RegistryHosts[],
   current: readonly FoundFolder[],
@@ -151,18 +152,12 @@ function withSecondEntries(
   mirror: MirrorAccess | undefined,
 ): readonly RegistryHosts[] {
   if (mirror === undefined || withoutMirror === true) return files
-  const { store } = config
-  const hasOtherClients = store.type === 'containerd' && store.namespaces.some((name) => name !== 'k8s.io')
-  const extend = (file: RegistryHosts) =>
-    resolveTagsOf(config, file.registry) === 'current'
-      ? withSecondEntry(
-          file,
-          mirror.url,
-          file.registry === '*' ? undefined : registryUrl(hostOfFolder(file.folder)),
-          // An alias has the registry of the file that it copies.
-          hasOtherClients || hostOfFolder(file.folder) !== file.registry,
-        )
-      : file
+  const extend = (file: RegistryHosts) => {
+    const mode = resolveTagsOf(config, file.registry)
+    const defaultUrl = file.registry === '*' ? undefined : registryUrl(hostOfFolder(file.folder))
+    if (mode === 'fresh') return withFreshTags(file, mirror.url, defaultUrl)
+    return mode === 'current' ? withSecondEntry(file, mirror.url, defaultUrl) : file
+  }
   const extended = files.map(extend)
   const isCovered = extended.some(({ registry, hosts }) => registry === '*' && hasSecondEntry(hosts))
   if (config.manageHosts !== true || isCovered || withoutWildcardCopies) return extended

@@ -7,7 +7,6 @@ import type { HostSettings } from '../host-settings.ts'
 import type { RegistriesPlan, RegistryEntry } from '../registries-file.ts'
 import { prefixOf } from '../rewrite.ts'
 import { isMirror } from '../rewritten-names.ts'
-import { withFreshTags } from './fresh-tags.ts'
 import {
   addressOf,
   type Capability,
@@ -46,8 +45,6 @@ export interface HostsOptions extends BlockSettings {
   readonly mirror: MirrorAccess | undefined
   /** The existing configuration to preserve for a host. Default: only the registry. */
   readonly previous?: (host: string) => PreviousHosts
-  /** Whether `resolveTags` is `fresh` for the registry. */
-  readonly asksRegistryFirst?: (registry: string) => boolean
   /** Whether the entire registry is listed in `private`. */
   readonly isPrivate?: (registry: string) => boolean
   /** Hosts configured in Docker's `certs.d`, which a new `_default` would hide. */
@@ -248,8 +245,7 @@ function mergeWithPrevious(
     server: last === undefined || isNothing(last) ? undefined : last,
     secret: previous?.secret === true || all.some((host) => hasCredentials(host)),
   }
-  if (options.isPrivate?.(registry) === true) return withoutMirrorResolve(found, options.mirror)
-  return options.asksRegistryFirst?.(registry) === true ? withFreshTags(found, options.mirror) : found
+  return options.isPrivate?.(registry) === true ? withoutMirrorResolve(found, options.mirror) : found
 }
 
 /**

@@ -1,7 +1,6 @@
 import type { NodeConfig } from '../../core/config.ts'
 import { hasOutageException } from '../../core/settings.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
-import { resolveTagsOf } from '../tag-policy.ts'
 import { registryUrl } from './configured-hosts.ts'
 import { dockerPaths, insecureHosts, isReadByDocker, readDockerSettings } from './docker-daemon.ts'
 import {
@@ -141,7 +140,6 @@ function mergedHosts(
     ...blockSettingsOf(config),
     previous,
     ...places,
-    asksRegistryFirst: (registry: string) => resolveTagsOf(config, registry) === 'fresh',
     isPrivate: (registry: string) => isEntirelyPrivate(config, registry),
   }
   if (mirror === undefined) return desiredHosts(registries, alone)

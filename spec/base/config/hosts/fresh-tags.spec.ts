@@ -10,20 +10,23 @@ after(() => lab[Symbol.asyncDispose]())
 
 const both = ['pull', 'resolve']
 const quick = { dial_timeout: '3s' }
+const attempt = { ...quick, capabilities: both }
 
-/** The expected order: the mirror for content, the upstream hosts, then the mirror for tags. */
+/** The expected order: the mirror for content, the upstream hosts, the mirror for tags, and the unchanged `server`. */
 const fresh = (others: object) => ({
-  ...lab.entry[mirror],
-  server: `${mirror}/last`,
-  override_path: true,
-  host: { [mirror]: { ...lab.entry[mirror], capabilities: ['pull'] }, ...others },
+  server: '',
+  host: {
+    [mirror]: { ...lab.loginEntry[mirror], capabilities: ['pull'] },
+    ...others,
+    [`${mirror}/last`]: { ...lab.loginEntry[mirror], override_path: true },
+  },
 })
 
 describe('hosts.toml with resolveTags: fresh', () => {
   it("places the registry between the mirror's pull and resolve entries", async () => {
     const certsDir = await lab.lay({})
     const { read } = await lab.configure(certsDir, 'mirrors: {docker.io: }', 'resolveTags: fresh\n')
-    assert.deepEqual(await read('docker.io'), fresh({ 'https://registry-1.docker.io': quick }))
+    assert.deepEqual(await read('docker.io'), fresh({ 'https://registry-1.docker.io#attempt-1': attempt }))
   })
 
   it('preserves endpoints, prefixes, certificates, credentials and existing hosts', async () => {
@@ -33,12 +36,13 @@ describe('hosts.toml with resolveTags: fresh', () => {
     const registries = `mirrors: {r.test: {endpoint: [e.test], rewrite: {"^(.*)$": "p/$1"}}}
 configs: {r.test: {tls: {ca_file: ${lab.ca}}, auth: {username: u, password: p}}}`
     const { read } = await lab.configure(certsDir, registries, 'resolveTags: {r.test: fresh}\n')
+    const access = { ca: lab.ca, header: { Authorization: 'Basic dTpw' } }
     const expected = fresh({
       'https://e.test/v2/p': { ...quick, capabilities: both, override_path: true },
       'https://cache.test': { dial_timeout: '9s' },
-      'https://r.test': { ...quick, ca: lab.ca, header: { Authorization: 'Basic dTpw' } },
+      'https://r.test#attempt-1': { ...attempt, ...access },
     })
-    assert.deepEqual(await read('r.test'), expected)
+    assert.deepEqual(await read('r.test'), { ...expected, ...access })
   })
 
   it('preserves certificates if the registry is already listed as a host', async () => {
@@ -46,7 +50,11 @@ configs: {r.test: {tls: {ca_file: ${lab.ca}}, auth: {username: u, password: p}}}
       '[host."https://r.test"]\ncapabilities = ["pull"]\nca = "ca.crt"\n[host."https://cache.test"]\n'
     const certsDir = await lab.lay({ 'r.test/hosts.toml': itself, 'r.test/ca.crt': 'CA' })
     const { read } = await lab.configure(certsDir, 'mirrors: {r.test: }', 'resolveTags: fresh\n')
-    const expected = fresh({ 'https://r.test': { ...quick, ca: 'ca.crt' }, 'https://cache.test': quick })
+    const expected = fresh({
+      'https://r.test': { ...quick, capabilities: ['pull'], ca: 'ca.crt' },
+      'https://cache.test': quick,
+      'https://r.test#attempt-1': attempt,
+    })
     assert.deepEqual(await read('r.test'), expected)
   })
 

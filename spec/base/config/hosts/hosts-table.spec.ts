@@ -18,7 +18,7 @@ const mirror = { ...pull, ca: '/ca', client: [['/crt', '/key']], dial_timeout: '
 const hub = 'https://registry-1.docker.io'
 const basic = (pair: string) => ({ header: { Authorization: `Basic ${btoa(pair)}` } })
 
-const tagPolicies = [{}, { asksRegistryFirst: () => true }, { isPrivate: () => true }]
+const tagPolicies = [{}, { isPrivate: () => true }]
 
 type Files = Readonly<Record<string, object>>
 

@@ -86,7 +86,7 @@ describe('the certs.d of K3s', () => {
   it('keeps the registry disabled with resolveTags: fresh', async () => {
     const certsDir = await lab.lay({ 'r.test/hosts.toml': headerOf('k3s') + endpoints(cache) })
     await lab.configure(certsDir, wildcard, 'resolveTags: fresh')
-    assert.deepEqual(await route(certsDir), [mirror, cache, `${mirror}/last`])
+    assert.deepEqual(await route(certsDir), [mirror, `${cache}#attempt-1`, `${mirror}/last`, cache])
   })
 
   it('accepts a directory that another Starling process has created since planning', async () => {

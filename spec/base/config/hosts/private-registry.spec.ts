@@ -21,8 +21,8 @@ it('the mirror has no resolve capability for a private registry', async () => {
       ['https://e.test/v2', ['pull', 'resolve']],
     ],
   )
-  const hub = (await read('docker.io')) as { server: string }
-  assert.equal(hub.server, `${mirror}/last`, 'of Docker Hub only a part is private')
+  const hub = (await read('docker.io')) as { host: object }
+  assert.ok(`${mirror}/last` in hub.host, 'of Docker Hub only a part is private')
 })
 
 it('the mirror resolves the tags of a private registry in which public makes an exception', async () => {

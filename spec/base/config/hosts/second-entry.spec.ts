@@ -13,13 +13,17 @@ import { createHostsTomlSync } from '../../../../lib/base/config/hosts/hosts-tom
 import { upstreamHosts } from '../../../../lib/base/config/hosts/upstream-hosts.ts'
 import { maxWildcardCopies } from '../../../../lib/base/config/hosts/wildcard-copies.ts'
 import { parseRegistries } from '../../../../lib/base/config/registries-file.ts'
+import { mirrorOnlyHeader } from '../../../../lib/base/core/mirror-header.ts'
 import { initTrust } from '../../../../lib/cluster/trust/init.ts'
+import { runOrFail } from '../../../support/processes.ts'
+import { release0100, releasedBin, skipWithoutReleased } from '../../../support/released.ts'
 import { quietPorts } from '../../../support/store-testing.ts'
 import { tempFolder } from '../../../support/temp-folder.ts'
-import { contactedHosts, embeddedTable, startK3s } from './k3s-model.ts'
+import { tree } from './certs-lab.ts'
+import { contactedHosts, embeddedTable, headerOf, startK3s } from './k3s-model.ts'
 
 const mirror = 'https://127.0.0.1:5002'
-const attempts = (url: string) => [url, `${url}#attempt-2`, `${mirror}/after`]
+const attempts = (url: string) => [`${url}#attempt-1`, `${url}#attempt-2`, `${mirror}/after`]
 
 async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/etc/containerd/certs.d') {
   const temp = await tempFolder('second-entry')
@@ -48,6 +52,18 @@ async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/e
     config,
     registries,
     read,
+    async lay(files: Readonly<Record<string, string>>) {
+      for (const [folder, text] of Object.entries(files)) {
+        await mkdir(join(certsDir, folder))
+        await writeFile(join(certsDir, folder, 'hosts.toml'), text)
+      }
+    },
+    async configureWith(release: string) {
+      const [configFile, registries] = [join(temp.path, 'config.yaml'), join(temp.path, 'registries.yaml')]
+      await writeFile(registries, yaml)
+      await writeFile(configFile, JSON.stringify({ ...document, registries }))
+      await runOrFail(process.execPath, [await releasedBin(release), 'configure', '--config', configFile])
+    },
     order: async (folder: string) => contactedHosts(await read(folder), 'fork'),
     upstream: async (registry: string) =>
       (await upstreamHosts(config, registries, registry))?.map(({ url }) => url),
@@ -62,7 +78,12 @@ it('lists the mirror again after the endpoints and the registry, and sends it no
     'mirrors: {a.test: {endpoint: ["https://cache.test"]}}\nconfigs: {a.test: {auth: {username: u, password: p}}}',
   )
   await configure()
-  assert.deepEqual(await order('a.test'), [mirror, 'https://cache.test/v2', ...attempts('https://a.test')])
+  assert.deepEqual(await order('a.test'), [
+    mirror,
+    'https://cache.test/v2',
+    ...attempts('https://a.test'),
+    'https://a.test',
+  ])
   const { host } = await read('a.test')
   assert.deepEqual(
     Object.keys(host).filter((url) => JSON.stringify(host[url]).includes('Authorization')),
@@ -78,7 +99,12 @@ it("keeps K3s's embedded mirror, rewrites and blocks", async (t) => {
   const rewritten = `[host."${endpoint}"]\n[host."${endpoint}".rewrite]\n"^team/(.*)" = "mirror/$1"\n`
   await startK3s(certsDir, { 'a.test': embedded + rewritten, _default: rewritten })
   await configure({ usedRegistries: ['b.test'] })
-  assert.deepEqual(await order('a.test'), [mirror, 'https://127.0.0.1:6443/v2', ...attempts(endpoint)])
+  assert.deepEqual(await order('a.test'), [
+    mirror,
+    'https://127.0.0.1:6443/v2',
+    ...attempts(endpoint),
+    endpoint,
+  ])
   const { host } = await read('_default')
   assert.deepEqual(
     Object.keys(host).filter((url) => host[url]?.rewrite),
@@ -97,7 +123,11 @@ it('copies _default for each registry in use, until K3s restarts, the node stops
   ]) {
     await configure({ usedRegistries })
     assert.deepEqual(await readdir(certsDir), ['_default', 'b.test:5000', 'docker.io'])
-    assert.deepEqual(await order('docker.io'), [mirror, ...attempts('https://registry-1.docker.io')])
+    assert.deepEqual(await order('docker.io'), [
+      mirror,
+      ...attempts('https://registry-1.docker.io'),
+      'registry',
+    ])
     assert.deepEqual(await order('_default'), [mirror, 'registry'])
     assert.deepEqual((await configure()).changes, [])
     await end()
@@ -114,7 +144,12 @@ it('updates the copies with _default, and limits their number', async (t) => {
   await writeFile(join(certsDir, '_default/hosts.toml'), 'server = ""\n[host."https://cache.test"]\n')
   await configure({ usedRegistries: ['z.test'] })
   for (const name of ['r0.test', 'z.test'])
-    assert.deepEqual(await order(name), [mirror, 'https://cache.test', ...attempts(`https://${name}`)])
+    assert.deepEqual(await order(name), [
+      mirror,
+      'https://cache.test',
+      ...attempts(`https://${name}`),
+      'registry',
+    ])
   assert.equal((await readdir(certsDir)).length, 1 + maxWildcardCopies)
 })
 
@@ -156,24 +191,74 @@ for (const settings of [{ resolveTags: true }, { manageHosts: false }, { blocked
     assert.deepEqual(await readdir(certsDir), ['_default'])
   })
 
-it('sends a failing pull to the registry twice, the first time with the usual timeout', async (t) => {
+it('tries the registry twice before the mirror, the first time with the usual timeout', async (t) => {
   const { configure, read } = await setUp(t, 'mirrors: {a.test: {}}')
   await configure()
-  const { server, capabilities, host } = await read('a.test')
-  const [first, repeated, after] = attempts('https://a.test') as [string, string, string]
-  assert.deepEqual([server, capabilities], [after, ['pull', 'resolve']])
-  // Pushes go to the first host that has every capability.
-  assert.deepEqual([host[first]?.capabilities, host[first]?.dial_timeout], [undefined, undefined])
-  assert.deepEqual([host[repeated]?.capabilities, host[repeated]?.dial_timeout], [['pull', 'resolve'], '6s'])
+  const { host } = await read('a.test')
+  const capabilities = ['pull', 'resolve']
+  assert.deepEqual(
+    attempts('https://a.test')
+      .slice(0, 2)
+      .map((url) => ({ ...host[url] })),
+    [{ capabilities }, { capabilities, dial_timeout: '6s' }],
+  )
 })
 
-it('keeps an empty server where nerdctl or Docker may choose its scheme', async (t) => {
-  const serverWith = async (namespaces: string[]) => {
-    const settings = { store: { namespaces } }
-    const { configure, read, upstream } = await setUp(t, 'mirrors: {a.test: {}}', settings, 'certs.d')
+const mirrors = 'mirrors: {"*": {}, docker.io: {}, "port.test:5000": {endpoint: ["https://cache.test"]}}'
+const operatorFiles = {
+  'empty.test': 'server = ""\nskip_verify = true\n[host."https://cache.test"]\n',
+  'named.test': 'server = "https://named.test"\n[host]\n',
+  'replaced.test': 'server = "http://other.test"\ndial_timeout = "9s"\n[host]\n',
+  'blocked.test': `${headerOf('k3s')}[host."https://cache.test/v2"]\n`,
+}
+
+for (const resolveTags of ['current', 'fresh'])
+  it(`resolveTags: ${resolveTags} changes no server, and leaves pushes and logins to it`, async (t) => {
+    const { config, configure, lay, read } = await setUp(t, mirrors, { resolveTags }, 'certs.d')
+    await lay(operatorFiles)
+    const { written } = await configure({ config: { ...config, currentTags: [], freshTags: [] } })
+    const servers = () => Promise.all(written.map(async (folder) => ({ ...(await read(folder)), host: {} })))
+    const before = await servers()
     await configure()
-    assert.deepEqual(await upstream('a.test'), ['https://a.test/v2'])
-    return (await read('a.test')).server
-  }
-  assert.deepEqual([await serverWith(['k8s.io']), await serverWith(['default'])], [`${mirror}/after`, ''])
-})
+    assert.deepEqual(await servers(), before)
+    const hub = await read('docker.io')
+    assert.equal(hub.server, '')
+    for (const [url, { capabilities, header = {} }] of Object.entries(hub.host)) {
+      assert.ok(Array.isArray(capabilities) && !capabilities.includes('push'), url)
+      assert.equal(mirrorOnlyHeader in Object(header), url.startsWith(mirror), url)
+    }
+  })
+
+for (const [dir, files] of [
+  ['certs.d', operatorFiles],
+  ['agent/etc/containerd/certs.d', { ...operatorFiles, _default: operatorFiles['empty.test'] }],
+] as const)
+  it(`converts and cleans up the files of 0.10.0 in ${dir}`, {
+    skip: skipWithoutReleased(release0100),
+  }, async (t) => {
+    const resolveTags = { '*': 'current', 'port.test:5000': 'fresh' }
+    const { certsDir, configure, configureWith, lay, read, upstream } = await setUp(
+      t,
+      mirrors,
+      { resolveTags },
+      dir,
+    )
+    await lay(files)
+    const original = await tree(certsDir)
+    // The release's command rewrites an existing copy of `_default`, but only its node would create one.
+    const { written } = await configure({ usedRegistries: ['copy.test'] })
+    const texts = () =>
+      Promise.all(written.map((folder) => readFile(join(certsDir, folder, 'hosts.toml'), 'utf8')))
+    const names = [...Object.keys(operatorFiles), 'docker.io', 'port.test:5000', 'copy.test']
+    const [wanted, endpoints] = [await texts(), await Promise.all(names.map(upstream))]
+
+    await configureWith(release0100)
+    for (const name of names) assert.ok((await read(name)).server.startsWith(mirror), name)
+    assert.deepEqual(await Promise.all(names.map(upstream)), endpoints)
+    assert.deepEqual((await configure()).refused, [])
+    assert.deepEqual(await texts(), wanted)
+
+    await configureWith(release0100)
+    await cleanupHosts({ certsDir })
+    assert.deepEqual(await tree(certsDir), original)
+  })
