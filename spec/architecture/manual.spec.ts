@@ -38,6 +38,14 @@ it('every relative link in the manual leads to a file and a heading', () => {
   assert.deepEqual(broken, [])
 })
 
+it('the index lists every page', () => {
+  const listed = matches('docs/README.md', /\]\(([^)#]+)/g).map((link) => join('docs', link))
+  assert.deepEqual(
+    filesOf('docs/*/*.md').filter((page) => !listed.includes(page)),
+    [],
+  )
+})
+
 it('every page and heading that a message, a comment, an alert or the chart names exists', () => {
   const links = filesOf('{bin,deploy,lib,scripts}/**', 'Dockerfile').flatMap((file) =>
     // Comments also cite containerd's own manual.

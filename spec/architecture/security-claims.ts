@@ -4,6 +4,7 @@ export const securityPages: readonly string[] = [
   'docs/guides/compromised-nodes.md',
   'docs/guides/proxy.md',
   'docs/internals/threat-model.md',
+  'docs/reference/access-rules.md',
 ]
 
 /** The specs that enforce each claim of those pages, by section. Each is named by its path in spec/, without suffixes. */
@@ -156,7 +157,10 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
 
 /** These sections contain only an overview or manual steps. */
 export const sectionsWithoutClaims: readonly string[] = [
-  'security',
+  'access-to-images',
+  'access-rules',
+  'trust-a-ca',
+  'set-the-proxy',
   'what-to-decide',
   'threat-model',
   'compromised-nodes',

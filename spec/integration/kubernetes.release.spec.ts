@@ -314,7 +314,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await eventually(async () => (await keysOn(first)) === 'identity.key\n', { timeoutMs: 60_000 })
     await second.boot()
     await second.pull(registryImage)
-    const [command = ''] = codeBlocks('docs/install/uninstall.md', 'sh', 'Uninstall')
+    const [command = ''] = codeBlocks('docs/install/uninstall.md', 'sh', 'Clean up a node manually')
     await second.type('sh', '-c', command)
     assert.equal(await hostsFiles(second), untouched)
     assert.equal(await keysOn(second), '')

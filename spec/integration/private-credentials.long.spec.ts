@@ -145,7 +145,8 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
       )
       const archive = join(first.starling.dir, 'image.tar')
       const commands =
-        codeBlocks('docs/concepts/access.md', 'sh').find((block) => block.includes('images export')) ?? ''
+        codeBlocks('docs/reference/access-rules.md', 'sh').find((block) => block.includes('images export')) ??
+        ''
       for (const [, command = ''] of commands
         .replace(/registry\.example\S+/, name)
         .matchAll(/ctr -n k8s\.io (.+)/g))

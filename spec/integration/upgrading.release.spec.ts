@@ -24,8 +24,8 @@ let server: ClusterNode
 let agent: ClusterNode
 
 /** The command blocks under a heading of the page, each as a list of lines. */
-async function stepsUnder(heading: string): Promise<readonly string[][]> {
-  const page = await readFile(join(projectDir, 'docs/install/upgrade.md'), 'utf8')
+async function stepsUnder(heading: string, file = 'upgrade.md'): Promise<readonly string[][]> {
+  const page = await readFile(join(projectDir, 'docs/install', file), 'utf8')
   const section = page.split(/^## /m).find((part) => part.startsWith(`${heading}\n`)) ?? ''
   const blocks = [...section.matchAll(/(?:^ {4}\S.*\n)+/gm)].map(([block]) => block.trim().split(/\n +/))
   assert.notEqual(blocks.length, 0, `the page has no commands under "${heading}"`)
@@ -119,8 +119,8 @@ describe('docs/install/upgrade.md', { skip: skipWithout('npm', 'tar') || skipWit
   it('restores a server from a backup, and readmits a node that joined after the backup', async () => {
     const before = await server.cli('token', 'list')
     const [[backUp], [restore, joinAnew]] = [
-      await stepsUnder('Back up a server'),
-      await stepsUnder('Restore a server'),
+      await stepsUnder('Back up a server', 'backup.md'),
+      await stepsUnder('Restore a server', 'backup.md'),
     ]
     await type(server, backUp)
     const token = await firstToken(server, 'node')

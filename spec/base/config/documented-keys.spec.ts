@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { configJsonSchema } from '../../../lib/base/config/config-file.ts'
+import { settingsReference, settingsReferenceFile } from '../../../scripts/settings-reference.ts'
 import { projectDir } from '../../support/project.ts'
 
 it('docs/reference/settings.md has every key of config.yaml, and no other', () => {
@@ -20,4 +21,8 @@ it('docs/reference/settings.md has every key of config.yaml, and no other', () =
     rows.filter((key) => !keys.includes(key)),
     [],
   )
+})
+
+it('the reference of the settings matches the schema, the chart and the installer', () => {
+  assert.equal(readFileSync(settingsReferenceFile, 'utf8'), settingsReference(), 'run npm run docs:settings')
 })
