@@ -37,7 +37,7 @@ test('a running node loads no code for other commands, archives or .proto files'
     })
   assert.ok(sources.some((path) => path.endsWith('lib/node/node.ts')))
   const unwanted =
-    /cli\/commands\/(?!agent|server)|lib\/install\/|lib\/prefetch\/|archive\/unpack|tar-stream|proto-loader|protobufjs\/src\/parse/
+    /cli\/commands\/(?!agent|server)|lib\/tools\/\w+-installer\/|lib\/images\/prefetch\/|archive\/unpack|tar-stream|proto-loader|protobufjs\/src\/parse/
   assert.deepEqual(
     sources.filter((path) => unwanted.test(path)),
     [],
