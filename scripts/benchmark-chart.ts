@@ -1,7 +1,7 @@
 /** `npm run docs:chart` draws docs/reference/benchmarks.svg from the first table in docs/reference/benchmarks.md. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { projectDir } from '../spec/support/project.ts'
+import { projectDir } from './project.ts'
 
 export const chartFile = join(projectDir, 'docs/reference/benchmarks.svg')
 

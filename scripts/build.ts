@@ -4,18 +4,18 @@
  * saves 0.47 CPU seconds and 23 MiB at startup.
  */
 import './require-bundler.ts'
+import { execFile } from 'node:child_process'
 import { globSync, realpathSync } from 'node:fs'
 import { chmod, copyFile, cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
-import { basename, dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
+import { promisify } from 'node:util'
 import { type InputOption, type OutputOptions, type RolldownOutput, rolldown } from 'rolldown'
-import { runOrFail } from '../spec/support/processes.ts'
-import { projectDir, readPackageFile } from '../spec/support/project.ts'
-import { starlingSource } from '../spec/support/starling-program.ts'
 import { lazyBuiltins, precompute } from './bundle-plugins.ts'
 import { writePausePrograms } from './pause-program.ts'
+import { projectDir, readPackageFile } from './project.ts'
 import { thirdPartyNotices } from './third-party.ts'
 
-const program = relative(projectDir, starlingSource).replace(/\.ts$/, '')
+const program = 'bin/starling'
 const plugin = 'bin/kubectl-starling'
 const publicApi = 'lib/index'
 /** The bundled implementation, which the public entry point loads after checking the Node.js version. */
@@ -135,7 +135,12 @@ async function declare(target: string): Promise<void> {
   const all = join(target, '.declarations')
   const tsc = join(projectDir, 'node_modules', '.bin', 'tsc')
   const config = join(projectDir, 'scripts', 'tsconfig.build.json')
-  await runOrFail(tsc, ['--project', config, '--outDir', all], { cwd: projectDir })
+  await promisify(execFile)(tsc, ['--project', config, '--outDir', all], { cwd: projectDir, timeout: 120_000 }).catch(
+    // The compiler prints its errors to standard output, which the error's message lacks.
+    (error: Error & { stdout: string }) => {
+      throw new Error(`${error.message}${error.stdout}`)
+    },
+  )
   const needed = new Set([`${publicApi}.d.ts`])
   for (const path of needed) {
     const text = await readFile(join(all, path), 'utf8')

@@ -9,7 +9,7 @@ import { configJsonSchema, containerdStore } from '../lib/base/config/config-sch
 import { type TextFormatName, textFormats } from '../lib/base/config/formats.ts'
 import type { Schema } from '../lib/base/config/schema-parts.ts'
 import { parseDurationMs, parseSizeBytes, sizeUnits } from '../lib/base/core/units.ts'
-import { projectDir } from '../spec/support/project.ts'
+import { projectDir } from './project.ts'
 
 export const valuesSchemaFile = join(projectDir, 'deploy', 'helm', 'starling', 'values.schema.json')
 

@@ -5,7 +5,7 @@ import { Command } from 'commander'
 import { addNodeOptions } from '../lib/tools/cli/find-node.ts'
 import { createProgram } from '../lib/tools/cli/main.ts'
 import { outputOption } from '../lib/tools/cli/output.ts'
-import { projectDir } from '../spec/support/project.ts'
+import { projectDir } from './project.ts'
 
 export const commandReferenceFile = join(projectDir, 'docs/reference/commands.md')
 
