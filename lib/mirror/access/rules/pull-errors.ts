@@ -4,12 +4,13 @@ import { type PodFacts, userIdOf } from '../../../base/core/pods.ts'
 import { isSameName, mentions, type PulledName } from './pulling-pods.ts'
 
 const maxMessageLength = 4_096
-/** The other statuses from 500 concern the client or its rate. */
-const serverErrors = /^(?:50[0234]|52[0-7]|530)$/
+/** Any 5xx except 509, a rate limit that a pod's author could exhaust on purpose. */
+const serverErrors = /^(?!509)5\d\d$/
 
 /**
  * A pod's author controls the image's name, and the responses of any other registry that the pod has named before. So the pattern
- * covers the message from its start, and no free text precedes the status. The last alternative is that of containerd 1.6.
+ * covers the message from its start, and no free text precedes the status. Only the registry's own reason phrase follows it.
+ * The last alternative is that of containerd 1.6.
  */
 const failedResolution = new RegExp(
   [
@@ -17,7 +18,7 @@ const failedResolution = new RegExp(
     'failed to pull and unpack image "(?<image>[^"\\s]+)": (?:rpc error: code = \\w+ desc = )?',
     'failed to resolve (?:image|reference "[^"\\s]+"): ',
     '(?:unexpected status from HEAD request to (?<url>\\S+)|pulling from host (?<host>\\S+) failed with status code \\[manifests \\S+\\])',
-    ': (?<status>\\d{3})(?: [\\w ]*)?$',
+    ': (?<status>\\d{3})(?: [^\\n]*)?$',
   ].join(''),
 )
 

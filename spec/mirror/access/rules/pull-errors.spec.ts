@@ -19,6 +19,8 @@ for (const [title, message] of Object.entries({
   'of the transfer service': `failed to pull and unpack image "${image}": failed to resolve image: ${status('503 Service Unavailable')}`,
   'with the code of gRPC': `rpc error: code = Unknown desc = ${failure}`,
   'during the back-off': `Back-off pulling image "${image}": ErrImagePull: ${failure}`,
+  'of nginx': errorOf(status('504 Gateway Time-out')),
+  'of a full disk': errorOf(status('507 Insufficient Storage')),
   'with the default port': errorOf(status('504', url.replace('r.test', 'r.test:443'))),
 }))
   it(`understands a server error ${title}`, () => assert.ok(accepts(message)))
@@ -46,6 +48,40 @@ for (const [title, message] of Object.entries({
   'a second line': `${failure}\n${errorOf(status('401'))}`,
 }))
   it(`grants nothing for ${title}`, () => assert.equal(accepts(message), false))
+
+/** Any line, also one that imitates the parts of an error. */
+const phrases = fc
+  .array(
+    fc.oneof(
+      fc.string({ unit: 'binary' }),
+      fc.constantFrom(failure, url, ': 500', ': 401 ', '"', ']', '\r', '\u2028'),
+    ),
+  )
+  .map((parts) => parts.join('').replaceAll('\n', ''))
+const causes = (text: string, host = 'r.test') => [
+  status(text, url.replace('r.test', host)),
+  `pulling from host ${host} failed with status code [manifests main]: ${text}`,
+]
+
+it('decides by the status alone, whatever its reason phrase', () => {
+  fc.assert(
+    fc.property(phrases, (phrase) => {
+      for (let code = 400; code <= 600; code++)
+        for (const cause of causes(`${code} ${phrase}`))
+          assert.equal(accepts(errorOf(cause)), code >= 500 && code < 600 && code !== 509, cause)
+    }),
+  )
+})
+
+it('takes no reason phrase of another host or image for an error of the registry', () => {
+  fc.assert(
+    fc.property(phrases, (phrase) => {
+      for (const cause of causes(`500 ${phrase}`, 'other.test')) assert.equal(accepts(errorOf(cause)), false)
+      for (const cause of causes(`500 ${phrase}`))
+        assert.equal(accepts(errorOf(cause, 'other.test/x:1')), false)
+    }),
+  )
+})
 
 it('finds no server error behind any other text', () => {
   fc.assert(
