@@ -148,7 +148,7 @@ describe('three containerd nodes in an air gap', {
         .logs()
         .filter((line) => line.msg === 'request' && line.fromPeer === false && what.test(String(line.path)))
     await assert.rejects(run(0), /air-gap\.test/, 'nobody has the image')
-    await eventually(() => askedHere(0, /team\/pause/).length, { what: 'containerd asked for it' })
+    await eventually(() => askedHere(0, /team\/pause/).length > 0, { what: 'containerd asked for it' })
     const image = await pauseImage()
     await drop(cluster.node(0), 'pause.tar', (path) => writeDockerArchive(path, pause, image), '.gz')
     const digest = await offered(cluster.node(0), 'pause')

@@ -19,6 +19,7 @@ import { tempFolder } from '../../../support/temp-folder.ts'
 import { pullSecret } from '../../../support/upstream-registry.ts'
 import type { Mode, Variant } from './model.ts'
 import { byDigest, byTag, rke2Hosts, settingsOf, type World } from './run.ts'
+import { untilInRealTime } from './settling.ts'
 
 const secrets = { right: pullSecret, wrong: { ...pullSecret, password: 'wrong' }, none: undefined }
 /** The lab's registry is also the endpoint of the second. */
@@ -173,11 +174,7 @@ export async function startRealWorld(mode: Mode, bin?: string, settings = {}) {
     },
     images: (node) => lab.node(node).starling.ops('images'),
     summaries: async (node) => (await lab.node(node).starling.ops<StatusView>('status')).registries,
-    until: (condition, timeoutMs) =>
-      eventually(condition, { timeoutMs, intervalMs: 150 }).then(
-        () => true,
-        () => false,
-      ),
+    until: untilInRealTime,
   } satisfies World
   const cleanup = undo.move()
   return Object.assign(world, {

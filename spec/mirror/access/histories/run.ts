@@ -20,6 +20,7 @@ import {
   registryOf,
   type Variant,
 } from './model.ts'
+import { type Until, unsettled } from './settling.ts'
 import { nodeCount, randomSteps, type Step } from './steps.ts'
 
 /** A name of the model, as the registry and the nodes see it. */
@@ -65,12 +66,12 @@ export interface World {
   read(node: number, target: Target, digest: Digest): Promise<boolean>
   images(node: number): Promise<readonly ImageView[]>
   summaries(node: number): Promise<readonly RegistrySummary[]>
-  /** Lets time pass until the condition holds. Resolves to false after the timeout. */
-  until(condition: () => Promise<boolean>, timeoutMs: number): Promise<boolean>
+  readonly until: Until
 }
 
 export interface Finding {
   readonly kind: 'leak' | 'failed-pull' | 'needless-download' | 'false-prediction' | 'unsettled'
+  readonly detail?: string
   /** The last step shows the fault. */
   readonly steps: readonly Step[]
 }
@@ -229,14 +230,12 @@ class History {
     const held = model.fromPeers(step).map((part) => target.content.parts[part])
     model.pulled(step, step.isByDigest)
     if (isLeak) return 'leak'
-    return (
-      (await this.settle()) ??
-      (held.some((layer) => world.downloads().includes(layer)) ? 'needless-download' : undefined)
-    )
+    await this.settle()
+    return held.some((layer) => world.downloads().includes(layer)) ? 'needless-download' : undefined
   }
 
-  /** Waits until every node lists the model's names, and offers those that it must serve. */
-  async settle(endsWithinMs = withdrawalMs): Promise<'unsettled' | undefined> {
+  /** Waits until every node lists the model's names, offers those that it must serve, and has withdrawn those that it may not. */
+  async settle(endsWithinMs = withdrawalMs): Promise<undefined> {
     const [world, model] = [this.#world, this.model]
     if (!model.isInstalled) return undefined
     let listings: (readonly ImageView[])[] = []
@@ -263,15 +262,20 @@ class History {
         model.held.every(isListed)
       )
     }
-    const isSettled = async () => {
+    const arrivals = async () => {
       listings = await Promise.all(nodes.map((node) => world.images(node)))
-      return (await Promise.all(nodes.map(isCurrent))).every(Boolean)
+      const current = await Promise.all(nodes.map(isCurrent))
+      return Object.fromEntries(current.map((holds, node) => [`node ${node} lists the held images`, holds]))
     }
-    if (!(await world.until(isSettled, settleMs))) return 'unsettled'
-    // If a grant does not end, a later pull shows the leak.
-    const hasEnded = () =>
-      listings.every((rows) => model.held.every((name) => model.mayServe(name) || !isOffered(rows, name)))
-    await world.until(async () => hasEnded() || ((await isSettled()) && hasEnded()), endsWithinMs)
+    const withdrawals = () =>
+      Object.fromEntries(
+        model.held.map((name) => [
+          `no node offers ${byTag(this.targetOf(name))}`,
+          model.mayServe(name) || !listings.some((rows) => isOffered(rows, name)),
+        ]),
+      )
+    await world.until(arrivals, settleMs)
+    await world.until(async () => ({ ...(await arrivals()), ...withdrawals() }), endsWithinMs)
     return undefined
   }
 
@@ -311,24 +315,36 @@ export async function runHistory(
     if (!isBuild) await world.publish(history.targetOf({ repository: home, image }))
   const planned = typeof plan === 'number' ? randomSteps(model, seededRng(seed), plan) : plan
   const steps: Step[] = []
-  try {
+  async function play(): Promise<Finding | undefined> {
     for (const step of withOutage(planned, model)) {
       steps.push(step)
       const kind = await history.apply(step)
       if (kind !== undefined) return { kind, steps }
     }
     return undefined
-  } finally {
+  }
+  async function empty(): Promise<undefined> {
     if (!model.isInstalled) await history.apply({ type: 'install' })
     for (const copy of model.held) await history.remove(copy)
-    await history.settle()
+    return history.settle()
   }
+  const played = play().catch((error) => unsettled(error, steps))
+  const leftover = await played.then(empty, empty).catch((error) => unsettled(error, steps))
+  return (await played) ?? leftover
 }
 
 export function describeFinding(
   mode: Mode,
   seed: number,
-  { kind, steps }: { readonly kind: string; readonly steps: readonly { readonly type: string }[] },
+  {
+    kind,
+    detail,
+    steps,
+  }: {
+    readonly kind: string
+    readonly detail?: string
+    readonly steps: readonly { readonly type: string }[]
+  },
 ): string {
   const lines = steps.map(
     ({ type, ...rest }) =>
@@ -336,5 +352,7 @@ export function describeFinding(
         .map((entry) => entry.join('='))
         .join(' ')}`,
   )
-  return [`${kind} with private: ${mode} and seed ${seed}, after these steps:`, ...lines].join('\n')
+  return [`${kind} with private: ${mode} and seed ${seed}, after these steps:`, ...lines, detail ?? []]
+    .flat()
+    .join('\n')
 }

@@ -30,6 +30,7 @@ import { makeIdentity } from '../../../cluster/catalog/replica/support.ts'
 import { seededRng } from '../../../sim/random.ts'
 import { fakeMember, fakeMembership, recordingMetrics } from '../../../support/fake-cluster.ts'
 import { noFlights, testControl } from '../../../support/registry-control.ts'
+import { untilInVirtualTime } from './settling.ts'
 import { simulatedKeep } from './simulated-keep.ts'
 import { SimulatedStore } from './simulated-store.ts'
 import { nodeCount } from './steps.ts'
@@ -254,13 +255,7 @@ export async function startNodes(
       running[index] = await start(machines[index] as (typeof machines)[number])
     },
     pass,
-    async until(condition: () => Promise<boolean>, timeoutMs: number): Promise<boolean> {
-      for (let passedMs = 0; passedMs < timeoutMs; passedMs += 1000) {
-        await pass(1000)
-        if (await condition()) return true
-      }
-      return false
-    },
+    until: untilInVirtualTime(pass),
     [Symbol.asyncDispose]: async () => void (await Promise.all(running.map((one) => one.stop()))),
   }
 }

@@ -12,11 +12,11 @@ import { setPrivate } from '../../../../integration/private-lab.ts'
 import { startContainerd } from '../../../../support/containerd.ts'
 import { createContainer } from '../../../../support/containers.ts'
 import { openCri } from '../../../../support/cri/client.ts'
-import { eventually } from '../../../../support/eventually.ts'
 import { installedSettings, withoutInstalled } from '../../../../support/installed.ts'
 import { writeOciArchive } from '../../../../support/oci-files.ts'
 import { runOrFail } from '../../../../support/processes.ts'
 import { pullSecret } from '../../../../support/upstream-registry.ts'
+import { untilInRealTime } from '../settling.ts'
 import type { ContractWorld } from './run.ts'
 import { startUpstreams } from './upstreams.ts'
 
@@ -122,11 +122,7 @@ export async function startRealContract(bin?: string, checksTags = true, labOpti
     unload: async (node, name) => void (await lab.node(node).containerd.ctr('images', 'rm', name)),
     restart,
     images: (node) => lab.node(node).starling.ops('images'),
-    until: (condition, timeoutMs) =>
-      eventually(condition, { timeoutMs, intervalMs: 150 }).then(
-        () => true,
-        () => false,
-      ),
+    until: untilInRealTime,
   } satisfies ContractWorld
   const cleanup = undo.move()
   const ownBin = lab.node(0).starling.bin

@@ -1,7 +1,8 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ImageView } from '../../../../../lib/base/core/ops-view.ts'
 import { seededRng } from '../../../../sim/random.ts'
+import { elapse } from '../../../../support/elapse.ts'
 import { buildImage, type PlatformImage } from '../../../../support/oci-image.ts'
+import { type Until, unsettled } from '../settling.ts'
 import { compareFailures, type Failure } from './failures.ts'
 import { isLoaded, Oracle, type Violation } from './oracle.ts'
 import {
@@ -45,12 +46,12 @@ export interface ContractWorld {
   unload(node: number, name: string): Promise<void>
   restart(node: number, whileStopped?: () => Promise<void>): Promise<void>
   images(node: number): Promise<readonly ImageView[]>
-  /** Lets time pass until the condition holds. Resolves to false after the timeout. */
-  until(condition: () => Promise<boolean>, timeoutMs: number): Promise<boolean>
+  readonly until: Until
 }
 
 export interface ContractFinding {
-  readonly kind: Violation
+  readonly kind: Violation | 'unsettled'
+  readonly detail?: string
   /** The last step is the pull that shows the violation. */
   readonly steps: readonly Step[]
 }
@@ -104,22 +105,14 @@ class ContractHistory {
 
   /** Pulls a name on the newcomer, and removes the image again. Only a pull that shows a violation is listed. */
   async check(pull: Pull): Promise<Violation | undefined> {
-    const { violation, build } = await this.#pull(pull)
+    const { violation, build } = await this.#pull(pull, true)
     if (violation !== undefined) this.steps.push({ type: 'pull', ...pull })
     const pulled = build === undefined ? undefined : { repository: pull.repository, build }
     if (violation !== undefined || pulled === undefined || this.#oracle.isImported(pulled)) return violation
-    if (this.#runsContainers && 'tag' in pull && !isLoaded(pulled.build))
-      await this.#waitKeptTag(pull, pulled)
     await this.#world.evict(newcomer, this.#imageOf(pulled))
     this.#oracle.apply({ type: 'evict', node: newcomer, ...pulled })
     await this.#settle()
     return undefined
-  }
-
-  /** A build that is already kept gets a further tag only with the next plan. No kubelet collects a used image before that. */
-  async #waitKeptTag(pull: Pull, build: Build): Promise<void> {
-    const { keepsName, until } = this.#world
-    if (keepsName) await until(() => keepsName(this.#nameOf(pull), this.#imageOf(build)), grantMs)
   }
 
   async #perform(step: Exclude<Step, { type: 'pull' }>): Promise<void> {
@@ -187,7 +180,7 @@ class ContractHistory {
     )
   }
 
-  async #pull(pull: Pull) {
+  async #pull(pull: Pull, isEvictedNext = false) {
     const [world, { repository }] = [this.#world, pull]
     const failures: Failure[] = []
     const control = await this.#pullOn('control', pull, failures)
@@ -203,7 +196,8 @@ class ContractHistory {
     // Containerd has ended at the registry's response, so only a retry can succeed.
     const hasEndedEarly = observed.resolved !== control || world.upstreams.state.registry === 'maintenance'
     // Before a kubelet's retry, the node learns that the page has overwritten its record of the tag.
-    if (build === undefined && world.upstreams.state.registry === 'maintenance') await delay(1000)
+    if (build === undefined && world.upstreams.state.registry === 'maintenance')
+      await elapse(1000, "the kubelet's back-off")
     if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
     const violation = this.#oracle.judge(pull, observed, build) ?? compareFailures(failures, hasEndedEarly)
     if (build === undefined || violation !== undefined) return { violation, build }
@@ -221,12 +215,17 @@ class ContractHistory {
       await world.run(pull.node, this.#nameOf(pull))
       this.#oracle.ran(pull, build)
     }
-    await this.#settle({ repository, build })
+    const needsKeptTag = isEvictedNext && this.#runsContainers && 'tag' in pull
+    await this.#settle({ repository, build }, needsKeptTag ? this.#nameOf(pull) : undefined)
     return { violation, build }
   }
 
-  /** Gives grants the time to spread and to end. If they do not, the next pull shows it. */
-  async #settle(arrived?: Build): Promise<void> {
+  /**
+   * Waits until grants, tags and kept copies have spread, and outdated grants have ended.
+   * @param keptTag a name that a kept copy of the arrived build must have. A build that is already kept gets a further tag only
+   *   with the next plan, and no kubelet collects a used image before that.
+   */
+  async #settle(arrived?: Build, keptTag?: string): Promise<void> {
     const [world, oracle] = [this.#world, this.#oracle]
     let listings: (readonly ImageView[])[] = []
     const list = async () => {
@@ -242,21 +241,32 @@ class ContractHistory {
       .flatMap((repository) => Array.from({ length: buildCount }, (_, build) => ({ repository, build })))
       .filter((build) => !oracle.isOpen(build))
     // An import maintains its own copies, and an archive's build gets none unless its whole repository is public.
+    const needsCopies = (build: Build) => !oracle.isImported(build) && !isLoaded(build.build)
     const isKept = (build: Build) =>
-      oracle.isImported(build) ||
-      isLoaded(build.build) ||
       rowsOf(listings[0] ?? [], build).some(({ kept }) => (kept?.by.length ?? 0) >= 2)
-    const hasSpread = () =>
-      oracle.kept().every(isKept) &&
-      listings.every(
-        (rows) =>
-          (arrived === undefined || rowsOf(rows, arrived).length > 0) &&
-          this.#listsTags(rows) &&
-          oracle.promised().every((build) => isOffered(rows, build)),
-      )
-    const hasEnded = () => listings.every((rows) => !closed.some((build) => isOffered(rows, build)))
-    await world.until(() => list().then(hasSpread), grantMs)
-    if (!hasEnded()) await world.until(() => list().then(hasEnded), withdrawalMs)
+    const forEach = (all: readonly Build[], claim: string, holds: (build: Build) => boolean) =>
+      Object.fromEntries(all.map((one) => [`${claim} build ${one.build} of ${one.repository}`, holds(one)]))
+    const arrivals = async () => ({
+      ...forEach(oracle.kept().filter(needsCopies), 'two nodes keep', isKept),
+      ...forEach(arrived ? [arrived] : [], 'every node lists', (build) =>
+        listings.every((rows) => rowsOf(rows, build).length > 0),
+      ),
+      ...forEach(oracle.promised(), 'every node offers', (build) =>
+        listings.every((rows) => isOffered(rows, build)),
+      ),
+      'every node lists the builds of each tag': listings.every((rows) => this.#listsTags(rows)),
+      ...(keptTag &&
+        arrived &&
+        needsCopies(arrived) &&
+        world.keepsName && {
+          [`a kept copy is named ${keptTag}`]: await world.keepsName(keptTag, this.#imageOf(arrived)),
+        }),
+    })
+    const withdrawals = () =>
+      forEach(closed, 'no node offers', (build) => !listings.some((rows) => isOffered(rows, build)))
+    await world.until(() => list().then(arrivals), grantMs)
+    if (Object.values(withdrawals()).includes(false))
+      await world.until(() => list().then(withdrawals), withdrawalMs)
   }
 
   /** Whether a node has learned which builds the cluster holds under each tag, and their order. */
@@ -316,6 +326,10 @@ export async function runContractHistory(
   const history = new ContractHistory(world, plan, contents)
   world.upstreams.state.registry = 'up'
   await world.setEndpoints('registry')
+  return play(history, plan).catch((error) => unsettled(error, history.steps))
+}
+
+async function play(history: ContractHistory, plan: ContractPlan): Promise<ContractFinding | undefined> {
   const rng = seededRng(plan.seed)
   /** The names of the cluster's images, by their text. */
   const used = new Map<string, Pull>()

@@ -159,6 +159,10 @@ export async function startSimulatedContract(
     return parts[1]
   }
 
+  async function announce(): Promise<void> {
+    for (let passedMs = 0; passedMs < announcedMs; passedMs += 1000) await nodes.pass(1000)
+  }
+
   async function complete(node: number, name: string, image: PlatformImage): Promise<void> {
     const { digest } = image.root
     const replaced = imports.get(name) ?? []
@@ -192,11 +196,11 @@ export async function startSimulatedContract(
         .store.pods.map((pod) => ({ id: userIdOf(pod), repositories: [pathOf(image)] }))
       const started = [{ namespace: 'k8s.io', image, user, sinceMs: atMs, lastUsedMs: atMs }]
       nodes.node(node).keep?.used({ current: [], started, collected: { namespace: 'k8s.io', pinned: [] } })
-      await nodes.until(async () => false, announcedMs)
+      await announce()
     },
     async fillDisk(node) {
       for (const [index, { store }] of nodes.running.entries()) store.isFull = index === node
-      await nodes.until(async () => false, announcedMs)
+      await announce()
     },
     async evict(node, { root }) {
       const { store } = nodes.node(node)
