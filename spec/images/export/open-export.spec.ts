@@ -4,9 +4,10 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { digestHex } from '../../../lib/base/core/digest.ts'
-import { describeError } from '../../../lib/base/core/errors.ts'
+import { describeError, StarlingError } from '../../../lib/base/core/errors.ts'
 import { parseReference } from '../../../lib/base/core/reference.ts'
 import { hostPlatform } from '../../../lib/base/system/host-platform.ts'
+import { MirrorClient } from '../../../lib/images/copies/mirror-client.ts'
 import { openExport } from '../../../lib/images/export/open-export.ts'
 import { fakeMirror } from '../../support/fake-mirror.ts'
 import { layoutConfig } from '../../support/fixtures.ts'
@@ -82,4 +83,21 @@ it('names every unavailable image, and omits them only on request', async (t) =>
     openExport(config, { ...request, references: references.slice(2), skipsMissing: true }),
     { code: 'NOT_FOUND' },
   )
+})
+
+it('does not skip an image whose availability is unknown', async (t) => {
+  const config = await layoutConfig(t, [{ name, image: stored }])
+  t.mock.method(MirrorClient, 'open', () =>
+    Promise.reject(new StarlingError('PEER_UNREACHABLE', 'no mirror')),
+  )
+  const references = [name, 'r.test/a:1'].map(parseReference)
+  await assert.rejects(
+    openExport(config, { references, pod: undefined, platform: hostPlatform(), skipsMissing: true }),
+    { code: 'PEER_UNREACHABLE' },
+  )
+})
+
+it("refuses to guess a pod's images without containerd", async (t) => {
+  const request = { references: [], pod: { namespace: 'starling', name: 'pod' }, platform: hostPlatform() }
+  await assert.rejects(openExport(await layoutConfig(t, []), request), { code: 'USAGE' })
 })

@@ -182,3 +182,36 @@ describe('a blob', () => {
     assert.equal(access.canServe(blob), false)
   })
 })
+
+it('a registry without private images serves a name whose original is unknown', async () => {
+  const access = accessWith({ settings: () => ({ private: ['other.test'] }), originalsOf: () => [] })
+  assert.deepEqual(
+    [await access.refusal(registry, query({})), access.isPrivate(registry, repository)],
+    [undefined, false],
+  )
+})
+
+it('a repository that the registry serves anonymously is not private', () => {
+  const images = { isOpenRepository: (_: string, name: string) => name === repository }
+  const access = accessWith({ images: images as RequestAccessOptions['images'] })
+  assert.deepEqual(
+    [access.isPrivate(registry, repository), access.isPrivate(registry, 'bank/app')],
+    [false, true],
+  )
+})
+
+it('older holders are queried, also for a digest, only if their refusal could change the result', async () => {
+  for (const [settings, expected] of [
+    [{ private: 'auto', hasNoUpstream: () => true }, [build]],
+    [{ private: 'auto' }, []],
+    [{ private: ['other.test'] }, []],
+  ] as const) {
+    const queried: string[] = []
+    const access = accessWith({
+      settings: () => settings,
+      askOlderHolders: async ({ reference }) => void queried.push(reference),
+    })
+    await access.refusal(registry, query({ ...byDigest(build), head: true }))
+    assert.deepEqual(queried, expected)
+  }
+})

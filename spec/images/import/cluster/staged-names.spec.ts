@@ -1,12 +1,19 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { it, type TestContext } from 'node:test'
 import { importArchive } from '../../../../lib/base/archive/import-archive.ts'
+import { keyOf } from '../../../../lib/base/archive/import-entries.ts'
 import { hostPlatform } from '../../../../lib/base/system/host-platform.ts'
 import { openWriter } from '../../../../lib/images/copies/writer.ts'
+import { formatMessage, StepInput } from '../../../../lib/images/import/cluster/messages.ts'
 import { discardStaged, stagingPlan } from '../../../../lib/images/import/cluster/stage.ts'
 import { stagedTag } from '../../../../lib/images/import/name-plan.ts'
+import { patchMessages } from '../../../../lib/tools/cli/plugin/config-map.ts'
+import { reportImport } from '../../../../lib/tools/cli/plugin/import-report.ts'
 import { layoutConfig } from '../../../support/fixtures.ts'
 import { writeOciArchive } from '../../../support/oci-files.ts'
 import { buildImage } from '../../../support/oci-image.ts'
@@ -34,7 +41,7 @@ async function stageTwice(t: TestContext) {
       plan: stagingPlan(config, id, []),
     })
   const tags = async () => (await writer.images()).map((one) => one.name.split(/[:@]/)[1]).sort()
-  return { writer, tags }
+  return { config, writer, tags }
 }
 
 it("a run discards its own staged names, and not a concurrent run's", async (t) => {
@@ -62,3 +69,35 @@ it('a name stays if it has expired but is not staged, or if its expiry is unknow
   await discardStaged({ ...writer, images: async () => relabelled }, 'later')
   assert.equal((await tags()).length, 3)
 })
+
+for (const pinned of [[], ['peer']])
+  it(`the last step ${pinned.length > 0 ? 'discards' : 'keeps'} the staged names if ${pinned.length} nodes have a copy`, async (t) => {
+    const { config, tags } = await stageTwice(t)
+    const build = {
+      name,
+      digest: image.root.digest,
+      revision: 1,
+      platforms: [],
+      sizeBytes: 10,
+      copies: 'all',
+      maxDiskPercent: 80,
+    }
+    const socket = join(config.dataDir, 'ops.sock')
+    await using node = createServer((_, response) =>
+      response.end(JSON.stringify([{ build, pinned, isPending: false, outdatedMs: -1 }])),
+    )
+    await once(node.listen(socket), 'listening')
+    const messages = [
+      patchMessages(new StepInput(''), [build]),
+      formatMessage('placement', { key: keyOf(build), nodes: ['peer'] }),
+      formatMessage('failed', 'apply'),
+    ]
+    await reportImport({
+      args: [],
+      options: { config: '', step: 'report', id: 'a', output: 'json' },
+      config: { ...config, ops: { ...config.ops, socket } },
+      context: { write() {}, note() {}, setExitCode() {} },
+      stdin: Readable.from([Buffer.from(`${messages.map((line) => `peer ${line}`).join('')}end\n`)]),
+    })
+    assert.equal((await tags()).includes(stagedTag(name, 'a')), pinned.length === 0)
+  })
