@@ -135,7 +135,10 @@ async function declare(target: string): Promise<void> {
   const all = join(target, '.declarations')
   const tsc = join(projectDir, 'node_modules', '.bin', 'tsc')
   const config = join(projectDir, 'scripts', 'tsconfig.build.json')
-  await promisify(execFile)(tsc, ['--project', config, '--outDir', all], { cwd: projectDir, timeout: 120_000 }).catch(
+  await promisify(execFile)(tsc, ['--project', config, '--outDir', all], {
+    cwd: projectDir,
+    timeout: 120_000,
+  }).catch(
     // The compiler prints its errors to standard output, which the error's message lacks.
     (error: Error & { stdout: string }) => {
       throw new Error(`${error.message}${error.stdout}`)

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { projectDir, readPackageFile } from '../support/project.ts'
 import { importsOf } from '../support/source-text.ts'
+import { dependencyReader, readSource } from '../support/test-run/dependencies.ts'
 import { areas, barrels, importCycles, layerViolations, purityViolations, type SourceFile } from './layers.ts'
 import { badNames, textViolations, tooLong } from './text-rules.ts'
 
@@ -42,6 +43,17 @@ describe('the architecture', () => {
 
   it('keeps I/O, clocks, randomness, timers, process and console out of pure directories', () => {
     assert.deepEqual(purityViolations(product), [])
+  })
+
+  it('builds without spec', () => {
+    const files = [...dependencyReader(readSource)(['scripts/build.ts']).keys()]
+    assert.ok(files.includes('scripts/bundle-plugins.ts'))
+    assert.deepEqual(
+      files.filter((path) => path.startsWith('spec/')),
+      [],
+    )
+    for (const path of ['Dockerfile', '.dockerignore', 'scripts/tsconfig.build.json'])
+      assert.doesNotMatch(read(path).text, /\bspec\b/, path)
   })
 
   it('has no barrels inside lib', () => {

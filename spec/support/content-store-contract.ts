@@ -36,7 +36,7 @@ function openDescriptors(): number {
 /** The test suite that every implementation of `ContentStore` must pass. */
 export function contentStoreContract(
   title: string,
-  options: { skip: string | undefined; open: () => Promise<StoreBackend> },
+  options: { skip?: string | undefined; open: () => Promise<StoreBackend> },
 ): void {
   describe(`${title}: the content store contract`, { skip: options.skip ?? false }, () => {
     let backend: StoreBackend

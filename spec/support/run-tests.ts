@@ -1,23 +1,26 @@
 /**
- * `npm test` runs lint, type checks, the unit and simulation specs, and one integration test per main feature.
- * `npm run test:all` runs every spec of the gate. Both exit with 1 if something failed or no test ran.
+ * `npm test` runs lint, type checks and the quick tier, which needs only Node.js and the clone.
+ * `npm run test:all` adds the gate tier, and installs its programs. Both exit with 1 if something failed or no test ran.
  */
 import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { builtBin } from './built.ts'
+import { findOrFetch } from './conda-programs.ts'
+import { containerdReleases } from './containerd-release.ts'
 import { runToEnd } from './processes.ts'
 import { projectDir } from './project.ts'
 import { gateVariable } from './scope.ts'
 import { builtVariable } from './starling-program.ts'
 import { forbidFetching } from './test-cache.ts'
 import { changedSince, specsOf, splitAffected } from './test-run/changed.ts'
+import { fillCompileCache } from './test-run/compile-cache.ts'
 import { readSource } from './test-run/dependencies.ts'
 import { groupsOf, hasRepetitions, nodeFlagsOf, type TestGroup } from './test-run/groups.ts'
 import { type RunnerOptions, readOptions } from './test-run/options.ts'
-import { installMissingPackages, packagesOf } from './test-run/packages.ts'
+import { checksForPrograms, installMissingPackages, packagesOf } from './test-run/packages.ts'
 import { type FileResult, type NameFilter, runFile } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
-import { findSpecs, folderOf, startsNodes, tierOf } from './test-run/spec-names.ts'
+import { findSpecs, folderOf, schedulingOf, startsNodes, tierOf } from './test-run/spec-names.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
 
 /** One `FileResult` per line, with the duration of each test. `--rest` continues the file of the quick run. */
@@ -36,7 +39,6 @@ async function runCheck(name: string, program: string, args: readonly string[]):
   const problem = outcome.code === 0 ? undefined : `${outcome.stdout}${outcome.stderr}`.trim()
   print(`${problem === undefined ? '✓' : '✗'} ${name} (${seconds(durationMs)})`)
   if (problem !== undefined) print(problem)
-  else if (outcome.stdout.startsWith('Skipped')) print(outcome.stdout.trim())
   return { name, durationMs, files: [], problem }
 }
 
@@ -64,8 +66,7 @@ async function runAndTell(file: string, group: TestGroup, filter: NameFilter): P
 }
 
 /** @returns one part per directory, with the total duration of its files */
-async function runGroup(group: TestGroup, filter: NameFilter): Promise<Part[]> {
-  const run = (file: string) => runAndTell(file, group, filter)
+async function runGroup(group: TestGroup, run: (file: string) => Promise<FileResult>): Promise<Part[]> {
   const files = await runConcurrently(group.files, group.concurrency, run)
   return [...Map.groupBy(files, ({ file }) => folderOf(file))]
     .map(([name, members]) => {
@@ -120,35 +121,62 @@ function printDeferred(files: readonly string[]): void {
   )
 }
 
+/** @param isGate whether the run skips repetitions, which are the only tests of a quick file that may need programs */
+function needsPrograms(file: string, isGate: boolean): boolean {
+  if (tierOf(file) === 'quick') return !isGate && hasRepetitions(file)
+  return schedulingOf(file) !== 'background' && (startsNodes(file) || checksForPrograms(file))
+}
+
+async function install(packages: readonly string[], { words, changed }: RunnerOptions): Promise<void> {
+  await installMissingPackages(packages, print)
+  // In a complete run, several files would download each of these concurrently.
+  if (words.length === 0 && changed === undefined)
+    await Promise.all([containerdReleases(), findOrFetch('helm')])
+}
+
+const afterQuickTier = [
+  'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 25 minutes.',
+  'Run it as root on Debian, where it installs its programs: npm test -- --rest',
+]
+
 async function main(): Promise<void> {
   const options = readOptions()
   const { specs, deferred } = select(options)
-  const hasChecks = options.words.length === 0 && !options.rest && !options.release && options.checks
-  const packages = [...packagesOf(specs), ...(hasChecks ? ['shellcheck'] : [])]
+  const isGate = options.words.length === 0 && !options.release
+  const waiting = new Set(specs.filter((file) => needsPrograms(file, isGate)))
+  const packages = packagesOf([...waiting])
   if (options.list) {
     print([...specs, `Debian packages: ${packages.join(' ') || 'none'}`].join('\n'))
     return printDeferred(deferred)
   }
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
-  if (options.words.length === 0 && !options.release) process.env[gateVariable] = '1'
-  if (!options.install) forbidFetching()
-  const [parts] = await Promise.all([
-    hasChecks ? runChecks() : ([] as Part[]),
-    options.install ? installMissingPackages(packages, print) : undefined,
+  if (isGate) process.env[gateVariable] = '1'
+  const mayInstall = options.install && waiting.size > 0
+  if (!mayInstall) forbidFetching()
+  // The installation mostly waits for the network and the disk, so files that need no program run meanwhile.
+  const installed = mayInstall ? install(packages, options) : undefined
+  const [parts, bin] = await Promise.all([
+    isGate && !options.rest && options.checks ? runChecks() : ([] as Part[]),
+    specs.some(startsNodes) ? builtBin() : undefined,
+    // Node.js keeps a separate cache for each set of flags.
+    isGate && fillCompileCache(specs.filter((file) => nodeFlagsOf(file).length === 0)),
   ])
-  if (hasChecks) parts.push(await runCheck('shell scripts', 'node', ['spec/support/test-run/shell-lint.ts']))
-  if (specs.some(startsNodes)) process.env[builtVariable] = await builtBin()
+  if (bin !== undefined) process.env[builtVariable] = bin
   mkdirSync(dirname(resultsFile), { recursive: true })
   if (!options.rest) writeFileSync(resultsFile, '')
   const running: Promise<Part[]>[] = []
-  for (const group of groupsOf(specs)) {
-    const result = runGroup(group, options)
+  for (const group of groupsOf(specs, waiting)) {
+    const result = runGroup(group, async (file) => {
+      if (waiting.has(file)) await installed
+      return runAndTell(file, group, options)
+    })
     running.push(result)
     if (!group.isBackground) await result
   }
   parts.push(...(await Promise.all(running)).flat())
   if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
-  const totals = printSummary(parts, print)
+  const isQuickTier = isGate && !options.all && !options.rest && options.changed === undefined
+  const totals = printSummary(parts, print, isQuickTier ? afterQuickTier : [])
   printDeferred(deferred)
   if (totals.failed > 0 || (totals.passed === 0 && options.changed === undefined)) process.exitCode = 1
 }

@@ -16,10 +16,10 @@ export interface RunnerOptions extends NameFilter {
 /** Parses the arguments of this process. Exits after `--help` or a mistake. */
 export function readOptions(): RunnerOptions {
   const command = new Command('npm test --')
-    .description('Run the linter, the type check and the quick tests')
+    .description('Run the linter, the type check and the quick tier, which installs nothing')
     .argument('[word...]', 'run only the spec files whose path contains a word, including slow ones')
-    .option('--all', 'include the slow tests')
-    .option('--rest', 'run only the slow tests')
+    .option('--all', 'run the quick and the gate tier')
+    .option('--rest', 'run only the gate tier')
     .option(
       '--release',
       'run only the checks before a release: its artifacts, other platforms, older versions and further repetitions',

@@ -5,7 +5,7 @@ import { installationFailed } from '../test-cache.ts'
 import { dependencyReader, readSource } from './dependencies.ts'
 import { withoutServices } from './services.ts'
 
-/** Debian packages that the integration tests use, each with a program or file that shows whether it is installed. */
+/** Debian packages that the gate and release tiers use, each with a program or file that shows whether it is installed. */
 export const packages: Readonly<Record<string, string>> = {
   containerd: 'containerd',
   runc: 'runc',
@@ -24,13 +24,25 @@ export const packages: Readonly<Record<string, string>> = {
   prometheus: 'promtool',
   mmdebstrap: 'mmdebstrap',
   chromium: 'chromium',
+  shellcheck: 'shellcheck',
+  bzip2: 'bzip2',
+  lz4: 'lz4',
+  'xz-utils': 'xz',
+  zstd: 'zstd',
 }
+
+const isHelper = (path: string) => path.startsWith('spec/') && !path.startsWith('spec/support/test-run/')
+const withHelpers = dependencyReader((path) => (isHelper(path) ? readSource(path) : undefined))
+
+/** Whether the spec or one of its helpers can check for a program, so that it must not start before the installation has ended. */
+export const checksForPrograms = (spec: string): boolean =>
+  withHelpers([spec]).has('spec/support/requirements.ts')
 
 /** The packages of these specs. A spec or helper needs a package if it checks for programs, and has that program's name as a string. */
 export function packagesOf(specs: readonly string[]): string[] {
-  const isHelper = (path: string) => path.startsWith('spec/') && !path.startsWith('spec/support/test-run/')
-  const sources = dependencyReader((path) => (isHelper(path) ? readSource(path) : undefined))(specs)
-  const texts = [...sources.values()].filter((text) => /\b(?:skipWithout|findProgram)\b/.test(text))
+  const texts = [...withHelpers(specs).values()].filter((text) =>
+    /\b(?:skipWithout|findProgram)\b/.test(text),
+  )
   return Object.keys(packages).filter((name) => texts.some((text) => text.includes(`'${packages[name]}'`)))
 }
 

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { onEarlyExit } from '../processes.ts'
 import { projectDir } from '../project.ts'
 import { deferral } from '../scope.ts'
+import { compileCacheEnv } from './compile-cache.ts'
 import type { FileUsage, TestResult } from './event-reporter.ts'
 
 export interface FileResult {
@@ -34,9 +35,6 @@ export interface RunOptions extends NameFilter {
   /** Further environment variables. */
   readonly env?: Readonly<Record<string, string>>
 }
-
-/** Hundreds of processes load the same modules. V8's compile cache saves a fifth of their CPU time. */
-const compileCache = join(projectDir, '.tmp', 'compiled')
 
 const maxOutputBytes = 64 * 1024
 let counter = 0
@@ -111,7 +109,7 @@ export async function runFile(
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
       // Kubernetes, containerd and their clients then spend less CPU time on garbage collection.
-      env: { NODE_COMPILE_CACHE: compileCache, GOGC: '400', ...userEnv(), ...env },
+      env: { ...compileCacheEnv, GOGC: '400', ...userEnv(), ...env },
     },
   )
   if (isBackground && child.pid !== undefined) lowerPriority(child.pid)

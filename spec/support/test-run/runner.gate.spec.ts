@@ -4,7 +4,7 @@ import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { it } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { runToEnd } from '../processes.ts'
+import { runOrFail, runToEnd } from '../processes.ts'
 import { tempFolder } from '../temp-folder.ts'
 import { packages, packagesOf } from './packages.ts'
 import { withoutServices } from './services.ts'
@@ -22,6 +22,19 @@ it('prints help, and reports a mistake without a stack trace', async () => {
     assert.equal(code, 1)
     assert.ok(stderr.includes(mistake.replace('--changed=', '')) && !/^\s+at /m.test(stderr), stderr)
   }
+})
+
+it('runs every spec in some tier, and installs nothing for the quick one', async () => {
+  const list = async (...flags: string[]) =>
+    (await runOrFail(process.execPath, [runner, '--list', ...flags])).stdout.trim().split('\n')
+  const [quick, rest, release] = await Promise.all([list(), list('--rest'), list('--release')])
+  assert.match(quick.at(-1) ?? '', /: none$/)
+  assert.match(rest.at(-1) ?? '', / shellcheck\b/)
+  assert.ok(new Set(quick).isDisjointFrom(new Set(rest)))
+  assert.deepEqual(
+    new Set([quick, rest, release].flatMap((lines) => lines.slice(0, -1))),
+    new Set(findSpecs()),
+  )
 })
 
 it('selects only the packages that the specs need', () => {

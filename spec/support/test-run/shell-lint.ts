@@ -1,4 +1,4 @@
-/** Runs ShellCheck on the repository's shell scripts. `npm run lint` and `npm test` run this file. */
+/** Runs ShellCheck on the repository's shell scripts. `npm run lint` runs this file. */
 import { spawnSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'

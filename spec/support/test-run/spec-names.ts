@@ -4,7 +4,7 @@ import { basename } from 'node:path/posix'
 import { projectDir } from '../project.ts'
 
 /** `npm test` runs the quick tier, `.ci/run` also the gate tier, and `npm test -- --release` the release tier. */
-export const tiers = ['quick', 'gate', 'release'] as const
+const tiers = ['quick', 'gate', 'release'] as const
 export type Tier = (typeof tiers)[number]
 
 /**
@@ -12,7 +12,7 @@ export type Tier = (typeof tiers)[number]
  * - `background`: it uses only virtual time, so it can wait for CPU time that other files leave unused.
  * - `long`: it starts first, so that it is not left running alone at the end.
  */
-export const schedulings = ['alone', 'background', 'long'] as const
+const schedulings = ['alone', 'background', 'long'] as const
 export type Scheduling = (typeof schedulings)[number]
 
 /** Every spec file of the repository. */

@@ -74,8 +74,12 @@ function costliestFiles(parts: readonly Part[], count = 15): string {
   return formatTable(['costliest files', 'tests', 'time (s)', 'CPU time (s)'], rows)
 }
 
-/** Prints the costliest files, the time of each part, the skipped tests by name, and at the very end, alone on its line, the totals. */
-export function printSummary(parts: readonly Part[], print: (text: string) => void): Totals {
+/** Prints the costliest files, the time of each part, the skipped tests by name, the `notes`, and at the very end, alone on its line, the totals. */
+export function printSummary(
+  parts: readonly Part[],
+  print: (text: string) => void,
+  notes: readonly string[] = [],
+): Totals {
   if (parts.some(({ files }) => files.length > 0)) print(`\n${costliestFiles(parts)}`)
   const rows = parts.map((part) => {
     const { passed, failed, skipped } = totalsOf(part)
@@ -106,6 +110,7 @@ export function printSummary(parts: readonly Part[], print: (text: string) => vo
     }),
     { passed: 0, failed: 0, skipped: 0 },
   )
+  for (const note of notes) print(note)
   print(`${totals.passed} passed, ${totals.failed} failed, ${totals.skipped} skipped`)
   return totals
 }

@@ -8,7 +8,6 @@ import { contentStoreContract } from '../../../support/content-store-contract.ts
 import { quietPorts } from '../../../support/store-testing.ts'
 
 contentStoreContract('oci-layout', {
-  skip: undefined,
   open: async () => {
     const folder = await mkdtemp(join(tmpdir(), 'starling-layout-'))
     const path = join(folder, 'layout')

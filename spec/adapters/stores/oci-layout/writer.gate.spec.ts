@@ -9,6 +9,7 @@ import { readIndex } from '../../../../lib/adapters/stores/oci-layout/layout.ts'
 import { LayoutWriter } from '../../../../lib/adapters/stores/oci-layout/writer.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { buildImage, type PlatformImage } from '../../../support/oci-image.ts'
+import { skipWithout } from '../../../support/requirements.ts'
 import { expectedBytes, readAll } from '../../../support/store-testing.ts'
 
 describe('LayoutWriter', () => {
@@ -126,14 +127,14 @@ describe('LayoutWriter', () => {
     await assert.rejects(() => LayoutWriter.open(join(path, 'file', 'layout')), { code: 'STORE_UNAVAILABLE' })
   })
 
-  it('skopeo can read a written layout', { skip: skopeoMissing() }, async () => {
+  it('skopeo can read a written layout', { skip: skipWithout('skopeo') }, async () => {
     for (const [digest, blob] of image.blobs) await writer.addBlob(blob.bytes(), digest)
     await writer.putImage('registry.test/a:1', image.root)
     const raw = execFileSync('skopeo', ['inspect', '--raw', `oci:${path}:1`])
     assert.deepEqual(raw, await expectedBytes(image, image.root.digest))
   })
 
-  it('a full disk causes DISK_FULL and leaves no partial file', { skip: tmpfsMissing() }, async () => {
+  it('a full disk causes DISK_FULL and leaves no partial file', { skip: skipWithout('root') }, async () => {
     const mount = await mkdtemp(join(tmpdir(), 'starling-full-'))
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=256k', 'tmpfs', mount])
     try {
@@ -157,18 +158,3 @@ describe('LayoutWriter', () => {
     }
   })
 })
-
-function skopeoMissing(): string | false {
-  try {
-    execFileSync('skopeo', ['--version'], { stdio: 'ignore' })
-    return false
-  } catch {
-    return 'skopeo is not installed'
-  }
-}
-
-function tmpfsMissing(): string | false {
-  return process.platform === 'linux' && process.getuid?.() === 0
-    ? false
-    : 'mounting a tmpfs needs root on Linux'
-}

@@ -1,0 +1,20 @@
+import { join } from 'node:path'
+import { runToEnd } from '../processes.ts'
+import { projectDir } from '../project.ts'
+
+/** Hundreds of processes load the same modules. Node.js's compile cache saves a fifth of their CPU time. */
+export const compileCacheEnv = { NODE_COMPILE_CACHE: join(projectDir, '.tmp', 'compiled') }
+
+/**
+ * Strips the types of these files and their imports in one process, without running them. Otherwise each spec would spend
+ * 0.1 CPU seconds on loading the type stripper. A file that cannot be loaded reports its error when it runs.
+ */
+export async function fillCompileCache(files: readonly string[]): Promise<void> {
+  // Node.js compiles all imports before it evaluates the first one.
+  const modules = ['data:text/javascript,process.exit()', ...files.map((file) => `./${file}`)]
+  await runToEnd(process.execPath, ['--input-type=module'], {
+    cwd: projectDir,
+    env: { ...compileCacheEnv, ...process.env },
+    input: modules.map((module) => `import ${JSON.stringify(module)}`).join('\n'),
+  })
+}
