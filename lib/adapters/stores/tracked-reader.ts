@@ -1,3 +1,5 @@
+import type { BigIntStats } from 'node:fs'
+import type { FileHandle } from 'node:fs/promises'
 import type { BlobHandle, BlobReader, GrowingBlob } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -51,4 +53,40 @@ export function closedError(): StarlingError {
 export function unreadable(digest: Digest, error: unknown): StarlingError {
   const reason = systemErrorCode(error) ?? String(error)
   return new StarlingError('STORE_UNAVAILABLE', `blob ${digest} cannot be read: ${reason}`, { cause: error })
+}
+
+/**
+ * Takes over an open file. Undefined if it is not a regular one.
+ * @param describe adds the facts that a store can derive from the file's times
+ */
+export async function fileBlob(
+  file: FileHandle,
+  digest: Digest,
+  describe?: (stats: BigIntStats) => Partial<BlobHandle>,
+): Promise<BlobHandle | undefined> {
+  try {
+    const stats = await file.stat({ bigint: true })
+    if (!stats.isFile()) {
+      await file.close()
+      return undefined
+    }
+    return {
+      sizeBytes: Number(stats.size),
+      stamp: String(stats.mtimeNs),
+      ...describe?.(stats),
+      read: async (target, offset) => {
+        if (target.length === 0) return 0
+        try {
+          const { bytesRead } = await file.read(target, 0, target.length, offset)
+          return bytesRead
+        } catch (error) {
+          throw unreadable(digest, error)
+        }
+      },
+      close: () => file.close(),
+    }
+  } catch (error) {
+    await file.close()
+    throw unreadable(digest, error)
+  }
 }

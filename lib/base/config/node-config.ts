@@ -1,4 +1,5 @@
 import type { NodeConfig } from '../core/config.ts'
+import { diskLimits } from '../core/disk-space.ts'
 import { endpoints, milliseconds } from './config-values.ts'
 import type { EffectiveDocument } from './effective-document.ts'
 import type { NodeRole } from './join-config.ts'
@@ -30,7 +31,7 @@ export function toNodeConfig(
       stallTimeoutMs: milliseconds(registry.stallTimeout),
       maxConnections: registry.maxConnections,
     },
-    transfer: normaliseTransfer(document.transfer),
+    transfer: normaliseTransfer(document.transfer, diskLimits(document.keepUsed.evictionPercent)),
     p2p: { listen: endpoints(p2p.listen), advertise: endpoints(p2p.advertise), udp: p2p.udp },
     bootstrap: endpoints(document.bootstrap),
     store: store.type === 'oci-layout' ? store : { ...store, contentPath: store.contentPath },

@@ -1,4 +1,5 @@
 import type { FlowConfig, TransferConfig } from '../core/config.ts'
+import { diskLimits } from '../core/disk-space.ts'
 import { parseSizeBytes } from '../core/units.ts'
 import { milliseconds } from './config-values.ts'
 import { type Filled, fillDefaults } from './fill-defaults.ts'
@@ -24,7 +25,7 @@ export interface TransferDocument {
   readonly readAhead?: string
   readonly metered?: boolean
   readonly lazyPulls?: boolean
-  readonly lazyMaxDiskPercent?: number
+  readonly lazyMaxDiskPercent?: number | undefined
   readonly upload?: FlowDocument
   readonly download?: FlowDocument
 }
@@ -78,18 +79,20 @@ export const transferSection = section('Transfers between nodes', {
     'Let a lazy snapshotter mount layers from peers; running containers then depend on this node',
     false,
   ),
-  lazyMaxDiskPercent: integer(
-    'Disk usage up to which lazily mounted layers are copied into the store',
-    80,
-    0,
-    100,
-  ),
+  lazyMaxDiskPercent: {
+    type: 'integer',
+    description:
+      'Disk usage up to which lazily mounted layers are copied into the store; by default 5 below keepUsed.evictionPercent',
+    examples: [80],
+    minimum: 0,
+    maximum: 100,
+  },
   upload: flow('Upload limits; excess requests retry or use another holder', 96, 80),
   download: flow('Download limits', 256, 64),
 })
 
 /** Applies the defaults and converts to internal units. */
-export function normaliseTransfer(given: TransferDocument = {}): TransferConfig {
+export function normaliseTransfer(given: TransferDocument = {}, limits = diskLimits()): TransferConfig {
   const document = fillDefaults(transferSection, given) as Filled<TransferDocument>
   return {
     mode: document.mode,
@@ -101,7 +104,8 @@ export function normaliseTransfer(given: TransferDocument = {}): TransferConfig 
     readAheadBytes: parseSizeBytes(document.readAhead) ?? 0,
     metered: document.metered,
     lazyPulls: document.lazyPulls,
-    lazyMaxDiskPercent: document.lazyMaxDiskPercent,
+    lazyMaxDiskPercent: document.lazyMaxDiskPercent ?? limits.admit,
+    evictionPercent: limits.eviction,
     upload: normaliseFlow(document.upload),
     download: normaliseFlow(document.download),
   }

@@ -71,6 +71,8 @@ export interface TransferConfig {
   readonly lazyPulls?: boolean
   /** A mounted layer is copied into the store only if disk usage then stays within this percentage. */
   readonly lazyMaxDiskPercent?: number
+  /** The value of `keepUsed.evictionPercent`, which applies even while keeping is off. */
+  readonly evictionPercent?: number
   readonly upload: FlowConfig
   readonly download: FlowConfig
 }

@@ -79,3 +79,10 @@ export function mergeSourceLabel(key: string, before: string | undefined, added:
   }
   return label
 }
+
+export const expiryLabel = 'containerd.io/gc.expire'
+
+/** Lets containerd delete a lease by itself, and from 2.0 a name. The default of one day cleans up after an interrupted operation. */
+export function expiring(fromMs: number, afterMs = 86_400_000): Labels {
+  return { [expiryLabel]: new Date(fromMs + afterMs).toISOString() }
+}

@@ -155,3 +155,8 @@ export class OfferFilter {
     return this.#excluded.some((pattern) => pattern.test(reference))
   }
 }
+
+export function isInRepository(name: string, { registry, repository }: Reference): boolean {
+  const reference = parseStoredName(name)
+  return reference?.registry === registry && reference.repository === repository
+}

@@ -1,12 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, mkdir, open, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-
-/**
- * The share of the disk that must stay free. By default the kubelet evicts pods below 15%, and its image garbage collection
- * frees only 20%, so a busy node stays between the two.
- */
-const freeShare = 0.16
+import { diskLimits, spareBytes } from '../core/disk-space.ts'
 
 /**
  * Creates a file that disappears when it is closed, even if the process is killed. Undefined unless the disk can spare
@@ -16,11 +11,13 @@ const freeShare = 0.16
 export async function createUnlinkedFile(
   directory: string,
   neededBytes: number,
+  limits = diskLimits(),
 ): Promise<FileHandle | undefined> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
   // Blocks are counted in `frsize`, which older versions of Node.js do not report.
   const { bavail, blocks, bsize, frsize = bsize } = await statfs(directory)
-  if ((bavail - blocks * freeShare) * frsize < neededBytes) return undefined
+  const disk = { freeBytes: bavail * frsize, sizeBytes: blocks * frsize }
+  if (spareBytes(disk, limits.spool) < neededBytes) return undefined
   const path = join(directory, `copy.${randomUUID()}`)
   const file = await open(path, 'wx+', 0o600)
   try {

@@ -1,11 +1,10 @@
 // Kept copies and prefetches read from peers in the background. They are no pulls, and pause for them.
 
-import { addAbortListener } from 'node:events'
-import { mirrorAccess } from '../../base/config/hosts/configure.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import type { DownloadPace } from './download.ts'
-import { MirrorClient } from './mirror-client.ts'
+import { mirrorAddress } from './mirror-address.ts'
+import { localMirror } from './mirror-client.ts'
 import { type PeerContent, peerContent } from './peer-content.ts'
 
 /** Marks their requests to the local mirror. */
@@ -15,18 +14,14 @@ const pieceBytes = 4 * 2 ** 20
 
 export type BackgroundReader = Pick<PeerContent, 'read'> & Disposable
 
-/** @throws StarlingError TRUST_FILE_INVALID, TRUST_FILE_UNSAFE */
 export async function openBackgroundReader(
   config: NodeConfig,
   image: Omit<BlobName, 'digest'>,
   pace: DownloadPace,
   signal: AbortSignal,
 ): Promise<BackgroundReader> {
-  const mirror = await MirrorClient.open(mirrorAccess(config))
-  const undo = new DisposableStack()
-  undo.defer(() => mirror.close())
-  undo.use(addAbortListener(signal, () => mirror.close()))
+  const mirror = localMirror(() => mirrorAddress(config), signal)
   const pieces = { ...pace, sizeBytes: pieceBytes }
-  const { read } = peerContent(mirror, image, { nextId: () => backgroundRequestId, pieces, signal })
-  return { read, [Symbol.dispose]: () => undo.dispose() }
+  const { read } = peerContent(mirror, image, { nextId: () => backgroundRequestId, pieces })
+  return { read, [Symbol.dispose]: mirror[Symbol.dispose] }
 }

@@ -1,13 +1,13 @@
 import { stat, statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { isNotCreatedYet } from '../../adapters/stores/containerd/content-folder.ts'
+import { isNotCreatedYet } from '../../adapters/stores/content-folder.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { BlobSource } from '../../base/core/content-store.ts'
+import type { DiskUsage } from '../../base/core/disk-space.ts'
 import type { Service } from '../../base/core/ports.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
 import { formatSize } from '../../base/core/units.ts'
 import { Poll } from '../../base/system/poll.ts'
-import type { DiskUsage } from './plan/disk-space.ts'
 
 const intervalMs = 15_000
 /** This much free space causes no warning, however large the disk is. */

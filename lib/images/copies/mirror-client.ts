@@ -1,3 +1,4 @@
+import { addAbortListener } from 'node:events'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent } from 'node:https'
 import type { Readable } from 'node:stream'
@@ -7,7 +8,7 @@ import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
 import { readTrustText } from '../../cluster/trust/text.ts'
 
-/** The local mirror's URL and the paths of the PEM files that containerd uses to connect. */
+/** The local mirror's URL and the paths of a client's PEM files. */
 export interface MirrorAddress {
   /** `https://127.0.0.1:6443` */
   readonly url: string
@@ -29,6 +30,8 @@ export interface MirrorRequest {
    * falling back to the registry.
    */
   readonly lazyToByte?: number
+  /** The size of the requested blob, if it is known. */
+  readonly sizeBytes?: number | undefined
   /** The platform to resolve a tag for. Defaults to the host platform. */
   readonly platform?: Platform
 }
@@ -91,6 +94,25 @@ export class MirrorClient {
 
   close(): void {
     this.#agent.destroy()
+  }
+}
+
+/** Opens a client with the first request, and closes it on disposal or with `signal`. */
+export function localMirror(address: () => MirrorAddress, signal?: AbortSignal) {
+  let client: Promise<MirrorClient> | undefined
+  const close = () => void client?.then((opened) => opened.close()).catch(() => {})
+  const listener = signal && addAbortListener(signal, close)
+  return {
+    async ask(request: MirrorRequest): Promise<MirrorAnswer> {
+      client ??= MirrorClient.open(address())
+      const opened = await client
+      signal?.throwIfAborted()
+      return opened.ask(request)
+    },
+    [Symbol.dispose]() {
+      listener?.[Symbol.dispose]()
+      close()
+    },
   }
 }
 

@@ -23,21 +23,13 @@ export async function withWriter<T>(
   work: (writer: ImageWriter) => Promise<T>,
 ): Promise<T> {
   const writer = await openWriter(store)
-  try {
-    return await work(writer)
-  } finally {
-    await writer.close()
-  }
+  return work(writer).finally(() => writer.close())
 }
 
-export async function inTransaction(
+export async function inTransaction<T>(
   writer: ImageWriter,
-  work: (transaction: ImportTransaction) => Promise<void>,
-): Promise<void> {
+  work: (transaction: ImportTransaction) => Promise<T>,
+): Promise<T> {
   const transaction = await writer.begin()
-  try {
-    await work(transaction)
-  } finally {
-    await transaction.close()
-  }
+  return work(transaction).finally(() => transaction.close())
 }

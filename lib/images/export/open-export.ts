@@ -5,19 +5,19 @@ import { readStartupImages } from '../../adapters/kubernetes/startup-images.ts'
 import { ContainerdClient } from '../../adapters/stores/containerd/client.ts'
 import type { PodName } from '../../adapters/stores/containerd/pod-pins.ts'
 import type { ArchiveImage } from '../../base/archive/write-archive.ts'
-import { mirrorAccess } from '../../base/config/hosts/configure.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError, StarlingErrors } from '../../base/core/errors.ts'
 import { formatPlatform, type Platform } from '../../base/core/platform.ts'
-import { parseReference, parseStoredName, type Reference } from '../../base/core/reference.ts'
+import { isInRepository, parseReference, type Reference } from '../../base/core/reference.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import { MirrorClient, type MirrorRequest } from '../copies/mirror-client.ts'
+import { mirrorAddress } from '../copies/mirror-address.ts'
+import { localMirror } from '../copies/mirror-client.ts'
+import { peerContent, waitingForHolders } from '../copies/peer-content.ts'
 import { openStoreReader, storeContent } from '../copies/store-content.ts'
 import { withWriter } from '../copies/writer.ts'
 import { archiveNames } from './archive-names.ts'
-import { mirrorContent } from './mirror-content.ts'
-import { planImage } from './plan-image.ts'
+import { cannotExport, planImage } from './plan-image.ts'
 
 const concurrentImages = 4
 
@@ -50,28 +50,18 @@ export async function openExport(
   await using undo = new AsyncDisposableStack()
   const store = storeContent(undo.adopt(openStoreReader(config.store), (reader) => reader.close()))
   // The node's own images need neither a running node nor its certificates.
-  let client: Promise<MirrorClient> | undefined
-  undo.defer(() =>
-    client?.then(
-      (opened) => opened.close(),
-      () => {},
-    ),
-  )
-  async function ask(request: MirrorRequest) {
-    client ??= MirrorClient.open(mirrorAccess(config))
-    return (await client).ask(request)
-  }
+  const mirror = waitingForHolders(undo.use(localMirror(() => mirrorAddress(config))))
 
   async function plan(name: string): Promise<ArchiveImage> {
     const reference = parseReference(name)
-    const cluster = mirrorContent({ ask }, reference)
+    const cluster = peerContent(mirror, reference)
     const own = records.find((record) => record.name === name)?.target
     // This build is known to start Starling, whichever one the peers have under its tag.
     const isProven = startup.includes(name) && formatPlatform(platform) === formatPlatform(hostPlatform())
+    const resolve = async () =>
+      reference.digest ?? (await cluster.resolve(reference, platform, cannotExport)).digest
     const digest =
-      own !== undefined && isProven
-        ? own
-        : await cluster.resolve(platform).catch((error) => own ?? Promise.reject(error))
+      own !== undefined && isProven ? own : await resolve().catch((error) => own ?? Promise.reject(error))
     // A manifest can list any digest, so a peer's image must not bypass the mirror's rules for this node's private layers.
     const isHeld = records.some(
       (record) => record.target === digest && isInRepository(record.name, reference),
@@ -104,19 +94,14 @@ export async function openExport(
   return { images, missing, [Symbol.asyncDispose]: () => resources.disposeAsync() }
 }
 
-function isInRepository(name: string, { registry, repository }: Reference): boolean {
-  const stored = parseStoredName(name)
-  return stored?.registry === registry && stored.repository === repository
-}
-
 async function startupNames(store: NodeConfig['store'], pod: PodName): Promise<readonly string[]> {
   if (store.type !== 'containerd') {
     throw new StarlingError('USAGE', `a store of type ${store.type} does not know the images of a pod`, {
       hint: 'specify the images to export',
     })
   }
-  const client = new ContainerdClient(store.socket)
-  const { names, unknown } = await readStartupImages(client, pod).finally(() => client.close())
+  using client = new ContainerdClient(store.socket)
+  const { names, unknown } = await readStartupImages(client, pod)
   if (unknown.length === 0) return names
   throw new StarlingError(
     'NOT_FOUND',

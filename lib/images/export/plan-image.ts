@@ -1,12 +1,11 @@
-import { parseDescriptor, parseEntries, parseJson } from '../../base/archive/documents.ts'
+import { parseJson } from '../../base/archive/documents.ts'
 import { foreignLayer } from '../../base/archive/image-content.ts'
+import { readPlatformParts } from '../../base/archive/image-parts.ts'
 import type { ArchiveImage } from '../../base/archive/write-archive.ts'
 import { readAtMost } from '../../base/core/bounded.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import { isIndexMediaType, treeBounds } from '../../base/core/image-tree.ts'
-import type { ImageTarget } from '../../base/core/image-writer.ts'
-import { parseManifest } from '../../base/core/manifest.ts'
+import { isIndexMediaType } from '../../base/core/image-tree.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
 import { bestFor, formatPlatform, type Platform, readPlatform } from '../../base/core/platform.ts'
 import type { PeerContent } from '../copies/peer-content.ts'
@@ -43,46 +42,20 @@ export async function planImage(
   }
   const readSmall = async (digest: Digest) =>
     (await readAtMost(readerOf(digest)(), maxManifestSizeBytes)) ?? new Uint8Array()
-  const invalid = (digest: Digest) => cannotExport(name, `${digest} is not a valid manifest`)
 
-  const manifests: ImageTarget[] = []
-  let next: { digest: Digest; platform?: Platform | undefined } = { digest: rootDigest }
-  while (manifests.length <= treeBounds.maxDepth) {
-    const { digest } = next
-    await locate('manifests', digest)
-    const bytes = await readSmall(digest)
-    const mediaType = parseManifest(bytes)?.mediaType
-    if (mediaType === undefined) throw invalid(digest)
-    const manifest = { mediaType, digest, sizeBytes: bytes.length }
-    manifests.push(manifest)
-    const document = parseJson(bytes) as Record<string, unknown>
-    if (Array.isArray(document.manifests)) {
-      const entry = bestFor(parseEntries(document.manifests), platform)
-      if (entry === undefined) throw cannotExport(name, `it has no image for ${wanted}`)
-      next = entry
-      continue
-    }
-
-    const parts = [document.config, document.layers].flat().map(parseDescriptor)
-    const [config, ...layers] = parts.filter((part) => part !== undefined)
-    if (config === undefined || parts.includes(undefined)) throw invalid(digest)
-    for (const part of [config, ...layers]) await locate('blobs', part.digest, part.sizeBytes)
-    const actual = next.platform ?? readPlatform(parseJson(await readSmall(config.digest)))
-    if (actual !== undefined && bestFor([{ platform: actual }], platform) === undefined)
-      throw cannotExport(name, `it is for ${formatPlatform(actual)}, not for ${wanted}`)
-    const stored = layers.filter((layer) => readers.has(layer.digest) || !foreignLayer.test(layer.mediaType))
-    const blobs = [...manifests, config, ...stored]
-    for (const blob of blobs) readerOf(blob.digest)
-    return {
-      name,
-      root: manifests[0] ?? manifest,
-      config,
-      layers,
-      blobs,
-      read: (blob) => readerOf(blob.digest)(),
-    }
-  }
-  throw cannotExport(name, `its indexes are nested more than ${treeBounds.maxDepth} levels deep`)
+  const read = (digest: Digest) => locate('manifests', digest).then(() => readSmall(digest))
+  const { manifests, blobs: parts, problem } = await readPlatformParts({ digest: rootDigest }, platform, read)
+  const [[root], [config, ...layers]] = [manifests, parts]
+  if (root === undefined || config === undefined)
+    throw cannotExport(name, `it has no image for ${wanted}: ${problem}`)
+  for (const part of parts) await locate('blobs', part.digest, part.sizeBytes)
+  const actual = manifests.at(-1)?.platform ?? readPlatform(parseJson(await readSmall(config.digest)))
+  if (actual !== undefined && bestFor([{ platform: actual }], platform) === undefined)
+    throw cannotExport(name, `it is for ${formatPlatform(actual)}, not for ${wanted}`)
+  const stored = layers.filter((layer) => readers.has(layer.digest) || !foreignLayer.test(layer.mediaType))
+  const blobs = [...manifests, config, ...stored]
+  for (const blob of blobs) readerOf(blob.digest)
+  return { name, root, config, layers, blobs, read: (blob) => readerOf(blob.digest)() }
 }
 
 /** Replaces a planned image's indexes with its platform's manifest, for a loader that needs every platform of an index. */

@@ -2,15 +2,15 @@ import { addAbortListener } from 'node:events'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
-import { mirrorAccess } from '../../base/config/hosts/configure.ts'
-import type { MirrorAccess } from '../../base/config/hosts/registry-hosts.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { ImportView } from '../../base/core/ops-view.ts'
 import { parsePlatform } from '../../base/core/platform.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { every } from '../../base/system/ticker.ts'
-import { importDir, lockImports } from '../copies/lock.ts'
+import { importDir, withImportLock } from '../copies/lock.ts'
+import { mirrorAddress } from '../copies/mirror-address.ts'
+import type { MirrorAddress } from '../copies/mirror-client.ts'
 import { openWriter } from '../copies/writer.ts'
 import { nameStored } from './import-file.ts'
 import type { FileOutcome } from './import-known.ts'
@@ -132,16 +132,11 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   }
 
   async function reconcile(due: readonly FolderFile[], gone: readonly string[]): Promise<void> {
-    const lock = await lockImports(config.dataDir, {
-      signal: stopping.signal,
-      onWait: () => log.info({}, 'waiting for another process to finish its import'),
-    })
-    try {
+    const onWait = () => log.info({}, 'waiting for another process to finish its import')
+    await withImportLock(config.dataDir, { signal: stopping.signal, onWait }, async () => {
       for (const [index, file] of due.entries()) await importOne(file, due.length - index - 1)
       if (gone.length > 0) await releaseFiles(gone)
-    } finally {
-      await lock.release()
-    }
+    })
   }
 
   async function importOne(file: FolderFile, filesLeft: number): Promise<void> {
@@ -328,9 +323,9 @@ function isUnchanged({ sizeBytes, mtimeMs }: FolderFile, before: FileRecord | un
 }
 
 /** Returns undefined if the configuration provides no usable local mirror. */
-function mirrorOf(config: NodeConfig): MirrorAccess | undefined {
+function mirrorOf(config: NodeConfig): MirrorAddress | undefined {
   try {
-    return mirrorAccess(config)
+    return mirrorAddress(config)
   } catch {
     return undefined
   }

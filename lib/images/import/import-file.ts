@@ -4,7 +4,7 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import { openWriter } from '../copies/writer.ts'
+import { inTransaction, withWriter } from '../copies/writer.ts'
 
 export interface ImportFileJob {
   readonly path: string
@@ -24,10 +24,8 @@ export async function nameStored(
   { path, store, platform, others }: ImportFileJob,
 ): Promise<boolean> {
   if (images.length === 0) return true
-  const writer = await openWriter(store)
-  try {
-    const transaction = await writer.begin()
-    try {
+  return withWriter(store, (writer) =>
+    inTransaction(writer, async (transaction) => {
       const targets = await Promise.all(images.map(({ digest }) => targetOf(digest, transaction)))
       const roots = images.flatMap(({ name }, index) => {
         const target = targets[index]
@@ -38,15 +36,11 @@ export async function nameStored(
       const plan = await planImages(roots, transaction, options)
       await transaction.publish(plan.blobs, plan.images)
       return true
-    } catch (error) {
-      if (error instanceof StarlingError && error.code === 'ARCHIVE_INVALID') return false
-      throw error
-    } finally {
-      await transaction.close()
-    }
-  } finally {
-    await writer.close()
-  }
+    }),
+  ).catch((error) => {
+    if (error instanceof StarlingError && error.code === 'ARCHIVE_INVALID') return false
+    throw error
+  })
 }
 
 /** Imports one archive into the store. The caller must hold the import lock. */
@@ -56,10 +50,7 @@ export async function importFile(
 ): Promise<ImportedArchive> {
   // A node imports in a worker, so its main thread never needs the decompressors.
   const { importArchive } = await import('../../base/archive/import-archive.ts')
-  const writer = await openWriter(job.store)
-  try {
-    return await importArchive({ ...job, writer, hostPlatform: hostPlatform(), onProgress })
-  } finally {
-    await writer.close()
-  }
+  return withWriter(job.store, (writer) =>
+    importArchive({ ...job, writer, hostPlatform: hostPlatform(), onProgress }),
+  )
 }

@@ -1,17 +1,17 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { mirrorAccess } from '../../base/config/hosts/configure.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { imageLabels } from '../../base/core/image-labels.ts'
-import { parseManifest } from '../../base/core/manifest.ts'
 import { formatReference } from '../../base/core/reference.ts'
 import type { ImagePuller } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { importDir, withImportLock } from '../copies/lock.ts'
-import { openWriter } from '../copies/writer.ts'
+import { mirrorAddress } from '../copies/mirror-address.ts'
+import { withWriter } from '../copies/writer.ts'
 import { runJob } from './run-job.ts'
+import { nameImage } from './stored-names.ts'
 
 /**
  * A puller for stores without CRI. It imports a one-line reference list, so it can fetch only from peers. It pins
@@ -19,7 +19,7 @@ import { runJob } from './run-job.ts'
  */
 export function createListPuller(config: NodeConfig): ImagePuller {
   const { store, dataDir } = config
-  const mirror = mirrorAccess(config)
+  const mirror = mirrorAddress(config)
   // The labels of an import would pin the image and claim that it came from an archive.
   const labels = { [imageLabels.managed]: 'managed' }
 
@@ -53,21 +53,8 @@ export function createListPuller(config: NodeConfig): ImagePuller {
 
     async keep(reference, digest) {
       if (reference.tag === undefined) return
-      await withLock(async () => {
-        const writer = await openWriter(store)
-        try {
-          const name = formatReference({ ...reference, digest: undefined })
-          const transaction = await writer.begin()
-          const bytes = await transaction.readSmall(digest)
-          const mediaType = bytes && parseManifest(bytes)?.mediaType
-          if (bytes === undefined || mediaType === undefined) return
-          const target = { mediaType, digest, sizeBytes: bytes.length }
-          await transaction.publish(new Map(), [{ name, target, labels }])
-          await transaction.close()
-        } finally {
-          await writer.close()
-        }
-      })
+      const name = formatReference({ ...reference, digest: undefined })
+      await withLock(() => withWriter(store, (writer) => nameImage(writer, name, digest, labels)))
     },
 
     syncPins: async () => undefined,

@@ -6,7 +6,7 @@ import { isDigest } from '../../base/core/digest.ts'
 import { imageLabels, isPinnedByOthers } from '../../base/core/image-labels.ts'
 import type { Labels } from '../../base/core/image-writer.ts'
 import { parseImportRecord, stagedTagPrefix } from '../../base/core/import-record.ts'
-import { parseReference, parseStoredName, type Reference } from '../../base/core/reference.ts'
+import { isInRepository, parseReference, parseStoredName } from '../../base/core/reference.ts'
 
 export interface StoredName {
   readonly name: string
@@ -46,11 +46,6 @@ export const stagedTag = (name: string, id: string) => `${stagedTagPrefix}${id}-
 export const digestsOf = ({ target, entries }: StoredName): string[] => [target, ...entries]
 export const recordOf = ({ labels }: Pick<StoredName, 'labels'>) =>
   parseImportRecord(labels[imageLabels.importRecord])
-
-export function isInRepository(name: string, { registry, repository }: Reference): boolean {
-  const reference = parseStoredName(name)
-  return reference?.registry === registry && reference.repository === repository
-}
 
 const isTimedPin = ({ name, labels }: StoredName) =>
   imageLabels.pinnedUntil in labels && parseStoredName(name) === undefined

@@ -3,10 +3,10 @@
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageWriter } from '../../base/core/image-writer.ts'
 import { keptCopyOf, keptLabels, keptName, keptNamespace, tagNameOf } from '../../base/core/kept-image.ts'
-import { parseReference } from '../../base/core/reference.ts'
+import { isInRepository, parseReference } from '../../base/core/reference.ts'
 import { openKeptStore, ownerOf } from '../copies/kept-store.ts'
 import { withWriter } from '../copies/writer.ts'
-import { isInRepository, planRemoval, type RemovalOptions, type StoredName } from './name-plan.ts'
+import { planRemoval, type RemovalOptions, type StoredName } from './name-plan.ts'
 
 const keptStoreOf = ({ store }: NodeConfig): NodeConfig['store'] =>
   store.type === 'containerd' ? { ...store, namespaces: [keptNamespace] } : store

@@ -1,15 +1,14 @@
-import { targetOf } from '../../base/archive/plan-images.ts'
 import { flag, list, object, record, type TypeOf, text } from '../../base/core/api/shape.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { imageLabels, isFromArchive, isPinnedByOthers } from '../../base/core/image-labels.ts'
 import type { ImageWriter } from '../../base/core/image-writer.ts'
 import { importEndedLabel } from '../../base/core/import-record.ts'
-import { parseReference } from '../../base/core/reference.ts'
-import { inTransaction, withWriter } from '../copies/writer.ts'
-import { isInRepository, planRemoval, type RemovalOptions, selectedBy } from './name-plan.ts'
+import { isInRepository, parseReference } from '../../base/core/reference.ts'
+import { withWriter } from '../copies/writer.ts'
+import { planRemoval, type RemovalOptions, selectedBy } from './name-plan.ts'
 import { findKept, findKeptBuilds, removeKept } from './remove-kept.ts'
-import { applyChanges, relatedNames, restoringFiles } from './stored-names.ts'
+import { applyChanges, nameImage, relatedNames, restoringFiles } from './stored-names.ts'
 
 export const holdingSchema = object({
   image: text,
@@ -83,11 +82,7 @@ export async function removeNames(
   options: RemovalOptions,
 ): Promise<readonly string[]> {
   const changes = planRemoval(image, await relatedNames(writer, [image], options.digests), options)
-  const target = changes.restore && (await targetOf(changes.restore as Digest, writer))
-  if (target)
-    await inTransaction(writer, (transaction) =>
-      transaction.publish(new Map(), [{ name: image, target, labels: {} }]),
-    )
+  if (changes.restore) await nameImage(writer, image, changes.restore as Digest)
   await applyChanges(writer, image, changes)
   for (const name of changes.disown)
     await writer.labelImage(name, {

@@ -1,19 +1,15 @@
 import { join } from 'node:path'
+import { targetOf } from '../../base/archive/plan-images.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
+import type { Digest } from '../../base/core/digest.ts'
 import { imageLabels } from '../../base/core/image-labels.ts'
 import { isIndexMediaType } from '../../base/core/image-tree.ts'
-import type { ImageWriter, LabelledImage } from '../../base/core/image-writer.ts'
+import type { ImageWriter, LabelledImage, Labels } from '../../base/core/image-writer.ts'
 import { parseManifest } from '../../base/core/manifest.ts'
-import { parseReference } from '../../base/core/reference.ts'
+import { isInRepository, parseReference } from '../../base/core/reference.ts'
 import { importDir } from '../copies/lock.ts'
-import {
-  digestsOf,
-  isInRepository,
-  type NameChanges,
-  planRelease,
-  type StoredName,
-  selectedBy,
-} from './name-plan.ts'
+import { inTransaction } from '../copies/writer.ts'
+import { digestsOf, type NameChanges, planRelease, type StoredName, selectedBy } from './name-plan.ts'
 import { unpinning } from './plan.ts'
 import { readState } from './state-file.ts'
 
@@ -39,6 +35,13 @@ export async function relatedNames(
     if (isOwn) for (const digest of digestsOf(stored)) related.add(digest)
   }
   return all.filter(({ target }) => related.has(target))
+}
+
+/** Points a name to a stored manifest. Does nothing if that is missing. */
+export async function nameImage(writer: ImageWriter, name: string, digest: Digest, labels: Labels = {}) {
+  const target = await targetOf(digest, writer)
+  if (target)
+    await inTransaction(writer, (transaction) => transaction.publish(new Map(), [{ name, target, labels }]))
 }
 
 export async function applyChanges(

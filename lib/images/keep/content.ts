@@ -1,9 +1,6 @@
-import { parseDescriptor, parseJson } from '../../base/archive/documents.ts'
-import type { Digest } from '../../base/core/digest.ts'
-import { isIndexMediaType, treeBounds } from '../../base/core/image-tree.ts'
+import { distinctParts, type ReadManifest, readPlatformParts } from '../../base/archive/image-parts.ts'
 import type { ImageTarget, StoredBlob } from '../../base/core/image-writer.ts'
 import type { KeptImage } from '../../base/core/kept-image.ts'
-import { parseManifest } from '../../base/core/manifest.ts'
 
 export interface KeptContent {
   readonly target: ImageTarget
@@ -14,26 +11,18 @@ export interface KeptContent {
 /** Lists the blobs of a kept image. Undefined if a manifest is unavailable, or does not match the record. */
 export async function readKeptContent(
   image: KeptImage,
-  read: (digest: Digest) => Promise<Uint8Array | undefined>,
+  read: ReadManifest,
 ): Promise<KeptContent | undefined> {
-  const blobs = new Map<Digest, KeptContent['blobs'][number]>()
-  let target: ImageTarget | undefined
-  for (const [depth, digest] of [image.digest, ...image.path].entries()) {
-    const bytes = await read(digest)
-    const manifest = bytes && parseManifest(bytes)
-    if (bytes === undefined || manifest === undefined) return undefined
-    const { mediaType, children } = manifest
-    const next = image.path[depth]
-    const isValid = isIndexMediaType(mediaType) ? next && children.includes(next) : next === undefined
-    if (!isValid || children.length > treeBounds.maxDigests) return undefined
-    target ??= { mediaType, digest, sizeBytes: bytes.length }
-    blobs.set(digest, { digest, sizeBytes: bytes.length, kind: 'manifests' })
-    if (next !== undefined) continue
-    const { config, layers } = parseJson(bytes) as Record<string, unknown>
-    for (const blob of [config, layers ?? []].flat().map(parseDescriptor)) {
-      if (blob === undefined) return undefined
-      blobs.set(blob.digest, { digest: blob.digest, sizeBytes: blob.sizeBytes, kind: 'blobs' })
-    }
+  const { manifests, blobs, problem } = await readPlatformParts(image, image.path, read)
+  const [target] = manifests
+  if (target === undefined || problem !== undefined || manifests.length <= image.path.length) return undefined
+  const parts = distinctParts([...manifests, ...blobs])
+  return {
+    target,
+    blobs: parts.map(({ digest, sizeBytes }, at) => ({
+      digest,
+      sizeBytes,
+      kind: at < manifests.length ? 'manifests' : 'blobs',
+    })),
   }
-  return target && { target, blobs: [...blobs.values()] }
 }

@@ -1,6 +1,6 @@
 // Connects kept images with the catalog, the member list and the access rules.
 
-import { imageParts } from '../../base/archive/image-parts.ts'
+import { readPlatformParts } from '../../base/archive/image-parts.ts'
 import { type Entry, isBuild, sourceOf } from '../../base/archive/import-entries.ts'
 import { offerFilter } from '../../base/config/tag-policy.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
@@ -139,12 +139,10 @@ export function buildDescriber(
     if (known !== undefined) return known
     const read = async (digest: Digest) =>
       local.blob(digest) && network()?.manifests.read({ ...build, digest })
-    const parts = await imageParts(build.digest, hostPlatform(), read)
+    const { manifests, problem } = await readPlatformParts(build, hostPlatform(), read)
     // An image of another platform can run in an emulator.
-    if (!parts.some(({ kind }) => kind === 'config')) return stored.slice(0, 1)
-    const path = parts
-      .slice(1)
-      .flatMap(({ kind, digest }) => (kind === 'index' || kind === 'manifest' ? digest : []))
+    if (problem !== undefined) return stored.slice(0, 1)
+    const path = manifests.slice(1).map(({ digest }) => digest)
     paths.set(build.digest, path)
     return path
   }

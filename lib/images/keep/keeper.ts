@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Digest } from '../../base/core/digest.ts'
+import { type DiskUsage, diskLimits, spareBytes } from '../../base/core/disk-space.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { StoredBlob } from '../../base/core/image-writer.ts'
 import {
@@ -12,7 +13,6 @@ import {
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
 import { SerialQueue } from '../../base/system/serial-queue.ts'
-import { type DiskUsage, diskLimits, spareBytes } from '../copies/plan/disk-space.ts'
 import type { LocalImages } from './plan/local-images.ts'
 import type { MaskFacts } from './plan/masks.ts'
 import type { KeepResponse } from './plan/placement.ts'

@@ -6,11 +6,11 @@ import { isObject } from '../../base/core/is-object.ts'
 import { type KeptCopy, type LossCause, lossCauses, manifestOf } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
+import { visitInSlices } from '../../base/system/slices.ts'
 import { StateFile } from '../../base/system/state-file.ts'
 import { buildMark, copyMark, type KeepCluster, reportersOf, unkeptMark } from './plan/cluster.ts'
 import { restartMs } from './plan/memory.ts'
 import { keeperOrder } from './plan/placement.ts'
-import { visitInSlices } from './slices.ts'
 
 const maxLosses = 100
 const reportMs = 7 * 86_400_000

@@ -5,6 +5,7 @@ import { describeError } from '../../base/core/errors.ts'
 import { type KeptImage, keptName, mergeKept, type UseReport } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { withoutKept } from '../../base/core/store-view.ts'
+import { visitInSlices } from '../../base/system/slices.ts'
 import { expiryCheck } from './expiry.ts'
 import { Keeper, type KeeperOptions } from './keeper.ts'
 import type { KeepRequest } from './messages.ts'
@@ -25,7 +26,6 @@ import type { KeepResponse } from './plan/placement.ts'
 import { expiryOf, resolutionMs, ruleFor } from './plan/policy.ts'
 import { distinctBytes } from './plan/space.ts'
 import { type ImageRequests, KeepRequests } from './requests.ts'
-import { visitInSlices } from './slices.ts'
 import type { KeepState, ShortImage } from './status.ts'
 
 /** Without any change, a plan only has to notice expiry. */
@@ -209,7 +209,7 @@ export class KeepReconciler {
     log.debug({ error: describeError(error) }, 'cannot update the kept copies')
   }
 
-  #each<T>(items: Iterable<T>, visit: (item: T) => Promise<void> | undefined): Promise<void> {
+  #each<T>(items: Iterable<T>, visit: (item: T) => Promise<void> | undefined): Promise<unknown> {
     return visitInSlices(items, this.#options.clock, (item) => (this.#isStopped ? undefined : visit(item)))
   }
 

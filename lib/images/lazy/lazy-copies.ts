@@ -1,10 +1,10 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { imageParts } from '../../base/archive/image-parts.ts'
-import { mirrorAccess } from '../../base/config/hosts/configure.ts'
 import { retryDelayMs } from '../../base/core/backoff.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { spareBytes } from '../../base/core/disk-space.ts'
 import { describeError } from '../../base/core/errors.ts'
 import { sourceLabel } from '../../base/core/image-labels.ts'
 import type { RequestReport } from '../../base/core/lookup.ts'
@@ -13,9 +13,10 @@ import { formatReference, parseReference, type Reference } from '../../base/core
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { StateFile } from '../../base/system/state-file.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { diskSpaceOf } from '../copies/disk-watch.ts'
-import { download } from '../copies/download.ts'
-import { MirrorClient, type MirrorRequest } from '../copies/mirror-client.ts'
+import { contentDisk } from '../copies/disk-watch.ts'
+import { mirrorAddress } from '../copies/mirror-address.ts'
+import { localMirror } from '../copies/mirror-client.ts'
+import { peerContent, waitingForHolders } from '../copies/peer-content.ts'
 
 const maxLayers = 4096
 /**
@@ -160,41 +161,19 @@ export class LazyCopies implements Service {
     if (sizeBytes == null || source.kind !== 'containerd') return catalog.hasBlob(digest)
     const answer = await lookUp(digest)
     if (!answer.found) throw new Error(answer.detail)
-    await this.#checkDiskSpace(source.contentPath, sizeBytes)
+    const config = this.#options.config()
+    const maxPercent = config.transfer?.lazyMaxDiskPercent ?? 0
+    if (sizeBytes > spareBytes(await contentDisk(config, source), maxPercent))
+      throw new Error(
+        `the copy would raise the disk usage of ${source.contentPath} above ${maxPercent}%; free disk space or increase transfer.lazyMaxDiskPercent`,
+      )
+    using mirror = localMirror(() => mirrorAddress(config), this.#stopped.signal)
+    // The queue has its own backoff.
+    const peers = peerContent(waitingForHolders(mirror), layer, { patienceMs: 0 })
     const { storeLayer } = await import('../../adapters/stores/containerd/layer-copy.ts')
     const labels = Object.fromEntries([sourceLabel(layer)])
-    await storeLayer(source, { digest, manifest, labels, bytes: this.#download(layer, sizeBytes) })
+    await storeLayer(source, { digest, manifest, labels, bytes: peers.read('blobs', digest, sizeBytes) })
     this.#options.log.info({ layer: formatReference(layer), sizeBytes }, 'copied a lazily mounted layer')
     return true
-  }
-
-  /** @throws Error if the copy would exceed the limit. A content directory that this node cannot see is not checked. */
-  async #checkDiskSpace(path: string | undefined, sizeBytes: number): Promise<void> {
-    const maxPercent = this.#options.config().transfer?.lazyMaxDiskPercent ?? 0
-    const disk = path === undefined ? undefined : await diskSpaceOf({ disk: 'content', path })
-    if (disk === undefined || disk.freeBytes - sizeBytes >= disk.sizeBytes * (1 - maxPercent / 100)) return
-    throw new Error(
-      `the copy would raise the disk usage of ${path} above ${maxPercent}%; free disk space or increase transfer.lazyMaxDiskPercent`,
-    )
-  }
-
-  /** Tries an ordinary request first, which can share its download. If the mirror declines it, a lazy read waits for the holders. */
-  async *#download({ registry, repository, digest }: Layer, sizeBytes: number): AsyncGenerator<Uint8Array> {
-    const { signal } = this.#stopped
-    const mirror = await MirrorClient.open(mirrorAccess(this.#options.config()))
-    const close = () => mirror.close()
-    signal.addEventListener('abort', close)
-    const ask = async (request: MirrorRequest) => {
-      signal.throwIfAborted()
-      const answer = await mirror.ask(request)
-      return answer.ok ? answer : mirror.ask({ ...request, lazyToByte: sizeBytes - 1 })
-    }
-    const path = `/v2/${repository}/blobs/${digest}?ns=${encodeURIComponent(registry)}`
-    try {
-      yield* download({ ask }, { path, digest, sizeBytes, what: `the layer ${digest}` })
-    } finally {
-      signal.removeEventListener('abort', close)
-      close()
-    }
   }
 }

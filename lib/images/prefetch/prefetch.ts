@@ -2,6 +2,7 @@
 
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
+import type { DiskUsage } from '../../base/core/disk-space.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { UnfinishedLayers } from '../../base/core/lookup.ts'
 import type { PrefetchView } from '../../base/core/ops-view.ts'
@@ -10,7 +11,6 @@ import { type Problem, problemsOf } from '../../base/core/problems.ts'
 import { SerialQueue } from '../../base/system/serial-queue.ts'
 import { every } from '../../base/system/ticker.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
-import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import type { NodePrefetchOptions, RunningPrefetch } from './prefetch-parts.ts'
 
 const intervalMs = 2000

@@ -1,7 +1,7 @@
+import { diskLimits } from '../../base/core/disk-space.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { formatReference, parseReference, type Reference } from '../../base/core/reference.ts'
 import { maxPinMs, type SpreadRequest } from '../../base/core/spread.ts'
-import { defaultMaxDiskPercent } from '../copies/plan/disk-space.ts'
 import { maxItems, minBytesPerSecond } from './order.ts'
 
 const defaultPinMs = 3_600_000
@@ -26,7 +26,7 @@ export interface ParsedRequest {
 }
 
 /** @throws StarlingError USAGE, REFERENCE_INVALID */
-export function readRequest(body: unknown): ParsedRequest {
+export function readRequest(body: unknown, defaultMaxDiskPercent = diskLimits().admit): ParsedRequest {
   const given = (body ?? {}) as { readonly [K in keyof SpreadRequest]: unknown }
   const named = (texts(given.images, 'images') ?? []).map(parseReference)
   if (named.length === 0) throw new StarlingError('USAGE', 'no image specified')

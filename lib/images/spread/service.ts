@@ -35,6 +35,7 @@ export interface SpreadOptions extends SpreadWorkerOptions {
   readonly credentials: Credentials
   /** False if `spread: false` is configured. */
   readonly isAllowed: () => boolean
+  readonly defaultMaxDiskPercent?: () => number
   readonly isMirrored: (registry: string) => boolean
   /** The live nodes that hold the complete image, according to the local catalog. */
   readonly holders: (reference: Reference) => readonly PeerId[]
@@ -94,7 +95,7 @@ export function createSpreadService(options: SpreadOptions): SpreadService {
   }
 
   async function start(body: unknown): Promise<SpreadView> {
-    const wanted = readRequest(body)
+    const wanted = readRequest(body, options.defaultMaxDiskPercent?.())
     const peerNetwork = network
     if (peerNetwork === undefined) {
       throw new StarlingError('USAGE', 'this node mirrors no registry, so it has no peers', {

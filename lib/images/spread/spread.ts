@@ -1,12 +1,18 @@
 import { LRUCache } from 'lru-cache'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
-import { type ImagePart, imageParts } from '../../base/archive/image-parts.ts'
+import {
+  distinctParts,
+  type ImagePart,
+  type ReadManifest,
+  readPlatformParts,
+} from '../../base/archive/image-parts.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { type CatalogService, isMirrored } from '../../base/core/cluster.ts'
 import type { BlobReader, ContentStore } from '../../base/core/content-store.ts'
 import type { Credentials, KeyPair } from '../../base/core/credentials.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { diskLimitsOf } from '../../base/core/disk-space.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics, Subscribable } from '../../base/core/ports.ts'
@@ -18,7 +24,7 @@ import { isListedPrivate } from '../../mirror/access/rules/image-access.ts'
 import type { NewEvent } from '../../mirror/activity/event-log.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { diskSpaceOf } from '../copies/disk-watch.ts'
+import { contentDisk } from '../copies/disk-watch.ts'
 import { createSpreadService, type SpreadService } from './service.ts'
 import type { SpreadUpstream } from './upstream.ts'
 import type { Measured } from './worker.ts'
@@ -91,11 +97,8 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
         from.manifests.read({ registry, repository, digest: part }),
       )
     },
-    async disk() {
-      const source = network()?.store.source()
-      const path = source?.kind === 'containerd' ? source.contentPath : source?.path
-      return path === undefined ? undefined : diskSpaceOf({ disk: 'content', path })
-    },
+    disk: () => contentDisk(settings.current().config, network()?.store.source()),
+    defaultMaxDiskPercent: () => diskLimitsOf(settings.current().config).admit,
     async authority(folder) {
       const { trustAuthority: own, trustKubelet } = settings.current().config
       if (folder !== undefined) return (await readAuthority(folder, clock.wallMs())).serverCa
@@ -182,11 +185,7 @@ class ImageContent {
   readonly #known = new LRUCache<Digest, readonly ImagePart[]>({ max: 64 })
   #reader: { readonly store: ContentStore; readonly reader: BlobReader } | undefined
 
-  async measure(
-    digest: Digest,
-    store: ContentStore,
-    read: (digest: Digest) => Promise<Uint8Array | undefined>,
-  ): Promise<Measured | undefined> {
+  async measure(digest: Digest, store: ContentStore, read: ReadManifest): Promise<Measured | undefined> {
     const known = this.#known.get(digest) ?? (await this.#parts(digest, read))
     if (known === undefined) return undefined
     if (this.#reader?.store !== store) {
@@ -197,19 +196,17 @@ class ImageContent {
     let bytes = 0
     let allBytes = 0
     for (const { digest: part, sizeBytes } of known) {
-      allBytes += sizeBytes ?? 0
+      allBytes += sizeBytes
       const reached = await reachedBytes(reader, part)
-      bytes += reached === 'whole' ? (sizeBytes ?? 0) : reached
+      bytes += reached === 'whole' ? sizeBytes : reached
     }
     return { bytes, sizeBytes: allBytes }
   }
 
-  async #parts(
-    digest: Digest,
-    read: (digest: Digest) => Promise<Uint8Array | undefined>,
-  ): Promise<readonly ImagePart[] | undefined> {
-    const parts = await imageParts(digest, hostPlatform(), read).catch(() => [])
-    if (!parts.some(({ kind }) => kind === 'config')) return undefined
+  async #parts(digest: Digest, read: ReadManifest): Promise<readonly ImagePart[] | undefined> {
+    const found = await readPlatformParts({ digest }, hostPlatform(), read).catch(() => undefined)
+    if (found === undefined || found.problem !== undefined) return undefined
+    const parts = distinctParts([...found.manifests, ...found.blobs])
     this.#known.set(digest, parts)
     return parts
   }

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Digest } from '../../base/core/digest.ts'
+import type { DiskUsage } from '../../base/core/disk-space.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
@@ -12,7 +13,6 @@ import type {
   SpreadReport,
   SpreadsView,
 } from '../../base/core/spread.ts'
-import type { DiskUsage } from '../copies/plan/disk-space.ts'
 import { PinTimer } from './pin-timer.ts'
 import { checkDiskSpace, checkImport } from './plan/refusals.ts'
 import { explainPullError, type PulledImage, pullCurrentTag, type SpreadUpstream } from './upstream.ts'

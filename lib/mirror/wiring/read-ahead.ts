@@ -1,6 +1,7 @@
 import { statfs } from 'node:fs/promises'
 import type { CatalogService, MembershipService } from '../../base/core/cluster.ts'
 import type { TransferConfig } from '../../base/core/config.ts'
+import { type DiskLimits, diskLimits } from '../../base/core/disk-space.ts'
 import { createUnlinkedFile } from '../../base/system/unlinked-file.ts'
 import { mapsPathOf } from '../registry/integrity/service.ts'
 import { ReadAhead, type ReadAheadOptions } from '../routing/read-ahead.ts'
@@ -34,7 +35,8 @@ export function createReadAhead(
     // A redirected request reports no progress, so its layer would seem to be queued.
     maxBytes: () => (transfer().mode === 'proxy' ? (transfer().readAheadBytes ?? 0) : 0),
     async createFile(neededBytes) {
-      const file = await createSpoolFile(dataDir, neededBytes).catch(() => undefined)
+      const limits = diskLimits(transfer().evictionPercent)
+      const file = await createSpoolFile(dataDir, neededBytes, limits).catch(() => undefined)
       if (file === undefined)
         log.info(
           { dataDir, neededBytes },
@@ -46,8 +48,12 @@ export function createReadAhead(
 }
 
 /** Undefined if the directory is in memory or lacks the space. @throws a system error */
-export async function createSpoolFile(dataDir: string, neededBytes: number): Promise<SpoolFile | undefined> {
+export async function createSpoolFile(
+  dataDir: string,
+  neededBytes: number,
+  limits?: DiskLimits,
+): Promise<SpoolFile | undefined> {
   if (memoryFileSystems.includes((await statfs(dataDir)).type)) return undefined
-  const file = await createUnlinkedFile(mapsPathOf(dataDir), neededBytes)
+  const file = await createUnlinkedFile(mapsPathOf(dataDir), neededBytes, limits)
   return file && { path: `/proc/self/fd/${file.fd}`, close: () => void file.close().catch(() => {}) }
 }

@@ -1,8 +1,7 @@
-import { parseDescriptor, parseEntries, parseJson } from '../../base/archive/documents.ts'
+import { walkManifests } from '../../base/archive/image-parts.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { CatalogService, CatalogTag } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import { treeBounds } from '../../base/core/image-tree.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { ManifestReader } from '../../mirror/wiring/manifest-reader.ts'
 
@@ -32,29 +31,26 @@ export async function partialLosses(
   const isDown = !isReachable(state)
   const deadline = AbortSignal.timeout(budgetMs)
 
-  async function affected(image: CatalogTag, digest: Digest, depth: number): Promise<Digest[]> {
-    const { registry, repository } = image
-    if (deadline.aborted || depth === treeBounds.maxDepth) return []
+  async function affected({ registry, repository, digest: root }: CatalogTag): Promise<Digest[]> {
     const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
-    // No node can serve this manifest any longer.
-    if (isDown && isSole(digest)) return [digest]
-    const bytes = await read({ registry, repository, digest })
-    const { manifests, config, layers } = ((bytes && parseJson(bytes)) ?? {}) as Record<string, unknown>
-    if (Array.isArray(manifests)) {
-      const found: Digest[] = []
-      for (const entry of parseEntries(manifests)) {
-        // Attestations are not needed to run an image.
-        if (entry.platform?.os !== 'unknown') found.push(...(await affected(image, entry.digest, depth + 1)))
-      }
-      return found
-    }
-    const blobs = [config, ...(Array.isArray(layers) ? layers : [])].flatMap(
-      (blob) => parseDescriptor(blob)?.digest ?? [],
-    )
+    const isGone = (part: Digest) => isDown && isSole(part)
     const isHeld = (part: Digest) =>
       isSole(part) || catalog.hasLocal(registry, part) || catalog.findHolders(registry, part, 1).holders > 0
-    // Containerd stores the manifests of other platforms without their layers. An incomplete manifest is no loss.
-    return blobs.length > 0 && blobs.every(isHeld) && [digest, ...blobs].some(isSole) ? [digest] : []
+    const walk = walkManifests(
+      root,
+      async (digest) =>
+        deadline.aborted || isGone(digest) ? undefined : read({ registry, repository, digest }),
+      // Attestations are not needed to run an image.
+      (entries) => entries.flatMap(({ digest, platform }) => (platform?.os === 'unknown' ? [] : digest)),
+    )
+    const found: Digest[] = []
+    for await (const [digest, manifest] of walk) {
+      const blobs = manifest?.blobs.map((blob) => blob.digest) ?? []
+      // Containerd stores the manifests of other platforms without their layers. An incomplete manifest is no loss.
+      const isComplete = blobs.length > 0 && blobs.every(isHeld)
+      if (isGone(digest) || (isComplete && [digest, ...blobs].some(isSole))) found.push(digest)
+    }
+    return found
   }
 
   const shared = catalog
@@ -66,11 +62,7 @@ export async function partialLosses(
         (isDown || holders.includes(peerId)),
     )
   const found = new Map<CatalogTag, Digest[]>()
-  await forEachBounded(
-    shared,
-    concurrency,
-    async (image) => void found.set(image, await affected(image, image.digest, 0)),
-  )
+  await forEachBounded(shared, concurrency, async (image) => void found.set(image, await affected(image)))
   return shared.flatMap((image) => {
     const manifests = found.get(image) ?? []
     return manifests.length === 0 ? [] : [{ image, manifests }]

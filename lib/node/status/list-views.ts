@@ -1,8 +1,8 @@
 import type { CatalogService, RegistrySummary } from '../../base/core/cluster.ts'
-import type { ListQuery, NodeView, Page, PeersQuery, PeerView } from '../../base/core/ops-view.ts'
+import type { ImageView, ListQuery, NodeView, Page, PeersQuery, PeerView } from '../../base/core/ops-view.ts'
 import type { Member } from '../../base/core/peer.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { inSlices } from './in-slices.ts'
+import { visitInSlices } from '../../base/system/slices.ts'
 import { imageView, peerViewer, type ViewSources } from './node-view.ts'
 import { TagList } from './tag-list.ts'
 
@@ -34,9 +34,9 @@ export function listViews(
       const tags = await tagsOf(from.catalog).find(query.search)
       const { total, items } = pageOf(tags, query, (tag) => tag)
       const maxNames = Object.keys(query).length === 0 ? undefined : maxShownNames
-      const pace = { clock, perLook: imagesPerLook }
-      const { made } = await inSlices(items, (tag) => imageView(tag, from, maxNames), pace)
-      return { total, items: made }
+      const views: ImageView[] = []
+      await visitInSlices(items, clock, (tag) => views.push(imageView(tag, from, maxNames)), imagesPerLook)
+      return { total, items: views }
     },
     listRegistries(query) {
       const all: readonly RegistrySummary[] = sources()?.catalog.summaries() ?? []

@@ -1,7 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { type CatalogService, type CatalogTag, nameOfImage } from '../../base/core/cluster.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { inSlices } from './in-slices.ts'
+import { visitInSlices } from '../../base/system/slices.ts'
 
 /** Reading the clock costs more than processing one tag. */
 const tagsPerLook = 256
@@ -58,8 +58,13 @@ export class TagList {
   }
 
   async #make(): Promise<BuiltList> {
-    const pace = { clock: this.#clock, perLook: tagsPerLook }
-    const { made: tags, busyMs } = await inSlices(this.#catalog.eachTag(), (tag) => tag, pace)
+    const tags: CatalogTag[] = []
+    const busyMs = await visitInSlices(
+      this.#catalog.eachTag(),
+      this.#clock,
+      (tag) => tags.push(tag),
+      tagsPerLook,
+    )
     this.#made = { tags, untilMs: this.#clock.monotonicMs() + busyMs / maxShare }
     return this.#made
   }

@@ -20,7 +20,7 @@ export async function contentFacts(
   }
   const { ContainerdClient } = await import('../../adapters/stores/containerd/client.ts')
   const { defaultContentPath, folderProblem, isNotCreatedYet } = await import(
-    '../../adapters/stores/containerd/content-folder.ts'
+    '../../adapters/stores/content-folder.ts'
   )
   const { probeSocket } = await import('../../adapters/stores/containerd/probe.ts')
   await probeSocket(store.socket)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { diskLimits } from '../../../lib/images/copies/plan/disk-space.ts'
+import { diskLimits } from '../../../lib/base/core/disk-space.ts'
 import { admit, excess, maxCopies, type Space } from '../../../lib/images/keep/plan/space.ts'
 import type { SizedCopy } from '../../../lib/images/keep/plan/value.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'

@@ -1,4 +1,4 @@
-import { type BigIntStats, constants } from 'node:fs'
+import type { BigIntStats } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import type {
   BlobHandle,
@@ -9,14 +9,11 @@ import type {
 } from '../../../base/core/content-store.ts'
 import { type Digest, parseDigest } from '../../../base/core/digest.ts'
 import { systemErrorCode } from '../../../base/core/errors.ts'
-import { closedError, trackHandles, unreadable } from '../tracked-reader.ts'
-import { blobPath, folderProblem } from './content-folder.ts'
+import { blobPath, folderProblem, openFlags } from '../content-folder.ts'
+import { closedError, fileBlob, trackHandles, unreadable } from '../tracked-reader.ts'
 import type { GrpcBlobs } from './grpc-blobs.ts'
 import { IngestFolder } from './ingest-folder.ts'
 import { maskBytes, storedDigest } from './masked-blobs.ts'
-
-/** `O_NONBLOCK` prevents a hang if the path is a FIFO. */
-const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 
 /**
  * Reads blobs from containerd's content directory. If that is unknown or unreadable, the reader loads gRPC and uses the
@@ -83,7 +80,10 @@ class ContainerdReader implements BlobReader {
       if (code === 'ELOOP') return undefined
       throw unreadable(digest, error)
     }
-    return fileBlob(file, digest)
+    return fileBlob(file, digest, (stats) => ({
+      isModified: isWrittenAfterCommit(stats),
+      writtenInMs: writeDurationMs(stats),
+    }))
   }
 
   #grpc(): Promise<GrpcBlobs> {
@@ -102,35 +102,6 @@ function withoutMask(file: BlobHandle): BlobHandle {
     writtenInMs: undefined,
     read: (target, offset) => file.read(target.subarray(0, Math.max(0, sizeBytes - offset)), offset),
     close: () => file.close(),
-  }
-}
-
-async function fileBlob(file: FileHandle, digest: Digest): Promise<BlobHandle | undefined> {
-  try {
-    const stats = await file.stat({ bigint: true })
-    if (!stats.isFile()) {
-      await file.close()
-      return undefined
-    }
-    return {
-      sizeBytes: Number(stats.size),
-      stamp: String(stats.mtimeNs),
-      isModified: isWrittenAfterCommit(stats),
-      writtenInMs: writeDurationMs(stats),
-      read: async (target, offset) => {
-        if (target.length === 0) return 0
-        try {
-          const { bytesRead } = await file.read(target, 0, target.length, offset)
-          return bytesRead
-        } catch (error) {
-          throw unreadable(digest, error)
-        }
-      },
-      close: () => file.close(),
-    }
-  } catch (error) {
-    await file.close()
-    throw unreadable(digest, error)
   }
 }
 

@@ -77,6 +77,10 @@ export class ContainerdClient {
     this.#client.close()
   }
 
+  [Symbol.dispose](): void {
+    this.close()
+  }
+
   async version(): Promise<string> {
     const answer = await this.unary(this.#protocol.version, {}, undefined)
     return answer.version
@@ -265,12 +269,7 @@ export class ContainerdClient {
     request: Q,
     namespace: string | undefined,
   ): Promise<A | undefined> {
-    try {
-      return await this.unary(method, request, namespace)
-    } catch (error) {
-      if (error instanceof StarlingError && isNotFound(error.cause)) return undefined
-      throw error
-    }
+    return this.unary(method, request, namespace).catch(ignoring(isNotFound))
   }
 
   /** Calls any method. */
@@ -352,7 +351,7 @@ export function isAlreadyStored(error: unknown): boolean {
 }
 
 /** Returns a rejection handler that ignores the expected gRPC errors. */
-export function ignoring(isExpected: (error: unknown) => boolean): (error: unknown) => void {
+export function ignoring(isExpected: (error: unknown) => boolean): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof StarlingError && isExpected(error.cause))) throw error
   }

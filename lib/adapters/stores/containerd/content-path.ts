@@ -1,8 +1,8 @@
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { Logger } from '../../../base/core/ports.ts'
+import { defaultContentPath, fileSize, folderProblem, isNotCreatedYet } from '../content-folder.ts'
 import type { ContainerdClient } from './client.ts'
-import { defaultContentPath, fileSize, folderProblem, isNotCreatedYet } from './content-folder.ts'
 
 const sampleSize = 16
 

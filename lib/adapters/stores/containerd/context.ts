@@ -1,10 +1,11 @@
+import type { LRUCache } from 'lru-cache'
 import type { StoreBlob, StoreChange } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import type { ParsedManifest } from '../../../base/core/manifest.ts'
 import type { Logger, Metrics } from '../../../base/core/ports.ts'
 import type { OfferFilter } from '../../../base/core/reference.ts'
 import type { StoreView } from '../../../base/core/store-view.ts'
 import type { ContainerdClient } from './client.ts'
-import type { ManifestCache } from './manifest-cache.ts'
 import type { MaskedBlobs } from './masked-blobs.ts'
 
 export interface StoreTiming {
@@ -59,7 +60,7 @@ export interface SessionContext {
   readonly contentPath: string | undefined
   /** The state that has been reported to the listener. */
   readonly view: StoreView
-  readonly manifests: ManifestCache
+  readonly manifests: LRUCache<Digest, ParsedManifest | 'other'>
   readonly masks: MaskedBlobs
   /** Manifests that are referenced but not yet stored. When one arrives, it is parsed for its children. */
   readonly awaited: Set<Digest>

@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
-import { StarlingError } from '../../../base/core/errors.ts'
-import { mergeImportLabels, mergeSourceLabel } from '../../../base/core/image-labels.ts'
+import { expiring, mergeImportLabels, mergeSourceLabel } from '../../../base/core/image-labels.ts'
 import type {
   ImageWriter,
   ImportTransaction,
@@ -10,13 +9,12 @@ import type {
   StoredBlob,
 } from '../../../base/core/image-writer.ts'
 import { writeBlob } from './blob-write.ts'
-import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { ContainerdClient } from './client.ts'
 import { readSmallBlob } from './manifests.ts'
 import { probeSocket } from './probe.ts'
+import { createLease, createName, deleteLease, deleteName, labelName, maskOf } from './records.ts'
 
 const leaseLabel = 'starling.io/import'
-/** Containerd expires an abandoned import lease after this time. */
-const leaseHours = 24
 const sourcePrefix = 'containerd.io/distribution.source.'
 
 /**
@@ -31,11 +29,9 @@ export async function createContainerdImageWriter(socket: string, namespace: str
   return {
     kind: 'containerd',
     async begin() {
-      for (const id of await client.leases(namespace, leaseLabel)) await endLease(client, namespace, id)
+      for (const id of await client.leases(namespace, leaseLabel)) await deleteLease(client, namespace, id)
       const lease = `starling-import-${randomBytes(8).toString('hex')}`
-      const expires = new Date(Date.now() + leaseHours * 3_600_000).toISOString()
-      const labels = { [leaseLabel]: 'true', 'containerd.io/gc.expire': expires }
-      await client.change('leaseCreate', { id: lease, labels }, namespace)
+      await createLease(client, namespace, lease, { [leaseLabel]: 'true', ...expiring(Date.now()) })
       return new ContainerdTransaction(client, namespace, lease)
     },
     async images() {
@@ -48,20 +44,11 @@ export async function createContainerdImageWriter(socket: string, namespace: str
     async labelImage(name, changes) {
       const image = await client.image(namespace, name)
       if (image === undefined) return false
-      // Containerd removes a label whose value is empty.
       const labels = Object.fromEntries(Object.entries(changes).map(([key, value]) => [key, value ?? '']))
-      const paths = Object.keys(labels).map((key) => `labels.${key}`)
-      try {
-        await client.change('imageUpdate', { image: { ...image, labels }, updateMask: { paths } }, namespace)
-        return true
-      } catch (error) {
-        if (error instanceof StarlingError && isNotFound(error.cause)) return false
-        throw error
-      }
+      return labelName(client, namespace, image, labels)
     },
     async removeImages(names) {
-      for (const name of names)
-        await client.change('imageDelete', { name }, namespace).catch(ignoring(isNotFound))
+      for (const name of names) await deleteName(client, namespace, name)
       if (names.length > 0) await collectGarbage(client, namespace)
     },
     async hasSource(digest) {
@@ -109,28 +96,17 @@ class ContainerdTransaction implements ImportTransaction {
     for (const { name, target, labels } of images) {
       const { mediaType, digest, sizeBytes: size } = target
       const image = { name, labels, target: { mediaType, digest, size } }
-      try {
-        await this.#client.change('imageCreate', { image }, this.#namespace, this.#lease)
-      } catch (error) {
-        if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
-        const before = await this.#client.image(this.#namespace, name)
-        const paths = ['target', ...Object.keys(labels).map((key) => `labels.${key}`)]
-        await this.#client.change(
-          'imageUpdate',
-          {
-            image: { ...image, labels: mergeImportLabels(labels, before?.labels ?? {}) },
-            updateMask: { paths },
-          },
-          this.#namespace,
-          this.#lease,
-        )
-      }
+      if (await createName(this.#client, this.#namespace, image, this.#lease)) continue
+      const before = await this.#client.image(this.#namespace, name)
+      const merged = { ...image, labels: mergeImportLabels(labels, before?.labels ?? {}) }
+      const request = { image: merged, updateMask: maskOf(labels, 'target') }
+      await this.#client.change('imageUpdate', request, this.#namespace, this.#lease)
     }
     this.#isPublished = true
   }
 
   async close(): Promise<void> {
-    await endLease(this.#client, this.#namespace, this.#lease)
+    await deleteLease(this.#client, this.#namespace, this.#lease)
     if (this.#count > 0 && !this.#isPublished) await collectGarbage(this.#client, this.#namespace)
   }
 }
@@ -150,9 +126,8 @@ export async function labelBlob(
       key.startsWith(sourcePrefix) ? mergeSourceLabel(key, info.labels[key], value) : value,
     ]),
   )
-  const paths = Object.keys(labels).map((key) => `labels.${key}`)
-  if (paths.length > 0)
-    await client.change('contentUpdate', { info: { digest, labels }, updateMask: { paths } }, namespace)
+  if (Object.keys(labels).length > 0)
+    await client.change('contentUpdate', { info: { digest, labels }, updateMask: maskOf(labels) }, namespace)
 }
 
 /**
@@ -161,17 +136,7 @@ export async function labelBlob(
  */
 export async function collectGarbage(client: ContainerdClient, namespace: string): Promise<void> {
   const id = `starling-collect-${randomBytes(8).toString('hex')}`
-  await client
-    .change('leaseCreate', { id, labels: { [leaseLabel]: 'true' } }, namespace)
+  await createLease(client, namespace, id, { [leaseLabel]: 'true' })
     .then(() => client.change('leaseDelete', { id, sync: true }, namespace))
     .catch(() => {})
-}
-
-/** Deletes the lease if it still exists. */
-async function endLease(client: ContainerdClient, namespace: string, id: string): Promise<void> {
-  try {
-    await client.change('leaseDelete', { id, sync: false }, namespace)
-  } catch (error) {
-    if (!(error instanceof StarlingError && isNotFound(error.cause))) throw error
-  }
 }

@@ -6,10 +6,9 @@ import type { GrowingBlob, ListedDownload } from '../../../base/core/content-sto
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import { systemErrorCode } from '../../../base/core/errors.ts'
 import { createLru } from '../../../base/core/lru.ts'
-import { blobPath } from './content-folder.ts'
+import { blobPath, openFlags } from '../content-folder.ts'
 import { watchIngest } from './ingest-watch.ts'
 
-const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 /** Maximum number of concurrent downloads to inspect. Each pull has about three. */
 const maxIngests = 1024
 const maxListed = 256

@@ -4,7 +4,7 @@
  */
 
 import type { Digest } from '../../../base/core/digest.ts'
-import { StarlingError } from '../../../base/core/errors.ts'
+import { expiring } from '../../../base/core/image-labels.ts'
 import {
   type KeptCopy,
   type KeptImage,
@@ -17,14 +17,14 @@ import {
   removedMeanwhile,
   tagNameOf,
 } from '../../../base/core/kept-image.ts'
-import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { ContainerdClient, ignoring, isNotFound } from './client.ts'
 import { collectGarbage } from './image-writer.ts'
 import { discardBlob, holdBlobs } from './kept-blobs.ts'
 import type { ImageMessage } from './protocol.ts'
+import { createLease, createName, deleteLease, deleteName } from './records.ts'
 
 /** The `keptId` on each name and lease of a copy. */
 const idLabel = 'starling.io/kept-id'
-const expiryLabel = 'containerd.io/gc.expire'
 
 /** A lease cannot be extended, so each expiry has its own. */
 const leaseOf = (copy: KeptCopy) => `${keptId(copy)}-${copy.untilMs}`
@@ -42,19 +42,14 @@ export class ContainerdCopies implements KeptStore {
 
   /** A new connection for each operation spares the backoff of gRPC after a restart of containerd. */
   async #connected(work: (client: ContainerdClient) => Promise<void>): Promise<void> {
-    const client = new ContainerdClient(this.#socket)
+    using client = new ContainerdClient(this.#socket)
     this.#clients.add(client)
-    try {
-      await work(client)
-    } finally {
-      this.#clients.delete(client)
-      client.close()
-    }
+    await work(client).finally(() => this.#clients.delete(client))
   }
 
   save(copy: KeptCopy, { target, blobs, tags, isRenewal }: Parameters<KeptStore['save']>[1]): Promise<void> {
     const [id, lease] = [keptId(copy), leaseOf(copy)]
-    const common = { [idLabel]: id, [expiryLabel]: new Date(copy.untilMs).toISOString() }
+    const common = { [idLabel]: id, ...expiring(copy.untilMs, 0) }
     const labels = { ...common, ...keptLabels(copy) }
     const descriptor = { mediaType: target.mediaType, digest: target.digest, size: target.sizeBytes }
     this.#saving.add(id)
@@ -64,9 +59,7 @@ export class ContainerdCopies implements KeptStore {
       const isHeld = held?.untilMs === copy.untilMs
       const isRewritten = held?.masks !== copy.masks || blobs.some(({ isLocal }) => !isLocal)
       if (!isHeld || isRewritten) {
-        await client
-          .change('leaseCreate', { id: lease, labels: common }, namespace)
-          .catch(ignoring(isAlreadyStored))
+        await createLease(client, namespace, lease, common)
         await holdBlobs(client, lease, blobs, target.digest).catch(async (error) => {
           // The new lease of a converted copy may be the only one that has its manifest.
           if (held === undefined || !(isHeld || isRewritten))
@@ -75,7 +68,7 @@ export class ContainerdCopies implements KeptStore {
         })
       }
       const names = [...tags().map((tag) => tagNameOf(copy, tag)), keptName(copy)]
-      for (const { name } of before) if (!names.includes(name)) await deleteName(client, name)
+      for (const { name } of before) if (!names.includes(name)) await deleteName(client, namespace, name)
       for (const name of names) {
         const image = { name, labels, target: descriptor }
         if (!isRenewal || name !== keptName(copy)) await putName(client, image)
@@ -85,7 +78,7 @@ export class ContainerdCopies implements KeptStore {
         }
       }
       for (const other of isHeld && !isRewritten ? [] : await client.leases(namespace, idLabel, id))
-        if (other !== lease) await deleteLease(client, other)
+        if (other !== lease) await deleteLease(client, namespace, other)
     }).finally(() => this.#saving.delete(id))
   }
 
@@ -137,29 +130,16 @@ export async function deleteAllCopies(client: ContainerdClient): Promise<void> {
 
 async function deleteCopies(client: ContainerdClient, isSelected: (id: string) => boolean): Promise<void> {
   for (const { name, labels } of await client.images(namespace))
-    if (isSelected(labels[idLabel] ?? '')) await deleteName(client, name)
+    if (isSelected(labels[idLabel] ?? '')) await deleteName(client, namespace, name)
   for (const lease of await client.leases(namespace, idLabel))
-    if (isSelected(idOfLease(lease))) await deleteLease(client, lease)
+    if (isSelected(idOfLease(lease))) await deleteLease(client, namespace, lease)
   await collectGarbage(client, namespace)
 }
 
 async function putName(client: ContainerdClient, image: ImageMessage): Promise<void> {
-  try {
-    await client.change('imageCreate', { image }, namespace)
-  } catch (error) {
-    if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
-    await updateName(client, image)
-  }
+  if (!(await createName(client, namespace, image))) await updateName(client, image)
 }
 
 async function updateName(client: ContainerdClient, image: ImageMessage): Promise<void> {
   await client.change('imageUpdate', { image, updateMask: { paths: ['target', 'labels'] } }, namespace)
-}
-
-async function deleteName(client: ContainerdClient, name: string): Promise<void> {
-  await client.change('imageDelete', { name }, namespace).catch(ignoring(isNotFound))
-}
-
-async function deleteLease(client: ContainerdClient, id: string): Promise<void> {
-  await client.change('leaseDelete', { id, sync: false }, namespace).catch(ignoring(isNotFound))
 }

@@ -1,12 +1,11 @@
 import { type Digest, digestHex } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
+import { expiring } from '../../../base/core/image-labels.ts'
 import type { Labels } from '../../../base/core/image-writer.ts'
 import { writeBlob } from './blob-write.ts'
-import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { ContainerdClient } from './client.ts'
 import { labelBlob } from './image-writer.ts'
-
-/** The lease's lifetime. If a crash interrupts a copy, containerd removes the partial data after this time. */
-const leaseMs = 86_400_000
+import { createLease, deleteLease } from './records.ts'
 
 export interface LayerCopy {
   readonly digest: Digest
@@ -25,27 +24,20 @@ export async function storeLayer(
   { socket, namespaces }: { readonly socket: string; readonly namespaces: readonly string[] },
   { digest, manifest, labels, bytes }: LayerCopy,
 ): Promise<void> {
-  const client = new ContainerdClient(socket)
+  using client = new ContainerdClient(socket)
+  const infos = await Promise.all(namespaces.map((name) => client.contentInfo(name, manifest)))
+  const namespace = namespaces.find((_, index) => infos[index] !== undefined)
+  if (namespace === undefined) throw new StarlingError('NOT_FOUND', `the manifest ${manifest} was removed`)
+  const lease = `starling-lazy-${digestHex(digest).slice(0, 16)}`
+  await createLease(client, namespace, lease, expiring(Date.now()))
   try {
-    const infos = await Promise.all(namespaces.map((name) => client.contentInfo(name, manifest)))
-    const namespace = namespaces.find((_, index) => infos[index] !== undefined)
-    if (namespace === undefined) throw new StarlingError('NOT_FOUND', `the manifest ${manifest} was removed`)
-    const lease = `starling-lazy-${digestHex(digest).slice(0, 16)}`
-    const expiry = { 'containerd.io/gc.expire': new Date(Date.now() + leaseMs).toISOString() }
-    await client
-      .change('leaseCreate', { id: lease, labels: expiry }, namespace)
-      .catch(ignoring(isAlreadyStored))
-    try {
-      // Containerd omits its own reference if it discards unpacked layers.
-      const reference = { [`containerd.io/gc.ref.content.lazy.${digestHex(digest)}`]: digest }
-      await labelBlob(client, namespace, manifest, reference)
-      // Peers can follow a download whose ref ends with its digest.
-      await writeBlob(client, { namespace, lease, ref: `starling-lazy-${digest}` }, bytes)
-      await labelBlob(client, namespace, digest, labels)
-    } finally {
-      await client.change('leaseDelete', { id: lease, sync: false }, namespace).catch(ignoring(isNotFound))
-    }
+    // Containerd omits its own reference if it discards unpacked layers.
+    const reference = { [`containerd.io/gc.ref.content.lazy.${digestHex(digest)}`]: digest }
+    await labelBlob(client, namespace, manifest, reference)
+    // Peers can follow a download whose ref ends with its digest.
+    await writeBlob(client, { namespace, lease, ref: `starling-lazy-${digest}` }, bytes)
+    await labelBlob(client, namespace, digest, labels)
   } finally {
-    client.close()
+    await deleteLease(client, namespace, lease)
   }
 }

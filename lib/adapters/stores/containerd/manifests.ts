@@ -3,9 +3,9 @@ import type { Digest } from '../../../base/core/digest.ts'
 import { isIndexMediaType, type TreeNode } from '../../../base/core/image-tree.ts'
 import { parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
+import { matchesDigest, readSmallFile } from '../content-folder.ts'
 import type { ContainerdClient } from './client.ts'
 import { isNotFound, toUnavailable } from './client.ts'
-import { matchesDigest, readSmallFile } from './content-folder.ts'
 import { fileDigestOf, type SessionContext } from './context.ts'
 
 /**

@@ -2,11 +2,13 @@
  * The pins of the images that Starling's own pod needs to start. Like a timed pin, each is an image record of its own, so releasing it
  * never affects another tool's pin. It has no repository and no mark of an import, so it does not change who may pull the image.
  */
+
 import { isDigest } from '../../../base/core/digest.ts'
 import { imageLabels } from '../../../base/core/image-labels.ts'
-import { type ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import type { ContainerdClient } from './client.ts'
 import type { CriContainerMessage, ImageMessage } from './protocol.ts'
-import { criNamespace, savePins, setLabels } from './timed-pins.ts'
+import { createName, deleteName, labelName } from './records.ts'
+import { criNamespace, savePins } from './timed-pins.ts'
 
 /** Deliberately not a valid reference, so that neither the kubelet nor the catalog lists it as a name. */
 const recordPrefix = 'starling-pod@'
@@ -57,14 +59,14 @@ export async function pinPodImages(client: ContainerdClient, pod: PodName): Prom
       labels,
       target: { mediaType: target.mediaType, digest: target.digest, size: target.size },
     }
-    await client.change('imageCreate', { image }, criNamespace).catch(ignoring(isAlreadyStored))
-    await setLabels(client, image, labels)
+    await createName(client, criNamespace, image)
+    await labelName(client, criNamespace, image, labels)
   }
   if (current.size === 0 || missing.size > 0) return [...missing]
   // Under disk pressure the kubelet deletes finished init containers, whose images the pod still needs.
   const isNeeded = ({ name, labels: { [imageLabels.podPin]: owner = '' } }: ImageMessage) =>
     [...current.values()].includes(name) || (owner.startsWith(`${pod.name}/`) && !current.has(owner))
-  for (const pin of pins) if (!isNeeded(pin)) await deletePin(client, pin)
+  for (const pin of pins) if (!isNeeded(pin)) await deleteName(client, criNamespace, pin.name)
   return []
 }
 
@@ -88,7 +90,7 @@ export async function restorePodImage(
  * @throws StarlingError STORE_UNAVAILABLE
  */
 export async function releasePodPins(client: ContainerdClient): Promise<void> {
-  for (const pin of await listPins(client)) await deletePin(client, pin)
+  for (const pin of await listPins(client)) await deleteName(client, criNamespace, pin.name)
 }
 
 /** Maps each container to the image in the pod's specification. Before containerd 2.0, CRI reports only the image's ID. */
@@ -124,8 +126,4 @@ async function listPins(client: ContainerdClient): Promise<ImageMessage[]> {
   const images = await client.images(criNamespace, `labels."${imageLabels.podPin}"`)
   // `ctr images tag` copies labels to the new name, which belongs to its user.
   return images.filter(({ name }) => name.startsWith(recordPrefix))
-}
-
-async function deletePin(client: ContainerdClient, { name }: ImageMessage): Promise<void> {
-  await client.change('imageDelete', { name }, criNamespace).catch(ignoring(isNotFound))
 }

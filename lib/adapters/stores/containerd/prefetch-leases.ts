@@ -1,7 +1,9 @@
 // Only a lease holds a prefetch's blobs and snapshots. It expires, so containerd deletes them by itself if Starling is gone.
 
-import { type ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { expiring } from '../../../base/core/image-labels.ts'
+import type { ContainerdClient } from './client.ts'
 import { collectGarbage } from './image-writer.ts'
+import { createLease, deleteLease } from './records.ts'
 import { criNamespace } from './timed-pins.ts'
 
 const idLabel = 'starling.io/prefetch'
@@ -22,11 +24,10 @@ export async function leasePrefetch(
   resources: readonly Resource[],
 ): Promise<string> {
   const lease = `starling-prefetch-${id}-${untilMs}`
-  const labels = { [idLabel]: id, 'containerd.io/gc.expire': new Date(untilMs).toISOString() }
-  await client.change('leaseCreate', { id: lease, labels }, criNamespace).catch(ignoring(isAlreadyStored))
+  await createLease(client, criNamespace, lease, { [idLabel]: id, ...expiring(untilMs, 0) })
   for (const resource of resources) await client.change('leaseAdd', { id: lease, resource }, criNamespace)
   for (const other of await client.leases(criNamespace, idLabel, id))
-    if (other !== lease) await deleteLease(client, other)
+    if (other !== lease) await deleteLease(client, criNamespace, other)
   return lease
 }
 
@@ -41,10 +42,6 @@ export async function releasePrefetches(
   collects = true,
 ): Promise<void> {
   const leases = (await client.leases(criNamespace, idLabel)).filter((lease) => isSelected(idOf(lease)))
-  for (const lease of leases) await deleteLease(client, lease)
+  for (const lease of leases) await deleteLease(client, criNamespace, lease)
   if (collects && leases.length > 0) await collectGarbage(client, criNamespace)
-}
-
-async function deleteLease(client: ContainerdClient, id: string): Promise<void> {
-  await client.change('leaseDelete', { id, sync: false }, criNamespace).catch(ignoring(isNotFound))
 }

@@ -3,15 +3,15 @@ import type { ServiceError } from '@grpc/grpc-js'
 import type { ContainerdStoreConfig } from '../../../base/core/config.ts'
 import { isDigest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
-import { imageLabels } from '../../../base/core/image-labels.ts'
+import { expiring, imageLabels } from '../../../base/core/image-labels.ts'
 import { formatReference, type Reference } from '../../../base/core/reference.ts'
 import { type ImagePuller, UnresolvedImageError } from '../../../base/core/spread.ts'
-import { ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import { ContainerdClient } from './client.ts'
 import { probeSocket } from './probe.ts'
+import { createLease, deleteLease, maskOf } from './records.ts'
 import { criNamespace as namespace, outdatedLabels, pinImage, savePins, syncPins } from './timed-pins.ts'
 
 const leaseLabel = 'starling.io/spread'
-const leaseMs = 86_400_000
 
 /** This machine's platform, and the directory of its hosts.toml files. */
 type PullHost = Parameters<ContainerdClient['fetchImage']>[2]
@@ -26,17 +26,12 @@ export async function openCriPuller(
 ): Promise<ImagePuller | undefined> {
   if (!namespaces.includes(namespace)) return undefined
   await probeSocket(socket)
-  const client = new ContainerdClient(socket)
-  try {
-    const plugins = await client.plugins('io.containerd.grpc.v1')
-    if (plugins.some(({ id, initErr }) => id === 'cri' && initErr === null))
-      return { ...criPuller(client), ...(host && { fetchLayers: layerFetcher(client, host) }) }
-    client.close()
-    return undefined
-  } catch (error) {
-    client.close()
-    throw error
-  }
+  using undo = new DisposableStack()
+  const client = undo.use(new ContainerdClient(socket))
+  const plugins = await client.plugins('io.containerd.grpc.v1')
+  if (!plugins.some(({ id, initErr }) => id === 'cri' && initErr === null)) return undefined
+  undo.move()
+  return { ...criPuller(client), ...(host && { fetchLayers: layerFetcher(client, host) }) }
 }
 
 function criPuller(client: ContainerdClient): ImagePuller {
@@ -46,9 +41,7 @@ function criPuller(client: ContainerdClient): ImagePuller {
     async pull(reference, signal) {
       const name = formatReference(reference)
       const lease = `starling-spread-${createHash('sha256').update(name).digest('hex').slice(0, 16)}`
-      const expires = new Date(Date.now() + leaseMs).toISOString()
-      const labels = { [leaseLabel]: 'true', 'containerd.io/gc.expire': expires }
-      await client.change('leaseCreate', { id: lease, labels }, namespace).catch(ignoring(isAlreadyStored))
+      await createLease(client, namespace, lease, { [leaseLabel]: 'true', ...expiring(Date.now()) })
       const restorePins = await savePins(client)
       signal.throwIfAborted()
       await client.criPull(name, lease, signal).catch((error: unknown) => {
@@ -57,7 +50,7 @@ function criPuller(client: ContainerdClient): ImagePuller {
       const digest = (await client.image(namespace, name))?.target?.digest ?? ''
       if (!isDigest(digest)) throw gone(name)
       await restorePins(digest)
-      await client.change('leaseDelete', { id: lease, sync: false }, namespace).catch(ignoring(isNotFound))
+      await deleteLease(client, namespace, lease)
       return digest
     },
 
@@ -69,12 +62,8 @@ function criPuller(client: ContainerdClient): ImagePuller {
       if (same === undefined) throw gone(name)
       await pinImage(client, digest, same, untilMs)
       const image = { name, labels, target: same.target }
-      if (known === undefined) {
-        await client.change('imageCreate', { image }, namespace)
-        return
-      }
-      const paths = ['target', ...Object.keys(labels).map((key) => `labels.${key}`)]
-      await client.change('imageUpdate', { image, updateMask: { paths } }, namespace)
+      if (known === undefined) await client.change('imageCreate', { image }, namespace)
+      else await client.change('imageUpdate', { image, updateMask: maskOf(labels, 'target') }, namespace)
     },
 
     syncPins: (nowMs, state) => syncPins(client, nowMs, state),

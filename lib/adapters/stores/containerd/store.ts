@@ -1,6 +1,7 @@
 // The content store adapter for containerd. It tracks images and blobs through the gRPC API and a watch on the content
 // directory, and reads blobs directly from that directory when possible.
 
+import { LRUCache } from 'lru-cache'
 import type {
   BlobReader,
   BlobSource,
@@ -20,7 +21,6 @@ import { testWrite } from './blob-write.ts'
 import { ContainerdClient } from './client.ts'
 import { reportNamespaces, resolveContentPath } from './content-path.ts'
 import { defaultTiming, type SessionContext, type StoreTiming } from './context.ts'
-import { ManifestCache } from './manifest-cache.ts'
 import { manifestParents } from './manifest-parents.ts'
 import { MaskedBlobs } from './masked-blobs.ts'
 import { probeSocket, probeVersion } from './probe.ts'
@@ -62,7 +62,11 @@ export function createContainerdStore(options: ContainerdStoreOptions): ContentS
 
 class ContainerdStore extends FollowedStore implements ContentStore {
   readonly #options: ContainerdStoreOptions
-  readonly #manifests = new ManifestCache()
+  /** Manifests are immutable, so they outlast reconnects. Each is weighted by its number of children. */
+  readonly #manifests: SessionContext['manifests'] = new LRUCache({
+    maxSize: 500_000,
+    sizeCalculation: (parsed) => (parsed === 'other' ? 1 : 4 + parsed.children.length),
+  })
   readonly #masks = new MaskedBlobs()
   readonly #awaited = new Set<Digest>()
   readonly #timing: StoreTiming

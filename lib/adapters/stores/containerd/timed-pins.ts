@@ -2,11 +2,13 @@
  * The pins of `starling spread`. Each is an image record of its own, because a CRI pull replaces the labels of every name that it
  * touches. CRI reports an image as pinned if any of its records is, so these pins are independent of an operator's.
  */
+
 import { type Digest, digestHex } from '../../../base/core/digest.ts'
 import { imageLabels } from '../../../base/core/image-labels.ts'
 import type { Labels } from '../../../base/core/image-writer.ts'
-import { type ContainerdClient, ignoring, isAlreadyStored, isNotFound } from './client.ts'
+import type { ContainerdClient } from './client.ts'
 import type { ImageMessage } from './protocol.ts'
+import { createName, deleteName, labelName } from './records.ts'
 
 export const criNamespace = 'k8s.io'
 /** Deliberately not a valid reference, so that neither the kubelet nor the catalog lists it as a name. */
@@ -27,8 +29,8 @@ export async function pinImage(
     [imageLabels.pinnedUntil]: new Date(expiryMs).toISOString(),
   }
   const image = { name, target, labels }
-  await client.change('imageCreate', { image }, criNamespace).catch(ignoring(isAlreadyStored))
-  await setLabels(client, image, labels)
+  await createName(client, criNamespace, image)
+  await labelName(client, criNamespace, image, labels)
 }
 
 /** Implements `ImagePuller.syncPins`. */
@@ -42,15 +44,22 @@ export async function syncPins(
     const expiryMs = expiryOf(image)
     if (imageLabels.ownPin in image.labels) {
       // Earlier releases pinned the tag itself. An import has since taken over this pin.
-      await setLabels(client, image, { [imageLabels.pinnedUntil]: '', [imageLabels.ownPin]: 'true' })
+      await labelName(client, criNamespace, image, {
+        [imageLabels.pinnedUntil]: '',
+        [imageLabels.ownPin]: 'true',
+      })
     } else if (expiryMs > nowMs) {
       nextMs = Math.min(nextMs ?? expiryMs, expiryMs)
       const pinned = state === 'active' ? 'pinned' : ''
       if ((image.labels[imageLabels.pinned] ?? '') !== pinned)
-        await setLabels(client, image, { [imageLabels.pinned]: pinned })
+        await labelName(client, criNamespace, image, { [imageLabels.pinned]: pinned })
     } else if (image.name.startsWith(recordPrefix)) {
-      await client.change('imageDelete', { name: image.name }, criNamespace).catch(ignoring(isNotFound))
-    } else await setLabels(client, image, { [imageLabels.pinnedUntil]: '', [imageLabels.pinned]: '' })
+      await deleteName(client, criNamespace, image.name)
+    } else
+      await labelName(client, criNamespace, image, {
+        [imageLabels.pinnedUntil]: '',
+        [imageLabels.pinned]: '',
+      })
   }
   return nextMs
 }
@@ -66,7 +75,7 @@ export async function savePins(client: ContainerdClient): Promise<(digest: Diges
       const before = pinned.find(({ name }) => name === image.name)
       if (before === undefined || imageLabels.pinned in image.labels || image.name.startsWith(recordPrefix))
         continue
-      await setLabels(client, image, { ...before.labels, ...outdatedLabels(before, digest) })
+      await labelName(client, criNamespace, image, { ...before.labels, ...outdatedLabels(before, digest) })
     }
   }
 }
@@ -78,16 +87,4 @@ export function outdatedLabels(image: ImageMessage, digest: Digest): Labels {
 
 function expiryOf(image: ImageMessage | undefined): number {
   return Date.parse(image?.labels[imageLabels.pinnedUntil] ?? '') || 0
-}
-
-/** Changes only the given labels. An empty value removes a label. */
-export async function setLabels(
-  client: ContainerdClient,
-  image: ImageMessage,
-  labels: Labels,
-): Promise<void> {
-  const updateMask = { paths: Object.keys(labels).map((key) => `labels.${key}`) }
-  await client
-    .change('imageUpdate', { image: { ...image, labels }, updateMask }, criNamespace)
-    .catch(ignoring(isNotFound))
 }

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import { systemErrorCode } from '../../../base/core/errors.ts'
-import { blobsFolder } from './layout.ts'
+import { blobsFolder } from '../content-folder.ts'
 
 export interface LayoutFolderListener {
   /** The layout changed. `written` is set if a blob file was modified in place. */

@@ -1,5 +1,5 @@
-import { createHash, randomBytes } from 'node:crypto'
-import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { randomBytes } from 'node:crypto'
+import { mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Digest, digestHex } from '../../../base/core/digest.ts'
 import { isIndexMediaType } from '../../../base/core/image-tree.ts'
@@ -15,8 +15,9 @@ import { parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
 import { layoutNamespace } from '../../../base/core/store-view.ts'
 import { syncFolder } from '../../../base/system/replace-file.ts'
-import { blobPath, blobsFolder, nameOf } from './layout.ts'
-import { asStoreError, LayoutWriter, writeAll } from './writer.ts'
+import { blobPath, blobsFolder } from '../content-folder.ts'
+import { nameOf } from './layout.ts'
+import { asStoreError, LayoutWriter, writeAtomically } from './writer.ts'
 
 const stagePrefix = 'import-'
 
@@ -77,26 +78,9 @@ class LayoutTransaction implements ImportTransaction {
   }
 
   addBlob(source: AsyncIterable<Uint8Array>): Promise<StoredBlob> {
-    return asStoreError(this.#stage, async () => {
-      const temporaryPath = join(this.#stage, `new-${randomBytes(6).toString('hex')}`)
-      const hash = createHash('sha256')
-      let sizeBytes = 0
-      let handle: FileHandle | undefined
-      try {
-        handle = await open(temporaryPath, 'wx', 0o644)
-        for await (const piece of source) {
-          hash.update(piece)
-          sizeBytes += piece.length
-          await writeAll(handle, piece)
-        }
-        await handle.sync()
-      } finally {
-        await handle?.close()
-      }
-      const digest = `sha256:${hash.digest('hex')}` as Digest
-      await rename(temporaryPath, this.#staged(digest))
-      return { digest, sizeBytes }
-    })
+    return asStoreError(this.#stage, () =>
+      writeAtomically(this.#stage, source, (digest) => this.#staged(digest)),
+    )
   }
 
   async sizeOf(digest: Digest): Promise<number | undefined> {

@@ -1,8 +1,8 @@
 import { constants } from 'node:fs'
-import { type FileHandle, open, stat } from 'node:fs/promises'
+import { open, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { StoreImage } from '../../../base/core/content-store.ts'
-import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
+import { isDigest } from '../../../base/core/digest.ts'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import { imageLabels, isFromArchive } from '../../../base/core/image-labels.ts'
 import type { Labels } from '../../../base/core/image-writer.ts'
@@ -22,17 +22,6 @@ export const layoutBounds = {
   maxBlobs: 500_000,
   maxLayoutFileBytes: 4096,
 } as const
-
-export function blobsFolder(path: string): string {
-  return join(path, 'blobs', 'sha256')
-}
-
-export function blobPath(path: string, digest: Digest): string {
-  return join(path, 'blobs', 'sha256', digestHex(digest))
-}
-
-/** Opens without following links, and without hanging on a FIFO. */
-export const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 
 /** The images in index.json, and the number of unusable entries. */
 export interface LayoutIndex {
@@ -108,7 +97,7 @@ export function nameOf(annotations: unknown): string | undefined {
   return hasHost && tryParseReference(name) !== undefined ? name : undefined
 }
 
-function parseJson(text: string, file: string): unknown {
+export function parseJson(text: string, file: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
@@ -118,28 +107,18 @@ function parseJson(text: string, file: string): unknown {
 
 /** Reads a text file of at most `maxBytes`. */
 async function readBounded(file: string, maxBytes: number): Promise<string> {
-  let handle: FileHandle | undefined
   try {
-    handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
+    await using handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
     const stats = await handle.stat()
     if (!stats.isFile()) throw new StarlingError('STORE_INVALID', `${file} is not a file`)
     if (stats.size > maxBytes)
       throw new StarlingError('STORE_INVALID', `${file} is larger than ${maxBytes} bytes`)
-    const bytes = Buffer.alloc(stats.size)
-    let filled = 0
-    while (filled < bytes.length) {
-      const { bytesRead } = await handle.read(bytes, filled, bytes.length - filled, filled)
-      if (bytesRead === 0) break
-      filled += bytesRead
-    }
-    return bytes.toString('utf8', 0, filled)
+    return await handle.readFile('utf8')
   } catch (error) {
     if (error instanceof StarlingError) throw error
     const code = systemErrorCode(error) ?? String(error)
     const what =
       code === 'ENOENT' ? 'does not exist' : code === 'EACCES' ? 'cannot be read: permission denied' : code
     throw new StarlingError('STORE_UNAVAILABLE', `${file} ${what}`, { cause: error })
-  } finally {
-    await handle?.close()
   }
 }

@@ -1,14 +1,11 @@
-import { createHash } from 'node:crypto'
-import { lstat, open, opendir } from 'node:fs/promises'
-import { join } from 'node:path'
 import { forEachBounded } from '../../../base/core/bounded.ts'
 import type { StoreBlob, StoreImage } from '../../../base/core/content-store.ts'
-import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
-import { ignoreMissing, systemErrorCode } from '../../../base/core/errors.ts'
+import { type Digest, isPossibleSize } from '../../../base/core/digest.ts'
 import { type FindNode, isIndexMediaType, treeBounds, walkImage } from '../../../base/core/image-tree.ts'
 import { type ParsedManifest, parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
-import { blobPath, blobsFolder, layoutBounds, openFlags } from './layout.ts'
+import { fileSize, listFolder, matchesDigest, readSmallFile } from '../content-folder.ts'
+import { layoutBounds } from './layout.ts'
 
 /** The result of a scan, which also serves as a cache for the next one. */
 export interface Scan {
@@ -20,9 +17,6 @@ export interface Scan {
 }
 
 export const emptyScan: Scan = { blobs: new Map(), manifests: new Map(), truncated: false }
-
-/** The only valid digest for an empty file. Any other empty blob is still being written. */
-const emptyDigest = `sha256:${createHash('sha256').digest('hex')}` as Digest
 
 /**
  * Lists a layout's blobs and parses the manifests that `images` reference.
@@ -37,12 +31,13 @@ export async function scanBlobs(
 ): Promise<Scan> {
   const blobs = new Map<Digest, StoreBlob>()
   const manifests = new Map<Digest, ParsedManifest | 'other' | 'wrong'>()
-  const { digests, complete } = await listDigests(path)
-  let truncated = !complete
+  const digests = [...(await listFolder(path, layoutBounds.maxBlobs + 1))]
+  let truncated = digests.splice(layoutBounds.maxBlobs).length > 0
   await forEachBounded(digests, treeBounds.concurrency, async (digest) => {
     const known = trusted(digest) ? last.blobs.get(digest) : undefined
-    const sizeBytes = known?.sizeBytes ?? (await fileSize(join(blobsFolder(path), digestHex(digest))))
-    if (sizeBytes === undefined || (sizeBytes === 0 && digest !== emptyDigest)) return
+    const sizeBytes = known?.sizeBytes ?? (await fileSize(path, digest))
+    // An empty file is still being written, unless it is the empty blob.
+    if (sizeBytes === undefined || (sizeBytes === 0 && !isPossibleSize(digest, 0))) return
     blobs.set(digest, { digest, sizeBytes, sources: [], children: undefined })
   })
   const find: FindNode = async (digest, manifest) => {
@@ -79,48 +74,10 @@ export async function imageBlobs(scan: Scan, target: Digest): Promise<readonly S
   return tree.blobs
 }
 
-async function listDigests(path: string): Promise<{ digests: readonly Digest[]; complete: boolean }> {
-  const digests: Digest[] = []
-  try {
-    for await (const entry of await opendir(blobsFolder(path), { bufferSize: 512 })) {
-      const digest = `sha256:${entry.name}`
-      if (!entry.isFile() || !isDigest(digest)) continue
-      if (digests.length >= layoutBounds.maxBlobs) return { digests, complete: false }
-      digests.push(digest)
-    }
-  } catch (error) {
-    if (systemErrorCode(error) !== 'ENOENT') throw error
-  }
-  return { digests, complete: true }
-}
-
-async function fileSize(file: string): Promise<number | undefined> {
-  const stats = await lstat(file).catch(ignoreMissing)
-  return stats?.isFile() ? stats.size : undefined
-}
-
 /** Returns `wrong` on a digest mismatch, and `other` if the blob is oversized or not a manifest. */
 async function readManifest(path: string, blob: StoreBlob): Promise<ParsedManifest | 'other' | 'wrong'> {
   if (blob.sizeBytes > maxManifestSizeBytes) return 'other'
-  const bytes = await readWhole(blobPath(path, blob.digest), blob.sizeBytes)
-  const hex = createHash('sha256').update(bytes).digest('hex')
-  if (hex !== digestHex(blob.digest)) return 'wrong'
+  const bytes = await readSmallFile(path, blob.digest)
+  if (bytes === undefined || !matchesDigest(bytes, blob.digest)) return 'wrong'
   return parseManifest(bytes) ?? 'other'
-}
-
-/** Reads up to `sizeBytes` bytes. Returns an empty array if the file is missing. */
-async function readWhole(file: string, sizeBytes: number): Promise<Uint8Array> {
-  const bytes = Buffer.alloc(sizeBytes)
-  let filled = 0
-  try {
-    await using handle = await open(file, openFlags)
-    while (filled < bytes.length) {
-      const { bytesRead } = await handle.read(bytes, filled, bytes.length - filled, filled)
-      if (bytesRead === 0) break
-      filled += bytesRead
-    }
-  } catch (error) {
-    if (systemErrorCode(error) !== 'ENOENT') throw error
-  }
-  return bytes.subarray(0, filled)
 }

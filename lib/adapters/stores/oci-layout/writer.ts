@@ -1,13 +1,15 @@
 import { createHash, randomBytes } from 'node:crypto'
-import { type FileHandle, mkdir, open, readFile, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, open, readFile, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { type Digest, digestHex, isDigest, parseDigest } from '../../../base/core/digest.ts'
+import { type Digest, digestFromBytes, isDigest, parseDigest } from '../../../base/core/digest.ts'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
+import type { StoredBlob } from '../../../base/core/image-writer.ts'
 import { mediaTypes } from '../../../base/core/media-types.ts'
 import { parseReference } from '../../../base/core/reference.ts'
 import { syncFolder } from '../../../base/system/replace-file.ts'
 import { SerialQueue } from '../../../base/system/serial-queue.ts'
-import { blobPath, blobsFolder, nameAnnotations, nameOf } from './layout.ts'
+import { blobPath, blobsFolder } from '../content-folder.ts'
+import { nameAnnotations, nameOf, parseJson } from './layout.ts'
 
 /** The target of an image name (OCI image specification, "Content Descriptors"). */
 export interface ImageDescriptor {
@@ -67,18 +69,11 @@ export class LayoutWriter {
     return asStoreError(file, async () => {
       const present = await stat(file).catch(() => undefined)
       if (present?.isFile()) return present.size
-      const hash = createHash('sha256')
-      let sizeBytes = 0
-      await this.#writeTemporary(digestHex(digest), file, async (handle) => {
-        for await (const piece of source instanceof Uint8Array ? [source] : source) {
-          hash.update(piece)
-          await writeAll(handle, piece)
-          sizeBytes += piece.length
-        }
-        const actual = `sha256:${hash.digest('hex')}`
-        if (actual !== digest)
-          throw new StarlingError('STORE_INVALID', `digest mismatch: expected ${digest}, got ${actual}`)
+      const { sizeBytes } = await writeAtomically(join(this.#path, 'ingest'), source, (actual) => {
+        if (actual === digest) return file
+        throw new StarlingError('STORE_INVALID', `digest mismatch: expected ${digest}, got ${actual}`)
       })
+      await syncFolder(dirname(file))
       return sizeBytes
     })
   }
@@ -158,28 +153,35 @@ export class LayoutWriter {
     )
   }
 
-  #replace(file: string, text: string): Promise<void> {
-    return this.#writeTemporary('index', file, (handle) => writeAll(handle, Buffer.from(text)))
+  async #replace(file: string, text: string): Promise<void> {
+    await writeAtomically(join(this.#path, 'ingest'), Buffer.from(text), () => file)
+    await syncFolder(dirname(file))
   }
+}
 
-  async #writeTemporary(
-    label: string,
-    file: string,
-    write: (handle: FileHandle) => Promise<void>,
-  ): Promise<void> {
-    const temporaryPath = join(this.#path, 'ingest', `${label}-${randomBytes(6).toString('hex')}`)
-    const handle = await open(temporaryPath, 'wx', 0o644)
-    try {
-      await write(handle)
-      await handle.sync()
-      await handle.close()
-      await rename(temporaryPath, file)
-      await syncFolder(dirname(file))
-    } catch (error) {
-      await handle.close().catch(() => {})
-      await rm(temporaryPath, { force: true })
-      throw error
+/** Writes a temporary file in `folder`, and moves it to the path for its digest. A failure leaves no partial file. */
+export async function writeAtomically(
+  folder: string,
+  source: Uint8Array | AsyncIterable<Uint8Array>,
+  pathOf: (digest: Digest) => string,
+): Promise<StoredBlob> {
+  const temporaryPath = join(folder, `new-${randomBytes(6).toString('hex')}`)
+  const hash = createHash('sha256')
+  let sizeBytes = 0
+  try {
+    await using handle = await open(temporaryPath, 'wx', 0o644)
+    for await (const piece of source instanceof Uint8Array ? [source] : source) {
+      hash.update(piece)
+      sizeBytes += piece.length
+      await handle.writeFile(piece)
     }
+    await handle.sync()
+    const digest = digestFromBytes(hash.digest())
+    await rename(temporaryPath, pathOf(digest))
+    return { digest, sizeBytes }
+  } catch (error) {
+    await rm(temporaryPath, { force: true })
+    throw error
   }
 }
 
@@ -189,22 +191,10 @@ function indexText(document: IndexDocument): string {
 }
 
 function parseIndex(text: string, file: string): IndexDocument {
-  let document: unknown
-  try {
-    document = JSON.parse(text)
-  } catch {
-    document = undefined
-  }
+  const document = parseJson(text, file)
   if (Array.isArray((document as IndexDocument | null | undefined)?.manifests))
     return document as IndexDocument
   throw new StarlingError('STORE_INVALID', `${file} is not a valid image index and was left unchanged`)
-}
-
-export async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {
-  for (let written = 0; written < bytes.length; ) {
-    const { bytesWritten } = await handle.write(bytes, written)
-    written += bytesWritten
-  }
 }
 
 async function exists(file: string): Promise<boolean> {

@@ -1,7 +1,8 @@
 // Reads the blobs of builds from their manifests, which an entry does not list.
 
-import { parseDescriptor, parseEntries, parseJson } from '../../../base/archive/documents.ts'
+import type { Descriptor } from '../../../base/archive/documents.ts'
 import { foreignLayer } from '../../../base/archive/image-content.ts'
+import { type ReadManifest, walkManifests } from '../../../base/archive/image-parts.ts'
 import { type Build, keyOf, platformsOf } from '../../../base/archive/import-entries.ts'
 import { forEachBounded } from '../../../base/core/bounded.ts'
 import type { Digest } from '../../../base/core/digest.ts'
@@ -26,7 +27,7 @@ export interface BuildContent {
  */
 export async function readBuildContent(
   { name, digest: root, platforms: wanted }: Pick<Build, 'name' | 'digest' | 'platforms'>,
-  read: (digest: Digest) => Promise<Uint8Array | undefined>,
+  read: ReadManifest,
 ): Promise<BuildContent | undefined> {
   const blobs = new Map<Digest, BuildBlob>()
   const unread: Digest[] = []
@@ -38,27 +39,24 @@ export async function readBuildContent(
       isOptional: isOptional && blob.isOptional,
     })
   }
-  const documents: BuildBlob[] = [{ digest: root, sizeBytes: 0, platforms: [], isOptional: false }]
-  for (const document of documents) {
-    if (documents.length + blobs.size > treeBounds.maxDigests)
-      throw new StarlingError('FRAME_TOO_LARGE', `${name} has more than ${treeBounds.maxDigests} blobs`)
-    const bytes = await read(document.digest)
-    if (bytes === undefined && document.digest === root) return undefined
-    if (bytes === undefined) unread.push(document.digest)
-    add({ ...document, sizeBytes: bytes?.length ?? document.sizeBytes })
-    const { manifests, config, layers } = ((bytes && parseJson(bytes)) ?? {}) as Record<string, unknown>
-    const children = parseEntries([manifests].flat())
-    const byPlatform = Map.groupBy(children, (child) => platformsOf([child]).join())
-    for (const [platform, variants] of byPlatform) {
-      if (platform !== '' && !wanted.includes(platform)) continue
+  const follow = (entries: readonly Descriptor[], index: BuildBlob) =>
+    [...Map.groupBy(entries, (entry) => platformsOf([entry]).join())].flatMap(([platform, variants]) => {
+      if (platform !== '' && !wanted.includes(platform)) return []
       // An archive may have only one of a platform's variants, such as gzip and zstd.
-      const isOptional = document.isOptional || platform === '' || variants.length > 1
-      for (const { digest, sizeBytes } of variants)
-        documents.push({ digest, sizeBytes, platforms: platform === '' ? [] : [platform], isOptional })
-    }
-    for (const { digest, sizeBytes, mediaType } of [config, layers]
-      .flat()
-      .flatMap((one) => parseDescriptor(one) ?? []))
+      const isOptional = index.isOptional || platform === '' || variants.length > 1
+      const platforms = platform === '' ? [] : [platform]
+      return variants.map(({ digest, sizeBytes }) => ({ digest, sizeBytes, platforms, isOptional }))
+    })
+  const first: BuildBlob = { digest: root, sizeBytes: 0, platforms: [], isOptional: false }
+  let listed = 0
+  for await (const [document, manifest] of walkManifests(first, ({ digest }) => read(digest), follow)) {
+    listed += manifest?.entries?.length ?? 0
+    if (listed + blobs.size > treeBounds.maxDigests)
+      throw new StarlingError('FRAME_TOO_LARGE', `${name} has more than ${treeBounds.maxDigests} blobs`)
+    if (manifest === undefined && document === first) return undefined
+    if (manifest === undefined) unread.push(document.digest)
+    add({ ...document, sizeBytes: (manifest ?? document).sizeBytes })
+    for (const { digest, sizeBytes, mediaType } of manifest?.blobs ?? [])
       add({ ...document, digest, sizeBytes, isOptional: document.isOptional || foreignLayer.test(mediaType) })
   }
   return { blobs: [...blobs.values()], unread }

@@ -3,7 +3,7 @@
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import type { Build, Entry, Removal } from '../../../base/archive/import-entries.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import type { DiskUsage } from '../../copies/plan/disk-space.ts'
+import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import type { BuildSpread, SurveyedNode } from '../desired/placement.ts'
 import type { CopyRole } from '../desired/reconcile.ts'
 import type { BuildProgress, ImportReconciler } from './reconciler.ts'

@@ -3,6 +3,7 @@ import type { ImportProgress } from '../../../base/archive/import-archive.ts'
 import { sourceOf } from '../../../base/archive/import-entries.ts'
 import { readAtMost } from '../../../base/core/bounded.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
+import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import type { ImportTransaction } from '../../../base/core/image-writer.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
@@ -10,9 +11,8 @@ import { formatPlatform, type Platform } from '../../../base/core/platform.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { unavailable } from '../../copies/download.ts'
-import { type MirrorAddress, MirrorClient } from '../../copies/mirror-client.ts'
+import { localMirror, type MirrorAddress } from '../../copies/mirror-client.ts'
 import { type PeerContent, peerContent } from '../../copies/peer-content.ts'
-import type { DiskUsage } from '../../copies/plan/disk-space.ts'
 import { withWriter } from '../../copies/writer.ts'
 import { type BuildBlob, DiskBudget } from '../desired/space.ts'
 import { readBuildContent } from './build-blobs.ts'
@@ -34,7 +34,7 @@ export async function fetchBuild(
   onProgress: (progress: ImportProgress) => void,
 ): Promise<undefined> {
   const { build } = job.change
-  const mirror = await MirrorClient.open(job.mirror)
+  using mirror = localMirror(() => job.mirror)
   let readBytes = 0
   const timer = setInterval(
     () => onProgress({ readBytes, totalBytes: build.sizeBytes, images: undefined }),
@@ -45,14 +45,9 @@ export async function fetchBuild(
   }
   const peers = peerContent(mirror, sourceOf(build), { onData })
   const host = hostPlatform()
-  try {
-    await withWriter(job.store, (writer) =>
-      storeBuild(writer, job.change, host, (transaction) => copyBlobs(job, host, peers, transaction)),
-    )
-  } finally {
-    clearInterval(timer)
-    mirror.close()
-  }
+  await withWriter(job.store, (writer) =>
+    storeBuild(writer, job.change, host, (transaction) => copyBlobs(job, host, peers, transaction)),
+  ).finally(() => clearInterval(timer))
 }
 
 /** Adds the blobs that a change needs and the store lacks. It writes no layer unless all of them fit. */

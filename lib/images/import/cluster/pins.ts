@@ -11,6 +11,7 @@ import {
 } from '../../../base/archive/import-entries.ts'
 import { planImages, targetOf } from '../../../base/archive/plan-images.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import { diskLimits } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { imageLabels, pinnedLabels } from '../../../base/core/image-labels.ts'
 import type {
@@ -22,7 +23,6 @@ import type {
 import { type ImportRecord, pluginSource } from '../../../base/core/import-record.ts'
 import { bestFor, formatPlatform, type Platform } from '../../../base/core/platform.ts'
 import { formatReference, parseReference } from '../../../base/core/reference.ts'
-import { defaultMaxDiskPercent } from '../../copies/plan/disk-space.ts'
 import { inTransaction } from '../../copies/writer.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { platformFor } from '../desired/space.ts'
@@ -48,7 +48,7 @@ export async function listImports(writer: ImageWriter, host: Platform): Promise<
     const sizeBytes = stored === undefined ? 0 : await sizeOfContent(stored, writer)
     const pin = parseEntry({
       sizeBytes,
-      maxDiskPercent: defaultMaxDiskPercent,
+      maxDiskPercent: diskLimits().admit,
       ...record,
       digest,
       revision: record.importedMs,

@@ -9,10 +9,10 @@ import {
   type Removal,
 } from '../../../base/archive/import-entries.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { Clock, Logger } from '../../../base/core/ports.ts'
 import type { Problem } from '../../../base/core/problems.ts'
-import type { DiskUsage } from '../../copies/plan/disk-space.ts'
 import { EntryArrivals } from '../desired/arrivals.ts'
 import { type ImportCluster, isCompleteHere, type Mark } from '../desired/copies.ts'
 import { importProblem, recordProblems } from '../desired/health.ts'

@@ -2,6 +2,7 @@
  * The receiving node stores an archive under temporary names by digest. No tag changes before the import is accepted, so a refused or
  * cancelled one is undone by deleting those names.
  */
+
 import type { ImageContent } from '../../../base/archive/image-content.ts'
 import { platformsOf, sourceOf } from '../../../base/archive/import-entries.ts'
 import { type planImages, usableContent } from '../../../base/archive/plan-images.ts'
@@ -9,19 +10,15 @@ import { readRegistries } from '../../../base/config/config-files.ts'
 import { isShareable } from '../../../base/core/cluster.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import { type DiskUsage, spareBytes } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
-import { imageLabels, pinnedLabels } from '../../../base/core/image-labels.ts'
+import { expiring, expiryLabel, imageLabels, pinnedLabels } from '../../../base/core/image-labels.ts'
 import type { ImageWriter, ImportTransaction, Labels, NewImage } from '../../../base/core/image-writer.ts'
 import { pluginSource, stagedTagPrefix as tagPrefix } from '../../../base/core/import-record.ts'
 import { formatReference, parseReference, parseStoredName } from '../../../base/core/reference.ts'
-import { type DiskUsage, kubeletDiskPercent, spareBytes } from '../../copies/plan/disk-space.ts'
 import type { NewBuild } from '../desired/placement.ts'
 import { stagedTag } from '../name-plan.ts'
 import { notSharedError } from '../sharing.ts'
-
-/** If the plugin is killed, containerd 2 deletes a staged name after this time. On 1.x, the next import does. */
-const lifetimeMs = 86_400_000
-const expiryLabel = 'containerd.io/gc.expire'
 
 /**
  * Returns a replacement for `planImages` that stages an archive's images, and adds them to `builds`.
@@ -49,17 +46,13 @@ export function stagingPlan(config: NodeConfig, id: string, builds: NewBuild[]):
   }
 }
 
-/**
- * Returns a writer that fails with DISK_FULL before its blobs raise the disk usage too far. Staged blobs are temporary, and may update
- * a tag on a node above the limit for copies, so they may reach the kubelet's threshold.
- */
+/** Returns a writer that fails with DISK_FULL before its blobs raise the disk usage too far. */
 export function withinDiskLimit(
   writer: ImageWriter,
   node: string,
   disk: () => Promise<DiskUsage | undefined>,
-  copyPercent: number,
+  maxDiskPercent: number,
 ): ImageWriter {
-  const maxDiskPercent = Math.max(copyPercent, kubeletDiskPercent)
   let leftBytes = 0
   async function* limited(source: AsyncIterable<Uint8Array>) {
     for await (const chunk of source) {
@@ -106,7 +99,8 @@ export async function discardStaged(writer: ImageWriter, id: string): Promise<vo
 function stagedLabels(): Labels {
   // Without Starling's own mark, this pin does not keep the aliases of the image pinned.
   const { [imageLabels.ownPin]: _, ...labels } = pinnedLabels(pluginSource)
-  return { ...labels, [expiryLabel]: new Date(Date.now() + lifetimeMs).toISOString() }
+  // If the plugin is killed, containerd 2 deletes the name. On 1.x, the next import does.
+  return { ...labels, ...expiring(Date.now()) }
 }
 
 export async function sizeOfContent(

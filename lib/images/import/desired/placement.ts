@@ -14,10 +14,10 @@ import {
   parseEntry,
 } from '../../../base/archive/import-entries.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import { type DiskLimits, type DiskUsage, diskLimits } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import { formatSize } from '../../../base/core/units.ts'
-import { type DiskUsage, defaultMaxDiskPercent } from '../../copies/plan/disk-space.ts'
 import { type AgedNode, longLivedAmong } from '../../copies/plan/long-lived.ts'
 import { orderAcrossZones } from '../../copies/plan/zone-order.ts'
 import { type BuildBlob, blobsOf, DiskBudget, platformFor } from './space.ts'
@@ -45,6 +45,8 @@ export type NewBuild = Omit<Build, 'revision' | 'copies' | 'maxDiskPercent'>
 export interface ImportTerms {
   readonly copies?: string | undefined
   readonly maxDisk?: number | undefined
+  /** They apply to a new name without `maxDisk`. */
+  readonly limits?: DiskLimits
 }
 
 /** The order in which nodes take copies of a name, which every node computes alike. It alternates between zones. */
@@ -118,7 +120,7 @@ export function declareBuilds(
     const entry = parseEntry({
       ...build,
       copies,
-      maxDiskPercent: terms.maxDisk ?? last?.maxDiskPercent ?? defaultMaxDiskPercent,
+      maxDiskPercent: terms.maxDisk ?? last?.maxDiskPercent ?? (terms.limits ?? diskLimits()).admit,
       revision: nextRevision(build.name, [...known, ...declared], nowMs),
     })
     if (entry === undefined) {

@@ -15,7 +15,7 @@ import {
   type Removal,
 } from '../../../base/archive/import-entries.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import type { DiskUsage } from '../../copies/plan/disk-space.ts'
+import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { absenceMs, oldestAmong } from '../../copies/plan/long-lived.ts'
 import {
   type ImportCluster,

@@ -2,7 +2,7 @@
 
 import { type Build, buildFor } from '../../../base/archive/import-entries.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../copies/plan/disk-space.ts'
+import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../../base/core/disk-space.ts'
 
 export interface BuildBlob {
   readonly digest: Digest

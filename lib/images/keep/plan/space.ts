@@ -1,9 +1,9 @@
 // Decides which copies fit on a node, and which go first.
 
 import type { Digest } from '../../../base/core/digest.ts'
+import { type DiskLimits, type DiskUsage, spareBytes } from '../../../base/core/disk-space.ts'
 import type { StoredBlob } from '../../../base/core/image-writer.ts'
 import type { KeepReason } from '../../../base/core/kept-image.ts'
-import { type DiskLimits, type DiskUsage, spareBytes } from '../../copies/plan/disk-space.ts'
 import { lesserThan, releaseOrder, type SizedCopy } from './value.ts'
 
 /** Limits a node's memory, and the time of one decision. */

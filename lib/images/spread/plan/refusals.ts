@@ -1,8 +1,8 @@
 // The reasons for which a node refuses an image of an order.
 
 import type { Digest } from '../../../base/core/digest.ts'
+import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../../base/core/disk-space.ts'
 import { formatSize } from '../../../base/core/units.ts'
-import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../copies/plan/disk-space.ts'
 
 /** @throws Error if the missing bytes of an image would exceed the disk limit, once unpacked */
 export function checkDiskSpace(

@@ -2,6 +2,7 @@ import type { FileHandle } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type ChunkMap, ChunkMapBuilder } from '../../../base/core/chunk-map.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import type { DiskLimits } from '../../../base/core/disk-space.ts'
 import type { CandidatePeer } from '../../../base/core/lookup.ts'
 import { createUnlinkedFile } from '../../../base/system/unlinked-file.ts'
 import type { PeerBody, PeerClient } from '../peers/peer-client.ts'
@@ -26,6 +27,7 @@ export interface CopyQuestion {
   readonly path: string
   /** The directory for the copy. If undefined, the data is only hashed. */
   readonly folder: string | undefined
+  readonly diskLimits?: DiskLimits | undefined
   readonly signal: AbortSignal
 }
 
@@ -53,13 +55,15 @@ export async function fetchCopy(
 
 /** @throws Error where the body breaks off */
 async function takeCopy(
-  { digest, folder, peers }: CopyQuestion,
+  { digest, folder, diskLimits, peers }: CopyQuestion,
   body: PeerBody,
   sizeBytes: number,
 ): Promise<CheckedCopy | 'wrong'> {
   const builder = new ChunkMapBuilder(digest)
   let file =
-    folder === undefined ? undefined : await createUnlinkedFile(folder, sizeBytes).catch(() => undefined)
+    folder === undefined
+      ? undefined
+      : await createUnlinkedFile(folder, sizeBytes, diskLimits).catch(() => undefined)
   const drop = async (): Promise<undefined> => void (await file?.close().catch(() => {}))
   let map: ChunkMap | undefined
   try {

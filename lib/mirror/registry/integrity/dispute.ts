@@ -8,6 +8,7 @@ import {
   pieceCount,
 } from '../../../base/core/chunk-map.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import type { DiskLimits } from '../../../base/core/disk-space.ts'
 import type { CandidatePeer, CorruptionEvidence, RegistryControl } from '../../../base/core/lookup.ts'
 import type { Logger } from '../../../base/core/ports.ts'
 import type { LocalBlob } from '../local/local-store.ts'
@@ -22,6 +23,7 @@ export interface DisputeDeps {
   readonly peers: Pick<PeerClient, 'open'>
   /** The directory that briefly keeps a verified copy for waiting clients. If undefined, no copy is kept. */
   readonly folder?: string | undefined
+  readonly diskLimits?: () => DiskLimits
   readonly control: RegistryControl
   readonly log: Logger
   readonly now: () => number
@@ -160,7 +162,8 @@ export class Disputes {
       const { peers, folder } = this.#deps
       const isKept = this.#copies.has(digest)
       const { signal } = this.#abort
-      const copy = await fetchCopy({ peers, digest, path, signal, folder: isKept ? undefined : folder }, peer)
+      const place = { folder: isKept ? undefined : folder, diskLimits: this.#deps.diskLimits?.() }
+      const copy = await fetchCopy({ peers, digest, path, signal, ...place }, peer)
       if (copy === 'wrong') this.#markCorrupt(digest, party, 'copy')
       else if (copy !== undefined) {
         if (copy.file !== undefined) this.#copies.put(digest, copy.file, copy.map.sizeBytes)

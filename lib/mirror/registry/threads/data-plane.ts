@@ -3,6 +3,7 @@
 
 import type { BlobReader } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import { diskLimitsOf } from '../../../base/core/disk-space.ts'
 import type { RegistryControl, RequestReport } from '../../../base/core/lookup.ts'
 import type { Endpoint, RegistryEndpoint } from '../../../base/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
@@ -63,7 +64,8 @@ export class DataPlane {
     const peers = new PeerClient(credentials, limits, clock)
     this.#peers = peers
     const now = () => clock.monotonicMs()
-    this.#disputes = new Disputes({ peers, control, log, now, folder: options.mapsPath })
+    const diskLimits = () => diskLimitsOf(this.#services.limits)
+    this.#disputes = new Disputes({ peers, control, log, now, diskLimits, folder: options.mapsPath })
     const maps = new AgreedMaps({ peers, disputes: this.#disputes })
     const store = new LocalStore(reader, limits)
     const downloads = new TransferLimiter(limits.transfer.download, options.flows?.downloads)

@@ -33,7 +33,11 @@ export function addDrainCheckCommand(program: Command, context: CliContext): voi
       '--authority <dir>',
       'with --copy, the cluster CA directory; needed if the local node is not a server',
     )
-    .option('--max-disk <percent>', 'with --copy, maximum disk usage of a target node (default: 80)', number)
+    .option(
+      '--max-disk <percent>',
+      'with --copy, maximum disk usage of a target node (default: evictionPercent - 5)',
+      number,
+    )
     .addOption(outputOption())
     .addHelpText(
       'after',

@@ -115,8 +115,8 @@ async function importOne(
   const job = { path: resolve(file), store: config.store, ...rest }
   if (isReferenceList(file)) {
     const { importList } = await import('../../../images/import/import-list.ts')
-    const { mirrorAccess } = await import('../../../base/config/hosts/configure.ts')
-    const list = await importList({ ...job, mirror: mirrorAccess(config), done: [] }, onProgress)
+    const { mirrorAddress } = await import('../../../images/copies/mirror-address.ts')
+    const list = await importList({ ...job, mirror: mirrorAddress(config), done: [] }, onProgress)
     return { file, unnamed: 0, warnings: [], ...list }
   }
   const { importLocally } = await import('../../../images/import/import-locally.ts')

@@ -35,7 +35,11 @@ export function addPluginCommands(program: Command, context: CliContext): void {
       )
       .argument('[file...]', 'archive on this machine, or - for standard input')
       .option('--copies <count>', 'number of pinned copies, or all (default: as before, or 2)', parseCopies)
-      .option('--max-disk <percent>', 'maximum disk usage after a copy (default: 80)', parsePercent)
+      .option(
+        '--max-disk <percent>',
+        'maximum disk usage after a copy (default: evictionPercent - 5)',
+        parsePercent,
+      )
       .option('--node <name>', 'node that receives the archives')
       .option('--repair [image]', 'restore all entries that the ConfigMap lacks, or declare one import again')
       .option('--platform <os/arch>', 'import only this platform')

@@ -43,7 +43,7 @@ async function pull(text: string, options: Options, context: CliContext): Promis
   const { parsePlatform } = await import('../../../base/core/platform.ts')
   const { hostPlatform } = await import('../../../base/system/host-platform.ts')
   const { readConfig } = await import('../../../base/config/config-files.ts')
-  const { mirrorAccess } = await import('../../../base/config/hosts/configure.ts')
+  const { mirrorAddress } = await import('../../../images/copies/mirror-address.ts')
   const { resolveTagsOf } = await import('../../../base/config/tag-policy.ts')
   const reference = parseReference(text)
   const platform = options.platform === undefined ? hostPlatform() : parsePlatform(options.platform)
@@ -56,7 +56,7 @@ async function pull(text: string, options: Options, context: CliContext): Promis
   const ops = createOpsClient(config.ops.socket)
   let silent = false
   const pulling = diagnosePull({
-    mirror: mirrorAccess(config),
+    mirror: mirrorAddress(config),
     certsDir: config.certsDir,
     reference,
     platform,

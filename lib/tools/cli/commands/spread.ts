@@ -78,7 +78,11 @@ export function addSpreadCommand(program: Command, context: CliContext): void {
       'how long to protect the images from kubelet garbage collection (default: 1h)',
       pinDuration,
     )
-    .option('--max-disk <percent>', 'maximum disk usage after the pull (default: 80)', number)
+    .option(
+      '--max-disk <percent>',
+      'maximum disk usage after the pull (default: evictionPercent - 5)',
+      number,
+    )
     .option('--private', 'include private images; any pod on the nodes can then run them')
     .option('--authority <dir>', "directory of the cluster's CA, if this node does not hold the CA keys")
     .addOption(outputOption())

@@ -1,9 +1,9 @@
 // The step of `kubectl starling import` that decides on the entries and their holders.
 
 import { type Build, type Entry, isBuild, keyOf, mergeEntries } from '../../../base/archive/import-entries.ts'
+import { diskLimitsOf } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { repairCommand } from '../../../base/core/import-record.ts'
-import { defaultMaxDiskPercent } from '../../../images/copies/plan/disk-space.ts'
 import { withWriter } from '../../../images/copies/writer.ts'
 import { importsClient } from '../../../images/import/cluster/client.ts'
 import { formatMessage, StepInput } from '../../../images/import/cluster/messages.ts'
@@ -42,6 +42,7 @@ export async function planImport(call: StepCall): Promise<void> {
 async function planBuilds(call: StepCall, input: StepInput, recorded: readonly Entry[]): Promise<Planned> {
   const { config, options } = call
   const client = importsClient(config.ops.socket)
+  const terms = { ...options, limits: diskLimitsOf(config) }
   const staged = input.all('build')
   const repaired = typeof options.repair === 'string' ? readImageName(options.repair) : undefined
   const names = new Set(repaired ? [repaired] : staged.map(({ name }) => name))
@@ -53,12 +54,12 @@ async function planBuilds(call: StepCall, input: StepInput, recorded: readonly E
   const reported = others
     .flat()
     .filter((entry) => names.has(entry.name) && !keys.has(keyOf(entry)))
-    .map((entry) => (isBuild(entry) ? { ...entry, maxDiskPercent: defaultMaxDiskPercent } : entry))
+    .map((entry) => (isBuild(entry) ? { ...entry, maxDiskPercent: terms.limits.admit } : entry))
   const known = [...trusted, ...reported]
   const added =
     repaired === undefined
-      ? declareBuilds(staged, options, known, Date.now())
-      : declareBuilds(await repairedBuilds(call, repaired, nodes, recorded), options, known, 0)
+      ? declareBuilds(staged, terms, known, Date.now())
+      : declareBuilds(await repairedBuilds(call, repaired, nodes, recorded), terms, known, 0)
   const builds = await Array.fromAsync(added, async (build) => ({ build, ...(await client.spread(build)) }))
   const receiver = repaired ? undefined : config.node.name
   // Pulls and completed imports label their blobs, and staging does not.

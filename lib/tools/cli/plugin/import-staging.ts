@@ -1,9 +1,9 @@
 // The steps of an import that write to the receiving node's store.
 
 import { importArchive } from '../../../base/archive/import-archive.ts'
+import { diskLimitsOf } from '../../../base/core/disk-space.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { withImportLock } from '../../../images/copies/lock.ts'
-import { defaultMaxDiskPercent } from '../../../images/copies/plan/disk-space.ts'
 import { withWriter } from '../../../images/copies/writer.ts'
 import { cancelRun, unlessCancelled } from '../../../images/import/cluster/cancel.ts'
 import { importsClient } from '../../../images/import/cluster/client.ts'
@@ -23,6 +23,8 @@ export async function receive({ args, options, config, context, stdin }: StepCal
   const node = config.node.name
   const line = createProgressLine(`${path} to ${node}`, options.progress)
   const onWait = () => context.note(`waiting for another import on ${node}`)
+  // Staged blobs are temporary, and may update a tag on a node above the limit for copies.
+  const maxDiskPercent = Math.max(options.maxDisk ?? 0, diskLimitsOf(config).eviction)
   const stage = (signal: AbortSignal) =>
     withWriter(config.store, (writer) => {
       const { disk } = importsClient(config.ops.socket)
@@ -33,7 +35,7 @@ export async function receive({ args, options, config, context, stdin }: StepCal
         signal,
         stream: stdin,
         hostPlatform: hostPlatform(),
-        writer: withinDiskLimit(writer, node, disk, options.maxDisk ?? defaultMaxDiskPercent),
+        writer: withinDiskLimit(writer, node, disk, maxDiskPercent),
         plan: stagingPlan(config, options.id, builds),
         onProgress: (progress) => line.show({ ...progress, totalBytes: options.size ?? 0 }),
       })

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { createContainerdReader } from '../../../../lib/adapters/stores/containerd/blob-reader.ts'
-import { blobPath } from '../../../../lib/adapters/stores/containerd/content-folder.ts'
 import type { StoreTiming } from '../../../../lib/adapters/stores/containerd/context.ts'
 import { createContainerdStore } from '../../../../lib/adapters/stores/containerd/store.ts'
+import { blobPath } from '../../../../lib/adapters/stores/content-folder.ts'
 import type { ContentStore } from '../../../../lib/base/core/content-store.ts'
 import {
   containerdAvailable,

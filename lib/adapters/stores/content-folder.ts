@@ -1,21 +1,28 @@
+// Containerd's content directory and an OCI image layout store their blobs alike.
+
 import { createHash } from 'node:crypto'
 import { constants } from 'node:fs'
 import { access, lstat, opendir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
-import { ignoreMissing, systemErrorCode } from '../../../base/core/errors.ts'
-import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
+import { type Digest, digestHex, isDigest } from '../../base/core/digest.ts'
+import { ignoreMissing, systemErrorCode } from '../../base/core/errors.ts'
+import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
 
 export const defaultContentPath = '/var/lib/containerd/io.containerd.content.v1.content'
 
+/** Opens without following links, and without hanging on a FIFO. */
+export const openFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
+
+export const blobsFolder = (contentPath: string) => join(contentPath, 'blobs', 'sha256')
+
 /** Path traversal is impossible here, because a `Digest` is validated hexadecimal. */
 export function blobPath(contentPath: string, digest: Digest): string {
-  return join(contentPath, 'blobs', 'sha256', digestHex(digest))
+  return join(blobsFolder(contentPath), digestHex(digest))
 }
 
 /** Returns the reason why the content directory is unreadable, or undefined if it is readable. */
 export async function folderProblem(contentPath: string): Promise<string | undefined> {
-  const blobs = join(contentPath, 'blobs', 'sha256')
+  const blobs = blobsFolder(contentPath)
   for (const path of [contentPath, blobs]) {
     try {
       await access(path, constants.R_OK | constants.X_OK)
@@ -42,15 +49,16 @@ export async function isNotCreatedYet(contentPath: string): Promise<boolean> {
 }
 
 /**
- * Lists the digests of all regular blob files.
+ * Lists the digests of the regular blob files, up to `maxCount`.
  * @throws a system error if the directory is unreadable
  */
-export async function listFolder(contentPath: string): Promise<Set<Digest>> {
+export async function listFolder(contentPath: string, maxCount = Infinity): Promise<Set<Digest>> {
   const digests = new Set<Digest>()
   try {
-    for await (const entry of await opendir(join(contentPath, 'blobs', 'sha256'), { bufferSize: 512 })) {
+    for await (const entry of await opendir(blobsFolder(contentPath), { bufferSize: 512 })) {
       const digest = `sha256:${entry.name}`
       if (entry.isFile() && isDigest(digest)) digests.add(digest)
+      if (digests.size >= maxCount) break
     }
   } catch (error) {
     if (systemErrorCode(error) !== 'ENOENT') throw error
@@ -75,7 +83,7 @@ export async function readSmallFile(contentPath: string, digest: Digest): Promis
   const size = await fileSize(contentPath, digest)
   if (size === undefined || size > maxManifestSizeBytes) return undefined
   const path = blobPath(contentPath, digest)
-  const bytes = await readFile(path, { flag: constants.O_RDONLY | constants.O_NOFOLLOW }).catch(ignoreMissing)
+  const bytes = await readFile(path, { flag: openFlags }).catch(ignoreMissing)
   return bytes !== undefined && bytes.length <= maxManifestSizeBytes ? bytes : undefined
 }
 

@@ -3,7 +3,7 @@ import { Readable } from 'node:stream'
 import { it } from 'node:test'
 import { parseReference } from '../../../lib/base/core/reference.ts'
 import type { MirrorAnswer, MirrorRequest } from '../../../lib/images/copies/mirror-client.ts'
-import { mirrorContent } from '../../../lib/images/export/mirror-content.ts'
+import { peerContent, waitingForHolders } from '../../../lib/images/copies/peer-content.ts'
 import { bytesBlob } from '../../support/oci-image.ts'
 
 it('resumes a layer after the mirror has interrupted and declined it in favour of the registry', async () => {
@@ -15,6 +15,10 @@ it('resumes a layer after the mirror has interrupted and declined it in favour o
     const body = Readable.from([bytes.subarray(fromByte, fromByte + 6)])
     return { ok: true, headers: { 'content-length': String(size - fromByte) }, body }
   }
-  const data = mirrorContent({ ask }, parseReference('a.test/a:1')).read('blobs', digest, size)
+  const data = peerContent(waitingForHolders({ ask }), parseReference('a.test/a:1')).read(
+    'blobs',
+    digest,
+    size,
+  )
   assert.deepEqual(Buffer.concat(await Array.fromAsync(data)), bytes)
 })

@@ -1,6 +1,8 @@
-// The disk space that an image needs, and that a node can spare. Imports, `spread` and `keep` share these estimates.
+// The disk space that an image needs, and that a node can spare. Every feature that writes to a disk takes its limit from here.
 
-/** The kubelet starts to delete images and to evict pods at this disk usage. */
+import type { NodeConfig } from './config.ts'
+
+/** By default, the kubelet starts to delete images and to evict pods at this disk usage. */
 export const kubeletDiskPercent = 85
 
 /** Limits on disk usage in percent. */
@@ -9,8 +11,12 @@ export interface DiskLimits {
   readonly admit: number
   /** Copies leave above it. The gap to `admit` prevents a cycle. */
   readonly release: number
+  /** Temporary files of a pull stay below it. The kubelet collects only down to `admit`, so a busy node is above that. */
+  readonly spool: number
   /** Nothing is written above it, because the kubelet reports disk pressure before it collects images. */
   readonly write: number
+  /** An archive that is being imported may reach it. */
+  readonly eviction: number
   /** Above it, a pull may fill the disk before the kubelet collects images. */
   readonly critical: number
 }
@@ -19,12 +25,16 @@ export function diskLimits(evictionPercent = kubeletDiskPercent): DiskLimits {
   return {
     admit: evictionPercent - 5,
     release: evictionPercent - 3,
+    spool: evictionPercent - 1,
     write: evictionPercent - 0.5,
+    eviction: evictionPercent,
     critical: evictionPercent + (100 - evictionPercent) / 3,
   }
 }
 
-export const defaultMaxDiskPercent = diskLimits().admit
+export const diskLimitsOf = ({ transfer }: Pick<NodeConfig, 'transfer'>) =>
+  diskLimits(transfer?.evictionPercent)
+
 /** A compressed layer unpacks to about twice its size. */
 const snapshotFactor = 2
 
