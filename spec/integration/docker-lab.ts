@@ -1,14 +1,18 @@
+import assert from 'node:assert/strict'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { secondEntryHeader } from '../../lib/base/core/mirror-header.ts'
+import { makeForeignCertificate } from '../cluster/trust/foreign-pki.ts'
 import { namespaceNetwork } from '../support/cluster/namespaces.ts'
 import { createCluster } from '../support/cluster.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import type { ContainerdRelease } from '../support/containerd-release.ts'
 import { withOwnFiles } from '../support/docker.ts'
+import { eventually } from '../support/eventually.ts'
+import { installedSettings, managedHosts } from '../support/installed.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
-import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
 import { htpasswd, startUpstreamRegistry } from '../support/upstream-registry.ts'
 
 /** The registries of the lab, which share one storage. Only `company` requires credentials. */
@@ -18,9 +22,13 @@ export const registries = {
   plain: 'plain.test:5000',
   byFlag: 'flag.test:5000',
   inRange: 'range.test:5000',
+  byCtr: 'ctr.test:5000',
 } as const
 
-/** Three hosts with their own network, `/etc` and containerd. Two run Starling and mirror `"*"`, and the third is the control. */
+/** The certificate of `company` also has these names, so a host's `/etc/hosts` can make it Docker Hub. */
+export const hubNames = ['registry-1.docker.io', 'index.docker.io']
+
+/** Three hosts with their own network, `/etc` and containerd. Two run Starling with the installer's settings, and the third is the control. */
 export async function startHostsLab(namespace: string, release?: ContainerdRelease) {
   await using undo = new AsyncDisposableStack()
   const dir = undo.use(await tempFolder('hl')).path
@@ -59,6 +67,7 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
       dir: pathOf('cd'),
       inside,
       cri: {},
+      env: { NO_PROXY: '*', no_proxy: '*' },
       ...(release && { release }),
     })
     undo.defer(() => containerd.kill())
@@ -68,7 +77,13 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
         .stdout
     }
     const read = (path: string) => readFile(pathOf(path), 'utf8')
-    return { index, containerd, pathOf, write, read, run }
+    const waitSecondEntry = (registry: string) =>
+      eventually(
+        async () =>
+          (await read(`/etc/containerd/certs.d/${registry}/hosts.toml`)).includes(secondEntryHeader),
+        { timeoutMs: 60_000, intervalMs: 200 },
+      )
+    return { index, containerd, pathOf, write, read, run, waitSecondEntry }
   }
 
   const hosts = await Promise.all([startHost(0), startHost(1), startHost(2)])
@@ -86,8 +101,10 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
       configure: (config) => ({
         ...config,
         certsDir: '/etc/containerd/certs.d',
-        manageHosts: true,
-        private: 'credentials',
+        ...installedSettings,
+        ...managedHosts,
+        // Its exception for namespaces needs Kubernetes.
+        public: undefined,
       }),
     }),
   )
@@ -99,8 +116,8 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
     /** The PEM of the company's CA. */
     ca,
     /** Stores a new image as `repository:1` in every registry. */
-    async publish(repository: string) {
-      const image = await buildImage({ seed: repository, layers: [{ sizeBytes: 100_000, gzip: true }] })
+    async publish(repository: string, seed = repository) {
+      const image = await buildImage({ seed, layers: [{ sizeBytes: 100_000, gzip: true }] })
       await upstreams[0].store(repository, '1', image)
       const layer = image.layers[0]?.digest ?? ''
       const downloads = () =>
@@ -108,7 +125,7 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
           .flatMap((upstream) => upstream.requests())
           .filter(({ method, path, status }) => method === 'GET' && status < 300 && path.includes(layer))
           .length
-      return { layer, downloads }
+      return { digest: image.root.digest, layer, downloads }
     },
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
   }
@@ -116,11 +133,31 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
 
 export type HostsLab = Awaited<ReturnType<typeof startHostsLab>>
 
+/** Pulls and pushes with `ctr --plain-http`: first through `_default`, and after the tag has moved through the registry's copy of it. */
+export async function assertPlainCtr({ hosts, publish }: HostsLab, namespace: string): Promise<void> {
+  const name = `${registries.byCtr}/team/ctr:1`
+  const flags = ['--hosts-dir', '/etc/containerd/certs.d', '--plain-http']
+  for (const build of ['first', 'second']) {
+    const { digest } = await publish('team/ctr', build)
+    for (const { index, containerd } of [hosts[2], hosts[0]]) {
+      const images = (...args: string[]) => containerd.ctr('--namespace', namespace, 'images', ...args)
+      await images('pull', ...flags, '--snapshotter', 'native', name)
+      assert.ok(
+        (await images('ls', `name=="${name}"`)).includes(digest),
+        `host ${index} has the ${build} build`,
+      )
+      await images('push', ...flags, `${name}-${build}-${index}`, name)
+    }
+    await hosts[0].waitSecondEntry(registries.byCtr)
+  }
+}
+
 async function writeCertificate(dir: string, address: string) {
-  const nodes = [{ name: registries.company, addresses: [address] }]
-  const [credentials] = (await makeTestCluster({ authority: await makeTestAuthority(), nodes })).values()
+  const issuer = await makeForeignCertificate({ name: 'company', ca: {} })
+  const dns = [registries.company, ...hubNames]
+  const serving = await makeForeignCertificate({ name: registries.company, issuer, dns, ips: [address] })
   const tls = { certFile: join(dir, 'tls.crt'), keyFile: join(dir, 'tls.key') }
-  await writeFile(tls.certFile, credentials?.serving.certPem ?? '')
-  await writeFile(tls.keyFile, credentials?.serving.keyPem ?? '', { mode: 0o600 })
-  return { tls, ca: credentials?.serverCaPem ?? '' }
+  await writeFile(tls.certFile, serving.certPem)
+  await writeFile(tls.keyFile, serving.keyPem, { mode: 0o600 })
+  return { tls, ca: issuer.certPem }
 }

@@ -13,7 +13,7 @@ import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { waitHolders } from './containerd-lab.ts'
-import { type HostsLab, registries, startHostsLab } from './docker-lab.ts'
+import { assertPlainCtr, type HostsLab, registries, startHostsLab } from './docker-lab.ts'
 
 const skip = (await skipWithoutDocker()) || skipWithout('docker-registry')
 const { company, selfSigned, plain, byFlag, inRange } = registries
@@ -159,10 +159,17 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     await assert.rejects(docker(1, 'pull', name))
   })
 
+  it('pull and push with ctr --plain-http', () => assertPlainCtr(lab, 'moby'))
+
   it("follow the daemon's flags, and drop a setting that was removed", { skip: beyondGate }, async () => {
     await restartDocker({}, '--insecure-registry', byFlag)
     await waitForFile(byFlag)
-    await waitForFile(plain, false)
+    // The registry is in use, so a copy of `_default` replaces its file.
+    for (const { read } of lab.hosts.slice(0, 2)) {
+      const isSecure = async () =>
+        !/skip_verify|http:/.test(await read(`/etc/containerd/certs.d/${plain}/hosts.toml`))
+      await eventually(isSecure, { timeoutMs: 20_000 })
+    }
     await assertShared(byFlag, 'team/flag')
   })
 

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
+import { stringify } from 'yaml'
 import { parseConfig } from '../../lib/base/config/config-file.ts'
 import { cleanupHosts, configureHosts } from '../../lib/base/config/hosts/configure.ts'
 import { parseRegistries } from '../../lib/base/config/registries-file.ts'
@@ -13,6 +14,7 @@ import type { Digest } from '../../lib/base/core/digest.ts'
 import { initTrust } from '../../lib/cluster/trust/init.ts'
 import { type ConnectProxy, startConnectProxy } from '../support/connect-proxy.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
+import { installedSettings } from '../support/installed.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { testedReleases } from '../support/scope.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
@@ -154,8 +156,8 @@ describe('pulls that worked before configure still work, and cleanup restores th
       }
       try {
         const text = `trust: {dir: trust/h}\ncertsDir: ${certsDir}\nregistry: {listen: "127.0.0.1:1"}\n`
-        const configs = [text, `${text}resolveTags: fresh\n`].map((yaml) =>
-          parseConfig(yaml, 'c.yaml', { hostname: 'h', folder: folder.path }),
+        const configs = [text, `${text}resolveTags: fresh\n`, text + stringify(installedSettings)].map(
+          (yaml) => parseConfig(yaml, 'c.yaml', { hostname: 'h', folder: folder.path }),
         )
         const registries = parseRegistries('mirrors: {"r.test:5000": }', 'r.yaml')
         let worked = 0

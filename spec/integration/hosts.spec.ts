@@ -5,11 +5,13 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { stringify } from 'yaml'
 import { parseConfig } from '../../lib/base/config/config-file.ts'
 import { configureHosts } from '../../lib/base/config/hosts/configure.ts'
 import { parseRegistries } from '../../lib/base/config/registries-file.ts'
 import { initTrust } from '../../lib/cluster/trust/init.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
+import { installedSettings } from '../support/installed.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import {
   type ScriptedRegistry,
@@ -50,7 +52,7 @@ describe('a real containerd reads what configure writes', { skip: skipLab }, () 
   }
 
   async function configure(registries: string, more = ''): Promise<void> {
-    const text = `trust: {dir: trust/h}\ncertsDir: certs.d\nregistry: {listen: "127.0.0.1:1"}\n${more}`
+    const text = `trust: {dir: trust/h}\ncertsDir: certs.d\nregistry: {listen: "127.0.0.1:1"}\n${stringify(installedSettings)}${more}`
     const config = parseConfig(text, 'c.yaml', { hostname: 'h', folder: folder.path })
     await configureHosts({ config, registries: parseRegistries(registries, 'r.yaml') })
   }

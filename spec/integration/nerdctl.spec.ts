@@ -7,7 +7,7 @@ import { skipWithout } from '../support/requirements.ts'
 import { testedReleases } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { waitHolders } from './containerd-lab.ts'
-import { type HostsLab, registries, startHostsLab } from './docker-lab.ts'
+import { type HostsLab, hubNames, registries, startHostsLab } from './docker-lab.ts'
 
 // Neither Debian nor conda-forge has nerdctl, so these tests run only where it is installed.
 const skip = skipWithout('nerdctl', 'docker-registry') || skipWithoutNamespaces()
@@ -24,13 +24,14 @@ for (const release of releases) {
       const own = [
         `--address=${containerd.socket}`,
         `--data-root=${pathOf('nerdctl')}`,
+        '--namespace=k8s.io',
         '--snapshotter=native',
       ]
       return run('nerdctl', [...own, ...args], input)
     }
 
     before(async () => {
-      lab = await startHostsLab('default', release)
+      lab = await startHostsLab('k8s.io', release)
       for (const { write } of lab.hosts) await write(`/etc/containerd/certs.d/${company}/ca.crt`, lab.ca)
     })
     after(() => lab?.[Symbol.asyncDispose]())
@@ -83,11 +84,25 @@ for (const release of releases) {
             const repository = `team/insecure-${round}-${at}`
             await lab.publish(repository)
             for (const index of [2, 0] as const)
-              for (const verb of ['pull', 'push'])
+              for (const verb of ['pull', 'push', 'pull']) {
                 await nerdctl(index, ['--insecure-registry', verb, '--quiet', `${registry}/${repository}:1`])
+                if (index === 0) await lab.hosts[0].waitSecondEntry(registry)
+              }
           })
         }
       })
     }
+
+    it('logs in to Docker Hub only with valid credentials', async () => {
+      await writeFile(lab.cluster.node(0).registriesFile, 'mirrors: {"*": {}, docker.io: {}}')
+      await lab.hosts[0].waitSecondEntry('docker.io')
+      const login = ['login', '--username', pullSecret.username, '--password-stdin']
+      for (const index of [2, 0] as const) {
+        await lab.hosts[index].write('/etc/hosts', `${lab.network.hostAddress} ${hubNames.join(' ')}\n`)
+        await lab.hosts[index].write('/etc/ssl/certs/ca-certificates.crt', lab.ca)
+        await assert.rejects(nerdctl(index, login, 'wrong'))
+        await nerdctl(index, login, pullSecret.password)
+      }
+    })
   })
 }

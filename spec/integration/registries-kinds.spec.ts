@@ -2,12 +2,14 @@ import assert from 'node:assert/strict'
 import { mkdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { stringify } from 'yaml'
 import { parseConfig } from '../../lib/base/config/config-file.ts'
 import { configureHosts } from '../../lib/base/config/hosts/configure.ts'
 import { parseRegistries } from '../../lib/base/config/registries-file.ts'
 import { initTrust } from '../../lib/cluster/trust/init.ts'
 import { reserveAddress } from '../support/cluster/network.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
+import { installedSettings } from '../support/installed.ts'
 import { writeOciLayout } from '../support/oci-files.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
@@ -81,7 +83,7 @@ describe('containerd pulls through each kind of endpoint, with the mirror of the
   })
 
   async function configure(registries: string, more = ''): Promise<void> {
-    const text = `trust: {dir: trust/h}\ncertsDir: certs.d\nregistry: {listen: "127.0.0.1:1"}\n${more}`
+    const text = `trust: {dir: trust/h}\ncertsDir: certs.d\nregistry: {listen: "127.0.0.1:1"}\n${stringify(installedSettings)}${more}`
     const config = parseConfig(text, 'c.yaml', { hostname: 'h', folder: folder.path })
     await configureHosts({ config, registries: parseRegistries(registries, 'r.yaml') })
   }
