@@ -1,11 +1,9 @@
 // The composition root. It creates a node's services, connects them, and starts and stops them in order.
 
 import { createContainerdWatch } from '../adapters/containerd-config/containerd-watch.ts'
-import { RegistryClient } from '../adapters/upstream/registry-client.ts'
 import { createUpstreamReach } from '../adapters/upstream/upstream-reach.ts'
 import { readConfig } from '../base/config/config-files.ts'
 import { createHostsTomlSync } from '../base/config/hosts/hosts-toml-sync.ts'
-import { upstreamHosts } from '../base/config/hosts/upstream-hosts.ts'
 import { createSettingsWatcher } from '../base/config/settings-watcher.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import { StarlingError } from '../base/core/errors.ts'
@@ -45,6 +43,7 @@ import { createOpsServer } from './ops/server.ts'
 import { outageActions } from './outages.ts'
 import { createPodWatch } from './pod-watch.ts'
 import { untilReady } from './readiness.ts'
+import { createRegistryClient } from './registry-client.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
 import { PullDiagnostics } from './status/pull-diagnostics.ts'
@@ -141,11 +140,8 @@ export async function startNode(
     await running.start(settings)
 
     const requests = new RecentRequests()
-    const registryClient = new RegistryClient((registry) => {
-      const now = settings.current()
-      return upstreamHosts(now.config, now.registries, registry)
-    })
-    running.add({ stop: async () => registryClient[Symbol.dispose]() })
+    const { client: registryClient, ...probes } = createRegistryClient(() => settings.current())
+    await running.start(probes)
     const upstream = createUpstreamReach({
       ...common,
       client: registryClient,

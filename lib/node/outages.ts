@@ -30,7 +30,6 @@ interface Parts {
   readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hasPage: (registry: string, check: TagCheck) => boolean
-  readonly hasTimedOut: (registry: string) => boolean
 }
 
 const isEnabled = (settings: AccessSettings) =>
@@ -38,7 +37,7 @@ const isEnabled = (settings: AccessSettings) =>
 
 export function createOutages(
   options: OutageOptions,
-  { catalog, imageAccess, builds, notes, hasPage, hasTimedOut }: Parts,
+  { catalog, imageAccess, builds, notes, hasPage }: Parts,
 ) {
   const { config, registryClient: client, listPods, clock, log } = options
   const { images, settings } = imageAccess
@@ -68,15 +67,8 @@ export function createOutages(
   }
   const silence = new SilentRegistries({
     check: ({ registry, repository, reference: tag }) =>
-      client.checkTag(
-        { registry, repository, tag },
-        {
-          stopsAtLogin: true,
-          hasSecondEntry: true,
-          wasReached: images.wasReached(registry),
-          hasContainerdTimedOut: hasTimedOut(registry),
-        },
-      ),
+      client.checkTag({ registry, repository, tag }, { stopsAtLogin: true, pull: { hasSecondEntry: true } }),
+    hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,
     clock,

@@ -121,14 +121,8 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     clock,
     metrics,
   })
-  const hasTimedOut = resolver.hasTimedOut.bind(resolver)
-  const outages = createOutages(options, { ...parts, builds, notes, hasPage, hasTimedOut })
-  const failures = new FailedPulls({
-    pulls,
-    filter,
-    clock,
-    check: (name) => check(name, { isPassive: true }),
-  })
+  const outages = createOutages(options, { ...parts, builds, notes, hasPage })
+  const failures = new FailedPulls({ pulls, filter, clock, check })
   const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
   return {
     builds,
@@ -137,6 +131,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     pulls,
     failures,
     pages,
+    pullFailed: (name) => client.pullFailed(name),
     ...outages,
     storeChanged(change) {
       notes.storeChanged(change)

@@ -57,6 +57,7 @@ const layers: readonly (readonly string[])[] = [
 const pureFolders = [
   'lib/base/core/',
   'lib/base/archive/import-entries.ts',
+  'lib/adapters/upstream/endpoint-state.ts',
   'lib/mirror/access/rules/',
   'lib/mirror/tags/rules/',
   'lib/cluster/membership/machine/',

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, afterEach, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { tagCheckMs } from '../../lib/adapters/upstream/tag-check.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { createContainer } from '../support/containers.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
@@ -125,7 +125,9 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     const moved = await push(target, 'new')
     let slowRequests = 2
     intercept = async (path) =>
-      path.endsWith('/manifests/1') && slowRequests-- > 0 ? delay(tagCheckMs + 500, undefined) : undefined
+      path.endsWith('/manifests/1') && slowRequests-- > 0
+        ? elapse(tagCheckMs + 500, "the registry's latency").then(() => undefined)
+        : undefined
     await gets(lab.node(1), target, moved)
     await readyForOutage(lab.node(2), target, moved)
     intercept = async (path) => (path.includes('/manifests/') ? 404 : undefined)
@@ -166,6 +168,8 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
       await readyForOutage(lab.node(2), `open/${label}:latest`, moved)
       // The registry accepts requests, and never responds.
       const outage = Promise.withResolvers<number>()
+      // The gate waits for silence only once, in the tests of the second entry.
+      if (beyondGate) outage.resolve(503)
       intercept = () => outage.promise
       const startedMs = performance.now()
       await gets(lab.node(2), `open/${label}:latest`, moved).finally(() => outage.resolve(503))

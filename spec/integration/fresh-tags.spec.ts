@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { probeValidMs } from '../../lib/adapters/upstream/upstream-reach.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import { openCri } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
@@ -84,7 +84,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
       await assert.rejects(pull(lab.node(1), 'ctr', name), `after ${status}`)
       lab.admit(lab.node(1))
       // The next status must not be decided by this one's cached probe.
-      await delay(probeValidMs)
+      await elapse(probeValidMs, "the lifetime of a probe's result")
     }
     await pull(lab.node(1), 'ctr', name)
   })

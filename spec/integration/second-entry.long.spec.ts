@@ -158,12 +158,11 @@ describe('a new installation that mirrors "*", on three versions of containerd',
       measure(`a silent registry, ${what} (ms)`, durationMs, { atMost: limit })
     }
     const getsOld = async () => assert.equal(await pull(first, 'open/silent'), old)
-    await timed('the first pull', 10_000, getsOld)
-    await timed('the next pull', 1_000, getsOld)
+    await timed('the first pull', 28_000, getsOld)
+    await timed('the next pull', 3_000, getsOld)
     intercept = undefined
-    await timed('the return', 15_000, () =>
-      eventually(async () => (await pull(first, 'open/silent')) === current, waiting),
-    )
+    assert.ok(!(await reports(first, 'PULL_FAILING', 'open/silent')))
+    assert.equal(await pull(first, 'open/silent'), current)
   })
 
   it('warns while an import hides a public or a private build', async () => {

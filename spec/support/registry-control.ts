@@ -46,7 +46,6 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
     images: {
       accessOf: () => ({ isOpen: true, reason: 'unrestricted' }) as const,
       dependsOnBuild: () => false,
-      wasReached: () => false,
     },
     check: async () => ({ state: 'no-upstream' }) as const,
   }

@@ -18,6 +18,7 @@ import { withUnreadableCas } from './obstruction-advice.ts'
 const maxRedirects = 9
 /** A gateway and the registry behind it may each require a token. */
 const maxTokensPerRequest = 2
+const maxHosts = 1_024
 const maxCachedTokens = 256
 /** The shortest lifetime that the token specification allows. Longer use could hide that a repository became private. */
 const tokenLifetimeMs = 60_000
@@ -59,6 +60,8 @@ export class AnonymousSession {
   readonly #connections = new UpstreamConnections()
   /** By origin and repository. */
   readonly #tokens = createLru<string, { readonly token: string; readonly untilMs: number }>(maxCachedTokens)
+  /** By URL. */
+  readonly #reached = createLru<string, true>(maxHosts)
   /** Created on demand, because most registries need none of it. */
   #machineTrust: SecureContext | undefined
 
@@ -75,6 +78,7 @@ export class AnonymousSession {
     const sender = await this.#senderFor(host, request.stepTimeoutMs)
     const send: Send = async (...sent) => {
       const response = await sender(...sent)
+      if (outcomeOf(response) !== 'outage') this.#reached.set(host.url, true)
       request.onResponse?.(response.status)
       return response
     }
@@ -117,6 +121,10 @@ export class AnonymousSession {
       issued.set(origin, token)
       this.#tokens.set(`${origin} ${repository}`, { token, untilMs })
     }
+  }
+
+  hasReached({ url }: UpstreamHost): boolean {
+    return this.#reached.has(url)
   }
 
   close(): void {

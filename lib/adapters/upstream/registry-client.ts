@@ -21,7 +21,7 @@ import {
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { checkOutage, type OutageCheck } from './outage-check.ts'
 import { lacksRegistry, probeRoot, requestChallenge, requestRoot } from './root-request.ts'
-import { type TagCheckOptions, TagChecks } from './tag-check.ts'
+import { type SilenceParts, type TagCheckOptions, TagChecks } from './tag-check.ts'
 
 /** The most digests of a disputed tag that one probe verifies. */
 const maxDisputedDigests = 4
@@ -115,13 +115,13 @@ export type HostsLookup = (registry: string) => Promise<readonly UpstreamHost[] 
 export class RegistryClient implements Disposable {
   readonly #lookUpHosts: HostsLookup
   readonly #session = new AnonymousSession()
-  readonly #tagChecks = new TagChecks(this.#session, (registry) =>
-    this.hostsOf(registry).catch(() => undefined),
-  )
+  readonly #tagChecks: TagChecks
   readonly #responded = createLru<string, true>(maxRegistries)
   readonly #withUnknownHosts = createLru<string, true>(maxRegistries)
 
-  constructor(lookUpHosts: HostsLookup) {
+  constructor(lookUpHosts: HostsLookup, silence?: SilenceParts) {
+    const hostsOf = (registry: string) => this.hostsOf(registry).catch(() => undefined)
+    this.#tagChecks = new TagChecks(this.#session, hostsOf, silence)
     this.#lookUpHosts = lookUpHosts
   }
 
@@ -297,6 +297,15 @@ export class RegistryClient implements Disposable {
     return this.#tagChecks.check(name, options)
   }
 
+  /** Call when containerd requests a name at the second entry. */
+  pullFailed(name: TagName): void {
+    this.#tagChecks.pullFailed(name)
+  }
+
+  silentEndpoints() {
+    return this.#tagChecks.endpoints.list()
+  }
+
   /** Finds out within three seconds whether every host fails to respond about an image. Never rejects. */
   async checkOutage(
     { registry, repository, reference }: ManifestName,
@@ -373,7 +382,7 @@ export class RegistryClient implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#tagChecks[Symbol.dispose]()
+    this.#tagChecks.endpoints[Symbol.dispose]()
     this.#session.close()
   }
 

@@ -1,210 +1,196 @@
-import { lookup } from 'node:dns/promises'
 import type { TagName } from '../../base/core/cluster.ts'
 import { createLru } from '../../base/core/lru.ts'
-import type { TagCheck } from '../../base/core/tag-check.ts'
+import { type EndpointProbe, failureOutcome, type TagCheck } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
-import { within } from '../../base/system/within.ts'
+import { systemClock } from '../../base/system/clock.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
-import { outcomeOf } from './classify.ts'
-import { HostPace, type Pace } from './host-pace.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
-import { requestManifest } from './manifest-request.ts'
-import { proxyFor } from './proxy-for.ts'
+import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
-import { isFinal, mayServe, resultOf } from './tag-result.ts'
+import { type Endpoint, SilentEndpoints } from './silent-endpoints.ts'
+import {
+  type Attempt,
+  hasResponse,
+  isFinal,
+  mayServe,
+  needsProbe,
+  ownResult,
+  pullResult,
+} from './tag-result.ts'
 
-/** A host that has shown a sign of life by this time is slow. Any other is silent after twice this time, within a pull's ten seconds. */
+/** The wait for Starling's own request, where its silence selects no build. */
 export const tagCheckMs = 4_000
-/** After this time without a result, the host's API root and the next host are requested too. */
+/** A request is stalled after this time without a response. Its host is then probed, and the next hosts are requested. */
 export const headStartMs = 1_000
-/** The wait for a host that was silent a few seconds ago, and for a DNS response. */
-const briefMs = 400
-const maxHosts = 1_024
 const maxRunning = 1_024
 
 export interface TagCheckOptions {
-  /** Replaces `tagCheckMs`. */
-  readonly waitMs?: number
-  /** Containerd returns to the mirror if it fails at the registry, so the only failure that is worth a wait is silence. */
-  readonly hasSecondEntry?: boolean
-  /** One of the registry's hosts has responded to Starling on another node, or before a restart. */
-  readonly wasReached?: boolean
-  /** Containerd has recently timed out at the registry, so it lacks a route to a silent host too. */
-  readonly hasContainerdTimedOut?: boolean
-  /** No pull depends on the check, and it changes the wait of no later one. */
-  readonly isPassive?: boolean
-  /** Only the silence of all hosts matters, so the check fetches no token and ends at the first challenge. */
+  /** Set if a pull depends on the check. Any other check starts no probe, and ends within `tagCheckMs`. */
+  readonly pull?: { readonly hasSecondEntry: boolean } | undefined
+  /** Only the silence of all hosts matters, so the check ends at the first challenge of a responsive host. */
   readonly stopsAtLogin?: boolean
 }
 
-/** The request to one host. */
-interface Attempt {
-  readonly host: UpstreamHost
-  readonly startedMs: number
-  ended?: Promise<unknown>
-  response?: HostResponse
-  /** The time of the last challenge, redirect or token. */
-  respondedMs: number
-  isRootUp: boolean
+export interface SilenceParts {
+  readonly probe?: EndpointProbe
+  readonly endpoints?: SilentEndpoints
 }
 
-/** The requests of one check, which continue after the pull has stopped waiting. */
-interface Run extends TagCheckOptions {
-  readonly name: TagName
-  readonly startedMs: number
-  readonly attempts: Attempt[]
-  /** No pull has started it, but the timer of `HostPace`. */
-  readonly isRecheck?: boolean
-}
+type HostsOf = (registry: string) => Promise<readonly UpstreamHost[] | undefined>
+type Running = Attempt & { readonly endpoint: Endpoint; isWatched?: true }
+
+const keyOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
+const outcomeOfStatus = (status: number | string) => (isFromRegistry(status) ? 'responded' : 'failed')
 
 /** Requests tags without credentials, each with one HEAD. No digest is cached, because a pull may follow a push immediately. */
-export class TagChecks implements Disposable {
+export class TagChecks {
+  readonly endpoints: SilentEndpoints
   readonly #session: AnonymousSession
-  readonly #hostsOf: (registry: string) => Promise<readonly UpstreamHost[] | undefined>
-  /** By URL. */
-  readonly #reached = createLru<string, true>(maxHosts)
-  readonly #pace = new HostPace(async ({ name, url, pace }) => {
-    const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
-    // A slow host may be overloaded, so it gets only one request.
-    const stopsAtLogin = pace === 'slow'
-    const run = { name, startedMs: performance.now(), attempts: [], isRecheck: true, stopsAtLogin }
-    if (host !== undefined && this.#running < maxRunning) await this.#requestAll(run, [host])
-  })
+  readonly #hostsOf: HostsOf
+  readonly #probe: EndpointProbe | undefined
+  /** The last check for a pull of each name. */
+  readonly #last = createLru<string, TagCheckOptions & { endedMs: number; attempts: Running[] }>(maxRunning)
   #running = 0
 
   /** @param hostsOf returns the hosts in containerd's order, or undefined if they are unknown. It never rejects. */
-  constructor(
-    session: AnonymousSession,
-    hostsOf: (registry: string) => Promise<readonly UpstreamHost[] | undefined>,
-  ) {
+  constructor(session: AnonymousSession, hostsOf: HostsOf, { probe, endpoints }: SilenceParts = {}) {
     this.#session = session
     this.#hostsOf = hostsOf
+    this.#probe = probe
+    this.endpoints = endpoints ?? new SilentEndpoints(systemClock)
   }
 
-  /** Resolves within `waitMs`, or twice that with a second entry. Never rejects. */
+  /** Never rejects. */
   async check(name: TagName, options: TagCheckOptions): Promise<TagCheck> {
     const { registry } = name
     const hosts = await this.#hostsOf(registry)
     if (hosts === undefined) return undecided(`Starling cannot read containerd's hosts for ${registry}`)
     if (hosts.length === 0) return { state: 'no-upstream' }
     if (this.#running >= maxRunning) return undecided(`${maxRunning} other checks of tags are running`)
-    const run: Run = { name, startedMs: performance.now(), attempts: [], ...options }
-    const result = await this.#resultOf(run, hosts)
-    const isPartial = hosts.length > 1 && run.attempts.some(hasResponded)
-    return 'problem' in result && isPartial ? { ...result, isPartial } : result
+    const attempts: Running[] = []
+    const result = await this.#run(name, hosts, attempts, options)
+    const endedMs = systemClock.monotonicMs()
+    if (options.pull) this.#last.set(keyOf(name), { endedMs, attempts, ...options })
+    return result
   }
 
-  [Symbol.dispose](): void {
-    this.#pace[Symbol.dispose]()
+  /** Call when containerd requests a name at the second entry. */
+  pullFailed(name: TagName): void {
+    const last = this.#last.get(keyOf(name))
+    if (last === undefined) return
+    this.#last.delete(keyOf(name))
+    const { endedMs: startedMs, attempts, stopsAtLogin, pull } = last
+    if (attempts.some(({ finding }) => finding === 'unknown'))
+      for (const { endpoint, steps, hasRoute } of attempts.filter((attempt) => !hasResponse(attempt)))
+        this.endpoints.report(endpoint, { type: 'pull-failed', startedMs, steps, isWatched: hasRoute })
+    // The token service may be silent, which the next pulls should know.
+    else if (stopsAtLogin && systemClock.monotonicMs() - startedMs > tagCheckMs)
+      void this.check(name, { pull })
   }
 
-  async #resultOf(run: Run, hosts: readonly UpstreamHost[]): Promise<TagCheck> {
-    const { name, attempts, waitMs = tagCheckMs, hasSecondEntry = false } = run
-    let isComplete = false
-    const requested = this.#requestAll(run, hosts).then(() => {
-      isComplete = true
+  /** Evaluates the attempts after each change. Their requests continue after the result. */
+  async #run(name: TagName, hosts: readonly UpstreamHost[], attempts: Running[], options: TagCheckOptions) {
+    let change = Promise.withResolvers<void>()
+    const changed = () => change.resolve()
+    const startedMs = performance.now()
+    let isOverdue = false
+    using _deadline = setTimeout(() => {
+      isOverdue = true
+      changed()
+    }, tagCheckMs)
+    const endsSearch = options.stopsAtLogin ? mayServe : isFinal
+    for (;;) {
+      const isBusy = attempts.some(({ response, isStalled }) => response === undefined && !isStalled)
+      const isFound = attempts.some(({ response }) => response && endsSearch(response))
+      const next = isFound ? undefined : hosts[attempts.length]
+      // Several stalled hosts must not add up their head starts.
+      if (next && (!isBusy || performance.now() - startedMs > headStartMs)) {
+        attempts.push(
+          this.#start(name, next, this.#endpointOf(name, next, hosts.length, options), options, changed),
+        )
+        continue
+      }
+      const mayEnd = next === undefined && (!isBusy || isFound || isOverdue)
+      const result = mayEnd && (options.pull ? pullResult : ownResult)(name.registry, attempts, isOverdue)
+      if (result) return result
+      change = Promise.withResolvers()
+      for (const attempt of attempts)
+        if (options.pull && !attempt.isWatched && needsProbe(attempt, mayEnd)) {
+          attempt.isWatched = true
+          this.endpoints.watch(attempt.endpoint, attempt.steps, (finding) => {
+            attempt.finding = finding
+            changed()
+          })
+        }
+      await change.promise
+    }
+  }
+
+  #start(
+    name: TagName,
+    host: UpstreamHost,
+    endpoint: Endpoint,
+    options: TagCheckOptions,
+    changed: () => void,
+  ) {
+    const state = this.endpoints.stateOf(endpoint)
+    const hasRoute = this.#session.hasReached(host)
+    const attempt: Running = { endpoint, hasRoute, steps: 0, isStalled: state === 'silent' }
+    if (state === 'silent' && !options.pull) attempt.finding = state
+    const update = (facts: Partial<Attempt>) => {
+      Object.assign(attempt, facts)
+      changed()
+    }
+    const stall = setTimeout(update, headStartMs, { isStalled: true })
+    const responded = (step: number, status: number | string) =>
+      this.endpoints.report(endpoint, { type: 'response', step }, outcomeOfStatus(status))
+    void this.#request(name, host, {
+      stopsAtLogin: options.stopsAtLogin && state === 'responsive',
+      onResponse(status) {
+        stall.refresh()
+        update({ steps: attempt.steps + 1, isStalled: false, hasRoute: true })
+        responded(attempt.steps, status)
+      },
+    }).then((response) => {
+      clearTimeout(stall)
+      update({ response })
+      if (hasResponse(attempt)) responded(Infinity, response.status)
     })
-    const pending = () => deciding(run).filter(({ response }) => response === undefined)
-    const awaited = () => pending().filter((attempt) => !this.#isStillSilent(run, attempt))
-    const isSettled = () => isComplete && awaited().length === 0
-    const settle = async () => {
-      await requested
-      while (!isSettled()) await Promise.race(awaited().map(({ ended }) => ended))
+    return attempt
+  }
+
+  #endpointOf(name: TagName, { url }: UpstreamHost, hostCount: number, { pull }: TagCheckOptions): Endpoint {
+    const probe: Endpoint['probe'] = async ({ failedPull }, signal) => {
+      const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
+      if (host === undefined) return 'failed'
+      const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'
+      // Starling's own request stands in only to notice a recovery, or if containerd never returns to the mirror.
+      if (outcome !== 'unknown' || signal.aborted || (pull?.hasSecondEntry && !failedPull)) return outcome
+      const startedMs = performance.now()
+      const response = await this.#request(name, host, {})
+      if (hasResponse({ response })) return outcomeOfStatus(response.status)
+      return failedPull && !this.#session.hasReached(host)
+        ? outcome
+        : failureOutcome(performance.now() - startedMs)
     }
-    const missing = () => deciding(run).filter((one) => one.response === undefined || hasTimedOut(one))
-    const isDecided = (afterMs: number) =>
-      (isComplete && missing().length === 0) ||
-      (responsesOf(run).some(isFinal) && (isSettled() || afterMs >= waitMs)) ||
-      (run.stopsAtLogin === true && responsesOf(run).some(mayServe))
-    let resolves: boolean | undefined
-    let isSilent = false
-
-    for (const afterMs of [Math.min(headStartMs, waitMs), waitMs, ...(hasSecondEntry ? [2 * waitMs] : [])]) {
-      await within(Math.max(0, run.startedMs + afterMs - performance.now()), settle()).catch(() => {})
-      if (!isDecided(afterMs)) resolves ??= await namesResolve(hosts)
-      if (isDecided(afterMs)) return resultOf(responsesOf(run))
-      // Otherwise the silence may concern only Starling, whose DNS and proxy are not containerd's.
-      isSilent = resolves === true && missing().every((attempt) => this.#wasReached(run, attempt))
-      if (hasSecondEntry && !isSilent)
-        return undecided(`${name.registry} has not responded to Starling`, 'unresponsive')
-      if (isSettled()) return withoutResponse(run, isSilent)
-      if (afterMs >= waitMs && pending().some((attempt) => this.#isSlow(run, attempt)))
-        return undecided(`${name.registry} responds slowly`, 'slow')
-    }
-    for (const attempt of attempts) if (attempt.response === undefined) this.#record(run, attempt, 'silent')
-    // A host that has not been requested yet may still serve containerd.
-    return withoutResponse(run, isSilent && attempts.length === hosts.length)
+    return { registry: name.registry, url, hostCount, probe }
   }
 
-  /** Evidence about the registry as a whole shows no route to this host, if another one can account for it. */
-  #wasReached(
-    { wasReached = false, hasContainerdTimedOut = false, attempts }: Run,
-    attempt: Attempt,
-  ): boolean {
-    const isOnlyCandidate = !attempts.some((other) => other !== attempt && hasResponded(other))
-    return this.#reached.has(attempt.host.url) || (wasReached && (isOnlyCandidate || hasContainerdTimedOut))
-  }
-
-  #paceOf({ name, isPassive, isRecheck }: Run, { host }: Attempt) {
-    return this.#pace.of(name.registry, host.url, !isPassive && !isRecheck)
-  }
-
-  #record({ name, isPassive, isRecheck }: Run, { host, startedMs }: Attempt, pace: Pace): void {
-    if (!isPassive) this.#pace.record({ name, url: host.url, startedMs, pace }, !isRecheck)
-  }
-
-  /** A front end may respond while the manifests of one repository hang. */
-  #isStillSilent(run: Run, attempt: Attempt): boolean {
-    const last = this.#paceOf(run, attempt)
-    return last?.pace === 'silent' && (last.name.repository === run.name.repository || !hasResponded(attempt))
-  }
-
-  #isSlow(run: Run, attempt: Attempt): boolean {
-    const { waitMs = tagCheckMs, startedMs } = run
-    const isAlive = attempt.isRootUp || attempt.respondedMs - startedMs > waitMs / 2
-    return isAlive || this.#paceOf(run, attempt)?.pace === 'slow'
-  }
-
-  /** Requests the hosts in order, and resolves once each has had its head start. Containerd would pass a stalled host in the end. */
-  async #requestAll(run: Run, hosts: readonly UpstreamHost[]): Promise<void> {
-    for (const host of hosts) {
-      const attempt: Attempt = { host, startedMs: performance.now(), respondedMs: -Infinity, isRootUp: false }
-      attempt.ended = this.#request(run, attempt)
-      run.attempts.push(attempt)
-      const forMs = this.#isStillSilent(run, attempt) ? briefMs : headStartMs
-      await within(forMs, attempt.ended).catch(() => void this.#probeRoot(attempt))
-      if (responsesOf(run).some(run.stopsAtLogin ? mayServe : isFinal)) return
-    }
-  }
-
-  /** Waits as long as containerd would. */
-  async #request(run: Run, attempt: Attempt): Promise<void> {
-    const { name, stopsAtLogin, waitMs = tagCheckMs } = run
-    const { host } = attempt
-    const onResponse = (status: number) => {
-      if (!isFromRegistry(status)) return
-      attempt.respondedMs = performance.now()
-      if (!run.isPassive) this.#reached.set(host.url, true)
-    }
+  /** Waits as long as containerd would. Never rejects. */
+  async #request(
+    { repository, tag }: TagName,
+    host: UpstreamHost,
+    more: Partial<ManifestRequest>,
+  ): Promise<HostResponse> {
     // Containerd requests a new token for each pull, so it fails with the token server.
-    const how = { needsNewToken: true, isPatient: true, readsPages: true, stopsAtLogin, onResponse }
+    const request = { repository, reference: tag, needsNewToken: true, isPatient: true, readsPages: true }
     this.#running += 1
-    const response = await requestManifest(this.#session, host, {
-      repository: name.repository,
-      reference: name.tag,
-      ...how,
-    })
+    const response = await requestManifest(this.#session, host, { ...request, ...more })
       .then((first) => (first.failure === 'tls' ? this.#behindCertificate(first) : first))
       // A CA file that only containerd can read, for example.
       .catch((error: Error) => ({ host, status: 'error', failure: 'tls', problem: error.message }) as const)
     this.#running -= 1
-    attempt.response = response
-    const isLate = performance.now() - attempt.startedMs > waitMs
-    const hasFailed = outcomeOf(response) === 'outage' && response.failure !== 'tls'
-    const pace = hasFailed && (isLate || hasTimedOut(attempt)) ? 'silent' : isLate ? 'slow' : 'prompt'
-    // A prompt challenge does not show that the manifests behind it respond again.
-    const staysSilent = stopsAtLogin && !hasFailed && !isLate && this.#paceOf(run, attempt)?.pace === 'silent'
-    if (!staysSilent) this.#record(run, attempt, pace)
+    return response
   }
 
   /** An ingress without a route or a backend also presents a certificate that fails. */
@@ -215,44 +201,6 @@ export class TagChecks implements Disposable {
     const root = await probeRoot(this.#session, host)
     return root.problem === undefined ? response : root
   }
-
-  async #probeRoot(attempt: Attempt): Promise<void> {
-    const root = await probeRoot(this.#session, attempt.host).catch(() => undefined)
-    attempt.isRootUp = root !== undefined && root.problem === undefined
-  }
 }
 
-function undecided(problem: string, late?: 'slow' | 'unresponsive'): TagCheck {
-  return { state: 'undecided', problem, ...(late && { late }) }
-}
-
-/** The attempts up to the host at which containerd would end. */
-function deciding({ attempts }: Run): Attempt[] {
-  const last = attempts.findIndex(({ response }) => response !== undefined && isFinal(response))
-  return last < 0 ? attempts : attempts.slice(0, last + 1)
-}
-
-const responsesOf = (run: Run) => deciding(run).flatMap(({ response }) => response ?? [])
-const hasResponded = ({ respondedMs, response }: Attempt) =>
-  respondedMs > 0 || typeof response?.status === 'number'
-const hasTimedOut = ({ response, isRootUp }: Attempt) => response?.status === 'timeout' && !isRootUp
-
-/** The result if a host is unresponsive. That is no outage while another host may still serve containerd. */
-function withoutResponse(run: Run, isSilent: boolean): TagCheck {
-  const responses = responsesOf(run)
-  if (responses.some(mayServe)) return resultOf(responses)
-  const problem = `${run.name.registry} does not respond in time`
-  return isSilent ? { state: 'down', problem, isSilent } : { state: 'down', problem }
-}
-
-/** Whether DNS resolves each host, or the proxy that leads to it. */
-function namesResolve(hosts: readonly UpstreamHost[]): Promise<boolean> {
-  const lookups = hosts.map(async (host) => {
-    const url = new URL(host.url)
-    await lookup((proxyFor(url, process.env) ?? url).hostname.replace(/^\[|\]$/g, ''))
-  })
-  return within(briefMs, Promise.all(lookups)).then(
-    () => true,
-    () => false,
-  )
-}
+const undecided = (problem: string): TagCheck => ({ state: 'undecided', problem })

@@ -6,6 +6,7 @@ import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
 import type { Availability, RegistryClient } from './registry-client.ts'
 import type { TagCheckOptions } from './tag-check.ts'
+import { silenceProblem } from './tag-result.ts'
 
 /** A probe's result is cached for this long. */
 export const probeValidMs = 2_000
@@ -26,7 +27,7 @@ const recheckMs = 20_000
 /** A registry counts as recently needed for this long after a repeated miss. */
 const neededMs = 600_000
 
-/** Tracks whether upstream registries are reachable. Every promise resolves within a few seconds. */
+/** Tracks whether upstream registries are reachable. Only a pull's `checkTag` takes more than a few seconds. */
 export interface UpstreamReach {
   /** Whether containerd can fall back to the registry. */
   isReachable(registry: string): Promise<boolean>
@@ -36,14 +37,14 @@ export interface UpstreamReach {
   decidesTag(registry: string, repository: string, tag: string): Promise<boolean>
   /** Requests a tag now, without a cache. Never rejects. */
   checkTag(name: TagName, options?: TagCheckOptions): Promise<TagCheck>
-  /** The registries whose last probe failed, with the reasons. */
+  /** The registries whose last probe failed or whose endpoints are all silent, with the reasons. */
   unreachable(): readonly { readonly registry: string; readonly problem: string }[]
   /** Records a miss. A later request for the same content suggests that the fallback failed, and triggers a probe. */
   missed(registry: string, target: string): void
 }
 
 export interface UpstreamReachOptions {
-  readonly client: Pick<RegistryClient, 'probeRegistry' | 'probeTag' | 'checkTag'>
+  readonly client: Pick<RegistryClient, 'probeRegistry' | 'probeTag' | 'checkTag' | 'silentEndpoints'>
   /**
    * The result of `isReachable` for a registry that cannot be probed because its hosts are unknown. True with containerd,
    * which by default tries the registry after the mirror.
@@ -158,7 +159,7 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
     },
     async checkTag(name, how) {
       const result = await client.checkTag(name, how)
-      if (result.state === 'down') record(name.registry, 'tag', { state: 'down', problem: result.problem })
+      if (result.state === 'down') record(name.registry, 'tag', result)
       else if (result.state !== 'undecided') record(name.registry, 'tag', { state: 'up' })
       return result
     },
@@ -173,10 +174,13 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       needed.set(registry, nowMs)
       if (!isWatched) void recheckUntilUp(registry)
     },
-    unreachable: () =>
-      [...problems.entries()]
-        .filter(([, { atMs }]) => clock.monotonicMs() - atMs < problemMs)
-        .map(([registry, { problem }]) => ({ registry, problem }))
-        .sort((a, b) => (a.registry < b.registry ? -1 : 1)),
+    unreachable() {
+      const found = new Map<string, string>()
+      for (const [registry, { problem, atMs }] of problems)
+        if (clock.monotonicMs() - atMs < problemMs) found.set(registry, problem)
+      for (const [registry, silent] of Map.groupBy(client.silentEndpoints(), (one) => one.registry))
+        if (silent.length === silent[0]?.hostCount) found.set(registry, silenceProblem(registry))
+      return [...found].sort().map(([registry, problem]) => ({ registry, problem }))
+    },
   }
 }

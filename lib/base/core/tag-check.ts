@@ -1,5 +1,7 @@
+import type { TagName } from './cluster.ts'
 import type { Digest } from './digest.ts'
 import type { ManifestHead } from './lookup.ts'
+import type { UpstreamHost } from './upstream-host.ts'
 
 /** The result of Starling's anonymous request for a tag. Only `served` also holds for containerd, which has other credentials and routes. */
 export type TagCheck =
@@ -14,13 +16,20 @@ export type TagCheck =
       readonly page?: Digest
     }
   | { readonly state: 'no-upstream' }
-  /** `isSilent`: the hosts that send no response are ones that Starling has reached before, and whose names resolve. */
-  | ({ readonly state: 'down'; readonly isSilent?: true } & Failure)
-  /** Only containerd can find out, because it has other hosts or TLS settings, or because it waits longer for a registry that is `late`. */
-  | ({ readonly state: 'undecided'; readonly late?: 'slow' | 'unresponsive' } & Failure)
+  /** `isSilent`: an endpoint is silent for containerd, and no other one can serve the tag. */
+  | { readonly state: 'down'; readonly problem: string; readonly isSilent?: true }
+  /** Only containerd can find out, because it has other hosts or TLS settings, or (`isLate`) another route or more patience. */
+  | { readonly state: 'undecided'; readonly problem: string; readonly isLate?: true }
 
-interface Failure {
-  readonly problem: string
-  /** Another host has responded, so the failure is no fact about the registry's other tags. */
-  readonly isPartial?: true
-}
+/** `failed` is a response too, but one that ends any pull: a server error, or a refused connection. `unknown`: no probe is possible. */
+export type ProbeOutcome = 'responded' | 'failed' | 'timeout' | 'unknown'
+
+/** Requests a repository from one host through containerd. Never rejects. */
+export type EndpointProbe = (name: TagName, host: UpstreamHost, signal: AbortSignal) => Promise<ProbeOutcome>
+
+/** The wait for a silent endpoint. Containerd passes an endpoint that fails sooner at no greater cost. */
+export const briefMs = 2_000
+
+/** A slow failure reports a timeout, even if it was that of a resolver, a router or a proxy. */
+export const failureOutcome = (durationMs: number): ProbeOutcome =>
+  durationMs < briefMs ? 'failed' : 'timeout'

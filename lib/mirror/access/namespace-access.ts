@@ -123,8 +123,6 @@ export class NamespaceAccess {
   async decide(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
     const { images, records, listPods, silence, isDeclared } = this.#options
     const builds = listPods === undefined ? [] : records.buildsIn(name)
-    const buildsOf = (userId?: string) =>
-      builds.filter((digest) => records.hasRun({ digest, ...name }, userId))
     const isNamed = (digest: Digest) =>
       digest === name.reference || records.taggedMs(name, digest) !== undefined
     const any = builds.find((digest) => isNamed(digest) && records.hasRun({ digest, ...name }))
@@ -132,26 +130,31 @@ export class NamespaceAccess {
 
     // The registry gets the first attempt of every pull, so a working one decides despite a declaration.
     let proof: OutageProof | undefined
-    if (isDeclared(name.registry) && (entry === 'second' || isRetry((await this.#pods(name)).waiting, name)))
-      proof = 'declared'
+    const listed = isDeclared(name.registry) ? await this.#pods(name) : undefined
+    if (listed && (entry === 'second' || isRetry(listed.waiting, name))) proof = 'declared'
     else if (entry === 'first') {
       const found = await silence.find({ digest: any, ...name })
       if (found === undefined) return { state: 'unproven' }
       proof = found === 'silent' ? 'confirmed' : found
     }
 
-    const { naming, waiting } = await this.#pods(name)
-    const ran = new Map([...new Set(naming.map(userIdOf))].map((id) => [id, buildsOf(id)]))
-    const ranBy = (pod: PodFacts) => ran.get(userIdOf(pod)) ?? []
-    const wanted = [...new Set(waiting.map(ranBy))].map((all) => all.filter(isNamed))
-    const digest = await this.#commonBuild(name, wanted)
+    const { naming, waiting } = listed ?? (await this.#pods(name))
+    const users = [...Map.groupBy(naming, userIdOf)].map(([id, pods]) => {
+      const ran = builds.filter((digest) => records.hasRun({ digest, ...name }, id))
+      const waiter = pods.find((pod) => waiting.includes(pod))
+      return { pod: pods[0], waiter, ran, wanted: waiter ? ran.filter(isNamed) : [] }
+    })
+    const digest = await this.#commonBuild(
+      name,
+      users.map(({ wanted }) => wanted),
+    )
     if (digest === undefined) return noPod
     // A public build in the same repository needed no credentials.
     const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
-    const hasRecord = (pod: PodFacts) => ranBy(pod).some((build) => build === digest || isPrivate(build))
-    const unknown = naming.find((pod) => !hasRecord(pod))
+    const podRecords = users.map(({ ran }) => ran.some((build) => build === digest || isPrivate(build)))
+    const unknown = users[podRecords.indexOf(false)]?.pod
     if (unknown !== undefined) return blockedBy('no-record', unknown)
-    const exceeded = waiting.find((pod) => this.#areOlder(name, ranBy(pod).filter(isNamed), digest))
+    const exceeded = users.find(({ wanted }) => this.#areOlder(name, wanted, digest))?.waiter
     if (exceeded !== undefined && isPrivate(digest)) return blockedBy('other-build', exceeded)
 
     const image = { digest, ...name }
@@ -159,7 +162,6 @@ export class NamespaceAccess {
     const others = url && podsWithoutServerError(waiting, name, url)
     if (others?.length === 0) proof = 'reported'
     proof ??= (await images.confirmOutage(image)) ? 'confirmed' : undefined
-    const podRecords = naming.map(hasRecord)
     if (proof && images.accessOf(image, 'down', { podRecords, isOutageProven: proof !== 'confirmed' }).isOpen)
       return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }

@@ -150,11 +150,6 @@ export class OpenImages {
     return open.length > 1 && open.includes(false) && (open.includes(true) || this.#mode === 'auto')
   }
 
-  /** Whether the registry has ever responded to Starling. */
-  wasReached(registry: string): boolean {
-    return this.#options.evidence.wasReached(registry)
-  }
-
   /** Call when the registry has refused any anonymous request, so that it never counts as air-gapped. */
   refusedBy(registry: string): void {
     if (this.#mode !== 'list') this.#options.grants.withheld(registry)

@@ -5,13 +5,14 @@ import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
 import type { HeldImage } from './verdict.ts'
 
-/** As long as Starling tracks a silent host without a pull. */
+/** After this time without a pull, the next one waits for the peers again. */
 const confirmedMs = 600_000
 const maxRegistries = 1_024
 
 export interface SilentRegistriesOptions {
   /** Requests an image up to the registry's login. Never rejects. */
   readonly check: (image: HeldImage) => Promise<TagCheck>
+  readonly hasSilentEndpoint: (registry: string) => boolean
   /** Whether the registry is down for this node and its peers. Never rejects. */
   readonly confirmOutage: (image: HeldImage) => Promise<boolean>
   /** Whether containerd has received the page that a check has found. */
@@ -29,12 +30,15 @@ export class SilentRegistries {
     this.#options = options
   }
 
-  /** Waits for one response of a working registry, and otherwise for up to eight seconds. Never rejects. */
+  /** Waits for one response of a working registry, and otherwise until it is silent. Never rejects. */
   async find(image: HeldImage): Promise<'silent' | 'page' | undefined> {
-    const { check, hasPage } = this.#options
+    const { check, hasPage, hasSilentEndpoint } = this.#options
+    const wasSilent = hasSilentEndpoint(image.registry)
+    // A confirmation ends with its outage.
+    if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
     const checking = check(image)
     const isSilent = checking.then((result) => 'isSilent' in result)
-    const mayBeSilent = await within(headStartMs, isSilent).catch(() => true)
+    const mayBeSilent = await within(wasSilent ? headStartMs / 4 : headStartMs, isSilent).catch(() => true)
     const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
     if ((await Promise.race(outcomes)) && (await Promise.all(outcomes)).every(Boolean)) return 'silent'
     this.#confirmedAtMs.delete(image.registry)

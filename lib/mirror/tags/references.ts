@@ -38,6 +38,8 @@ export interface TagServices {
   readonly failures: FailedPulls
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
+  /** Observes each request for a tag or a digest at the second entry. */
+  readonly pullFailed?: (name: TagName) => void
 }
 
 export interface ReferencesOptions {
@@ -79,6 +81,13 @@ export function createReferences(options: ReferencesOptions) {
 
   /** Returns the two steps of a request: `leftToUpstream`, and unless that declines it, `resolve`. */
   function begin(registry: string, query: LookupQuery) {
+    const { target, entry } = query
+    for (const repository of entry === 'second' ? originalsOf(registry, target.repository) : [])
+      options.tags.pullFailed?.({
+        registry,
+        repository,
+        tag: target.kind === 'tag' ? target.tag : target.digest,
+      })
     const current = currentRequestOf(registry, query)
     let granted: Resolved | undefined
 
@@ -97,11 +106,10 @@ export function createReferences(options: ReferencesOptions) {
         const detail = `${registry} is down, and the pod's namespace has run this build`
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
-        if (current !== undefined) resolver.record(current.name, query.entry, decision)
+        if (current !== undefined) resolver.record(current.name, entry, decision)
         return granted ? undefined : { ...declined, advice }
       },
       async resolve(): Promise<Resolved | Miss> {
-        const { target } = query
         if (granted !== undefined) return granted
         if (target.kind === 'digest') return { digest: target.digest }
         return findTag(registry, target.repository, target.tag, query, current)

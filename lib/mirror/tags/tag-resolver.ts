@@ -2,7 +2,6 @@ import type { TagCheckOptions } from '../../adapters/upstream/tag-check.ts'
 import type { TagName } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { MirrorEntry } from '../../base/core/lookup.ts'
-import { createLru } from '../../base/core/lru.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import type { Clock, Metrics } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
@@ -14,17 +13,11 @@ import { decideTag, type PublicBasis, type TagDecision, type TagFacts } from './
 import type { TagNotes } from './tag-notes.ts'
 import { type RequestedPart, retryMs, type TagPulls } from './tag-pulls.ts'
 
-/** A failure that took containerd this long was a timeout. */
-const timeoutMs = 7_000
-/** The following pulls skip that wait. Starling may be unable to see the registry's return, so containerd soon tries again. */
-const timeoutValidMs = 12_000
-const maxRegistries = 1_024
-
 export interface TagResolverOptions {
   readonly builds: Pick<ClusterBuilds, 'held' | 'imports' | 'choose'>
   readonly notes: Pick<TagNotes, 'of' | 'served'>
   readonly pulls: TagPulls
-  readonly images: Pick<OpenImages, 'dependsOnBuild' | 'wasReached'>
+  readonly images: Pick<OpenImages, 'dependsOnBuild'>
   /** Never rejects. */
   readonly check: (name: TagName, options: TagCheckOptions) => Promise<TagCheck>
   /** Whether neither a node nor the registry serves a part to Starling now. Never rejects. */
@@ -48,6 +41,8 @@ export interface TagResolverOptions {
 export interface TagRequest {
   readonly entry?: MirrorEntry | undefined
   readonly platform?: Platform | undefined
+  /** No pull depends on the result, so it starts no probe. */
+  readonly isPassive?: boolean
 }
 
 /** `build` is set if the cluster resolves the tag. */
@@ -73,19 +68,17 @@ export interface TagResolution {
 /** Gathers the facts for `decideTag`, each only when the decision needs it, and records the result. */
 export class TagResolver {
   readonly #options: TagResolverOptions
-  /** Containerd's last timeout at a registry, and whether none of its hosts responded to Starling either. */
-  readonly #timeouts = createLru<string, { atMs: number; wasUnreachable: boolean }>(maxRegistries)
 
   constructor(options: TagResolverOptions) {
     this.#options = options
   }
 
-  begin(name: TagName, { entry, platform }: TagRequest = {}): TagResolution {
+  begin(name: TagName, { entry, platform, isPassive }: TagRequest = {}): TagResolution {
     const { builds } = this.#options
     const candidates = this.#candidates(name, { entry, platform })
     let running: Promise<TagCheck> | undefined
     const check = () => {
-      running ??= this.#check(name, entry)
+      running ??= this.#check(name, entry, isPassive)
       return running
     }
     const decideAt = async (at: MirrorEntry | undefined) =>
@@ -112,9 +105,6 @@ export class TagResolver {
         { ...decision, check: decision.check ?? first?.check },
         publicBy === 'served',
       )
-    const atMs = clock.monotonicMs()
-    if (first !== undefined && atMs - first.startedMs > timeoutMs)
-      this.#timeouts.set(name.registry, { atMs, wasUnreachable: isUnreachable(first.check) })
     const digest = decision !== undefined && 'digest' in decision ? decision.digest : undefined
     if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
     const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'
@@ -123,12 +113,6 @@ export class TagResolver {
     const source = build === undefined ? upstream : 'cluster'
     const sequence = nextSequence(known, clock.wallMs())
     pulls.begin({ name, digest, source, check: decision?.check, notes: known, sequence }, build)
-  }
-
-  /** Whether containerd has timed out at a registry within the time of a retry. */
-  hasTimedOut(registry: string): boolean {
-    const last = this.#timeouts.peek(registry)
-    return last !== undefined && this.#options.clock.monotonicMs() - last.atMs < retryMs
   }
 
   /** The choice may wait for a holder's manifest, so it precedes the decision on access only if it can change that. */
@@ -178,19 +162,13 @@ export class TagResolver {
       : { build: await choosing, ...decision }
   }
 
-  async #check(name: TagName, entry: MirrorEntry | undefined): Promise<TagCheck> {
-    const { builds, pulls, images, check, clock } = this.#options
-    const { registry } = name
-    const first = entry === 'second' ? pulls.last(name)?.check : undefined
-    if (first !== undefined) return first
-    const last = this.#timeouts.peek(registry)
-    if (last?.wasUnreachable && clock.monotonicMs() - last.atMs < timeoutValidMs)
-      return { state: 'down', problem: `containerd has just timed out at ${registry}`, isSilent: true }
-    const wasReached =
-      images.wasReached(registry) ||
-      builds.held(name).some((digest) => this.#publicBy(name, digest) === 'served')
-    const hasContainerdTimedOut = this.hasTimedOut(registry)
-    return check(name, { hasSecondEntry: entry !== undefined, wasReached, hasContainerdTimedOut })
+  async #check(name: TagName, entry: MirrorEntry | undefined, isPassive = false): Promise<TagCheck> {
+    const { pulls, check } = this.#options
+    if (entry !== 'second')
+      return check(name, isPassive ? {} : { pull: { hasSecondEntry: entry === 'first' } })
+    const first = pulls.last(name)?.check
+    // A registry that was late may have refused containerd since.
+    return first === undefined || 'isLate' in first ? check(name, {}) : first
   }
 
   /** Each failed download counts for one retry, because the next pod may have credentials with a quota of their own. */
@@ -219,9 +197,4 @@ export class TagResolver {
       (notes.some(({ kind }) => kind === 'public') ? 'served' : undefined)
     )
   }
-}
-
-function isUnreachable(check: TagCheck | undefined): boolean {
-  if (check !== undefined && 'isPartial' in check) return false
-  return check?.state === 'down' || (check?.state === 'undecided' && check.late === 'unresponsive')
 }

@@ -75,7 +75,7 @@ export function beginCurrentTag(
 ): TagResolution | undefined {
   if (digest !== undefined || settings.current().tagRules?.(registry).resolve !== 'current') return undefined
   const entry = hosts.snapshot().hasSecondEntry(registry) ? 'first' : undefined
-  return mirror.network()?.tags.resolver.begin({ registry, repository, tag }, { entry })
+  return mirror.network()?.tags.resolver.begin({ registry, repository, tag }, { entry, isPassive: true })
 }
 
 /**

@@ -3,19 +3,24 @@ import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { it, type TestContext } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
+import { describe, it, type TestContext } from 'node:test'
+import { silenceTiming } from '../../../lib/adapters/upstream/endpoint-state.ts'
 import { RegistryClient } from '../../../lib/adapters/upstream/registry-client.ts'
+import { SilentEndpoints } from '../../../lib/adapters/upstream/silent-endpoints.ts'
 import { mediaTypes } from '../../../lib/base/core/media-types.ts'
+import type { ProbeOutcome } from '../../../lib/base/core/tag-check.ts'
 import type { UpstreamHost } from '../../../lib/base/core/upstream-host.ts'
+import { systemClock } from '../../../lib/base/system/clock.ts'
 import { eventually } from '../../support/eventually.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const name = { registry: 'registry.test', repository: 'team/web', tag: 'main' }
 const digest = fakeDigest('current')
 const head = { mediaType: mediaTypes.ociManifest, sizeBytes: 321 }
-/** Longer than the head start of a host. */
-const waitMs = 2_000
+const timing = { ...silenceTiming, silentAfterMs: 3_000, probeIntervalMs: 1_000 }
+const forPull = { pull: { hasSecondEntry: true } }
+const upToLogin = { ...forPull, stopsAtLogin: true }
+const silent = { state: 'down', isSilent: true }
 
 type Respond = (response: ServerResponse, request: IncomingMessage) => void
 
@@ -45,11 +50,28 @@ async function setUp(t: TestContext, responders: readonly Respond[], more: Parti
     t.after(() => server.close().closeAllConnections())
     hosts.push({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v2`, ...more })
   }
-  const client = new RegistryClient(async () => hosts)
+  /** The result of a probe of each host. By default it never ends. */
+  const containerd: ProbeOutcome[] = []
+  const probes: number[] = []
+  let skippedMs = 0
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + skippedMs }
+  const client = new RegistryClient(async () => hosts, {
+    endpoints: new SilentEndpoints(clock, timing),
+    async probe(_, host) {
+      probes.push(hosts.indexOf(host))
+      return containerd[hosts.indexOf(host)] ?? new Promise(() => {})
+    },
+  })
   t.after(() => client[Symbol.dispose]())
   return {
     requests,
-    check: (options = {}, tag = name.tag) => client.checkTag({ ...name, tag }, { waitMs, ...options }),
+    containerd,
+    probes,
+    client,
+    skip(ms: number) {
+      skippedMs += ms
+    },
+    check: (options: object = forPull, tag = name.tag) => client.checkTag({ ...name, tag }, options),
   }
 }
 
@@ -93,138 +115,106 @@ it('leaves the tag to containerd if the hosts are unknown', async () => {
   assert.equal((await client.checkTag(name)).state, 'undecided')
 })
 
-it('takes an unresponsive registry for an outage', async (t) => {
-  assert.equal((await (await setUp(t, [hangs])).check()).state, 'down')
-})
-
-it('asks the host behind an unresponsive one', async (t) => {
-  assert.equal((await (await setUp(t, [hangs, serves])).check()).state, 'served')
-})
-
-it('leaves the tag to a registry whose API root responds, until a late request has failed', async (t) => {
-  const waiting: ServerResponse[] = []
-  const { check } = await setUp(t, [
-    (response, request) => (request.url === '/v2/' ? status(200)(response, request) : waiting.push(response)),
-  ])
-  assert.equal((await check()).state, 'undecided')
-  waiting[0]?.writeHead(504).end()
-  await eventually(async () => (await check()).state === 'down')
-})
-
-it('leaves the tag to a registry whose last response was late', async (t) => {
-  const waiting: (() => void)[] = []
-  const { check } = await setUp(t, [(...request) => waiting.push(() => serves(...request))])
-  assert.equal((await check()).state, 'down')
-  waiting[0]?.()
-  assert.equal((await check()).state, 'undecided')
-})
-
-it('leaves a silent registry to containerd if Starling has never reached it', async (t) => {
-  const { check } = await setUp(t, [hangs])
-  assert.partialDeepStrictEqual(await check({ hasSecondEntry: true }), {
-    state: 'undecided',
-    late: 'unresponsive',
-  })
-})
-
-it('does not wait again for a silent registry, and notices its return without a pull', async (t) => {
-  let respond = hangs
-  const { check, requests } = await setUp(t, [(...request) => respond(...request)])
-  const options = { hasSecondEntry: true, wasReached: true }
-  for (const waitMs of [700, 3_600_000])
-    assert.partialDeepStrictEqual(await check({ ...options, waitMs }), { state: 'down', isSilent: true })
-  requests.length = 0
-  respond = serves
-  await eventually(() => requests.some((request) => request.includes('HEAD')), { timeoutMs: 15_000 })
-  respond = (...request) => setTimeout(serves, 1_200, ...request)
-  assert.equal((await check(options)).state, 'served')
-})
-
-const withSecondEntry = { hasSecondEntry: true, wasReached: true, waitMs: 700 }
+const closes: Respond = (response) => response.destroy()
+const challenges: Respond = (response, { headers }) =>
+  response.writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }).end()
+const hangsAtLogin: Respond = (response, request) =>
+  request.url?.startsWith('/token') || challenges(response, request)
 const slowCache: Respond = (response, request) =>
-  setTimeout(request.url?.endsWith('/main') ? serves : status(404), 600, response, request)
+  setTimeout(request.url?.endsWith('/main') ? serves : status(404), 1_500, response, request)
 
-it('waits for a slow cache, although the registry behind it is silent', async (t) => {
-  let respond = status(404)
-  const { check } = await setUp(t, [slowCache, (...request) => respond(...request)])
-  assert.equal((await check(withSecondEntry, 'gone')).state, 'missing')
-  respond = hangs
-  assert.partialDeepStrictEqual(await check(withSecondEntry, 'gone'), { state: 'down', isSilent: true })
-  assert.equal((await check(withSecondEntry)).state, 'served')
-  assert.partialDeepStrictEqual(await check({ ...withSecondEntry, waitMs: 3_600_000 }, 'gone'), {
-    isSilent: true,
+describe('with an unresponsive host', { concurrency: true }, () => {
+  for (const [title, responders, outcomes, expected] of [
+    ['it is silent for containerd too', [hangs], [], 'silent'],
+    ["containerd's requests time out", [hangs], ['timeout'], 'silent'],
+    ['its token service is silent', [hangsAtLogin], [], 'silent'],
+    ['only containerd reaches it', [hangs], ['responded'], 'undecided'],
+    ['it fails quickly for containerd', [hangs], ['failed'], 'down'],
+    ['it fails quickly only for Starling', [closes], [], 'silent'],
+    ['no probe is possible', [hangs], ['unknown'], 'undecided'],
+    ['its cache fails for containerd too', [status(503), hangs], ['failed'], 'silent'],
+    ['its cache fails only for Starling', [status(503), hangs], ['responded'], 'undecided'],
+    ['its cache lacks the tag', [status(404), hangs], [], 'silent'],
+    ['its cache requires credentials', [status(401), hangs], [], 'refused'],
+    ['only containerd reaches its cache', [hangs, hangs], ['responded'], 'undecided'],
+    [
+      'only containerd reaches the last of three',
+      [hangs, hangs, hangs],
+      ['timeout', 'timeout', 'responded'],
+      'undecided',
+    ],
+    ['all three are silent', [hangs, hangs, hangs], [], 'silent'],
+    ['the next host serves the tag', [hangs, serves], [], 'served'],
+    ['the next host serves the tag, and no probe is possible', [hangs, serves], ['unknown'], 'served'],
+    ['it may serve another build to containerd', [hangs, serves], ['responded'], 'undecided'],
+  ] as const)
+    it(`the result is ${expected} if ${title}`, async (t) => {
+      const { check, containerd } = await setUp(t, responders)
+      containerd.push(...outcomes)
+      const result = await check()
+      assert.equal('isSilent' in result ? 'silent' : result.state, expected)
+    })
+
+  it('a check without a pull starts no probe, and reports a known silence', async (t) => {
+    const { check, probes } = await setUp(t, [hangs])
+    const result = await check({})
+    assert.deepEqual([result.state, 'isSilent' in result, probes], ['down', false, []])
+    await check()
+    assert.partialDeepStrictEqual(await check({}), silent)
   })
-})
 
-it('does not take the responses of a cache for a route to the registry behind it', async (t) => {
-  const { check } = await setUp(t, [slowCache, hangs])
-  assert.partialDeepStrictEqual(await check(withSecondEntry, 'gone'), { state: 'undecided', isPartial: true })
-})
+  it('a late response ends the silence', async (t) => {
+    const held: ServerResponse[] = []
+    const { check, client } = await setUp(t, [(response) => held.push(response)])
+    assert.partialDeepStrictEqual(await check(upToLogin), silent)
+    assert.equal(client.silentEndpoints().length, 1)
+    held[0]?.writeHead(401).end()
+    await eventually(() => client.silentEndpoints().length === 0)
+  })
 
-it("takes containerd's timeout for the silence of a registry behind a cache, which still gets each request", async (t) => {
-  let respond = status(503)
-  const { check } = await setUp(t, [(...request) => respond(...request), hangs])
-  const options = { ...withSecondEntry, hasContainerdTimedOut: true }
-  assert.partialDeepStrictEqual(await check(options), { state: 'down', isSilent: true })
-  respond = slowCache
-  assert.equal((await check(options)).state, 'served')
-})
+  it('a challenge ends the silence only if it is new', async (t) => {
+    let respond = hangs
+    const { check } = await setUp(t, [(...request) => respond(...request)])
+    await check()
+    respond = hangsAtLogin
+    assert.equal((await check()).state, 'undecided')
+    for (const options of [forPull, upToLogin]) assert.partialDeepStrictEqual(await check(options), silent)
+  })
 
-const upToLogin = { ...withSecondEntry, stopsAtLogin: true }
+  it('a slow cache is awaited, although the registry behind it is silent', async (t) => {
+    const { check } = await setUp(t, [slowCache, hangs])
+    assert.partialDeepStrictEqual(await check(forPull, 'gone'), silent)
+    assert.equal((await check()).state, 'served')
+  })
 
-it('finds a silent registry that was slow once, and has sent a prompt challenge since', async (t) => {
-  let respond: Respond = (...request) => setTimeout(serves, 1_200, ...request)
-  const { check } = await setUp(t, [(...request) => respond(...request)])
-  await check({ ...withSecondEntry, waitMs: 1_100 })
-  respond = status(401)
-  await check(upToLogin)
-  respond = hangs
-  assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
-})
+  for (const hasRoute of [true, false])
+    it(`the second entry replaces the probe, ${hasRoute ? 'until a response' : 'briefly if Starling has no route'}`, async (t) => {
+      let respond = serves
+      const { check, client, containerd, skip } = await setUp(t, [(...request) => respond(...request)])
+      containerd.push('unknown')
+      if (hasRoute) await check()
+      respond = hangs
+      assert.equal((await check()).state, 'undecided')
+      skip(30_000)
+      client.pullFailed(name)
+      assert.partialDeepStrictEqual(await check(), silent)
+      skip(10_000)
+      assert.equal('isSilent' in (await check()), hasRoute)
+      respond = serves
+      assert.equal((await check()).state, 'served')
+      assert.deepEqual(client.silentEndpoints(), [])
+    })
 
-it('finds a silent registry that was slow once, and has recovered without a pull', async (t) => {
-  let respond: Respond = (...request) => setTimeout(serves, 1_200, ...request)
-  const { check, requests } = await setUp(t, [(...request) => respond(...request)])
-  await check({ ...withSecondEntry, waitMs: 1_100 })
-  const count = requests.length
-  respond = serves
-  await eventually(() => requests.length > count, { timeoutMs: 30_000 })
-  await delay(300)
-  respond = hangs
-  assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
-})
-
-it('takes a registry for slow instead of silent once its late challenge has arrived', async (t) => {
-  const held: ServerResponse[] = []
-  const { check } = await setUp(t, [(response) => held.push(response)])
-  assert.partialDeepStrictEqual(await check(upToLogin), { isSilent: true })
-  for (const response of held) response.writeHead(401).end()
-  await delay(300)
-  assert.partialDeepStrictEqual(await check(upToLogin), { state: 'undecided', late: 'slow' })
-})
-
-it('does not wait again for a silent cache before a registry that responds', async (t) => {
-  let respond = hangs
-  const { check } = await setUp(t, [hangs, (...request) => respond(...request)])
-  await check(withSecondEntry)
-  respond = serves
-  assert.equal((await check({ ...withSecondEntry, waitMs: 3_600_000 })).state, 'served')
-})
-
-it('learns no silence from a check that only explains a failure', async (t) => {
-  let respond = hangs
-  const { check } = await setUp(t, [(...request) => respond(...request)])
-  assert.equal((await check({ ...withSecondEntry, isPassive: true })).state, 'down')
-  respond = slowCache
-  assert.equal((await check(withSecondEntry)).state, 'served')
+  it("without a probe or a second entry, Starling's own requests decide", async (t) => {
+    const { check, containerd } = await setUp(t, [hangs])
+    containerd.push('unknown')
+    assert.partialDeepStrictEqual(await check({ pull: { hasSecondEntry: false } }), silent)
+  })
 })
 
 it('fetches no token if only a sign of life is needed', async (t) => {
-  const { check, requests } = await setUp(t, [
-    (response, { headers }) =>
-      response.writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }).end(),
-  ])
-  assert.equal((await check({ ...withSecondEntry, stopsAtLogin: true })).state, 'refused')
+  const { check, requests } = await setUp(t, [challenges])
+  assert.equal((await check(upToLogin)).state, 'refused')
   assert.deepEqual(requests, ['0 HEAD /v2/team/web/manifests/main'])
 })
 

@@ -26,6 +26,7 @@ describe('upstream reachability', () => {
       client: {
         probeRegistry: probe,
         probeTag: (registry, repository, tag) => probe(`${registry}/${repository}:${tag}`),
+        silentEndpoints: () => [],
         checkTag: async () => ({ state: 'no-upstream' }),
         ...client,
       },

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
+import { elapse } from '../../support/elapse.ts'
 import { digestOf, nameOf, type Reply, startWorld } from './access-world.ts'
 
 describe('the public settings', () => {
@@ -56,7 +56,7 @@ describe('the public settings', () => {
     const holder = await world.start()
     await holder.isOpen()
     const cutOff = await world.start({ isCutOff: true })
-    world.state.delay = delay(1500)
+    world.state.delay = elapse(1500, "the registry's latency")
     assert.equal(await cutOff.isOpen(), false)
     holder.images.report = () => Promise.reject(new Error('unreachable'))
     assert.equal(await cutOff.isOpen(), false)
@@ -67,7 +67,7 @@ describe('the public settings', () => {
     const { images, isOpen } = await world.start()
     await isOpen()
     const report = images.report.bind(images)
-    images.report = (query) => delay(600).then(() => report(query))
+    images.report = (query) => elapse(600, "the peer's latency").then(() => report(query))
     world.later('hang')
     assert.equal(await (await world.start()).isOpen(), true)
   })

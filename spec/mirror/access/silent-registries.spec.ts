@@ -16,9 +16,11 @@ function setUp() {
     queries: 0,
     nowMs: 0,
     hasPage: false,
+    wasSilent: true,
   }
   const silence = new SilentRegistries({
     check: async () => state.check,
+    hasSilentEndpoint: () => state.wasSilent,
     async confirmOutage() {
       state.queries += 1
       return state.peers
@@ -51,6 +53,12 @@ it('waits for the peers once, until they or the registry contradict them', async
     await find(contradiction)
     assert.equal(await find({ check: silent, peers: false }), undefined)
   }
+})
+
+it('does not use the confirmation of an earlier outage', async () => {
+  const { find } = setUp()
+  assert.equal(await find(), 'silent')
+  assert.equal(await find({ wasSilent: false, peers: false }), undefined)
 })
 
 it('reports a page only after containerd has received it', async () => {

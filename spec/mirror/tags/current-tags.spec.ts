@@ -112,21 +112,14 @@ describe('resolveTags: current', () => {
     assert.deepEqual([...announced.keys()], [1])
   })
 
-  it('spares the next pulls a timeout that containerd has just had, but not that of a slow registry', async () => {
-    for (const [late, next] of [
-      ['unresponsive', 'unchecked'],
-      ['slow', 'registry'],
-    ] as const) {
-      const { state, start } = createCluster({ publicBy: () => 'served' })
-      const node = await start(0, { digest: a, origin: 'pulled' })
-      const basisAt = async (entry: MirrorEntry) => (await node.pull(undefined, entry))[0]
-      state.registry = { state: 'undecided', problem: '', late }
-      assert.equal(await basisAt('first'), 'registry')
-      state.wallMs += 3_000
-      assert.deepEqual([await basisAt('second'), await basisAt('first')], ['unchecked', next])
-      state.wallMs += 5_000
-      assert.equal(await basisAt('first'), 'registry')
-    }
+  it('does not serve a build that was never public, if a late registry has refused containerd', async () => {
+    const { state, start } = createCluster({ isUnrestricted: () => true })
+    const node = await start(0, { digest: a, origin: 'pulled' })
+    const basisAt = async (entry: MirrorEntry) => (await node.pull(undefined, entry))[0]
+    state.registry = { state: 'undecided', problem: '', isLate: true }
+    assert.equal(await basisAt('first'), 'registry')
+    state.registry = { state: 'refused', hasCredentials: false }
+    assert.equal(await basisAt('second'), 'registry')
   })
 
   it('a name that stays after its import was removed follows the registry', async () => {

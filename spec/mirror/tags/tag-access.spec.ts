@@ -35,7 +35,7 @@ function resolverWith(known: readonly TagNote[], { isUnrestricted = false, depen
     notes,
     clock,
     pulls: new TagPulls(clock),
-    images: { dependsOnBuild: () => dependsOnBuild, wasReached: () => true },
+    images: { dependsOnBuild: () => dependsOnBuild },
     check: async () => ({ state: 'refused', hasCredentials: false }),
     isUnavailable: async () => false,
     olderImports: async () => [],

@@ -104,7 +104,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       notes,
       pulls,
       clock,
-      images: { dependsOnBuild: () => false, wasReached: () => true },
+      images: { dependsOnBuild: () => false },
       isUnavailable: async () => false,
       isUnrestricted: () => false,
       async check() {

@@ -26,6 +26,7 @@ import type { HostsSupport } from './hosts-support.ts'
 import { mirrorUrl, ownerOf } from './hosts-toml.ts'
 import { mirrorFilesOf, mirrorFilesProblem, removeUnusedCopies, updateCopies } from './mirror-files.ts'
 import { portAliases } from './nerdctl-rules.ts'
+import { removeProbeDirs } from './probe-hosts.ts'
 import { hostsWarnings } from './registries-limits.ts'
 import type { MirrorAccess } from './registry-hosts.ts'
 import { hasSecondEntry, withSecondEntry } from './second-entry.ts'
@@ -199,6 +200,7 @@ export async function cleanupHosts(options: {
   const plan = planCleanup(current)
   if (!dryRun) {
     await applyHosts(certsDir, plan.operations, disk)
+    await removeProbeDirs(certsDir)
     await removeUnusedCopies(certsDir, disk)
     await removeEmptyCertsDir(certsDir, disk)
   }

@@ -8,6 +8,7 @@ import type { FoundFolder } from './hosts-lookup.ts'
 import type { HostsOperation } from './hosts-plan.ts'
 import { ownerOf } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
+import { isProbeName } from './probe-hosts.ts'
 
 const fileName = 'hosts.toml'
 /** No registry host starts with a dot, so containerd ignores these temporary names. */
@@ -31,7 +32,12 @@ export async function readHosts(certsDir: string): Promise<FoundFolder[]> {
   try {
     for (const entry of await readdir(certsDir, { withFileTypes: true })) {
       const path = join(certsDir, entry.name)
-      if (entry.name.startsWith(scratchPrefix) || ownFileNames.includes(entry.name)) continue
+      if (
+        entry.name.startsWith(scratchPrefix) ||
+        ownFileNames.includes(entry.name) ||
+        isProbeName(entry.name)
+      )
+        continue
       const isFolder = entry.isDirectory() || (await targetOf(path))?.isDirectory() === true
       if (!isFolder) {
         found.push({ folder: entry.name, hosts: 'unusable' })
@@ -97,7 +103,7 @@ export async function clearScratch(certsDir: string, disk: HostsDisk): Promise<v
       const path = join(certsDir, entry.name)
       if (entry.name.startsWith(scratchPrefix)) {
         if (isAbandoned(entry.name)) await disk.removeTree(path)
-      } else if (entry.isDirectory()) {
+      } else if (entry.isDirectory() && !isProbeName(entry.name)) {
         const inners = await readdir(path)
         for (const inner of inners) if (isAbandoned(inner)) await disk.removeTree(join(path, inner))
         const isBusy = inners.some((inner) => inner.startsWith(scratchPrefix) && !isAbandoned(inner))

@@ -45,11 +45,14 @@ type Result = boolean | number | undefined | LookupAnswer | ListAnswer | Transfe
 type Answer =
   | { readonly id: number; readonly answer: Result }
   | { readonly id: number; readonly error: string }
+  | { readonly id: number; readonly isPending: true }
   | { readonly requestsRead: number }
 
 /** Request reports are dropped while this many are unacknowledged. */
 const maxUnreadReports = 4096
 const reportsPerReceipt = 64
+/** A pull's first lookup may wait for a silent registry. The main thread renews its timeout, so a hung one is still noticed. */
+const renewal = { intervalMs: 2_000, maxCount: 13 } as const
 const turnLimits = {
   /** Enough for the progress reports of an ordinary pull, which arrive together. */
   maxPerTurn: 8,
@@ -96,6 +99,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     }
     const entry = waiting.get(message.id)
     if (entry === undefined) return
+    if ('isPending' in message) return void entry.timer.refresh()
     waiting.delete(message.id)
     clearTimeout(entry.timer)
     if ('error' in message) entry.reject(new StarlingError('INTERNAL', message.error))
@@ -223,8 +227,19 @@ export function serveControl(
     return void (await control.flight(question.query))
   }
 
+  function renewTimeout(id: number, { head, target, fromPeer }: LookupQuery): Disposable | undefined {
+    if (fromPeer || !(head || target.kind === 'tag')) return undefined
+    let count = 0
+    const timer = setInterval(() => {
+      port.postMessage({ id, isPending: true } satisfies Answer)
+      if (++count === renewal.maxCount) clearInterval(timer)
+    }, renewal.intervalMs)
+    return timer.unref()
+  }
+
   async function answer(question: Question): Promise<void> {
     const { id } = question
+    using _renewal = question.ask === 'lookup' ? renewTimeout(id, question.query) : undefined
     try {
       port.postMessage({ id, answer: await find(question) } satisfies Answer)
     } catch (error) {

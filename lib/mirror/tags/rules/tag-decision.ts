@@ -93,7 +93,7 @@ function predictsFailure(check: FailedCheck, { publicBy, isRetry = false }: TagF
     case 'down':
       return true
     case 'undecided':
-      return publicBy === 'import' && check.late === undefined
+      return publicBy === 'import' && !check.isLate
     case 'missing':
       return publicBy !== undefined || !check.hasCredentials
     case 'refused':

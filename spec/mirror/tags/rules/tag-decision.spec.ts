@@ -49,7 +49,7 @@ table('without a second entry', {}, [
   [{ check: down }, 'unchecked'],
   [{ check: undecided, publicBy: 'served' }, 'registry'],
   [{ check: undecided, publicBy: 'import' }, 'unchecked'],
-  [{ check: { ...undecided, late: 'slow' }, publicBy: 'import' }, 'registry'],
+  [{ check: { ...undecided, isLate: true }, publicBy: 'import' }, 'registry'],
   [{ check: hidden }, 'registry'],
   [{ check: hidden, publicBy: 'served' }, 'unchecked'],
   [{ check: { ...hidden, hasCredentials: false } }, 'unchecked'],

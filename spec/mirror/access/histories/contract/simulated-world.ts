@@ -67,7 +67,7 @@ export async function startSimulatedContract(
   const checkTag = client.checkTag.bind(client)
   client.checkTag = async (...check) =>
     upstreams.state.registry === 'slow'
-      ? { state: 'undecided', problem: 'slow', late: 'slow' }
+      ? { state: 'undecided', problem: 'slow', isLate: true }
       : checkTag(...check)
   let stopped: number | undefined
   const nodes = cleanup.use(

@@ -3,11 +3,11 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
-import { setTimeout as delay } from 'node:timers/promises'
 import { tagCheckMs } from '../../../../../lib/adapters/upstream/tag-check.ts'
 import type { HostEntry, RegistryHosts } from '../../../../../lib/base/config/hosts/host-entry.ts'
 import { withSecondEntry } from '../../../../../lib/base/config/hosts/second-entry.ts'
 import type { Digest } from '../../../../../lib/base/core/digest.ts'
+import { elapse } from '../../../../support/elapse.ts'
 import type { TestBlob, TestImage } from '../../../../support/oci-image.ts'
 import { pullSecret } from '../../../../support/upstream-registry.ts'
 import type { Endpoints, RegistryState } from './steps.ts'
@@ -107,7 +107,8 @@ export async function startUpstreams(slowMs = 0) {
       return void response.end(pageText)
     }
     const isStalled = state.registry === 'stalled'
-    if (isStalled) await delay(host === 'registry' ? tagCheckMs + 500 : slowCacheMs)
+    if (isStalled)
+      await elapse(host === 'registry' ? tagCheckMs + 500 : slowCacheMs, "the registry's latency")
     const isCut = isStalled || state.registry === 'unreachable' || (state.registry === 'hidden' && isStarling)
     if (host === 'registry' && isCut) return void socket.destroy()
     if (url.startsWith('/token')) return issueToken(request, response)
@@ -131,7 +132,7 @@ export async function startUpstreams(slowMs = 0) {
       refused.add(`${repository} ${published.get(`${repository} ${reference}`)?.descriptor.digest}`)
     if (typeof found === 'number') return void response.writeHead(found, { 'content-length': 0 }).end()
     if (isStarling && !reference.includes(':')) {
-      if (state.registry === 'slow') await delay(slowMs)
+      if (state.registry === 'slow') await elapse(slowMs, "the registry's latency")
       else checked.add(`${repository} ${reference}`)
     }
     const { mediaType, digest, size } = found.descriptor

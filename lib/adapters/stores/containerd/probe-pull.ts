@@ -1,0 +1,37 @@
+import type { ServiceError } from '@grpc/grpc-js'
+import { failureOutcome, type ProbeOutcome } from '../../../base/core/tag-check.ts'
+import { ContainerdClient } from './client.ts'
+
+/** No content has this digest, so the pull stores nothing, whatever the endpoint sends. */
+const impossibleDigest = `sha256:${'0'.repeat(64)}`
+/** Containerd before 2.3 waits for a response for ever. */
+const timeoutMs = 29_000
+
+/** Finds out through CRI whether containerd gets a response from a registry's only host. Never rejects. */
+export async function probePull(
+  socket: string,
+  registry: string,
+  repository: string,
+  signal: AbortSignal,
+): Promise<ProbeOutcome> {
+  if (signal.aborted) return 'unknown'
+  const client = new ContainerdClient(socket)
+  const [timeout, startedMs] = [AbortSignal.timeout(timeoutMs), performance.now()]
+  const error = await client
+    .criPull(`${registry}/${repository}@${impossibleDigest}`, undefined, AbortSignal.any([signal, timeout]))
+    .catch(({ cause }: Error) => cause as Partial<ServiceError> | undefined)
+  client.close()
+  return timeout.aborted
+    ? 'timeout'
+    : outcomeOfError(error?.details ?? '', registry, performance.now() - startedMs)
+}
+
+/** The text of a timeout differs between versions and causes, so the duration of a failed request decides. */
+export function outcomeOfError(text: string, registry: string, durationMs: number): ProbeOutcome {
+  // A request to the name itself shows that containerd has not read the probe's hosts.toml.
+  if (!text.includes(registry) || text.includes(`//${registry}/`)) return 'unknown'
+  if (/unexpected status.*: (?:429|5\d\d)\b|connect: connection refused|tls: |x509: /.test(text))
+    return 'failed'
+  // Go's HTTP client reports each request without a response in this form.
+  return /\b(?:Head|Get|Post) "http/.test(text) ? failureOutcome(durationMs) : 'responded'
+}

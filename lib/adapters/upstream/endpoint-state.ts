@@ -1,0 +1,90 @@
+// The only rule for "is this endpoint silent?". It performs no I/O. lib/TAG-PATH.md describes its use.
+
+import { briefMs } from '../../base/core/tag-check.ts'
+
+export const silenceTiming = {
+  /** With the head start of Starling's own request, a pull waits 25 s. Containerd 2.3 waits only 30 s for the mirror. */
+  silentAfterMs: 24_000,
+  /** The wait of later pulls. Pulls within this time share a probe. */
+  briefMs,
+  /** Until the endpoint is silent. An older probe would notice a recovery late, because TCP backs off. */
+  probeIntervalMs: 5_000,
+  idleIntervalMs: 60_000,
+  /** A failed pull is evidence for this long, if nothing would notice a recovery. */
+  unwatchedMs: 10_000,
+}
+
+export type SilenceTiming = Readonly<typeof silenceTiming>
+
+/** An endpoint from which containerd has had no response since `sinceMs`. A responsive one has no state. */
+export interface EndpointState {
+  readonly sinceMs: number
+  /** The challenges, redirects and tokens that precede the stall. Receiving them again shows no recovery. */
+  readonly steps: number
+  readonly probedMs: number
+  /** Set if the evidence comes from the second entry instead of probes. */
+  readonly failedPull?: { readonly atMs: number; readonly expiresMs: number }
+}
+
+export type EndpointEvent =
+  /** A pull begins to wait. */
+  | { readonly type: 'pull'; readonly steps: number }
+  /** `step` counts the responses to one request, and is infinite for its last. */
+  | { readonly type: 'response'; readonly step: number }
+  /** Containerd has returned to the second entry. `isWatched`: Starling's own requests would notice a recovery. */
+  | {
+      readonly type: 'pull-failed'
+      readonly startedMs: number
+      readonly steps: number
+      readonly isWatched: boolean
+    }
+  | { readonly type: 'cannot-probe' | 'tick' }
+
+export interface Transition {
+  readonly state: EndpointState | undefined
+  readonly startsProbe?: true
+}
+
+export function nextState(
+  state: EndpointState | undefined,
+  event: EndpointEvent,
+  nowMs: number,
+  timing: SilenceTiming,
+): Transition {
+  const probing = (from: Omit<EndpointState, 'probedMs'>) =>
+    ({ state: { ...from, probedMs: nowMs }, startsProbe: true }) as const
+  switch (event.type) {
+    case 'pull':
+      if (state === undefined) return probing({ sinceMs: nowMs, steps: event.steps })
+      return nowMs - state.probedMs < timing.briefMs ? { state } : probing(state)
+    case 'response':
+      return { state: state && event.step <= state.steps ? state : undefined }
+    case 'cannot-probe':
+      return { state: state?.failedPull && state }
+    case 'pull-failed': {
+      const { startedMs, steps, isWatched } = event
+      // A quick failure was a response.
+      if (nowMs - startedMs < timing.briefMs) return { state: undefined }
+      const sinceMs = state && !hasExpired(state, startedMs) ? Math.min(state.sinceMs, startedMs) : startedMs
+      const expiresMs = isWatched ? Infinity : nowMs + timing.unwatchedMs
+      return { state: { sinceMs, steps, probedMs: nowMs, failedPull: { atMs: nowMs, expiresMs } } }
+    }
+    case 'tick':
+      if (state === undefined || nowMs < nextTickMs(state, timing)) return { state }
+      return hasExpired(state, nowMs) ? { state: undefined } : probing(state)
+  }
+}
+
+export function nextTickMs({ sinceMs, probedMs, failedPull }: EndpointState, timing: SilenceTiming): number {
+  const soonMs = probedMs + timing.probeIntervalMs
+  return !failedPull && soonMs < sinceMs + timing.silentAfterMs ? soonMs : probedMs + timing.idleIntervalMs
+}
+
+/** When the endpoint became silent, or will unless it responds. Infinite if only a further pull can show that. */
+export function silentFromMs(state: EndpointState, nowMs: number, timing: SilenceTiming): number {
+  const fromMs = state.sinceMs + timing.silentAfterMs
+  return hasExpired(state, nowMs) || (state.failedPull?.atMs ?? fromMs) < fromMs ? Infinity : fromMs
+}
+
+const hasExpired = ({ failedPull }: EndpointState, atMs: number) =>
+  atMs >= (failedPull?.expiresMs ?? Infinity)

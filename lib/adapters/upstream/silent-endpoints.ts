@@ -1,0 +1,127 @@
+import type { Clock } from '../../base/core/ports.ts'
+import type { ProbeOutcome } from '../../base/core/tag-check.ts'
+import {
+  type EndpointEvent,
+  type EndpointState,
+  nextState,
+  nextTickMs,
+  silenceTiming,
+  silentFromMs,
+} from './endpoint-state.ts'
+
+/** Further endpoints are left to containerd. */
+const maxEndpoints = 128
+
+/** One host of a registry. A cache may respond for one registry, and hang for another. */
+export interface Endpoint {
+  readonly registry: string
+  readonly url: string
+  /** The number of the registry's hosts. */
+  readonly hostCount: number
+  /** Limits its own duration, and never rejects. */
+  probe(state: EndpointState, signal: AbortSignal): Promise<ProbeOutcome>
+}
+
+/** Each of them ends a wait, except `timeout`. */
+export type Finding = ProbeOutcome | 'silent'
+
+interface Tracked {
+  endpoint: Endpoint
+  state: EndpointState
+  timer?: NodeJS.Timeout
+  readonly probes: AbortController
+  readonly waiting: Map<(finding: Finding) => void, NodeJS.Timeout>
+}
+
+const keyOf = ({ registry, url }: Endpoint) => `${registry} ${url}`
+
+/** Runs the timers and probes of endpoint-state.ts, and notifies the waiting pulls. */
+export class SilentEndpoints implements Disposable {
+  readonly #tracked = new Map<string, Tracked>()
+  readonly #clock: Clock
+  readonly #timing
+  #isDisposed = false
+
+  constructor(clock: Clock, timing = silenceTiming) {
+    this.#clock = clock
+    this.#timing = timing
+  }
+
+  stateOf(endpoint: Endpoint): 'responsive' | 'suspected' | 'silent' {
+    const state = this.#tracked.get(keyOf(endpoint))?.state
+    return state === undefined ? 'responsive' : this.#remainingMs(state) > 0 ? 'suspected' : 'silent'
+  }
+
+  /** The silent endpoints, each with the time since its first missing response. */
+  list(): (Endpoint & { readonly forMs: number })[] {
+    return [...this.#tracked.values()]
+      .filter(({ endpoint }) => this.stateOf(endpoint) === 'silent')
+      .map(({ endpoint, state }) => ({ forMs: this.#clock.monotonicMs() - state.sinceMs, ...endpoint }))
+  }
+
+  /** Finds out for a pull whether containerd gets a response. See `EndpointState` for `steps`. */
+  watch(endpoint: Endpoint, steps: number, notify: (finding: Finding) => void): void {
+    const tracked = this.report(endpoint, { type: 'pull', steps })
+    const waitMs = tracked ? Math.max(this.#remainingMs(tracked.state), this.#timing.briefMs) : Infinity
+    if (tracked === undefined || waitMs === Infinity) {
+notify('unknown')
+return
+}
+    const endMs = this.#clock.monotonicMs() + waitMs
+    const wait = () => {
+      const leftMs = endMs - this.#clock.monotonicMs()
+      // `setImmediate` lets a response be read first, so that a busy event loop causes no silence.
+      const resume = () => setImmediate(() => tracked.waiting.has(notify) && wait())
+      if (leftMs > 0) tracked.waiting.set(notify, setTimeout(resume, leftMs))
+      else if (tracked.waiting.delete(notify)) notify('silent')
+    }
+    wait()
+  }
+
+  /** @param finding for the waiting pulls, if the event ends the state */
+  report(endpoint: Endpoint, event: EndpointEvent, finding: Finding = 'unknown'): Tracked | undefined {
+    const [key, nowMs] = [keyOf(endpoint), this.#clock.monotonicMs()]
+    const known = this.#tracked.get(key)
+    if (known === undefined && (this.#isDisposed || this.#tracked.size >= maxEndpoints)) return undefined
+    const { state, startsProbe } = nextState(known?.state, event, nowMs, this.#timing)
+    if (state === undefined) return void (known && this.#end(known, finding))
+    const tracked: Tracked = known ?? { endpoint, state, probes: new AbortController(), waiting: new Map() }
+    this.#tracked.set(key, tracked)
+    tracked.state = state
+    if (event.type === 'pull') tracked.endpoint = endpoint
+    clearTimeout(tracked.timer)
+    const tick = () => this.report(endpoint, { type: 'tick' })
+    tracked.timer = setTimeout(tick, Math.max(1, nextTickMs(state, this.#timing) - nowMs)).unref()
+    if (startsProbe) void this.#probe(tracked)
+    return tracked
+  }
+
+  [Symbol.dispose](): void {
+    this.#isDisposed = true
+    for (const tracked of this.#tracked.values()) this.#end(tracked, 'unknown')
+  }
+
+  #remainingMs(state: EndpointState): number {
+    const nowMs = this.#clock.monotonicMs()
+    return silentFromMs(state, nowMs, this.#timing) - nowMs
+  }
+
+  async #probe({ endpoint, state, probes, waiting }: Tracked): Promise<void> {
+    const outcome = await endpoint.probe(state, probes.signal)
+    if (probes.signal.aborted) return
+    if (outcome === 'timeout') for (const notify of waiting.keys()) notify(outcome)
+    else if (outcome === 'unknown') this.report(endpoint, { type: 'cannot-probe' })
+    else this.report(endpoint, { type: 'response', step: Infinity }, outcome)
+  }
+
+  #end({ endpoint, timer, probes, waiting }: Tracked, finding: Finding): void {
+    this.#tracked.delete(keyOf(endpoint))
+    clearTimeout(timer)
+    probes.abort()
+    for (const [notify, deadline] of waiting) {
+      clearTimeout(deadline)
+      notify(finding)
+    }
+    waiting.clear()
+  }
+}

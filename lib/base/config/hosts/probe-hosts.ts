@@ -1,0 +1,52 @@
+// A probe pulls from a reserved registry name, whose hosts.toml has one endpoint and exists only during that pull.
+
+import { randomBytes } from 'node:crypto'
+import { mkdir, readdir, rm, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { findHostsToml, registryUrl } from './configured-hosts.ts'
+import { addressOf } from './host-entry.ts'
+import { rebasePaths } from './hosts-lookup.ts'
+import { renderHostsToml } from './hosts-toml.ts'
+
+export const isProbeName = (name: string): boolean => /^starling-probe-[0-9a-f]{12}\.invalid$/.test(name)
+
+const remove = (path: string) => rm(path, { recursive: true, force: true }).catch(() => {})
+
+/**
+ * Calls `use` with a registry name that leads only to the endpoint at `url`, with its TLS settings and headers.
+ * @returns undefined if the registry's hosts.toml lacks that endpoint
+ * @throws if `certsDir` is not writable
+ */
+export async function withProbeName<T>(
+  certsDir: string,
+  registry: string,
+  url: string,
+  use: (name: string) => Promise<T>,
+): Promise<T | undefined> {
+  const found = await findHostsToml(certsDir, registry)
+  const file = found && rebasePaths(`../${basename(found.dir)}`, found)
+  const server = (file ? [...file.hosts, file.server] : [])
+    .map((host) => ({
+      ...host,
+      url: host.url ?? registryUrl(registry),
+      capabilities: undefined,
+      rewrites: undefined,
+    }))
+    .find((host) => addressOf(host) === url)
+  if (server === undefined) return undefined
+  const folder = `starling-probe-${randomBytes(6).toString('hex')}.invalid`
+  const text = renderHostsToml({ registry: folder, folder, hosts: [], server, secret: true }, 'nothing')
+  try {
+    await mkdir(join(certsDir, folder), { mode: 0o700 })
+    await writeFile(join(certsDir, folder, 'hosts.toml'), text, { mode: 0o600 })
+    return await use(folder)
+  } finally {
+    await remove(join(certsDir, folder))
+  }
+}
+
+/** Removes the directories that a killed node has left. Never rejects. */
+export async function removeProbeDirs(certsDir: string): Promise<void> {
+  for (const name of await readdir(certsDir).catch(() => []))
+    if (isProbeName(name)) await remove(join(certsDir, name))
+}

@@ -1,0 +1,30 @@
+import { RegistryClient } from '../adapters/upstream/registry-client.ts'
+import { removeProbeDirs, withProbeName } from '../base/config/hosts/probe-hosts.ts'
+import { upstreamHosts } from '../base/config/hosts/upstream-hosts.ts'
+import type { NodeSettings } from '../base/config/settings-watcher.ts'
+import type { Service } from '../base/core/ports.ts'
+import type { EndpointProbe } from '../base/core/tag-check.ts'
+
+/** Creates a node's client for registries, which probes endpoints through containerd. */
+export function createRegistryClient(settings: () => NodeSettings): Service & { client: RegistryClient } {
+  const probe: EndpointProbe = async ({ registry, repository }, { url, rewrite }, signal) => {
+    const { store, certsDir } = settings().config
+    // Docker and nerdctl pull in their own processes, which may have another proxy than containerd.
+    if (store.type !== 'containerd' || !store.namespaces.includes('k8s.io')) return 'unknown'
+    const pull = async (name: string) => {
+      const { probePull } = await import('../adapters/stores/containerd/probe-pull.ts')
+      return probePull(store.socket, name, rewrite?.(repository) ?? repository, signal)
+    }
+    return (await withProbeName(certsDir, registry, url, pull).catch(() => undefined)) ?? 'unknown'
+  }
+  const hostsOf = (registry: string) => upstreamHosts(settings().config, settings().registries, registry)
+  const client = new RegistryClient(hostsOf, { probe })
+  return {
+    client,
+    start: () => removeProbeDirs(settings().config.certsDir),
+    stop() {
+      client[Symbol.dispose]()
+      return removeProbeDirs(settings().config.certsDir)
+    },
+  }
+}

@@ -1,0 +1,102 @@
+import assert from 'node:assert/strict'
+import { it, mock } from 'node:test'
+import {
+  type Endpoint,
+  type Finding,
+  SilentEndpoints,
+} from '../../../lib/adapters/upstream/silent-endpoints.ts'
+import { fc } from '../../support/fast-check.ts'
+
+/** All times are whole seconds. */
+interface Phase {
+  readonly isUp: boolean
+  readonly seconds: number
+  /** The number of pulls at its start. */
+  readonly pulls: number
+}
+
+/** Plays the phases in virtual time. As after TCP's back-off, a probe that began in an outage never notices its end. */
+async function play(phases: readonly Phase[], probeSeconds: number) {
+  mock.timers.enable({ apis: ['setTimeout', 'Date'] })
+  using _reset = { [Symbol.dispose]: () => mock.timers.reset() }
+  using endpoints = new SilentEndpoints({ monotonicMs: Date.now, wallMs: Date.now })
+  const now = () => Date.now() / 1000
+  const up: boolean[] = []
+  const probes: number[] = []
+  const pulls: { from: number; to?: number; finding?: Finding }[] = []
+  const endpoint: Endpoint = {
+    registry: 'r.test',
+    url: 'https://r.test/v2',
+    hostCount: 1,
+    probe() {
+      probes.push(now())
+      const { promise, resolve } = Promise.withResolvers<'responded' | 'timeout'>()
+      if (up.at(-1)) resolve('responded')
+      else setTimeout(() => resolve('timeout'), probeSeconds * 1000)
+      return promise
+    },
+  }
+  for (const phase of [...phases, { isUp: true, seconds: 61, pulls: 0 }])
+    for (let second = 0; second < phase.seconds; second++) {
+      up.push(phase.isUp)
+      mock.timers.tick(up.length === 1 ? 0 : 1000)
+      for (let count = second === 0 ? phase.pulls : 0; count > 0; count--) {
+        const pull: (typeof pulls)[number] = { from: now() }
+        pulls.push(pull)
+        endpoints.watch(endpoint, 0, (finding) => {
+          assert.equal(pull.finding, undefined)
+          if (finding !== 'timeout') Object.assign(pull, { finding, to: now() })
+        })
+      }
+      await new Promise(setImmediate)
+    }
+  return { up, probes, pulls, last: endpoints.stateOf(endpoint) }
+}
+
+it('keeps its promises in any sequence of outages and pulls', async () => {
+  const phase = fc.record({
+    isUp: fc.constantFrom(false, false, true),
+    seconds: fc.oneof(fc.integer({ min: 1, max: 30 }), fc.constantFrom(1, 14, 61, 200)),
+    pulls: fc.constantFrom(0, 1, 20),
+  })
+  const holds = async (phases: Phase[], probeSeconds: number) => {
+    const { up, probes, pulls, last } = await play(phases, probeSeconds)
+    const was = (isUp: boolean, from: number, to: number) =>
+      from >= 0 && !up.slice(from, to + 1).includes(!isUp)
+    for (const { from, to = Infinity, finding } of pulls) {
+      assert.ok(to - from <= 24, 'every wait ends')
+      if (was(true, from - 2, from)) assert.equal(finding, 'responded', 'a recovery is noticed')
+      if (was(false, from, from + 24)) assert.equal(finding, 'silent', 'an outage is noticed')
+      if (pulls.some((first) => first.from <= from - 24 && was(false, first.from, from)))
+        assert.ok(to - from <= 2, 'only the first pull waits long')
+      if (finding !== 'silent') continue
+      assert.ok(!probes.some((at) => at > to - 24 && at < to && up[at]), 'any response ends the silence')
+      for (let end = to - 23; end < to; end++)
+        assert.ok(end > 0 && !was(true, end - 60, end), 'an earlier outage shortens no wait')
+    }
+    for (const [index, at] of probes.entries()) {
+      const before = probes[index - 1] ?? -Infinity
+      if (!up[before]) assert.ok(at - before >= 2, 'pulls share probes')
+      if (!pulls.some(({ from }) => from <= at && at < from + 24))
+        assert.ok(
+          at - before >= 60 && !up[before],
+          'an idle node probes only a silent endpoint, once a minute',
+        )
+    }
+    assert.equal(last, 'responsive')
+  }
+  await fc.assert(fc.asyncProperty(fc.array(phase, { maxLength: 12 }), fc.constantFrom(3, 20, 29), holds), {
+    numRuns: 200,
+  })
+})
+
+it('waits briefly after an idle hour', async () => {
+  const { pulls } = await play(
+    [3_600, 30].map((seconds) => ({ isUp: false, seconds, pulls: 1 })),
+    29,
+  )
+  assert.deepEqual(
+    pulls.map(({ from, to = 0 }) => to - from),
+    [24, 2],
+  )
+})
