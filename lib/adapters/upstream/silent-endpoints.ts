@@ -64,9 +64,9 @@ export class SilentEndpoints implements Disposable {
     const tracked = this.report(endpoint, { type: 'pull', steps })
     const waitMs = tracked ? Math.max(this.#remainingMs(tracked.state), this.#timing.briefMs) : Infinity
     if (tracked === undefined || waitMs === Infinity) {
-notify('unknown')
-return
-}
+      notify('unknown')
+      return
+    }
     const endMs = this.#clock.monotonicMs() + waitMs
     const wait = () => {
       const leftMs = endMs - this.#clock.monotonicMs()

@@ -148,3 +148,14 @@ test('a burst of progress reports is handled in order, and does not occupy one t
   assert.deepEqual(handled, offsets)
   assert.ok((await inFirstTurn.promise) <= offsets.length / 4)
 })
+
+test("a pull's first lookup outlasts the timeout while the main thread runs, unlike a peer's", async () => {
+  const outage = Promise.withResolvers<LookupAnswer>()
+  using pair = channel(Object.assign(new SpecControl(), { lookup: () => outage.promise }), {
+    timeoutMs: 4_000,
+  })
+  const waiting = pair.client.lookup({ ...query, head: true })
+  await assert.rejects(pair.client.lookup({ ...query, head: true, fromPeer: true }), { code: 'INTERNAL' })
+  outage.resolve({ found: false, registry: 'r.test', miss: 'no-holder', detail: '' })
+  assert.equal((await waiting).found, false)
+})

@@ -1,0 +1,32 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { outcomeOfError } from '../../../../lib/adapters/stores/containerd/probe-pull.ts'
+
+const name = 'starling-probe-0123456789ab.invalid'
+const url = `https://r.test/v2/app/manifests/sha256:0?ns=${name}`
+const request = `failed to do request: Head "${url}"`
+
+for (const [cause, durationMs, expected] of [
+  ['not found', 20_000, 'responded'],
+  ['pull access denied, repository does not exist or may require authorization', 10, 'responded'],
+  [`unexpected status from HEAD request to ${url}: 403 Forbidden`, 10, 'responded'],
+  [`unexpected status from HEAD request to ${url}: 504 Gateway Time-out`, 20_000, 'failed'],
+  [`${request}: dial tcp 10.0.0.1:443: connect: connection refused`, 7_000, 'failed'],
+  [`${request}: tls: failed to verify certificate`, 7_000, 'failed'],
+  [`${request}: dial tcp: lookup r.test: no such host`, 10, 'failed'],
+  [`${request}: dial tcp: lookup r.test on 10.0.0.2:53: server misbehaving`, 10_000, 'timeout'],
+  [`${request}: dial tcp 10.0.0.1:443: connect: no route to host`, 6_000, 'timeout'],
+  [`${request}: net/http: TLS handshake timeout`, 20_000, 'timeout'],
+  ['failed to fetch anonymous token: Get "https://auth.test/token": i/o timeout', 20_000, 'timeout'],
+  [`failed to do request: Head "https://${name}/v2/app": i/o timeout`, 20_000, 'unknown'],
+] as const)
+  it(`the outcome is ${expected} after: ${cause}`, () => {
+    assert.equal(
+      outcomeOfError(`failed to resolve reference "${name}/app": ${cause}`, name, durationMs),
+      expected,
+    )
+  })
+
+it('has no outcome without CRI', () => {
+  assert.equal(outcomeOfError('unknown service runtime.v1.ImageService', name, 1), 'unknown')
+})

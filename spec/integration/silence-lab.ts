@@ -1,0 +1,180 @@
+// Nodes in network namespaces, with a name server and any number of registries that fail independently of each other.
+
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { createServer, type IncomingMessage, type RequestListener } from 'node:http'
+import { createServer as createTlsServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { secondEntryHeader } from '../../lib/base/core/mirror-header.ts'
+import { namespaceNetwork } from '../support/cluster/namespaces.ts'
+import type { ContainerdRelease } from '../support/containerd-release.ts'
+import { eventually } from '../support/eventually.ts'
+import { installedSettings, managedHosts } from '../support/installed.ts'
+import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
+import { tempFolder } from '../support/temp-folder.ts'
+import { makeTestCluster } from '../support/test-trust.ts'
+import { pullSecret } from '../support/upstream-registry.ts'
+import { startLab } from './containerd-lab.ts'
+import { startKubelets, startPodApis } from './prefetch-lab.ts'
+
+export const waiting = { timeoutMs: 180_000, intervalMs: 1_000 }
+const login = `Basic ${btoa(`${pullSecret.username}:${pullSecret.password}`)}`
+
+export interface EndpointOptions {
+  readonly isPlain?: boolean
+  /** `named.test` needs the name server, and `proxied.test` a proxy that only containerd has. Default: an IP address. */
+  readonly hostname?: 'named.test' | 'proxied.test'
+  readonly needsCertificate?: boolean
+}
+
+/** Resolves every name to `address`, after `delayMs`. */
+async function startNameServer(undo: AsyncDisposableStack, address: string) {
+  const state = { delayMs: 0 }
+  const socket = undo.use(createSocket('udp4'))
+  socket.on('message', (query, from) => {
+    const end = query.indexOf(0, 12) + 5
+    const isIpv4 = query.readUInt16BE(end - 4) === 1
+    const header = [...query.subarray(0, 2), 0x81, 0x80, 0, 1, 0, Number(isIpv4), 0, 0, 0, 0]
+    const record = isIpv4 ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address.split('.').map(Number)] : []
+    const response = Buffer.from([...header, ...query.subarray(12, end), ...record])
+    const send = () => undo.disposed || socket.send(response, from.port, from.address)
+    if (state.delayMs < Infinity) setTimeout(send, state.delayMs)
+  })
+  await once(socket.bind(53, address), 'listening')
+  return state
+}
+
+/** The first node holds the images, and each further one pulls with one of `releases`. */
+export async function startSilenceLab(undo: AsyncDisposableStack, releases: readonly ContainerdRelease[]) {
+  const nodes = releases.length + 1
+  const network = undo.use(await namespaceNetwork(nodes))
+  const address = network.hostAddress
+  const dns = await startNameServer(undo, address)
+  const resolvers = join(undo.use(await tempFolder('dns')).path, 'resolv.conf')
+  await writeFile(resolvers, `nameserver ${address}\n`.repeat(2))
+  const enter = ['-c', 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolvers]
+  const { apis, options } = await startPodApis(undo, nodes, {
+    ...network,
+    commandFor(index, file, args) {
+      // `ip netns exec` would hide the cgroups from runc.
+      const namespace = `--net=/run/netns/${network.commandFor(index, file, args)[3]}`
+      return ['nsenter', namespace, 'unshare', '--mount', 'sh', ...enter, file, ...args]
+    },
+  })
+  const lab = undo.use(
+    await startLab({
+      ...options,
+      nodes,
+      cri: true,
+      mirrors: ['*'],
+      starlingProxyUser: 'starling',
+      releaseOf: (index) => releases.at(index - 1),
+      envOf: (index) => ({ ...options.envOf?.(index), NO_PROXY: '10.0.0.0/8,named.test' }),
+      configure: (config) => ({
+        ...config,
+        ...installedSettings,
+        ...managedHosts,
+        registry: { ...(config.registry as object), workers: 2 },
+      }),
+    }),
+  )
+  const runPod = await startKubelets(undo, lab, apis)
+  const trust = await makeTestCluster({
+    nodes: ['named.test', 'proxied.test'].map((name) => ({ name, addresses: [address] })),
+  })
+  const nft = (rule: string) =>
+    Promise.all(
+      lab.nodes.map((_, index) => {
+        const [file = '', ...args] = network.commandFor(index, 'nft', [rule])
+        return runOrFail(file, args)
+      }),
+    )
+  const images = new Map<string, PlatformImage>()
+
+  /** A host with bearer tokens. Repositories below `team/` need `pullSecret`. */
+  async function endpoint({ isPlain, hostname, needsCertificate = false }: EndpointOptions = {}) {
+    const respond: RequestListener = async (request, response) => {
+      const { url = '', headers } = request
+      const status = await host.intercept?.(request)
+      if (status) return void response.writeHead(status).end()
+      if (url.startsWith('/token'))
+        return void response
+          .writeHead(request.method === 'GET' ? 200 : 404)
+          .end(JSON.stringify({ token: headers.authorization === login ? 'user' : 'anonymous' }))
+      const [, repository = '', reference] = /^\/v2\/(.+)\/\w+\/([^?]+)/.exec(url) ?? []
+      if (!headers.authorization?.startsWith(repository.startsWith('team/') ? 'Bearer user' : 'Bearer'))
+        return void response.writeHead(401, { 'www-authenticate': `Bearer realm="${host.url}/token"` }).end()
+      const image = images.get(repository)
+      const wanted = reference === '1' ? image?.root.digest : reference
+      const blob = image?.blobs.values().find(({ descriptor }) => descriptor.digest === wanted)
+      if (blob === undefined) return void response.writeHead(404).end()
+      const { mediaType, size, digest } = blob.descriptor
+      response.writeHead(200, {
+        'content-type': mediaType,
+        'content-length': size,
+        'docker-content-digest': digest,
+      })
+      Readable.from(blob.bytes()).pipe(response)
+    }
+    const { serving, clientCaPem } = trust.get(hostname ?? 'named.test') ?? {}
+    const tls = {
+      cert: serving?.certPem,
+      key: serving?.keyPem,
+      ca: clientCaPem,
+      requestCert: needsCertificate,
+    }
+    const server = isPlain ? createServer(respond) : createTlsServer(tls, respond)
+    await once(server.listen(0, address), 'listening')
+    undo.defer(() => void server.close().closeAllConnections())
+    const { port } = server.address() as AddressInfo
+    if (hostname === 'proxied.test')
+      for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, `${address}:${port}`)
+    const host = {
+      url: `${isPlain ? 'http' : 'https'}://${hostname ?? address}:${port}`,
+      settings: isPlain ? '' : `ca = "ca.pem"\n${needsCertificate ? 'client = "client.pem"\n' : ''}`,
+      /** May wait, or return the status to send instead. */
+      intercept: undefined as ((request: IncomingMessage) => Promise<number | undefined>) | undefined,
+      drop: () =>
+        nft(
+          `table inet p${port} { chain out { type filter hook output priority 0; tcp dport ${port} drop; }; }`,
+        ),
+      restore: () => nft(`delete table inet p${port}`),
+    }
+    return host
+  }
+
+  /** Writes an operator's hosts.toml on every node, and waits until Starling has added itself. */
+  async function addRegistry(registry: string, endpoints: readonly { url: string; settings: string }[]) {
+    const [caches, last] = [endpoints.slice(0, -1), endpoints.at(-1)]
+    const { serverCaPem = '', client } = trust.get('named.test') ?? {}
+    const files = {
+      'hosts.toml': `server = "${last?.url}"\n${last?.settings}[host]\n${caches.map(({ url, settings }) => `[host."${url}"]\n${settings}`).join('')}`,
+      'ca.pem': serverCaPem,
+      'client.pem': `${client?.certPem}\n${client?.keyPem}`,
+    }
+    const adding = lab.nodes.map(async ({ starling: { dir } }) => {
+      const [staged, target] = [join(dir, registry), join(dir, 'certs.d', registry)]
+      await mkdir(staged)
+      for (const [name, text] of Object.entries(files)) await writeFile(join(staged, name), text)
+      await rename(staged, target)
+      await eventually(
+        async () => (await readFile(join(target, 'hosts.toml'), 'utf8')).includes(secondEntryHeader),
+        waiting,
+      )
+    })
+    await Promise.all(adding)
+  }
+
+  /** Moves the tag `1` at every endpoint. */
+  async function push(repository: string, seed: string): Promise<PlatformImage> {
+    const image = await buildImage({ seed: `${repository} ${seed}`, layers: [{ sizeBytes: 1_000 }] })
+    images.set(repository, image)
+    return image
+  }
+
+  return { ...lab, dns, apis, runPod, endpoint, addRegistry, push }
+}

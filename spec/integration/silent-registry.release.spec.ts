@@ -1,0 +1,248 @@
+import assert from 'node:assert/strict'
+import { readdir } from 'node:fs/promises'
+import type { IncomingMessage } from 'node:http'
+import { join } from 'node:path'
+import { after, before, describe, it, type TestContext } from 'node:test'
+import { isProbeName } from '../../lib/base/config/hosts/probe-hosts.ts'
+import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import { podObject } from '../images/prefetch/pods.ts'
+import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
+import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
+import { eventually } from '../support/eventually.ts'
+import { measure } from '../support/limits.ts'
+import { runOrFail } from '../support/processes.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { pullSecret } from '../support/upstream-registry.ts'
+import type { LabNode } from './containerd-lab.ts'
+import { skipPrefetch } from './prefetch-lab.ts'
+import { outlook, reports } from './private-auto-nodes.ts'
+import { type EndpointOptions, startSilenceLab, waiting } from './silence-lab.ts'
+
+/** Version 0.10.0, which runs on the holder and so confirms the outages. */
+const release = 'ce4ce1fd'
+const skip = skipPrefetch || skipWithoutNamespaces() || skipWithoutReleased(release)
+const hangs = () => new Promise<never>(() => {})
+const isStarling = ({ headers }: IncomingMessage) => headers['user-agent']?.startsWith('starling')
+const certsDirOf = ({ starling }: LabNode) => join(starling.dir, 'certs.d')
+const probeDirs = async (node: LabNode) => (await readdir(certsDirOf(node))).filter(isProbeName)
+
+describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, () => {
+  const undo = new AsyncDisposableStack()
+  let lab: Awaited<ReturnType<typeof startSilenceLab>>
+  let lastPod: Promise<unknown> = Promise.resolve()
+  let count = 0
+
+  before(async () => {
+    const releases = (await containerdReleases()).filter((one) => one.skip === false).slice(-2)
+    lab = await startSilenceLab(undo, releases)
+    const { starling } = lab.node(0)
+    await starling.stop()
+    starling.bin = await releasedBin(release)
+    await starling.start()
+    await lab.cluster.waitWhole()
+  })
+  after(() => undo.disposeAsync())
+
+  /** A registry of its own, with an `old` build in the cluster and a `new` one under the tag. */
+  async function setUp(
+    t: TestContext,
+    kind: 'public' | 'private' | 'archive',
+    options: EndpointOptions & { hasCache?: boolean } = {},
+  ) {
+    const registry = `r${++count}.test`
+    const repository = `${kind === 'private' ? 'team' : 'open'}/app${count}`
+    const name = `${registry}/${repository}:1`
+    const [cache, host] = [
+      await lab.endpoint({ isPlain: options.isPlain === true }),
+      await lab.endpoint(options),
+    ]
+    const [holder, pullers] = [lab.node(0), lab.nodes.slice(1)]
+    const old = await lab.push(repository, 'old')
+    if (kind === 'archive') await host.drop()
+    await lab.addRegistry(registry, options.hasCache ? [cache, host] : [host])
+
+    async function pull({ containerd }: LabNode, secret: PullSecret = pullSecret) {
+      using cri = openCri(containerd.socket)
+      return await cri
+        .pull(name, kind === 'private' ? secret : undefined)
+        .then((id) => (id === old.config.digest ? 'old' : 'new'), String)
+    }
+    const seen = (reason: string) =>
+      Promise.all(
+        pullers.map((node) => eventually(async () => (await outlook(node, name)) === reason, waiting)),
+      )
+
+    if (kind === 'archive') {
+      await lab.import(0, name, old)
+      await holder.containerd.ctr('images', 'label', name, 'io.cattle.k3s.pinned=pinned')
+      for (const { starling } of pullers)
+        await eventually(
+          async () =>
+            (await starling.ops<ExplainView>(`explain/${name}`)).steps.some(
+              ({ code }) => code === 'unchecked',
+            ),
+          waiting,
+        )
+    } else assert.equal(await pull(holder), 'old')
+    if (kind === 'public') await seen('public')
+    if (kind === 'private') {
+      const pod = { name: registry, revision: '1', images: [name], createdMs: 0 }
+      lastPod = lastPod.then(() => lab.runPod(0, pod, true)).then(() => seen('namespaces'))
+      await lastPod
+      for (const { pods } of lab.apis.slice(1))
+        pods.set(registry, { ...podObject(pod), status: { containerStatuses: [] } })
+    }
+    await lab.push(repository, 'new')
+
+    /** Pulls on all pulling nodes concurrently. */
+    async function gets(
+      expected: RegExp,
+      seconds: number,
+      { secret = pullSecret as PullSecret, nodes = pullers } = {},
+    ) {
+      const startedMs = performance.now()
+      const pulling = nodes.map(async (node) => {
+        assert.match(await pull(node, secret), expected)
+        return Math.round(performance.now() - startedMs) / 1000
+      })
+      const durations = await Promise.all(pulling)
+      t.diagnostic(`${expected.source}: ${durations.join(', ')} s`)
+      measure(`${t.name}: ${expected.source} (s)`, Math.max(...durations), { atMost: seconds })
+      return Math.max(...durations)
+    }
+
+    async function waitsOnce(firstSeconds = 29) {
+      await gets(/^old/, firstSeconds)
+      assert.ok((await gets(/^old/, 4)) < 20)
+    }
+    return { registry, name, cache, host, pullers, gets, waitsOnce }
+  }
+
+  describe('concurrently', { concurrency: 8 }, () => {
+    it('silent and slow name servers', async (t) => {
+      const options = { hostname: 'named.test' } as const
+      const both = [await setUp(t, 'public', options), await setUp(t, 'private', options)]
+      lab.dns.delayMs = Infinity
+      await Promise.all(both.map(({ host, waitsOnce }) => host.drop().then(() => waitsOnce())))
+      lab.dns.delayMs = 0
+      await Promise.all(both.map(({ host }) => host.restore()))
+      await elapse(10_000, 'the time since the recovery')
+      await Promise.all(both.map(({ gets }) => gets(/^new/, 4)))
+      const slow = await setUp(t, 'public', options)
+      lab.dns.delayMs = 4_500
+      await slow.gets(/^new/, 20)
+    })
+
+    for (const isPlain of [false, true])
+      for (const kind of ['public', 'private'] as const) {
+        const title = `a ${kind} image over ${isPlain ? 'HTTP' : 'TLS'}`
+
+        it(`${title}: an outage, and then interruptions of 14 s`, async (t) => {
+          const { registry, host, pullers, gets, waitsOnce } = await setUp(t, kind, { isPlain })
+          const interrupted = async (...pull: Parameters<typeof gets>) => {
+            await host.drop()
+            await Promise.all([gets(...pull), elapse(14_000, 'the interruption').then(host.restore)])
+          }
+          await host.drop()
+          await waitsOnce()
+          for (const node of pullers) assert.ok(await reports(node, 'REGISTRY_UNREACHABLE', registry))
+          await host.restore()
+          await elapse(65_000, 'an idle minute between two outages')
+          if (kind === 'private')
+            await interrupted(/^Error/, 24, { secret: { ...pullSecret, password: 'revoked' } })
+          await interrupted(/^new/, 24)
+        })
+
+        it(`${title}: a cache that responds 503 before a firewall`, async (t) => {
+          const { cache, host, gets, waitsOnce } = await setUp(t, kind, { isPlain, hasCache: true })
+          cache.intercept = async () => 503
+          await host.drop()
+          await waitsOnce()
+          cache.intercept = async (request) => (isStarling(request) ? 503 : undefined)
+          await gets(/^new/, 4)
+        })
+      }
+
+    for (const options of [{ isPlain: true }, { needsCertificate: true }])
+      it(`an air gap with a preloaded archive: ${Object.keys(options)}`, async (t) => {
+        const { host, gets, waitsOnce } = await setUp(t, 'archive', options)
+        await waitsOnce()
+        await host.restore()
+        await elapse(10_000, 'the time since the recovery')
+        await gets(/^new/, 4)
+      })
+
+    it('a slow cache before a firewall', async (t) => {
+      const { cache, host, gets } = await setUp(t, 'public', { hasCache: true })
+      cache.intercept = async ({ url }) =>
+        void (url?.includes('/manifests/1') && (await elapse(3_000, 'latency')))
+      await host.drop()
+      await gets(/^new/, 16)
+    })
+
+    it('a proxy that only containerd has', async (t) => {
+      const { host, gets, waitsOnce } = await setUp(t, 'archive', { hostname: 'proxied.test' })
+      host.intercept = hangs
+      await waitsOnce()
+      host.intercept = undefined
+      await elapse(10_000, 'the time since the recovery')
+      await gets(/^new/, 4)
+    })
+
+    it('a registry that is silent only for Starling', async (t) => {
+      const { host, gets } = await setUp(t, 'public')
+      host.intercept = async (request) => (isStarling(request) ? hangs() : undefined)
+      await gets(/^new/, 10)
+    })
+
+    it('a silent cache, a silent token service and many pulls', async (t) => {
+      const { cache, host, pullers, gets } = await setUp(t, 'public', { hasCache: true })
+      await cache.drop()
+      host.intercept = async ({ url }) => (url?.startsWith('/token') ? hangs() : undefined)
+      await gets(/^old/, 30, { nodes: pullers.flatMap((node) => Array(8).fill(node)) })
+      await gets(/^old/, 4)
+    })
+  })
+
+  it('probes leave nothing behind, even after a crash', async (t) => {
+    const { host, gets, pullers } = await setUp(t, 'private')
+    const [first, ...others] = pullers as [LabNode, ...LabNode[]]
+    for (const node of pullers) assert.ok(!(await reports(node, 'PULL_FAILING', '.invalid')))
+    for (const { starling } of others) await starling.stop()
+    await host.drop()
+    await gets(/^old/, 29, { nodes: [first] })
+    await first.starling.kill()
+    assert.notDeepEqual(await probeDirs(first), [])
+    for (const node of others) assert.deepEqual(await probeDirs(node), [])
+    await Promise.all(pullers.map(({ starling }) => starling.start(waiting.timeoutMs)))
+    assert.deepEqual(await probeDirs(first), [])
+    for (const { containerd } of pullers) {
+      assert.doesNotMatch(await containerd.ctr('images', 'ls', '-q'), /\.invalid/)
+      assert.doesNotMatch(await containerd.ctr('leases', 'ls'), /gc\.expire/)
+    }
+  })
+
+  it('with a read-only hosts directory, the second entry is the evidence', async (t) => {
+    const { host, gets, pullers, waitsOnce, name } = await setUp(t, 'public')
+    for (const node of pullers) {
+      const dir = certsDirOf(node)
+      await runOrFail('nsenter', [
+        '--mount',
+        `--target=${node.starling.pid}`,
+        'mount',
+        '--bind',
+        '-o',
+        'ro',
+        dir,
+        dir,
+      ])
+      await node.starling.ops(`explain/${name}`)
+    }
+    await host.drop()
+    await waitsOnce(70)
+    await host.restore()
+    await gets(/^new/, 4)
+  })
+})
