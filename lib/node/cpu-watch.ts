@@ -1,7 +1,7 @@
+import { advice } from '../base/core/advice.ts'
 import type { Clock, Service } from '../base/core/ports.ts'
 import { type Problem, problem } from '../base/core/problems.ts'
 import { cpuCgroups, cpuLimit, throttledMs } from '../base/system/cpu-cgroups.ts'
-import { deploymentKind } from '../base/system/deployment-kind.ts'
 import { Poll } from '../base/system/poll.ts'
 
 const intervalMs = 5_000
@@ -77,14 +77,12 @@ export function createCpuWatch(options: CpuWatchOptions): CpuWatch {
 
 function messageOf(cpus: number): string {
   const setting =
-    deploymentKind() === 'pod' ? 'resources.limits.cpu in the chart values' : "the service's CPUQuota"
+    advice.either({ pod: advice.key('resources.limits.cpu'), host: "the service's CPUQuota" })
   return `Starling is throttled at its CPU limit of ${Math.round(cpus * 1000)}m, which slows pulls through it: raise or remove ${setting}`
 }
 
 function contentionMessage(): string {
   const setting =
-    deploymentKind() === 'pod'
-      ? 'its CPU request, resources.requests.cpu in the chart values'
-      : "the service's CPUWeight"
+    advice.either({ pod: advice.key('resources.requests.cpu'), host: "the service's CPUWeight" })
   return `other processes left Starling so little CPU time that it slowed a recent pull: raise ${setting}`
 }

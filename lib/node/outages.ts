@@ -1,5 +1,6 @@
 // Connects `public.duringOutage: namespaces` with the catalog, the tags and the registry.
 
+import { advice } from '../base/core/advice.ts'
 import { manifestUrl } from '../adapters/upstream/manifest-request.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
 import { isDigest } from '../base/core/digest.ts'
@@ -102,13 +103,13 @@ export function outageActions(network: () => PeerNetwork | undefined): AdminActi
       const current = network()
       if (current === undefined)
         throw new StarlingError('OPS_UNAVAILABLE', 'this node is not sharing images now', {
-          hint: 'see starling status',
+          hint: `see ${advice.command('status')}`,
         })
       const { catalog, imageAccess, tags } = current
       if (registry === undefined) return { outages: tags.declarations.list() }
       if (!isEnabled(imageAccess.settings()))
         throw new StarlingError('USAGE', 'no namespace has a record, so a declaration would have no effect', {
-          hint: 'set public.duringOutage to namespaces and keepUsed.enabled to true, in a Kubernetes installation',
+          hint: advice.either({pod: advice.set({ 'public.duringOutage': 'namespaces', 'keepUsed.enabled': true }), host: 'use it in a Kubernetes installation'}),
         })
       if (typeof registry !== 'string' || !catalog.registries().includes(registry))
         throw new StarlingError(

@@ -1,5 +1,6 @@
 // Keeps a pod able to start again without a registry: its images stay on the node, and a missing program is reported.
 
+import { advice } from '../base/core/advice.ts'
 import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -52,7 +53,7 @@ export function createPodWatch({ store, env, log }: PodWatchOptions): PodWatch {
             const isIntact = (await digestOfParts(programDir).catch(() => undefined)) === programDigest
             programProblem = isIntact
               ? undefined
-              : `the ConfigMaps starling-program-${programDigest.slice(0, 16)}-* are missing or changed, so a new pod cannot start: run kubectl starling install`
+              : `the ConfigMaps starling-program-${programDigest.slice(0, 16)}-* are missing or changed, so a new pod cannot start: run ${advice.plugin('install')}`
           },
           () => [programDir],
         )

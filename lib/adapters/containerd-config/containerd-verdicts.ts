@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import {
   type CheckLine,
   mirrorBypassed,
@@ -66,7 +67,7 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
   const where = place === 'machine' ? file : `${file} on the host`
   return warning(
     'CRI_DISABLED',
-    `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. For Docker or nerdctl, set store.namespaces to [moby] or [default] instead`,
+    `CRI is listed in disabled_plugins of ${where}; for Kubernetes, remove it and restart containerd. For Docker or nerdctl, set ${advice.key('store.namespaces')} to [moby] or [default] instead`,
     mirrorBypassed,
   )
 }
@@ -78,7 +79,7 @@ function lazyLayers(name: string, lazyPulls: boolean): Verdict {
     return ok(`${name} may mount layers from peers, and its containers then need Starling for their reads`)
   return warning(
     'LAZY_SNAPSHOTTER',
-    `${unshared}; set transfer.lazyPulls to mount layers from peers, which makes running containers depend on Starling`,
+    `${unshared}; to mount layers from peers, which makes running containers depend on Starling, ${advice.set({ 'transfer.lazyPulls': true })}`,
     'not-shared',
   )
 }

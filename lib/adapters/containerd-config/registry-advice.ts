@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { mirrorBypassed, ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
 import type { Place } from '../../base/system/deployment-kind.ts'
 import { sourceOfGenerated, type TemplateFacts } from './containerd-files.ts'
@@ -93,15 +94,15 @@ export function remedyOf(
   if (generated !== undefined)
     return `on the host, set ${setting} in ${generated.source}, then restart ${generated.service}`
   return place === 'machine'
-    ? 'run starling configure --containerd, restart containerd'
+    ? `run ${advice.command('configure --containerd')}, restart containerd`
     : `on the host, set ${setting} in ${file} or in its template, then restart containerd`
 }
 
 /** Instructions for a `config_path` that differs from `certsDir`. A chart value affects every node, so a pod first suggests `onHost`. */
 export const mismatchRemedy = (place: Place, configPath: string, onHost: string): string =>
   place === 'machine'
-    ? `set certsDir in config.yaml to ${configPath}`
-    : `${onHost}; only if every node reports this, set containerd.certsDir in the chart's values to ${configPath} instead`
+    ? advice.set({ certsDir: configPath })
+    : `${onHost}; only if every node reports this, instead run ${advice.plugin(`install --set containerd.certsDir=${configPath}`)}`
 
 /**
  * Checks that CRI pulls use the hosts.toml files in `certsDir`, and suggests a fix if they do not.
@@ -137,7 +138,7 @@ export function registryVerdict(
     const file = files[0]?.path ?? ''
     const remedy =
       place === 'machine'
-        ? `convert them with starling config from-containerd ${file}, remove them, then run starling configure --containerd`
+        ? `convert them with starling config from-containerd ${file}, remove them, then run ${advice.command('configure --containerd')}`
         : `move them from the host's configuration to the chart's values; ${remedyIn(file)}`
     return wrong('MIRRORS_CONFLICT', `${effect}: ${conflicts.join(', ')}; ${remedy}`, mirrorBypassed)
   }

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { link, lstat, mkdir, readFile, realpath, rename, rm, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -32,7 +33,7 @@ function refusalOf(
   if (verdict === 'wrong' && lines === undefined) return refuse(mainFile, detail)
   const generator = generatorOf(files[0]?.text ?? '')
   if (generator !== undefined) {
-    const hint = `set config_path in its template, or set certsDir in config.yaml to the certs.d directory of ${generator}`
+    const hint = `set config_path in its template, or set ${advice.key('certsDir')} to the certs.d directory of ${generator}`
     return refuse(mainFile, `${generator} regenerates this file at every start`, hint)
   }
   return refuse(
@@ -134,7 +135,7 @@ async function onDisk(path: string, act: (real: string) => Promise<void>): Promi
       throw refuse(
         path,
         `${message} from a pod`,
-        remedyOf('pod', path, 'the lines that starling check prints'),
+        remedyOf('pod', path, `the lines that the check command prints`),
       )
     throw refuse(path, message, code === 'EROFS' ? 'the file system is read-only' : 'run as root')
   }

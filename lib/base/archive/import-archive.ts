@@ -1,6 +1,7 @@
 // Imports Docker and OCI image archives into a content store. An archive is untrusted input: it is decompressed and
 // hashed in one streaming pass, and its images are published only after all of them have been validated.
 
+import { advice } from '../core/advice.ts'
 import { Readable } from 'node:stream'
 import type { ImageTarget, ImportTransaction } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
@@ -121,7 +122,7 @@ function withNames(
   if (named.length > 0) return named
   const hint =
     more.length === 0
-      ? `specify a name: starling import --name registry.example.com/app:1 ${stream === undefined ? path : '-'}`
+      ? `specify a name: ${advice.command(`import --name registry.example.com/app:1 ${stream === undefined ? path : '-'}`)}`
       : 'save the images by name instead of by ID'
   throw invalidArchive(path, 'unnamed', 'no image in the archive has a full name', hint)
 }

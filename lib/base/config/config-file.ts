@@ -1,6 +1,7 @@
 // Parses and validates config.yaml. This directory also reads registries.yaml, watches both files, and generates
 // containerd's hosts.toml files (`hosts/`).
 
+import { advice } from '../core/advice.ts'
 import { posix } from 'node:path'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
@@ -63,7 +64,7 @@ export function parseConfigFile(
   const source = { ...typed, value: filled.value }
   if (source.value === undefined) {
     throw new StarlingError(code, 'the file is empty', {
-      hint: 'write {} to use all defaults, or see starling config schema',
+      hint: `write {} to use all defaults, or see ${advice.command('config schema')}`,
       position: { file, line: 1, column: 1 },
     })
   }

@@ -1,3 +1,4 @@
+import { advice } from '../core/advice.ts'
 import type { ErrorObject } from 'ajv'
 import { withoutPassword } from '../core/secret-text.ts'
 import { textFormats } from './formats.ts'
@@ -67,7 +68,7 @@ function anyOf(words: readonly string[]): string {
 
 function exampleHint(pointer: string, schema: Described): string {
   const [example] = schema.examples ?? []
-  if (example === undefined) return 'see starling config schema'
+  if (example === undefined) return `see ${advice.command('config schema')}`
   const key = segments(pointer).findLast((part) => !/^\d+$/.test(part)) ?? ''
   const isItem = /\/\d+$/.test(pointer)
   return `for example ${isItem ? '-' : `${key}:`} ${typeof example === 'string' ? example : JSON.stringify(example)}`
@@ -95,7 +96,7 @@ function describeType(error: ErrorObject, label: string, schema: Described, hint
   if (quoted && wanted.includes('string') && schema.format === undefined) {
     return [`${label} must be text, not ${shown}`, 'put it in quotes']
   }
-  return [`${label} must be ${noun}, not ${shown}`, isMapping ? 'see starling config schema' : hint]
+  return [`${label} must be ${noun}, not ${shown}`, isMapping ? `see ${advice.command('config schema')}` : hint]
 }
 
 function describeFormat(
@@ -178,7 +179,7 @@ export function describeSchemaError(error: ErrorObject): SchemaProblem | undefin
         pointerTo(pointer, Math.max(Number(params.i), Number(params.j))),
       )
     default:
-      return at(`${label} cannot be used: ${error.message ?? error.keyword}`, 'see starling config schema')
+      return at(`${label} cannot be used: ${error.message ?? error.keyword}`, `see ${advice.command('config schema')}`)
   }
 }
 

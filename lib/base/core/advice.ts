@@ -30,6 +30,9 @@ const renamedChartValues: Readonly<Record<string, string>> = {
 /** The results of these commands depend on the node, and the plugin would select any. */
 const nodeCommand = /^(?:check|explain|peers|pull)\b/
 
+/** Finds the command lines in a text. */
+export const commandPattern = /\b(?:kubectl|systemctl|starling) [a-z](?:'[^']*'|[^,;'()])*/g
+
 let deployment: Deployment = {}
 
 /** Sets the deployment for this thread. Fixes are worded everywhere, so it is not passed as an argument. */
@@ -51,11 +54,11 @@ function fileOf(key: string): string {
   return deployment.config?.registries ?? '/etc/starling/registries.yaml'
 }
 
-/** `--set` cannot express an empty list, and would split a value at its commas. */
+/** `--set` cannot express an empty list. */
 function helmOption([key, value]: readonly [string, SettingValue]): string {
-  const isJson = Array.isArray(value) || /[,\\]/.test(String(value))
-  const assignment = `${chartPath(key)}=${isJson ? JSON.stringify(value) : value}`
-  return `${isJson ? '--set-json' : '--set'} ${shellWord(assignment)}`
+  const items = [value].flat().map((item) => String(item).replaceAll(/[,{}\\]/g, '\\$&'))
+  if (items.length === 0) return `--set-json '${chartPath(key)}=[]'`
+  return `--set ${shellWord(`${chartPath(key)}=${Array.isArray(value) ? `{${items}}` : items}`)}`
 }
 
 function fileEdit([key, value]: readonly [string, SettingValue]): string {
@@ -79,8 +82,8 @@ export const advice = {
     if (isPod()) return advice.plugin(node === undefined ? words : `${words} --node ${shellWord(node)}`)
     const { configFile = defaultConfigFile } = deployment
     const isElsewhere = node !== undefined && node !== ownNode()
-    const hasDefault = isElsewhere || configFile === defaultConfigFile
-    return `starling ${words}${hasDefault ? '' : ` --config ${shellWord(configFile)}`}`
+    const needsNoFile = isElsewhere || configFile === defaultConfigFile || words === 'config schema'
+    return `starling ${words}${needsNoFile ? '' : ` --config ${shellWord(configFile)}`}`
   },
 
   /** The instruction to change keys of config.yaml. */

@@ -1,3 +1,5 @@
+import { advice } from './advice.ts'
+
 /**
  * The pin of a copy that `kubectl starling import` created. It is an image of its own, named `repository:tag@digest`, because
  * a CRI pull erases the labels of the tag and of the name by digest. CRI reports an image as pinned if any of its names is.
@@ -42,8 +44,5 @@ export function parseImportRecord(label: string | undefined): ImportRecord | und
 
 /** The command that applies a node's import to the cluster again. */
 export function repairCommand(name: string, node: string): string {
-  return `kubectl starling import --repair ${name} --node ${node}`
+  return advice.plugin(`import --repair ${name} --node ${node}`)
 }
-
-/** The command that writes the entries of all nodes to the ConfigMap. */
-export const repairAllCommand = 'kubectl starling import --repair'

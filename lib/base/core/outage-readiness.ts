@@ -1,3 +1,4 @@
+import { advice } from './advice.ts'
 import type { image } from './api/cluster.ts'
 import type { outageReadiness as schema } from './api/outage.ts'
 import type { TypeOf } from './api/shape.ts'
@@ -14,11 +15,11 @@ export interface UnlistedImage {
   readonly reason: (typeof unlistedReasons)[number]
 }
 
-const fixes: Readonly<Record<UnlistedImage['reason'], string>> = {
-  'not-mirrored': 'list its registry under mirrors',
-  loopback: 'name the registry by a host name that is the same on every node',
-  excluded: 'remove it from excludeReferences',
-  'no-holder': 'restart the nodes that had it, or pull it again',
+const fixes: Readonly<Record<UnlistedImage['reason'], (reference: string) => string>> = {
+  'not-mirrored': (reference) => advice.mirror(reference.replace(/\/.*/, '')),
+  loopback: () => 'name the registry by a host name that is the same on every node',
+  excluded: () => `remove it from ${advice.key('excludeReferences')}`,
+  'no-holder': () => 'restart the nodes that had it, or pull it again',
 }
 
 /**
@@ -49,6 +50,6 @@ export function outageReadiness(
   }
   for (const [reference, reason] of others)
     if (startupNames.includes(reference)) counts.neededAtStartup += 1
-    else notReady.push({ reference, reason, fix: fixes[reason] })
+    else notReady.push({ reference, reason, fix: fixes[reason](reference) })
   return { inUse: counts.ready + counts.unknown + notReady.length, ...counts, notReady }
 }

@@ -1,70 +1,128 @@
 // The catalog of problems that status, check, the dashboard, the log and the metrics report. A released code keeps its
 // meaning. docs/reference/problems.md lists the same entries.
 
+import { advice } from './advice.ts'
 import { choice, object, type TypeOf, text } from './api/shape.ts'
 
 /** `error`: pulls, sharing or the protection of images fail now. `warning`: they are degraded or at risk. */
 export const severities = ['error', 'warning'] as const
 export type Severity = (typeof severities)[number]
 
-const error = (fix: string) => ({ severity: 'error', fix }) as const
-const warning = (fix: string) => ({ severity: 'warning', fix }) as const
+/** A fix that names a command or a setting is a function, which uses `advice`. `node` has the problem, and defaults to this one. */
+type Fix = string | ((node?: string) => string)
+
+function entry<S extends Severity>(severity: S, fix: Fix) {
+  const fixOn = (node?: string) =>
+    typeof fix === 'string' ? fix : fix(node).replace(/^./, (first) => first.toUpperCase())
+  return {
+    severity,
+    fixOn,
+    get fix() {
+      return fixOn()
+    },
+  }
+}
+
+const error = (fix: Fix) => entry('error', fix)
+const warning = (fix: Fix) => entry('warning', fix)
+const { command, configure, either, key, mirror, plugin, restart, set } = advice
+
+const configPathFix = () =>
+  `Set containerd's config_path to only the directory of ${key('certsDir')}, and restart containerd`
+const discardFix =
+  "Set discard_unpacked_layers = false in containerd's config.toml, restart containerd, and pull again"
 
 /** The severity and general fix of each problem. Names and values belong in the message of an occurrence. */
 export const problemCatalog = {
-  CONFIG_REJECTED: error('Correct the file at the reported position'),
+  CONFIG_REJECTED: error(() =>
+    either({
+      pod: `Correct the reported value with ${plugin('install --set KEY=VALUE')}`,
+      host: 'Correct the file at the reported position',
+    }),
+  ),
   CONFIG_INEFFECTIVE: warning('Correct or remove the setting'),
   CONFIG_OUTDATED: error('Wait up to two minutes for the kubelet to update the file'),
-  RESTART_REQUIRED: warning('Restart Starling'),
-  NODE_NOT_RUNNING: warning('Start Starling, or run the command as its user'),
-  SHARING_OFF: warning('List a registry under mirrors, and enable embedded-registry on any servers'),
+  RESTART_REQUIRED: warning(restart),
+  NODE_NOT_RUNNING: warning(() =>
+    either({
+      pod: 'Wait until the pod has started',
+      host: "Use the account of Starling's service, or run systemctl start starling",
+    }),
+  ),
+  SHARING_OFF: warning(
+    () =>
+      `${either({ pod: 'To', host: 'Enable embedded-registry on any servers; to' })} share every registry, ${mirror('*')}`,
+  ),
   SHARING_PAUSED: warning('Wait a few seconds'),
   SHARING_FAILED: error('Remove the reported cause; the node retries automatically'),
-  PORT_UNAVAILABLE: error('Free the port, or configure another address'),
-  PORT_NOT_LISTENING: warning('Restart Starling with this configuration'),
+  PORT_UNAVAILABLE: error(
+    () =>
+      `Free the port, or change ${either({ pod: key('ports'), host: `p2p.listen or ${key('registry.listen')}` })}`,
+  ),
+  PORT_NOT_LISTENING: warning(restart),
   DISK_LOW: warning('Remove unused images, or enlarge the disk'),
   DISK_FULL: error('Remove unused images, or enlarge the disk'),
-  CPU_THROTTLED: warning('Raise or remove the CPU limit of the pod or service'),
-  CPU_CONTENDED: warning('Raise the CPU request of the pod, or the CPU weight of the service'),
-  PROGRAM_MISSING: warning('Run kubectl starling install'),
+  CPU_THROTTLED: warning(
+    () =>
+      `Raise the CPU limit; for example, ${either({ pod: set({ 'resources.limits.cpu': 2 }), host: 'run systemctl set-property starling CPUQuota=200%' })}`,
+  ),
+  CPU_CONTENDED: warning(
+    () =>
+      `Raise Starling's share of the CPU; for example, ${either({ pod: set({ 'resources.requests.cpu': '500m' }), host: 'run systemctl set-property starling CPUWeight=500' })}`,
+  ),
+  PROGRAM_MISSING: warning(() => `Run ${plugin('install')}`),
   OWN_IMAGE_MISSING: warning('Pull or import the image on that node'),
-  CHECK_FAILED: error('Remove the reported cause, and run starling check again'),
+  CHECK_FAILED: error((node) => `Remove the reported cause, and run ${command('check', node)}`),
 
-  STORE_UNAVAILABLE: error('Start containerd, or correct the path of its socket or of the image layout'),
+  STORE_UNAVAILABLE: error(
+    () => `Start containerd, or correct ${key(either({ pod: 'store.socket', host: 'store' }))}`,
+  ),
   CONTENT_UNREADABLE: warning(
-    "Mount containerd's content directory or grant access to it, and restart Starling",
+    (node) => `Correct ${key('store.contentPath')}, or grant access to that directory and ${restart(node)}`,
   ),
   CONTAINERD_CONFIG_INVALID: error("Correct containerd's config.toml, and restart containerd"),
   CONTAINERD_RESTART_REQUIRED: warning('Restart containerd'),
   CRI_DISABLED: warning('Remove CRI from disabled_plugins, and restart containerd'),
-  CONFIG_PATH_WRONG: error("Set containerd's config_path to certsDir alone, and restart containerd"),
-  CONFIG_PATH_UNCERTAIN: warning("Set containerd's config_path to certsDir alone, and restart containerd"),
-  MIRRORS_CONFLICT: error("Move containerd's registry.mirrors and TLS sections to Starling's configuration"),
-  HOSTS_BROKEN: error('Repair or remove the reported file, and run starling configure'),
-  HOSTS_OUTDATED: error('Run starling configure'),
+  CONFIG_PATH_WRONG: error(configPathFix),
+  CONFIG_PATH_UNCERTAIN: warning(configPathFix),
+  MIRRORS_CONFLICT: error(
+    () =>
+      `Move containerd's registry.mirrors to ${key('mirrors')}, and its TLS sections to ${key('configs')}`,
+  ),
+  HOSTS_BROKEN: error((node) => `Repair or remove the reported file, and ${configure(node)}`),
+  HOSTS_OUTDATED: error(configure),
   HOSTS_INCOMPLETE: warning('Add the mirror for the reported registries'),
   MIRROR_BYPASSED: warning("Add the mirror to containerd's registry configuration, and restart containerd"),
-  LAYERS_DISCARDED: error('Set discard_unpacked_layers = false, restart containerd, and pull again'),
-  LAYERS_MISSING: warning('Set discard_unpacked_layers = false, restart containerd, and pull again'),
-  LAZY_SNAPSHOTTER: warning('Use a snapshotter that downloads layers, or set transfer.lazyPulls'),
-  UNPACKING_UNSAFE: warning('Upgrade containerd, or set max_concurrent_unpacks = 1'),
+  LAYERS_DISCARDED: error(discardFix),
+  LAYERS_MISSING: warning(discardFix),
+  LAZY_SNAPSHOTTER: warning(
+    () => `Use a snapshotter that downloads layers, or ${set({ 'transfer.lazyPulls': true })}`,
+  ),
+  UNPACKING_UNSAFE: warning('Upgrade containerd, or set max_concurrent_unpacks = 1 in its config.toml'),
   PINS_UNSUPPORTED: warning('Upgrade containerd'),
 
-  NO_PEERS: error('Start another node, list it in bootstrap, and allow the p2p port for TCP and UDP'),
-  BOOTSTRAP_INCOMPLETE: warning('List running nodes in bootstrap'),
+  NO_PEERS: error(
+    () =>
+      `Start another node, ${either({ pod: '', host: `list it under ${key('bootstrap')}, ` })}and allow the p2p port for TCP and UDP`,
+  ),
+  BOOTSTRAP_INCOMPLETE: warning(() => `List running nodes under ${key('bootstrap')}`),
   PEER_DOWN: warning('Check the machine and the Starling log of that node'),
   NODE_MISSING: warning("Check that node's pod and its log, or delete a Node that no longer exists"),
   PEER_PORT_BLOCKED: error('Allow the registry and p2p ports between the nodes'),
   PEER_PSK_MISMATCH: error('Use the same PSK on all nodes'),
   PEER_CERTIFICATE_REJECTED: error('Issue valid certificates from one CA, and synchronize the clocks'),
   PEER_MTU_MISMATCH: error('Set the MTU of both interfaces to that of the network'),
-  UDP_BLOCKED: warning('Allow the p2p port for UDP, or set p2p.udp to false'),
+  UDP_BLOCKED: warning(() => `Allow the p2p port for UDP, or ${set({ 'p2p.udp': false })}`),
   UDP_DEGRADED: warning('Free the p2p port for UDP, and allow it on every node'),
   CLOCK_SKEWED: warning('Synchronize the clocks with NTP'),
   CLOCK_WRONG: error('Synchronize the clocks with NTP'),
-  NODE_CLONED: error('Set a unique node.name on the copy'),
-  NODE_NAME_DUPLICATE: warning('Set a unique node.name on each node'),
-  NODE_REVOKED: error('Run starling node forget on a server, and join again with a valid token'),
+  NODE_CLONED: error(() => `Give the copy a unique ${either({ pod: 'Node name', host: key('node.name') })}`),
+  NODE_NAME_DUPLICATE: warning(
+    () => `Give each node a unique ${either({ pod: 'Node name', host: key('node.name') })}`,
+  ),
+  NODE_REVOKED: error(
+    (node = 'NODE') => `On a server, run starling node forget ${node}, and join again with a valid token`,
+  ),
   SERVERS_UNREACHABLE: error('Start a server, and allow its port in the firewall'),
   SERVER_DOWN: warning('Start that server, or allow its port in the firewall'),
   SERVERS_DIVERGED: warning('Use the same token and settings on all servers'),
@@ -74,32 +132,47 @@ export const problemCatalog = {
   CERTIFICATE_MISSING: warning('Start the node'),
   CERTIFICATE_RENEWAL_FAILED: warning('Restore access to the reported files'),
   KUBELET_KEY_SHARED: warning("Upgrade K3s or RKE2, and regenerate the kubelet's keys"),
-  PRIVATE_NOT_SET: warning('Set the chart value private to credentials'),
+  PRIVATE_NOT_SET: warning(() => set({ private: 'credentials' })),
   PRIVATE_SETTING_DIFFERS: warning('Set the same values of private and public on every node'),
-  PRIVATE_ENTRY_UNMATCHED: warning('Correct or remove the entry in private'),
+  PRIVATE_ENTRY_UNMATCHED: warning(() => `Correct or remove that entry of ${key('private')}`),
   PRIVATE_UNVERIFIED: warning('Configure Starling with the same proxy and CA as containerd'),
-  PRIVATE_NODE_CREDENTIALS: warning('Add the registry to public.repositories, which makes its images public'),
-  PRIVATE_EXPOSED: warning('Cover the images with private, and require credentials at every endpoint'),
+  PRIVATE_NODE_CREDENTIALS: warning(
+    () => `Add the registry to ${key('public.repositories')}, which makes its images public`,
+  ),
+  PRIVATE_EXPOSED: warning(
+    () => `Require credentials at every endpoint, and ${set({ private: 'credentials' })}`,
+  ),
   PRIVATE_UNENFORCEABLE: error('Configure only endpoints that require credentials for that registry'),
   PRIVATE_NOT_SERVED: warning('Connect containerd to the TLS listener'),
-  CREDENTIALS_AT_RISK: warning('Set transfer.mode to proxy'),
-  EMBEDDED_MIRROR_ON: warning('Run starling check, and then turn off embedded-registry in K3s or RKE2'),
+  CREDENTIALS_AT_RISK: warning(() => set({ 'transfer.mode': 'proxy' })),
+  EMBEDDED_MIRROR_ON: warning(
+    (node) => `Run ${command('check', node)}, and then turn off embedded-registry in K3s or RKE2`,
+  ),
   EMBEDDED_MIRROR_NEEDED: warning('Apply the reported fix before you turn off the embedded mirror'),
   PROXY_IGNORED: warning('Upgrade to Node.js 24.5 or later'),
 
   PULL_FAILING: warning(
-    "Check the image's name, the pod's imagePullSecrets and the registry; if that is broken, see kubectl starling outage",
+    () =>
+      `Check the image's name, the pod's imagePullSecrets and the registry; if that is broken, run ${command('outage REGISTRY')}`,
   ),
-  OUTAGE_DECLARED: warning('Run kubectl starling outage with --end once the registry works'),
+  OUTAGE_DECLARED: warning(() => `Once the registry works, run ${command('outage REGISTRY --end')}`),
   REGISTRY_UNREACHABLE: warning("Check the registry, and Starling's DNS and proxy settings"),
-  REGISTRY_HOSTS_UNKNOWN: warning("Run starling configure, or list containerd's hosts under endpoint"),
-  REGISTRY_BLOCKED: warning("Remove the block from Starling's settings, unless it is intended"),
-  REGISTRY_LIMIT_REACHED: warning('List the important registries under mirrors'),
-  TAGS_UNCHECKED: warning('Set the chart value resolveTags to current'),
-  TAG_DISPUTED: warning('Pull the tag again on outdated nodes, or set resolveTags to current'),
+  REGISTRY_HOSTS_UNKNOWN: warning(
+    (node) => `List containerd's hosts as endpoint under ${key('mirrors')}, or ${configure(node)}`,
+  ),
+  REGISTRY_BLOCKED: warning(
+    () =>
+      `Unless the block is intended, ${set({ blockedRegistries: null, 'disable-default-registry-endpoint': null })}`,
+  ),
+  REGISTRY_LIMIT_REACHED: warning(() => `List the important registries under ${key('mirrors')}`),
+  TAGS_UNCHECKED: warning(() => set({ resolveTags: 'current' })),
+  TAG_DISPUTED: warning(() => `Pull the tag again on outdated nodes, or ${set({ resolveTags: 'current' })}`),
   BLOB_CORRUPT: warning('Remove the image, and pull it again'),
-  PEER_QUARANTINED: warning('Repair that node, and run starling peers release'),
-  NODE_QUARANTINED: warning('Repair this node, and run starling peers release on the reporting node'),
+  PEER_QUARANTINED: warning((node) => `Repair that peer, and run ${command('peers release PEER', node)}`),
+  NODE_QUARANTINED: warning(
+    (node = 'NODE') =>
+      `Repair this node, and release it on the reporting peer with ${command(`peers release ${node}`, 'PEER')}`,
+  ),
   IMPORT_HIDES_TAG: warning('Remove the imported name on that node once the registry has the right build'),
   IMPORT_FAILED: warning('Correct or remove the file in the images directory'),
   IMPORT_WAITING: warning('Pull the image on any node, or import an archive of it'),
@@ -107,12 +180,14 @@ export const problemCatalog = {
   IMPORT_UNAVAILABLE: error('Start a node that had the image, import it again, or remove it'),
   IMPORT_COPIES_MISSING: error('Add nodes or disk space, or import it with fewer copies'),
   IMPORT_LAST_COPY: warning('Wait for the cluster to restore the copies'),
-  IMPORT_OUTDATED: error('Free disk space on that node, or run kubectl starling import --repair'),
-  IMPORT_UNRECORDED: warning('Run kubectl starling import --repair'),
-  COPIES_MISSING: warning('Add nodes or disk space, or change keepUsed or keep'),
+  IMPORT_OUTDATED: error(() => `Free disk space on that node, or run ${plugin('import --repair')}`),
+  IMPORT_UNRECORDED: warning(() => `Run ${plugin('import --repair')}`),
+  COPIES_MISSING: warning(() => `Add nodes or disk space, or change ${key('keepUsed')} or ${key('keep')}`),
   PRIVATE_COPY_EXPOSED: error('Free disk space, or remove the image from that node'),
   LAST_COPY_LOST: warning('Restore the nodes or the space, and run the image again if you need it'),
-  IMAGE_WITHDRAWN: warning('Restore the image in its registry, or run remove with --all-builds'),
+  IMAGE_WITHDRAWN: warning(
+    () => `Restore the image in its registry, or run ${command('remove IMAGE --all-builds')}`,
+  ),
 } as const
 
 export type ProblemCode = keyof typeof problemCatalog

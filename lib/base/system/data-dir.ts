@@ -1,3 +1,4 @@
+import { advice } from '../core/advice.ts'
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import {
@@ -82,7 +83,7 @@ async function makeFolder(dir: string): Promise<void> {
     await rm(probe, { force: true }).catch(() => undefined)
     if (systemErrorCode(error) === 'ENOSPC') {
       throw new StarlingError('DISK_FULL', `no space left for the data directory ${dir}`, {
-        hint: 'free some space, or set dataDir to another file system',
+        hint: `free some space, or set ${advice.key('dataDir')} to another file system`,
         cause: error,
       })
     }
@@ -90,7 +91,7 @@ async function makeFolder(dir: string): Promise<void> {
       'CONFIG_INVALID',
       `the data directory ${dir} cannot be used: ${describeError(error)}`,
       {
-        hint: 'set dataDir to a directory that this user can write to',
+        hint: `set ${advice.key('dataDir')} to a directory that this user can write to`,
         cause: error,
       },
     )

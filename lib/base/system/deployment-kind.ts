@@ -7,16 +7,6 @@ export type Place = 'machine' | 'pod'
 export const deploymentKind = (): Place =>
   process.env.KUBERNETES_SERVICE_HOST === undefined ? 'machine' : 'pod'
 
-/** Describes, for use in a hint, where the user edits a section of registries.yaml. */
-export function sectionToChange(
-  section: 'mirrors' | 'configs',
-  file: string,
-  place = deploymentKind(),
-): string {
-  if (place === 'machine') return `${section} in ${file}`
-  return `${section === 'mirrors' ? 'mirrors' : 'registryConfigs'} in the chart values`
-}
-
 /** Words all further fixes for this process's pod or host, and for the configuration that it has read. */
 export function adviseForProcess(files: Omit<Deployment, 'namespace'> = {}): void {
   const namespace = deploymentKind() === 'pod' ? process.env.STARLING_POD_NAMESPACE || 'starling' : undefined

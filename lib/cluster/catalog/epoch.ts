@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -65,7 +66,7 @@ export function createEpochFile(dataDir: string, logger: Logger): EpochStore {
 
 function unusable(path: string, what: string, error: unknown): StarlingError {
   return new StarlingError('CONFIG_INVALID', `${path} ${what}: ${describeError(error)}`, {
-    hint: 'set dataDir to a directory that this user can write to',
+    hint: `set ${advice.key('dataDir')} to a directory that this user can write to`,
     cause: error,
   })
 }

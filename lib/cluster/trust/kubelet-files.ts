@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { createPrivateKey } from 'node:crypto'
 import type { KubeletFiles } from '../../base/core/config.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -32,7 +33,7 @@ export class KubeletCertificateMissingError extends StarlingError {
 function noClientCertificateError(file: string): StarlingError {
   const message =
     'the kubelet has no client certificate here; on EKS and other clusters whose kubelets authenticate with tokens, it has none at all'
-  const hint = `on such a cluster, set the chart's trust.certificates to self-issued; otherwise ${pathsHint}`
+  const hint = `on such a cluster, run ${advice.plugin('install --set trust.certificates=self-issued')}; otherwise ${pathsHint}`
   return new StarlingError('TRUST_FILE_INVALID', message, {
     reason: 'no-certificate',
     hint,

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { parseStoredName } from '../../base/core/reference.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { someOf } from '../../base/core/some-of.ts'
@@ -11,6 +12,6 @@ export function importAccessWarning(names: readonly string[], settings: AccessSe
   })
   if (guarded.length === 0) return undefined
   const fix =
-    modeOf(settings) !== 'list' ? 'set public.imports to true' : 'add the repository to public.repositories'
-  return `because of the private setting, pulls of ${someOf(guarded, 3)} may need the registry's authorization; to allow them for any pod, ${fix} on every node`
+    modeOf(settings) !== 'list' ? advice.set({ 'public.imports': true }) : `add the repository to ${advice.key('public.repositories')}`
+  return `because of the private setting, pulls of ${someOf(guarded, 3)} may need the registry's authorization; to allow them for any pod, ${advice.either({ pod: '', host: 'on every node ' })}${fix}`
 }

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   type Build,
@@ -161,7 +162,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     const facts = cluster()
     if (facts !== undefined) return facts
     throw new StarlingError('OPS_UNAVAILABLE', `${config().node.name} is not sharing images now`, {
-      hint: 'see starling status',
+      hint: `see ${advice.command('status')}`,
     })
   }
 

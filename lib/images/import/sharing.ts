@@ -1,5 +1,6 @@
 // Explains why other nodes could not pull an imported image.
 
+import { advice } from '../../base/core/advice.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { isMirrored, isShareable, type MirrorSet } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
@@ -19,12 +20,12 @@ export function notSharedError(
   if (!isShareable(registry))
     return error(
       `${registry} is never mirrored`,
-      'tag the image for another registry, or use kubectl starling import --copies all',
+      `tag the image for another registry, or use ${advice.plugin('import FILE --copies all')}`,
     )
   if (!isMirrored(mirrors, registry))
     return error(
       `${registry} is not mirrored`,
-      'list it under mirrors, or tag the image for a mirrored registry',
+      `tag the image for a mirrored registry, or ${advice.mirror(registry)}`,
     )
   if (offerFilter(config).excludes(registry, repository, tag))
     return error('it matches excludeReferences', 'change that setting, or rename the image')
@@ -40,7 +41,7 @@ export function pullWarnings(names: readonly string[], config: NodeConfig): stri
     const resolve = resolveTagsOf(config, registry)
     if (resolve === 'current') return undefined
     if (!filter.offers(registry, repository, tag))
-      return `peers do not resolve ${name}, so pods would pull it from ${registry}; use another tag, or set resolveTags to current`
+      return `peers do not resolve ${name}, so pods would pull it from ${registry}; use another tag, or ${advice.set({ 'resolveTags': 'current' })}`
     if (resolve === true) return undefined
     return `${registry} resolves ${name}, because resolveTags is ${resolve}; pull by digest, or set it to current for that registry`
   })

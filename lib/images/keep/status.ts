@@ -1,5 +1,6 @@
 // Presents the state of kept images in `status` and the metrics.
 
+import { advice } from '../../base/core/advice.ts'
 import { nameOfImage } from '../../base/core/cluster.ts'
 import { type KeptImage, type LossCause, type Shortage, shortages } from '../../base/core/kept-image.ts'
 import type { KeepView } from '../../base/core/ops-view.ts'
@@ -37,19 +38,19 @@ export interface KeepState {
 
 const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
 
-const causes: Readonly<Record<Shortage, string>> = {
-  'no-space': 'no further node has space; raise keepUsed.budget or keepBudget, or free disk space',
+const causes = (): Record<Shortage, string> => ({
+  'no-space': `no further node has space; raise keepUsed.budget or ${advice.key('keepBudget')}, or free disk space`,
   incomplete:
     'no node has all layers; run ctr -n k8s.io content fetch --user USER IMAGE on a node that uses it',
-  'other-zones': 'the remaining nodes are in other zones; set keepUsed.crossZones, or lower keepUsed.copies',
-  'no-node': 'no further node accepts a copy; add nodes, or lower the copies in keep',
-}
+  'other-zones': `the remaining nodes are in other zones; lower the copies, or ${advice.set({ 'keepUsed.crossZones': true })}`,
+  'no-node': `no further node accepts a copy; add nodes, or lower the copies in ${advice.key('keep')}`,
+})
 
-const lossTexts: Readonly<Record<LossCause, string>> = {
-  displaced: 'other images needed the space; raise keepUsed.budget or keepBudget',
+const lossTexts = (): Record<LossCause, string> => ({
+  displaced: `other images needed the space; raise keepUsed.budget or ${advice.key('keepBudget')}`,
   'no-space': 'the disk or the budget was full; free disk space, or raise the budget',
-  'nodes-gone': 'every keeper is down; restart them, or raise keepUsed.copies',
-}
+  'nodes-gone': `every keeper is down; restart them, or raise ${advice.key('keepUsed.copies')}`,
+})
 
 const nameOf = ({ image }: Pick<ShortImage, 'image'>) =>
   nameOfImage({ ...image, tag: image.tags[0]?.tag ?? '' })
@@ -82,7 +83,7 @@ export function keepProblems({ short, lost = [], exposed = [] }: KeepState = off
   const losses = [...Map.groupBy(lost, ({ cause }) => cause)].map(([cause, images]) => {
     // The tag may name a newer build, which still has its copies.
     const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
-    return problem('LAST_COPY_LOST', `no kept copy is left of ${someOf(names, 3)}: ${lossTexts[cause]}`)
+    return problem('LAST_COPY_LOST', `no kept copy is left of ${someOf(names, 3)}: ${lossTexts()[cause]}`)
   })
   const names = someOf(
     exposed.map((image) => nameOf({ image })),
@@ -107,7 +108,7 @@ function shortageProblems(short: readonly ShortImage[]): Problem[] {
       ? []
       : problem(
           'COPIES_MISSING',
-          `too few kept copies of ${someOf(images.map(nameOf), 3)}: ${causes[shortage]}`,
+          `too few kept copies of ${someOf(images.map(nameOf), 3)}: ${causes()[shortage]}`,
         ),
   )
 }

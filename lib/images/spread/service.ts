@@ -3,6 +3,7 @@
  * (order.ts) and keeps sending it to the target nodes. Each of them pulls the images (worker.ts) and responds with its progress.
  */
 
+import { advice } from '../../base/core/advice.ts'
 import type { MembershipService } from '../../base/core/cluster.ts'
 import type { Credentials, KeyPair } from '../../base/core/credentials.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
@@ -119,7 +120,7 @@ export function createSpreadService(options: SpreadOptions): SpreadService {
     }
     if (members().length === 0) {
       throw new StarlingError('NOT_FOUND', 'no node matches the selection', {
-        hint: 'run starling peers to list node names and zones',
+        hint: `list node names and zones with ${advice.command('peers')}`,
       })
     }
     const { pinMs, maxDiskPercent, atOnce, copies, bytesPerSecond } = wanted
@@ -165,7 +166,7 @@ export function createSpreadService(options: SpreadOptions): SpreadService {
 
   function skipReason(reference: Reference, wanted: ParsedRequest): string | undefined {
     if (!isMirrored(reference.registry))
-      return `${reference.registry} is not mirrored: add it to mirrors in registries.yaml`
+      return `${reference.registry} is not mirrored: ${advice.mirror(reference.registry)}`
     const isSkipped = !wanted.private && isPrivate(reference)
     return isSkipped
       ? 'the image is private: use --as-pods, or --private to let any pod on the nodes run it'

@@ -110,7 +110,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
         {
           hint:
             trustKubelet !== undefined
-              ? 'with kubelet certificates, use starling spread --as-pods'
+              ? `with kubelet certificates, add --as-pods`
               : 'run the command on a server, or pass the ca directory from starling trust init with --authority DIR',
         },
       )

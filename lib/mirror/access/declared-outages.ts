@@ -1,5 +1,6 @@
 // An operator's statement that a registry is down. It travels as a mark, which every node repeats and saves, so that it outlasts any of them.
 
+import { advice } from '../../base/core/advice.ts'
 import { join } from 'node:path'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import { isObject } from '../../base/core/is-object.ts'
@@ -98,7 +99,7 @@ export class DeclaredOutages implements Service {
     return this.list().map(({ registry, until }) =>
       problem(
         'OUTAGE_DECLARED',
-        `${registry} is declared down until ${until}: if a pull fails there, a namespace gets the private builds that it has run`,
+        `${registry} is declared down until ${until}: if a pull fails there, a namespace gets the private builds that it has run; to end that, run ${advice.command(`outage ${registry} --end`)}`,
       ),
     )
   }

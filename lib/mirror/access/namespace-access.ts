@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
@@ -75,7 +76,7 @@ const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
 
 /** The operator's next step for a pull that the cluster has not served. */
 export function adviceOn({ registry }: PulledName, decision: NamespaceDecision): string | undefined {
-  const declare = `if the registry is broken, run kubectl starling outage ${registry}`
+  const declare = `if the registry is broken, run ${advice.plugin(`outage ${registry}`)}`
   switch (decision.state) {
     case 'no-record':
       return `the pod ${decision.pod} blocks it in an outage, because it has no record for the repository; delete that pod`

@@ -1,6 +1,7 @@
 // Derives the health of each node and of the cluster from the member list and the nodes' reports.
 
 import type { ClusterHealthView, NodeHealthView } from '../../base/core/activity-view.ts'
+import { advice } from '../../base/core/advice.ts'
 import type { ReadyView, StatusView } from '../../base/core/ops-view.ts'
 import { isReachable, type Member, type MemberState } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
@@ -59,9 +60,9 @@ export function clusterHealthView(facts: ClusterFacts): ClusterHealthView {
     ...(isDownKnown ? ['PEER_DOWN'] : []),
     ...(rollCall?.unnamed === 0 ? ['NODE_MISSING'] : []),
   ]
-  nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(own, ignored) })
+  nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(self.name, own, ignored) })
   for (const { record, state } of live)
-    nodes.push(peerEntry(record, state, findingsOf(responses.get(record.peerId), ignored)))
+    nodes.push(peerEntry(record, state, findingsOf(record.name, responses.get(record.peerId), ignored)))
   const ranked = rankNodes(nodes)
   const loads = [own, ...live.map(({ record }) => responses.get(record.peerId))]
   const totals = loads.flatMap((load) => load?.health?.totals ?? [])
@@ -155,13 +156,15 @@ function unknown(unknownReason: NonNullable<Findings['unknownReason']>): Finding
   return { health: 'unknown', unknownReason, problems: [], traffic: null }
 }
 
-function findingsOf(load: NodeLoad | undefined, ignoredCodes: readonly string[]): Findings {
+function findingsOf(node: string, load: NodeLoad | undefined, ignoredCodes: readonly string[]): Findings {
   if (load?.health === undefined) return unknown(load === undefined ? 'no-response' : 'unsupported')
   const problems = load.health.problems
     .filter(({ code }) => !ignoredCodes.includes(code))
     .map((summary) => ({
       ...summary,
-      fix: problemCatalog[summary.code as ProblemCode]?.fix ?? 'Run starling status on that node',
+      fix:
+        problemCatalog[summary.code as ProblemCode]?.fixOn(node) ??
+        `On that node, run ${advice.command('status', node)}`,
     }))
   return {
     health: problems[0]?.severity ?? 'healthy',

@@ -1,6 +1,7 @@
 // A roll call compares the members with the nodes that should exist. Only the difference is kept and sent to peers,
 // so its size does not depend on the size of the cluster.
 
+import { advice } from '../../base/core/advice.ts'
 import { type ExpectedNode, isReachable, type Member } from '../../base/core/peer.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
 
@@ -83,6 +84,6 @@ export function missingProblem({ name }: MissingNode): Problem {
 export function missingProblems(missing: readonly MissingNode[], unnamed = 0): Problem[] {
   const problems = missing.slice(0, maxProblems).map(missingProblem)
   const more = missing.length - problems.length + unnamed
-  const rest = `further missing nodes: ${more}; starling status --cluster lists them`
+  const rest = `further missing nodes: ${more}; list them with ${advice.command('status --cluster')}`
   return more === 0 ? problems : [...problems, problem('NODE_MISSING', rest)]
 }

@@ -172,7 +172,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (isLocal && access.canServe(blob, query)) return foundIn('store', blob, candidates, holders)
     if (candidates.length > 0) return foundIn('holders', blob, candidates, holders)
     if (holders > 0) {
-      const detail = `${holders === 1 ? 'the node that holds' : `the ${holders} nodes that hold`} ${digest} of ${registry} cannot be used now: in quarantine for corrupt data (see starling peers), or not reachable`
+      const detail = `${holders === 1 ? 'the node that holds' : `the ${holders} nodes that hold`} ${digest} of ${registry} cannot be used now: in quarantine for corrupt data, or not reachable`
       return { ...miss(registry, 'no-holder', detail), cause: 'holders-unusable' }
     }
     const mirroring = catalog.summaries().find((summary) => summary.registry === registry)?.origins ?? 0

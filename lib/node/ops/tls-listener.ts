@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { constants } from 'node:crypto'
 import type { Server as HttpServer, RequestListener } from 'node:http'
 import { createServer, type Server, type ServerOptions } from 'node:https'
@@ -81,7 +82,7 @@ export async function listenOnTcp(server: HttpServer, endpoint: Endpoint, key = 
         cause: error,
       })
     }
-    const hint = code === 'EACCES' ? 'ports below 1024 need root' : `set ${key} to an address of this machine`
+    const hint = code === 'EACCES' ? 'ports below 1024 need root' : `set ${advice.key(key)} to an address of this machine`
     throw new StarlingError('OPS_SOCKET_FAILED', `${key} ${where} cannot be opened (${code ?? error})`, {
       hint,
       cause: error,

@@ -135,7 +135,7 @@ function refusalLine(
   if (!isKnown || reason === 'revoked' || peerReason === 'revoked') return undefined
   if (gate === 'psk' && reason === 'wrong-key') {
     const remedy = isJoined
-      ? 'it was revoked or cannot reach a server; run starling status there'
+      ? `it was revoked or cannot reach a server; see its status`
       : 'use the same psk file on both nodes'
     return {
       rank: 0,
@@ -147,7 +147,7 @@ function refusalLine(
     const remedy = isJoined
       ? 'one of the two nodes cannot reach a server'
       : 'use the same psk file on both nodes'
-    const text = `${who} closes the connection during the PSK handshake, probably because its PSK differs (starling status there confirms it); ${remedy}`
+    const text = `${who} closes the connection during the PSK handshake, probably because its PSK differs (its status confirms that); ${remedy}`
     return { rank: 2, code: 'PEER_PSK_MISMATCH', text }
   }
   if (gate === 'psk' && reason === 'silent' && direction === 'outbound') {

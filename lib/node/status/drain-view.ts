@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { type CatalogTag, nameOfImage } from '../../base/core/cluster.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { DrainView } from '../../base/core/ops-view.ts'
@@ -69,7 +70,7 @@ export function withImports(view: DrainView, states: readonly BuildState[]): Dra
     pinned.length === 1 && pinned[0] === view.name ? build.name : [],
   )
   if (names.length === 0) return view
-  const risk = `it has the last pinned copy of ${someOf(names, 3)}; see starling imports`
+  const risk = `it has the last pinned copy of ${someOf(names, 3)}; see ${advice.command('imports')}`
   const verdict = view.code === 'something-lost' ? `${view.verdict}, and ${risk}` : risk
   return { ...view, code: 'something-lost', verdict }
 }
@@ -100,7 +101,7 @@ function findMember(node: string, { membership }: ViewSources): Member {
   const [first] = found
   if (first === undefined) {
     throw new StarlingError('NOT_FOUND', `no cluster member is named ${node}`, {
-      hint: 'starling peers lists them',
+      hint: `list them with ${advice.command('peers')}`,
     })
   }
   if (found.length > 1) {

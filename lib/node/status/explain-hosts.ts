@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ownMirror, registryUrl } from '../../base/config/hosts/configured-hosts.ts'
@@ -31,14 +32,14 @@ export async function explainHosts(config: NodeConfig, registry: string): Promis
     return without(
       'bad',
       'no-directory',
-      `${certsDir} has no directory for ${registry} and no _default, so containerd pulls directly from the registry; run starling configure`,
+      `${certsDir} has no directory for ${registry} and no _default, so containerd pulls directly from the registry; ${advice.configure()}`,
     )
   }
   const file = join(certsDir, folder, 'hosts.toml')
   const text = await readFile(file, 'utf8').catch(() => undefined)
   if (text === undefined) {
     const text = `containerd uses the directory ${join(certsDir, folder)}, whose hosts.toml is missing or unreadable`
-    return without('warning', 'hosts-unusable', `${text}; run starling configure`)
+    return without('warning', 'hosts-unusable', `${text}; ${advice.configure()}`)
   }
   const read = readHostsToml(text, isK3sCertsDir(certsDir))
   if ('problem' in read) {
@@ -78,7 +79,7 @@ function inOrder(
     : "the registry's own file"
   const took = `containerd uses ${file}, ${whose}`
   if (at === -1) {
-    const text = `${took}: it does not list this node, so containerd tries ${[...new Set(all)].map(withoutPassword).join(', then ')}; run starling configure`
+    const text = `${took}: it does not list this node, so containerd tries ${[...new Set(all)].map(withoutPassword).join(', then ')}; ${advice.configure()}`
     return { step: { step: 'hosts', state: 'bad', code: 'mirror-absent', text }, next, asksMirror: false }
   }
   if (at === 0) {

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { ExplainView } from '../../base/core/activity-view.ts'
 import { isShareable } from '../../base/core/cluster.ts'
 import type { ExplainOutcome, StepCode } from '../../base/core/explain-codes.ts'
@@ -79,7 +80,7 @@ export function conclude(facts: PullFacts): Conclusion {
     return {
       outcome: 'bypassed',
       verdict: 'Starling treats the image as private, but the embedded mirror serves it to any pod',
-      fix: 'run starling check, and then turn off embedded-registry in K3s or RKE2',
+      fix: `run ${advice.command('check')}, and then turn off embedded-registry in K3s or RKE2`,
     }
   const { needs, alternative, ...conclusion } = planOf(facts)
   const fallback = stepOf(facts, 'fallback')
@@ -106,13 +107,13 @@ function planOf(facts: PullFacts): Plan {
       needs: 'images of a loopback address are never shared',
     }
   if (rule?.code === 'not-mirrored') {
-    const [needs, fix] = [`${registry} is not mirrored`, `list ${registry} under mirrors on every node`]
+    const [needs, fix] = [`${registry} is not mirrored`, advice.mirror(registry ?? '*')]
     return { outcome: facts.asksMirror ? 'registry' : 'bypassed', verdict: needs, fix, needs }
   }
   if (!facts.asksMirror) {
     const needs = 'containerd does not use this mirror'
     const isPathWrong = stepOf(facts, 'hosts')?.code === 'config-path'
-    const fix = isPathWrong ? 'run starling check, and apply its fix' : 'run starling configure'
+    const fix = isPathWrong ? `run ${advice.command('check')}, and apply its fix` : advice.configure()
     return { outcome: 'bypassed', verdict: needs, fix, needs, alternative: fix }
   }
   const plan = contentPlan(facts)

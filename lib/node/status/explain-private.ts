@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import type { ImageProbe, ManifestName } from '../../adapters/upstream/registry-client.ts'
 import { probeWaitMs } from '../../adapters/upstream/upstream-reach.ts'
@@ -30,7 +31,7 @@ export function withAuthorization(
   const condition = modeOf(settings.current().config) === 'list' ? '' : ' unless the image is public'
   const held = found.digest !== null && isDigest(found.digest) ? { ...name, digest: found.digest } : undefined
   if (held !== undefined && imageAccess.images.responseAbout(held) === 'missing') {
-    const verdict = `${registry} must authorize the pull, but responds 404 to anonymous requests; see starling explain`
+    const verdict = `${registry} must authorize the pull, but responds 404 to anonymous requests; see ${advice.command('explain IMAGE')}`
     return { ...found, verdict }
   }
   return {

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { mirrorUrl } from '../../base/config/hosts/hosts-toml.ts'
 import { mirrorBypassed, type Verdict, wrong } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
@@ -45,5 +46,5 @@ function addressProblem(certPem: string, address: string): string | undefined {
   const [leaf] = chainOf(certPem)
   if (leaf.checkIP(address) !== undefined) return undefined
   const names = (leaf.subjectAltName ?? 'no address').slice(0, maxShownNamesLength)
-  return `hosts.toml names this mirror as ${address}, but the serving certificate is valid only for ${names}; issue a certificate with that address, or set registry.listen to one that it has`
+  return `hosts.toml names this mirror as ${address}, but the serving certificate is valid only for ${names}; issue a certificate with that address, or set ${advice.key('registry.listen')} to one that it has`
 }

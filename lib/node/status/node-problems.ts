@@ -1,5 +1,6 @@
 // Collects the problems of a running node. Each is derived from current state, so it disappears with its cause.
 
+import { advice } from '../../base/core/advice.ts'
 import { pinProblem } from '../../adapters/stores/containerd/pins.ts'
 import {
   embeddedMirrorProblem,
@@ -53,7 +54,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   for (const { registry, problem: reason } of sources.upstream.unreachable()) {
     add(
       'REGISTRY_UNREACHABLE',
-      `${registry} cannot be reached from here, so a pull needs an image that starling images lists as available offline: ${reason}`,
+      `${registry} cannot be reached from here, so a pull needs an image that is listed as available offline: ${reason}`,
     )
   }
   add(
@@ -85,12 +86,11 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
 function k3sProblems({ hosts, settings }: StatusSources): Problem[] {
   const { embeddedRegistries, ownBlocks } = hosts.snapshot()
   const { config, registries } = settings.current()
-  const isPod = deploymentKind() === 'pod'
   const unshared = unsharedRegistries(embeddedRegistries, registries.mirrors)
   return [
     ...problemsOf('EMBEDDED_MIRROR_ON', embeddedMirrorProblem(embeddedRegistries)),
-    ...problemsOf('EMBEDDED_MIRROR_NEEDED', unsharedProblem(unshared, registries.file, isPod)),
-    ...problemsOf('REGISTRY_BLOCKED', ownBlocksProblem(ownBlocks, config, isPod)),
+    ...problemsOf('EMBEDDED_MIRROR_NEEDED', unsharedProblem(unshared)),
+    ...problemsOf('REGISTRY_BLOCKED', ownBlocksProblem(ownBlocks, config)),
   ]
 }
 
@@ -126,13 +126,13 @@ function networkProblems(
   if (config.p2p.udp && !network.udp.available()) {
     add(
       'UDP_DEGRADED',
-      'UDP could not be opened, so members are probed over TCP: run starling check to test the port',
+      `UDP could not be opened, so members are probed over TCP: test the port with ${advice.command('check')}`,
     )
   }
   problems.push(...contacts)
   for (const [name, count] of countNames(members)) {
     if (count > 1)
-      add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}: set a unique node.name on each`)
+      add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}`)
   }
   if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
   add('PEER_PORT_BLOCKED', silenceLine(silenceOf(sources), network.membership))
@@ -142,7 +142,7 @@ function networkProblems(
   if (leftOut.length > 0) {
     add(
       'REGISTRY_LIMIT_REACHED',
-      `"*" has reached its limit of registries and skips ${someOf(leftOut, 3)}; list the important ones under mirrors`,
+      `"*" has reached its limit of registries and skips ${someOf(leftOut, 3)}`,
     )
   }
   return problems

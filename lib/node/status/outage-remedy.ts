@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
@@ -10,21 +11,21 @@ export function remedyOf(
 ): string {
   switch (reason) {
     case 'import-not-shared':
-      return 'set public.imports, which makes all imports public'
+      return `${advice.set({ 'public.imports': true })}, which makes all imports public`
     case 'unverified':
       return "give Starling containerd's proxy and CA"
     case 'hosts-unknown':
-      return 'run starling configure'
+      return advice.configure()
     case 'tag-not-shared':
-      return 'set resolveTags to current'
+      return advice.set({ 'resolveTags': 'current' })
     case 'tag-disputed':
       return 'name the image by its digest'
     case 'incomplete':
       return 'pull it on another node of this platform'
     default:
-      if (deploymentKind() !== 'pod') return 'pre-pull it with starling spread'
-      if (!config.public?.outageNamespaces) return 'set public.duringOutage to namespaces'
-      if (!hasSecondEntry) return 'set resolveTags to current, and let Starling manage hosts.toml'
-      return config.keepUsed === undefined ? 'set keepUsed.enabled' : 'run it in a pod'
+      if (deploymentKind() !== 'pod') return `pre-pull it with ${advice.command('spread IMAGE')}`
+      if (!config.public?.outageNamespaces) return advice.set({ 'public.duringOutage': 'namespaces' })
+      if (!hasSecondEntry) return advice.set({ resolveTags: 'current', manageHosts: true })
+      return config.keepUsed === undefined ? advice.set({ 'keepUsed.enabled': true }) : 'run it in a pod'
   }
 }

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import type { ManifestName } from '../../mirror/access/verdict.ts'
@@ -7,7 +8,7 @@ type Repository = Pick<ManifestName, 'registry' | 'repository'>
 
 /** Unlike an import, this setting can be undone. */
 export const publishingFix = ({ registry, repository }: Repository): string =>
-  `add ${registry}/${repository} to public.repositories, which makes that repository public to every pod`
+  `${advice.publish(`${registry}/${repository}`)}, which makes that repository public to every pod`
 
 /**
  * The fix for an image that nodes hold, but its registry does not. In containerd's store, an old import or a deleted public image looks

@@ -1,9 +1,12 @@
+import { advice } from '../../base/core/advice.ts'
 import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
 
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
 
-const remedy = 'preload the archive of kubectl starling export'
-const detail = `a new node needs it before Starling runs there; ${remedy}`
+function startupAdvice() {
+const remedy = `preload the archive of ${advice.plugin('export --output starling.tar')}`
+return { remedy, detail: `a new node needs it before Starling runs there; ${remedy}` }
+}
 
 /** Withdraws the promise of an outage outlook for the images that a node needs to start Starling. */
 export function withStartupImages(views: ImageViews, startupNames: () => readonly string[]): ImageViews {
@@ -16,7 +19,7 @@ export function withStartupImages(views: ImageViews, startupNames: () => readonl
     if (!isNeeded || withoutRegistry === undefined) return image
     return {
       ...image,
-      withoutRegistry: { ...withoutRegistry, pullable: false, neededAtStartup: true, detail, remedy },
+      withoutRegistry: { ...withoutRegistry, pullable: false, neededAtStartup: true, ...startupAdvice() },
     }
   }
 

@@ -1,6 +1,7 @@
 // Implements `starling check`. The `*-facts` modules probe the machine and its peers, and `verdicts.ts` turns the
 // results into advice.
 
+import { advice } from '../../base/core/advice.ts'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   containerdCheck,
@@ -277,7 +278,7 @@ function hostsVerdict({ changes, refused, certsDir }: ConfigureResult): Verdict 
   if (first !== undefined) return wrong('HOSTS_BROKEN', `${first.folder}: ${first.reason}; ${first.hint}`)
   if (changes.length === 0) return ok(`${certsDir} is up to date`)
   const files = changes.length === 1 ? '1 file' : `${changes.length} files`
-  return wrong('HOSTS_OUTDATED', `${certsDir} is out of date, ${files} would change; run starling configure`)
+  return wrong('HOSTS_OUTDATED', `${certsDir} is out of date, ${files} would change; ${advice.configure()}`)
 }
 
 async function rancherCheck(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import {
   embeddedMirrorProblem,
@@ -16,7 +17,6 @@ import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
-import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import { listClusterImages } from './cluster-images.ts'
 import type { NodeQuestions } from './node-facts.ts'
 import { openRegistryClient } from './registry-client.ts'
@@ -48,8 +48,8 @@ export async function embeddedMirrorLines(
     ]),
   ]
   const more = details.splice(maxLines).length
-  if (more > 0) details.push(`${more} more images may need it; see starling images --output json`)
-  if (!isComplete) details.push(`only ${all.length} images could be checked; see starling images`)
+  if (more > 0) details.push(`${more} more images may need it; see ${advice.command('images --output json')}`)
+  if (!isComplete) details.push(`only ${all.length} images could be checked; see ${advice.command('images')}`)
   const verdicts = details.map((detail) => warning('EMBEDDED_MIRROR_NEEDED', detail))
   return [
     warning('EMBEDDED_MIRROR_ON', exposure),
@@ -59,12 +59,11 @@ export async function embeddedMirrorLines(
 
 /** Describes the registries that would no longer be shared or blocked. */
 async function lostPolicy(config: NodeConfig, hosts: HostsSnapshot, plan: RegistriesPlan): Promise<string[]> {
-  const isPod = deploymentKind() === 'pod'
   const files = registryFilesOf(await readHosts(config.certsDir).catch(() => []))
   const lost = blocksLostWithEmbeddedMirror(files, plan, blockSettingsOf(config))
   return [
-    unsharedProblem(unsharedRegistries(hosts.embeddedRegistries, plan.mirrors), plan.file, isPod),
-    lostBlocksProblem(lost, [...(config.blockedRegistries ?? []), ...lost], isPod),
+    unsharedProblem(unsharedRegistries(hosts.embeddedRegistries, plan.mirrors)),
+    lostBlocksProblem(lost, [...(config.blockedRegistries ?? []), ...lost]),
   ].filter((detail) => detail !== undefined)
 }
 

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { type Verdict, warning } from '../../base/core/check-line.ts'
@@ -54,7 +55,7 @@ export async function exposedImagesVerdict(
   if (exposed.length === 0) return undefined
   return warning(
     'PRIVATE_EXPOSED',
-    `any pod can pull ${someOf(exposed.sort(), 3)} from the cluster, although the registry requires credentials; set private to credentials, or list these images in it`,
+    `any pod can pull ${someOf(exposed.sort(), 3)} from the cluster, although the registry requires credentials; list these images in private, or ${advice.set({ private: 'credentials' })}`,
   )
 }
 

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { readFile } from 'node:fs/promises'
 import { parse } from 'smol-toml'
 import type { ContainerdVersion } from '../../adapters/containerd-config/cri-settings.ts'
@@ -15,6 +16,6 @@ export async function nerdctlLines(
     .then((text) => parse(text))
     .catch(() => undefined)
   if (settings?.insecure_registry !== true || (await versionOf())[0] >= 2) return []
-  const detail = `${file} sets insecure_registry, but with containerd 1.x nerdctl does not fall back to plain HTTP behind a mirror; add endpoint: ["http://HOST:PORT"] under mirrors for each such registry`
+  const detail = `${file} sets insecure_registry, but with containerd 1.x nerdctl does not fall back to plain HTTP behind a mirror; add endpoint: ["http://HOST:PORT"] under ${advice.key('mirrors')} for each such registry`
   return [{ what: 'nerdctl', ...warning('CONFIG_INEFFECTIVE', detail) }]
 }

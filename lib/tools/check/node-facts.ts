@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
@@ -88,7 +89,7 @@ export async function peerFacts(
     const parsed = addresses.flatMap((address) => parseHostPort(address) ?? [])
     const places = parsed.filter((place) => !isOwn(place))
     if (places.length === 0) {
-      const p2pProblem = 'it advertises only addresses of this machine; set p2p.advertise there'
+      const p2pProblem = `it advertises only addresses of this machine; set ${advice.key('p2p.advertise')} there`
       facts.push({ name, state, p2pProblem, registryProblem: undefined, skewMs: undefined })
       return
     }

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import { ignoredProxyProblem } from '../../adapters/upstream/proxy-for.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
@@ -56,7 +57,7 @@ export async function privateLines(
     if (hosts?.some(({ hasCredentials }) => hasCredentials) && !hasOutageException(config))
       verdicts.push(nodeCredentialsVerdict(name))
     if (hosts === undefined) {
-      const detail = `cannot test whether ${registry} authorizes pulls of ${name}: ${config.certsDir} has no readable hosts.toml for it; run starling configure, or list containerd's hosts under endpoint in ${registries.file}`
+      const detail = `cannot test whether ${registry} authorizes pulls of ${name}: ${config.certsDir} has no readable hosts.toml for it; ${advice.configure()}, or list containerd's hosts as endpoint under ${advice.key('mirrors')}`
       if (!isAuto) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', detail))
     } else if (hosts.length === 0) verdicts.push(noUpstreamVerdict(name, isAuto))
     else
@@ -90,14 +91,14 @@ export async function privateLines(
 
 function redirectLines({ transfer }: NodeConfig): CheckLine[] {
   if (transfer === undefined || transfer.mode === 'proxy') return []
-  const detail = `transfer.mode is ${transfer.mode}, so a compromised peer can obtain pull credentials for any registry that private does not cover; set transfer.mode to proxy`
+  const detail = `transfer.mode is ${transfer.mode}, so a compromised peer can obtain pull credentials for any registry that private does not cover; ${advice.set({ 'transfer.mode': 'proxy' })}`
   return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
 }
 
 function nodeCredentialsVerdict(name: string): Verdict {
   return warning(
     'PRIVATE_NODE_CREDENTIALS',
-    `containerd sends this node's credentials with every pod's pull of ${name}, but peers serve none of its private images in an outage; if those credentials cover all of them, add ${name} to public.repositories, which makes them public`,
+    `containerd sends this node's credentials with every pod's pull of ${name}, but peers serve none of its private images in an outage; if those credentials cover all of them, ${advice.publish(name)}, which makes them public`,
   )
 }
 
@@ -109,7 +110,7 @@ function noUpstreamVerdict(name: string, isAuto: boolean): Verdict {
       )
     : wrong(
         'PRIVATE_UNENFORCEABLE',
-        `every pull of ${name} fails: containerd has no upstream endpoint to authorize it; turn off disable-default-registry-endpoint, or remove ${name} from private`,
+        `every pull of ${name} fails: containerd has no upstream endpoint to authorize it; remove ${name} from ${advice.key('private')}, or ${advice.set({ 'disable-default-registry-endpoint': null })}`,
       )
 }
 

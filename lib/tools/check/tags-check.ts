@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { prefersRegistry, resolveTagsOf } from '../../base/config/tag-policy.ts'
@@ -5,7 +6,6 @@ import { forEachBounded } from '../../base/core/bounded.ts'
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { sectionToChange } from '../../base/system/deployment-kind.ts'
 import { openRegistryClient } from './registry-client.ts'
 
 const maxRegistries = 16
@@ -22,7 +22,7 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
     what,
     ...warning(
       'CONFIG_INEFFECTIVE',
-      `resolveTags names ${name}, which is not mirrored: correct it, or add it under ${sectionToChange('mirrors', registries.file)}`,
+      `resolveTags names ${name}, which is not mirrored: correct it, or ${advice.mirror(name)}`,
     ),
   }))
   using client = openRegistryClient(config, registries)

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
 import { type Endpoint, formatEndpoint } from '../../base/core/peer.ts'
 import { someOf } from '../../base/core/some-of.ts'
@@ -20,7 +21,7 @@ export function certificatesVerdict(
   )
   return warning(
     'CERTIFICATE_EXPIRING',
-    `certificates expire soon: ${named.join(', ')}; starling status shows how to renew them`,
+    `certificates expire soon: ${named.join(', ')}; for their renewal, see ${advice.command('status')}`,
   )
 }
 
@@ -48,7 +49,7 @@ export function portVerdict({ endpoint, transport, own, bindError, nodeRuns }: P
       return nodeRuns
         ? warning(
             'PORT_NOT_LISTENING',
-            `${place} is free, but the running node does not listen there; see starling status`,
+            `${place} is free, but the running node does not listen there; see ${advice.command('status')}`,
           )
         : ok(`${place} is free`)
     case 'EADDRINUSE': {
@@ -172,7 +173,7 @@ export function udpVerdict({
   if (received === 0) {
     return warning(
       'UDP_BLOCKED',
-      `no UDP packets received from peers; allow UDP port ${port} in the firewall, or set p2p.udp to false`,
+      `no UDP packets received from peers; allow UDP port ${port} in the firewall, or ${advice.set({ 'p2p.udp': false })}`,
     )
   }
   return tcpOnly > received / 20

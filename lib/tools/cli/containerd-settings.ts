@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import { Option } from 'commander'
 import type { ConfigChange } from '../../adapters/containerd-config/containerd-plan.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
@@ -87,7 +88,7 @@ export async function configureContainerd(
       missing.some(({ path, before }) => before !== undefined || path !== first.path)
     )
       context.note(
-        `warning: ${first.path}: containerd is not configured correctly for the mirror in ${certsDir}; run starling configure --containerd`,
+        `warning: ${first.path}: containerd is not configured correctly for the mirror in ${certsDir}; run ${advice.command('configure --containerd')}`,
       )
     return 'ready'
   }

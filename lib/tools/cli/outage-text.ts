@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 import { formatTable } from './output.ts'
 
@@ -11,7 +12,7 @@ export function outageLines(outage: OutageReadiness | undefined): string[] {
     unknown > 0 && `${unknown} not examined yet`,
     unreportedNodes > 0 &&
       `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,
-    neededAtStartup > 0 && 'a new node also needs the archive of kubectl starling export',
+    neededAtStartup > 0 && `a new node also needs the archive of ${advice.plugin('export --output starling.tar')}`,
   ].filter((line) => line !== false)
 }
 

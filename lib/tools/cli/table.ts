@@ -1,3 +1,4 @@
+import { commandPattern } from '../../base/core/advice.ts'
 import { type Paint, painted } from './terminal.ts'
 
 export interface TableOptions {
@@ -45,11 +46,12 @@ function truncate(text: string, width: number): string {
   return `${text.slice(0, width - 1).replace(/[\ud800-\udbff]$/, '')}…`
 }
 
-/** Wraps text at spaces. Words longer than `width` are not split. */
+/** Wraps text at spaces. Long words are not split, and neither are commands, so that they can be pasted. */
 export function wrapWords(text: string, width: number): string[] {
   const lines: string[] = []
   let line = ''
-  for (const word of text.split(' ')) {
+  const joined = text.replaceAll(commandPattern, (command) => command.replaceAll(' ', '\0'))
+  for (const word of joined.split(' ').map((part) => part.replaceAll('\0', ' '))) {
     if (line !== '' && line.length + 1 + word.length > width) {
       lines.push(line)
       line = word

@@ -1,3 +1,4 @@
+import { advice } from '../../base/core/advice.ts'
 import type { ClusterHealthView } from '../../base/core/activity-view.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { ProblemCode } from '../../base/core/problems.ts'
@@ -28,7 +29,7 @@ export async function verifyTransfer(
   try {
     const digest = (await tools.starling(from.pod, ['installer', 'add-test-image'])).trim()
     await tools.starling(to.pod, ['installer', 'fetch-test-layer', digest]).catch((error: unknown) => {
-      const detail = `no transfer from ${from.node} (${describeError(error)}); allow ${ports} between the nodes, or run kubectl starling check --node ${to.node}`
+      const detail = `no transfer from ${from.node} (${describeError(error)}); allow ${ports} between the nodes, or run ${advice.plugin(`check --node ${to.node}`)}`
       throw new InstallProblems([{ code: 'TRANSFER_FAILED', node: to.node, detail }])
     })
   } finally {
@@ -61,7 +62,7 @@ export async function verifyHealth(
         severity: 'error',
         code: 'NO_PEERS',
         message: `the node does not respond to ${first.node}`,
-        fix: `Run kubectl starling check --node ${node}`,
+        fix: `Run ${advice.plugin(`check --node ${node}`)}`,
       }
       return (health === 'unknown' ? [silent] : problems)
         .filter(({ code }) => pods.length > 1 || code !== 'NO_PEERS')

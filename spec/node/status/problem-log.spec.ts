@@ -13,8 +13,21 @@ it('logs a problem once with its reason and fix, and again when it clears', () =
   log.update([unready, ...problemsOf('PEER_DOWN', 'a', 'b', 'c')])
   log.update(problemsOf('PEER_DOWN', 'b'))
   assert.deepEqual(lines, [
-    { level: 'warn', code: unready.code, problem: unready.message, ...problemCatalog.CONFIG_PATH_WRONG },
-    { level: 'warn', code: 'PEER_DOWN', problem: 'a', more: 2, ...problemCatalog.PEER_DOWN },
+    {
+      level: 'warn',
+      code: unready.code,
+      problem: unready.message,
+      severity: problemCatalog.CONFIG_PATH_WRONG.severity,
+      fix: problemCatalog.CONFIG_PATH_WRONG.fix,
+    },
+    {
+      level: 'warn',
+      code: 'PEER_DOWN',
+      problem: 'a',
+      more: 2,
+      severity: problemCatalog.PEER_DOWN.severity,
+      fix: problemCatalog.PEER_DOWN.fix,
+    },
     { level: 'info', code: unready.code },
   ])
 })

@@ -1,3 +1,4 @@
+import { advice } from '../../core/advice.ts'
 import { isMirrored, type MirrorSet } from '../../core/cluster.ts'
 import { canonicalRegistry } from '../../core/reference.ts'
 import { someOf } from '../../core/some-of.ts'
@@ -37,9 +38,7 @@ export function unsharedRegistries(embedded: readonly string[], mirrors: MirrorS
 }
 
 /** Describes the result of `unsharedRegistries`, with its fix. */
-export function unsharedProblem(names: readonly string[], file: string, isPod: boolean): string | undefined {
+export function unsharedProblem(names: readonly string[]): string | undefined {
   if (names.length === 0) return undefined
-  const options = names.map((name) => `--set 'mirrors.${name.replaceAll('.', '\\.')}={}'`)
-  const fix = isPod ? `run kubectl starling install ${options.join(' ')}` : `extend mirrors in ${file}`
-  return `only the embedded mirror shares ${names.join(', ')}; before you turn it off, ${fix}`
+  return `only the embedded mirror shares ${names.join(', ')}; before you turn it off, ${advice.mirror(...names)}`
 }

@@ -1,3 +1,4 @@
+import { advice } from '../../core/advice.ts'
 import { join } from 'node:path'
 import { mirrorBypassed, type Verdict, warning, wrong } from '../../core/check-line.ts'
 import { isMirrored, isShareable } from '../../core/cluster.ts'
@@ -50,10 +51,10 @@ export async function refusedPulls(
   const isForeign = owner === 'foreign' && !isWritten
   const remedy =
     owner === 'modified'
-      ? 'the file was edited manually: move it elsewhere and run starling configure'
+      ? `the file was edited manually: move it elsewhere and ${advice.configure()}`
       : isForeign
         ? 'restore the file, or correct its path'
-        : 'run starling configure'
+        : advice.configure()
   const others = new Set(bad.map((one) => one.registry)).size - 1
   const which = registry === '*' ? 'registries that use _default' : registry
   const more = others > 0 ? ` and ${others} more` : ''
@@ -68,7 +69,7 @@ function missingFallback(certsDir: string, found: readonly FoundFolder[]): Refus
     const isK3s = state.isK3s === true || k3sHeader(state.kept?.text ?? '') !== ''
     if (owner === 'foreign' || effectiveHosts({ ...state, isK3s }).isFallbackDisabled !== true) continue
     const file = join(certsDir, state.folder, 'hosts.toml')
-    const remedy = owner === 'ours' ? 'run starling configure' : 'add server = "" above its first table'
+    const remedy = owner === 'ours' ? advice.configure() : 'add server = "" above its first table'
     const reason = `${file} has no server key, so K3s and RKE2 never fall back to the registry and pulls of new images fail; ${remedy}`
     return { reason, isForeign: false }
   }
@@ -97,7 +98,7 @@ export async function wildcardGaps(
   const isHere = found.some(({ folder }) => hostOfFolder(folder) === '*') && !names.includes('*')
   const apart = names.filter((host) => isRegistryHost(host) && isShareable(host))
   if (!isHere || apart.length === 0) return undefined
-  return `"*" does not apply to ${someOf(apart, 3)}: their directories in ${config.certsDir} do not list this mirror; run starling configure`
+  return `"*" does not apply to ${someOf(apart, 3)}: their directories in ${config.certsDir} do not list this mirror; ${advice.configure()}`
 }
 
 /** Limits the file reads per check. A sample is enough to detect missing configuration. */
@@ -124,7 +125,7 @@ export async function missingMirrorEntries(
     if (![...hosts, server].some(isOwn)) bypassing.push(name === '*' ? 'all other registries' : name)
   }
   if (bypassing.length === 0) return undefined
-  const detail = `no hosts.toml in ${certsDir} lists this mirror for ${someOf(bypassing, 3)}; run starling configure`
+  const detail = `no hosts.toml in ${certsDir} lists this mirror for ${someOf(bypassing, 3)}; ${advice.configure()}`
   return bypassing.length === all.length
     ? wrong('HOSTS_OUTDATED', detail, mirrorBypassed)
     : warning('HOSTS_INCOMPLETE', detail, mirrorBypassed)

@@ -1,9 +1,10 @@
+import { advice } from '../../core/advice.ts'
 import { join, resolve } from 'node:path'
 import type { CheckLine } from '../../core/check-line.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { someOf } from '../../core/some-of.ts'
-import { deploymentKind, sectionToChange } from '../../system/deployment-kind.ts'
+import { deploymentKind } from '../../system/deployment-kind.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
 import type { DockerSettings } from './docker-rules.ts'
 import type { RegistryHosts } from './host-entry.ts'
@@ -60,7 +61,7 @@ export function invalidFileNote(
   return noteOf(
     'warning',
     `${problem}, so containerd and Starling ignore this file`,
-    `configure ${registry} under ${sectionToChange('configs', 'registries.yaml')}: {"${registry}": {tls: {ca_file: …}}}`,
+    `configure ${registry} under ${advice.key('configs')}: {"${registry}": {tls: {ca_file: …}}}`,
     { file: resolve(certsDir, previous.from, 'hosts.toml'), ...place },
   )
 }
@@ -124,7 +125,7 @@ export function dockerNotes(
     noteOf(
       'warning',
       `hosts.toml cannot express Docker's insecure range ${someOf(docker.insecureRanges)}, so "*" covers only Docker Hub and registries that are configured by name`,
-      `replace the range with host names, or list each registry under ${sectionToChange('mirrors', plan.file)}`,
+      `replace the range with host names, or list each registry under ${advice.key('mirrors')}`,
       { file: docker.file },
     ),
   ]

@@ -1,3 +1,4 @@
+import { advice } from '../../core/advice.ts'
 import { isShareable } from '../../core/cluster.ts'
 import { isRegistryHost } from '../../core/reference.ts'
 import type { RegistryHosts } from './host-entry.ts'
@@ -69,7 +70,7 @@ export function planHosts(desired: readonly RegistryHosts[], current: readonly F
       refused.push({
         folder,
         reason: 'its hosts.toml is no longer needed, but was edited manually',
-        hint: 'delete the file, or run starling cleanup, which backs it up',
+        hint: `move the file elsewhere`,
       })
     }
   }
@@ -114,7 +115,7 @@ function planWrite(
     return {
       folder,
       reason: 'its hosts.toml was edited manually',
-      hint: 'move the file elsewhere and run starling configure, or keep maintaining it manually',
+      hint: `move the file elsewhere and ${advice.configure()}, or keep maintaining it manually`,
     }
   }
   const next = write(kept === undefined ? beforeOf(hosts.text) : 'file', false)

@@ -1,3 +1,4 @@
+import { advice } from '../../core/advice.ts'
 import { StarlingError } from '../../core/errors.ts'
 import { canonicalRegistry } from '../../core/reference.ts'
 import type { RegistriesPlan, RegistryEntry } from '../registries-file.ts'
@@ -46,7 +47,7 @@ export function hostsWarnings(plan: RegistriesPlan, options: HostsOptions): Star
     }
     const covered = plan.entries.some(({ registry }) => registry === canonicalRegistry(host))
     if ((wildcard?.endpoints.length ?? 0) > 0 && !covered && host !== '*' && options.mirror !== undefined) {
-      const hint = `add ${host} and its endpoints under mirrors`
+      const hint = `add ${host} and its endpoints under ${advice.key('mirrors')}`
       found.push(
         at(place, `${host} has its own hosts.toml, so the endpoints of "*" do not apply to it`, hint),
       )

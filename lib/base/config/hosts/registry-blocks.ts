@@ -2,6 +2,7 @@
 // hosts.toml, but write no file for a registry without endpoints. The embedded mirror counts as an endpoint, so turning it off can end
 // a block (k3s-io/k3s, `getHostConfigs`).
 
+import { advice } from '../../core/advice.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import type { RegistriesPlan } from '../registries-file.ts'
 import { isEmbeddedMirror } from './embedded-mirror.ts'
@@ -96,13 +97,9 @@ export function blocksLostWithEmbeddedMirror(
 export function lostBlocksProblem(
   lost: readonly string[],
   blocked: readonly string[],
-  isPod: boolean,
 ): string | undefined {
   if (lost.length === 0) return undefined
-  const names = [...new Set(blocked)].sort()
-  const fix = isPod
-    ? `run kubectl starling install --set 'config.blockedRegistries={${names.join(',')}}'`
-    : `set blockedRegistries: ${JSON.stringify(names)} in config.yaml`
+  const fix = advice.set({ blockedRegistries: [...new Set(blocked)].sort() })
   return `turning off the embedded mirror would unblock the default endpoint of ${namesText(lost)}; to keep the block, first ${fix}`
 }
 
@@ -121,7 +118,6 @@ export function blockedOnlyByStarling(dirs: readonly FoundFolder[]): string[] {
 export function ownBlocksProblem(
   names: readonly string[],
   { disableDefaultRegistryEndpoint, blockedRegistries = [] }: NodeConfig,
-  isPod: boolean,
 ): string | undefined {
   if (names.length === 0) return undefined
   const keys = [
@@ -129,10 +125,8 @@ export function ownBlocksProblem(
     ...(blockedRegistries.length > 0 ? ['blockedRegistries'] : []),
   ]
   const problem = `only Starling blocks the default endpoint of ${namesText(names)}; the files of K3s or RKE2 allow it`
-  if (keys.length === 0) return `${problem}; run starling configure`
-  const fix = isPod
-    ? `run kubectl starling install ${keys.map((key) => `--set config.${key}=null`).join(' ')}`
-    : `remove ${keys.join(' and ')} from config.yaml`
+  if (keys.length === 0) return `${problem}; ${advice.configure()}`
+  const fix = advice.set(Object.fromEntries(keys.map((key) => [key, null])))
   return `${problem}; if that is not intended, ${fix}`
 }
 

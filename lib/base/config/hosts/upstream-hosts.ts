@@ -1,3 +1,4 @@
+import { advice } from '../../core/advice.ts'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { parse } from 'smol-toml'
@@ -65,7 +66,7 @@ export function unknownHostsProblem(
   )
   if (affected.length === 0) return undefined
   const effect = isAuto ? 'treats their images as private' : 'cannot resolve their tags in an outage'
-  return `${config.certsDir} has no readable hosts.toml for ${someOf(affected)}, so Starling ${effect}; run starling configure, or list the registry and its mirrors under endpoint in ${plan.file}`
+  return `${config.certsDir} has no readable hosts.toml for ${someOf(affected)}, so Starling ${effect}; ${advice.configure()}, or list the registry and its mirrors as endpoint under ${advice.key('mirrors')}`
 }
 
 /** The endpoints in registries.yaml. The default endpoint counts only if it is listed. */

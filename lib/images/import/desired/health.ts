@@ -1,5 +1,6 @@
+import { advice } from '../../../base/core/advice.ts'
 import { defaultCopies, type Entry, isBuild } from '../../../base/archive/import-entries.ts'
-import { repairAllCommand, repairCommand } from '../../../base/core/import-record.ts'
+import { repairCommand } from '../../../base/core/import-record.ts'
 import { type Problem, problem } from '../../../base/core/problems.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { ImportCluster } from './copies.ts'
@@ -22,7 +23,7 @@ export function importProblem(state: BuildState, { cluster, failure }: HealthFac
   if (state.lostMs >= delaysMs.announcement) {
     return problem(
       'IMPORT_UNAVAILABLE',
-      `no live node has a complete copy of the imported build of ${name}; start a node that had it, import it again, or run: kubectl starling remove ${name}`,
+      `no live node has a complete copy of the imported build of ${name}; start a node that had it, import it again, or run: ${advice.plugin(`remove ${name}`)}`,
     )
   }
   const cause = failure === undefined ? '' : `; on ${self}, ${failure}`
@@ -68,9 +69,9 @@ export function recordProblems(
     const nodes = cluster
       .tagged(name)
       .flatMap(({ node, digest }) => (node === cluster.self.name || digests.includes(digest) ? [] : node))
-    const message = `${name} differs from its import on ${someOf(nodes.sort(), 3)}, and the ConfigMap lacks that import; run: ${repairAllCommand}`
+    const message = `${name} differs from its import on ${someOf(nodes.sort(), 3)}, and the ConfigMap lacks that import; run: ${advice.plugin('import --repair')}`
     return nodes.length === 0 ? [] : problem('IMPORT_OUTDATED', message)
   })
-  const message = `the ConfigMap starling-imports lacks the current entry of ${someOf(names, 3)}, so new nodes may run other builds; run: ${repairAllCommand}`
+  const message = `the ConfigMap starling-imports lacks the current entry of ${someOf(names, 3)}, so new nodes may run other builds; run: ${advice.plugin('import --repair')}`
   return [...outdated, problem('IMPORT_UNRECORDED', message)]
 }

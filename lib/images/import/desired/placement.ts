@@ -1,5 +1,6 @@
 // Turns staged builds into entries, and chooses the nodes that take the first copies.
 
+import { advice } from '../../../base/core/advice.ts'
 import { hash } from 'node:crypto'
 import {
   type Build,
@@ -152,7 +153,7 @@ function checkLimits(merged: readonly Entry[], buildsBefore: number): void {
     throw new StarlingError(
       'USAGE',
       `the cluster would have ${length} imports in a list of ${sizeBytes} bytes, but the limits are ${maxImports} and ${maxRecordBytes}, so nothing was imported`,
-      { hint: 'delete old ones with kubectl starling remove --all-tags REPOSITORY', reason: 'too-many' },
+      { hint: `delete old ones with ${advice.plugin('remove --all-tags REPOSITORY')}`, reason: 'too-many' },
     )
   }
 }

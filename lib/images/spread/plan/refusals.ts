@@ -1,5 +1,6 @@
 // The reasons for which a node refuses an image of an order.
 
+import { advice } from '../../../base/core/advice.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../../base/core/disk-space.ts'
 import { formatSize } from '../../../base/core/units.ts'
@@ -20,5 +21,5 @@ export function checkDiskSpace(
 /** @throws Error if the node would move the tag back to an imported build */
 export function checkImport(name: string, digest: Digest, imported: Digest | undefined): void {
   if (imported === undefined || imported === digest) return
-  throw new Error(`an import points this tag to ${imported}; to end it, run kubectl starling remove ${name}`)
+  throw new Error(`an import points this tag to ${imported}; to end it, run ${advice.plugin(`remove ${name}`)}`)
 }

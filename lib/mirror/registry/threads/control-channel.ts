@@ -109,7 +109,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
   function ask<T>(question: (id: number) => Question, timeoutMs = options.timeoutMs): Promise<T> {
     if (waiting.size >= options.maxInFlight) {
       return Promise.reject(
-        new StarlingError('INTERNAL', 'too many lookups are waiting for the control plane'),
+        new StarlingError('INTERNAL', "too many lookups are waiting for Starling's main thread"),
       )
     }
     const id = nextId++
@@ -117,7 +117,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
       const timer = setTimeout(() => {
         waiting.delete(id)
         const seconds = timeoutMs / 1000
-        reject(new StarlingError('INTERNAL', `the control plane did not respond within ${seconds} s`))
+        reject(new StarlingError('INTERNAL', `Starling's main thread did not respond within ${seconds} s`))
       }, timeoutMs)
       waiting.set(id, { resolve, reject, timer })
       send(question(id))
@@ -188,7 +188,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
       port.close()
       for (const { reject, timer } of waiting.values()) {
         clearTimeout(timer)
-        reject(new StarlingError('INTERNAL', 'the channel to the control plane is closed'))
+        reject(new StarlingError('INTERNAL', "the channel to Starling's main thread is closed"))
       }
       waiting.clear()
     },

@@ -1,3 +1,4 @@
+import { advice } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import type { AdminActions, QuarantineView } from '../../../base/core/ops-view.ts'
 import type { QuarantineService } from './service.ts'
@@ -11,7 +12,7 @@ export function peerActions(running: () => Pick<QuarantineService, 'release'> | 
     async 'peers-release'(body): Promise<QuarantineView> {
       const { peer } = (body ?? {}) as { peer?: unknown }
       if (typeof peer !== 'string' || peer === '' || peer.length > maxNameLength) {
-        throw new StarlingError('USAGE', 'specify a peer by the name or ID that starling peers shows')
+        throw new StarlingError('USAGE', `specify a peer by the name or ID from ${advice.command('peers')}`)
       }
       const quarantine = running()
       if (quarantine === undefined) {

@@ -1,3 +1,4 @@
+import { advice } from '../../../base/core/advice.ts'
 import type { AccusationView, QuarantineView } from '../../../base/core/ops-view.ts'
 import { type Problem, problemsOf } from '../../../base/core/problems.ts'
 import type { Accusation } from './accusations.ts'
@@ -35,14 +36,14 @@ export function quarantineProblems(
     .map(quarantineView)
     .map(
       ({ name, until, digest, reason }) =>
-        `${name} is in quarantine until ${until}: it sent corrupt data for ${digest} (${reason}); after repairing it, run: starling peers release ${name}`,
+        `${name} is in quarantine until ${until}: it sent corrupt data for ${digest} (${reason}); after repairing it, run: ${advice.command(`peers release ${name}`)}`,
     )
   const by = quarantine
     .accusations()
     .map(accusationView)
     .map(
       ({ name, digest, reason }) =>
-        `${name} has quarantined this node for sending corrupt data for ${digest} (${reason}); after repairing this node, run on ${name}: starling peers release ${ownName}`,
+        `${name} has quarantined this node for sending corrupt data for ${digest} (${reason}); after repairing this node, release it on ${name}: ${advice.command(`peers release ${ownName}`, name)}`,
     )
   return [
     ...problemsOf('PEER_QUARANTINED', ...bounded(peers, 'peers are in quarantine')),
@@ -52,5 +53,5 @@ export function quarantineProblems(
 
 function bounded(lines: readonly string[], what: string): string[] {
   const more = lines.length - maxLines
-  return more > 0 ? [...lines.slice(0, maxLines), `${more} more ${what}: see starling peers`] : [...lines]
+  return more > 0 ? [...lines.slice(0, maxLines), `${more} more ${what}: see ${advice.command('peers')}`] : [...lines]
 }

@@ -28,7 +28,7 @@ export function answer(where, explained) {
   const sentence = `${verdict.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase())}.`
   return [
     h(`p.verdict.${level}`, {}, unbroken(sentence)),
-    explained?.fix === undefined ? null : h('p', {}, h('b', {}, 'Fix: '), unbroken(`${explained.fix}.`)),
+    explained?.fix === undefined ? null : h('p', {}, h('b', {}, 'Fix: '), unbroken(explained.fix)),
     where.digest === null ? null : h('p.digest', {}, where.digest),
     explained === null ? null : h('ol.steps', {}, explained.steps.map(step)),
     holders.length === 0

@@ -123,7 +123,7 @@ function row(image, domain) {
             ),
           ]
         : null,
-      needsFix(image) ? h('div.quiet.small', {}, `In use. Fix: ${withoutRegistry?.remedy}.`) : null,
+      needsFix(image) ? h('div.quiet.small', {}, `In use. Fix: ${withoutRegistry?.remedy}`) : null,
     ),
   )
 }

@@ -76,7 +76,7 @@ function showAttention({ status, cluster }) {
             nodes === undefined ? null : h('p.affected', {}, nodes),
             h('b', {}, what),
             rest,
-            code === undefined ? null : h('p.quiet', {}, h('code', {}, code), ` ${fix}.`),
+            code === undefined ? null : h('p.quiet', {}, h('code', {}, code), ` ${fix}`),
           ),
         ),
   )

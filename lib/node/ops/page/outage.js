@@ -25,7 +25,7 @@ export function outageCount(outage) {
         { 'data-key': reference },
         `${shortDigests(reference)} `,
         h('span.risk', {}, reason.replaceAll('-', ' ')),
-        h('span.quiet', {}, ` Fix: ${fix}.`),
+        h('span.quiet', {}, ` Fix: ${fix}`),
       ),
     )
   const more = notReady.length - rows.length

@@ -23,7 +23,7 @@ import { counted, percent, sizeText, someOf, withLocalTimes } from './words.js'
 
 const unknownReasons = {
   down: 'the node is down; check its machine and its Starling log',
-  'no-response': 'no response to the health query; run starling status there',
+  'no-response': 'no response to the health query; see that node’s status',
   unsupported: 'this version does not report its health; upgrade it',
 }
 
@@ -139,7 +139,7 @@ function findingsOfCode(reports) {
   })
   return [
     ...entries,
-    ...entryOf(others, 'the same problem with other details;', ' run starling status there'),
+    ...entryOf(others, 'the same problem with other details;', ' see the status of those nodes'),
   ]
 }
 

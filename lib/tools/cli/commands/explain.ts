@@ -1,3 +1,4 @@
+import { advice } from '../../../base/core/advice.ts'
 import { type Command, InvalidArgumentError } from 'commander'
 import type { ExplainView, TransferView } from '../../../base/core/activity-view.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
@@ -59,7 +60,7 @@ export function addExplainCommand(program: Command, context: CliContext): void {
     )
     .action(async (reference: string | undefined, { last, ...options }: Options) => {
       if ((reference === undefined) === (last === undefined)) {
-        const hint = 'for example starling explain docker.io/library/alpine:3.20, or starling explain --last'
+        const hint = `name an image, or run ${advice.command('explain --last')}`
         throw new StarlingError('USAGE', 'specify either an image or --last', { hint })
       }
       const node = await findNode(options)

@@ -1,3 +1,4 @@
+import { advice } from '../../../base/core/advice.ts'
 import { type Command, Option } from 'commander'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { canonicalRegistry } from '../../../base/core/reference.ts'
@@ -28,7 +29,7 @@ export function addOutageCommand(program: Command, context: CliContext): void {
     .addHelpText('after', examples(['starling outage registry.example.com --for 2h', 'Declare an outage']))
     .action(async (given: string | undefined, options: Options) => {
       if (given === undefined && (options.end || options.for !== undefined))
-        throw new StarlingError('USAGE', 'specify a registry', { hint: 'see starling outage --help' })
+        throw new StarlingError('USAGE', 'specify a registry', { hint: `see ${advice.command('outage --help')}` })
       const registry =
         given === undefined ? given : canonicalRegistry(given.toLowerCase().replace(/^https?:\/\/|\/$/g, ''))
       const node = await findNode(options)

@@ -1,3 +1,4 @@
+import { advice } from '../../../base/core/advice.ts'
 import type { Command } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
@@ -75,7 +76,7 @@ async function pull(text: string, options: Options, context: CliContext): Promis
   const report = await showWaiting('pulling', pulling)
   if (!report.asksMirror) {
     context.note(
-      `containerd does not use this mirror for ${reference.registry}: no matching hosts.toml in ${config.certsDir} lists it; run starling configure`,
+      `containerd does not use this mirror for ${reference.registry}: no matching hosts.toml in ${config.certsDir} lists it; ${advice.configure()}`,
     )
   }
   if (reference.digest === undefined && resolveTagsOf(config, reference.registry) === 'fresh') {

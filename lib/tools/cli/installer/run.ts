@@ -1,3 +1,4 @@
+import { adviseFor } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { parseDurationMs } from '../../../base/core/units.ts'
 import { connect } from '../../cluster-installer/connect.ts'
@@ -23,6 +24,7 @@ export async function runInstaller(
   options: InstallerOptions,
   work: (session: InstallerSession) => Promise<void>,
 ): Promise<void> {
+  adviseFor({ namespace: options.namespace })
   const timeoutMs = parseDurationMs(options.timeout)
   if (timeoutMs === undefined)
     throw new StarlingError('USAGE', `invalid --timeout ${options.timeout}`, {

@@ -1,5 +1,5 @@
+import { advice } from '../../../base/core/advice.ts'
 import { keyOf } from '../../../base/archive/import-entries.ts'
-import { repairAllCommand } from '../../../base/core/import-record.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import { withWriter } from '../../../images/copies/writer.ts'
 import { StepInput } from '../../../images/import/cluster/messages.ts'
@@ -46,7 +46,7 @@ export async function reportImport(call: StepCall): Promise<void> {
       const outlook =
         input.nodes('failed', 'record').length === 0
           ? 'it is applied there as soon as possible'
-          : `later, run: ${repairAllCommand}`
+          : `later, run: ${advice.plugin('import --repair')}`
       warnings.push(`the import of ${name} is incomplete on ${someOf(missed, 10)}; ${outlook}`)
     }
     return { name, digest, nodes }

@@ -1,5 +1,6 @@
 // The steps of `kubectl starling remove`, in the order in which the plugin runs them.
 
+import { advice } from '../../../base/core/advice.ts'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Entry, isBuild, mergeEntries } from '../../../base/archive/import-entries.ts'
 import { isDigest } from '../../../base/core/digest.ts'
@@ -80,14 +81,14 @@ async function prepare(call: StepCall): Promise<void> {
   )
   if (options.allTags && empty >= 0)
     throw new StarlingError('NOT_FOUND', `${args[empty]} has no imported tags`, {
-      hint: 'kubectl starling imports lists them',
+      hint: `list them with ${advice.plugin('imports')}`,
     })
   const unknown = images.findIndex(
     (image) => !current.some((build) => isSelected({ ...call, args: [image] }, build)),
   )
   if (options.keepImage && unknown >= 0)
     throw new StarlingError('NOT_FOUND', `${args[unknown]} is not an import`, {
-      hint: 'kubectl starling imports lists them',
+      hint: `list them with ${advice.plugin('imports')}`,
     })
   for (const name of names) context.write(formatMessage('selected', name))
 }
@@ -212,7 +213,7 @@ async function report(call: StepCall): Promise<void> {
     if (kept.length > 0) context.setExitCode(exitCodes.failed)
     else
       fail(
-        `${image} is not on ${options.node ?? 'any reachable node'}; kubectl starling images lists the holders`,
+        `${image} is not on ${options.node ?? 'any reachable node'}; list the holders with ${advice.plugin('images')}`,
       )
   }
   if (missed.length === 0) return

@@ -69,7 +69,7 @@ export function policyWarnings(inspections: Inspections, values: ChartValues): I
   }))
   const blocked = [...settings.blocked, ...nodes.flatMap(({ lost }) => lost)]
   return nodes.flatMap(({ node, lost, unshared }) =>
-    [unsharedProblem(unshared, plan.file, true), lostBlocksProblem(lost, blocked, true)].flatMap((detail) =>
+    [unsharedProblem(unshared), lostBlocksProblem(lost, blocked)].flatMap((detail) =>
       detail === undefined ? [] : ({ code: 'POLICY_DIFFERS', node, detail } as const),
     ),
   )
