@@ -76,13 +76,14 @@ export function createCpuWatch(options: CpuWatchOptions): CpuWatch {
 }
 
 function messageOf(cpus: number): string {
-  const setting =
-    advice.either({ pod: advice.key('resources.limits.cpu'), host: "the service's CPUQuota" })
+  const setting = advice.either({ pod: advice.key('resources.limits.cpu'), host: "the service's CPUQuota" })
   return `Starling is throttled at its CPU limit of ${Math.round(cpus * 1000)}m, which slows pulls through it: raise or remove ${setting}`
 }
 
 function contentionMessage(): string {
-  const setting =
-    advice.either({ pod: advice.key('resources.requests.cpu'), host: "the service's CPUWeight" })
+  const setting = advice.either({
+    pod: advice.key('resources.requests.cpu'),
+    host: "the service's CPUWeight",
+  })
   return `other processes left Starling so little CPU time that it slowed a recent pull: raise ${setting}`
 }

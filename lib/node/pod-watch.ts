@@ -1,10 +1,10 @@
 // Keeps a pod able to start again without a registry: its images stay on the node, and a missing program is reported.
 
-import { advice } from '../base/core/advice.ts'
 import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { PodName } from '../adapters/stores/containerd/pod-pins.ts'
+import { advice } from '../base/core/advice.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import type { StoreChange } from '../base/core/content-store.ts'
 import { isDigest } from '../base/core/digest.ts'

@@ -118,7 +118,7 @@ describe('status and check', { concurrency: 3 }, () => {
       const folder = join(node.dir, 'certs.d', 'registry.test')
       await mkdir(folder, { recursive: true })
       await writeFile(join(folder, 'hosts.toml'), 'ca = "/nowhere/ca.crt"\n[host]\n')
-      await problemsWith(node, /^HOSTS_BROKEN .*\/nowhere\/ca\.crt .*starling configure$/)
+      await problemsWith(node, /^HOSTS_BROKEN .*\/nowhere\/ca\.crt .*starling configure --config \S+$/)
       assert.match(await complaints(node), /^HOSTS_BROKEN .*\/nowhere\/ca\.crt/m)
     })
   })

@@ -85,10 +85,7 @@ it('starling configure --containerd, check and cleanup guide a first setup and r
 
   await writeFile(file, text.replace(/$/, '  registry.config_path = "/srv/certs.d"\n'))
   const elsewhere = await starling('configure', '--containerd')
-  assert.match(
-    elsewhere.stderr,
-    /config_path is \/srv\/certs\.d, .*; set certsDir in config\.yaml to \/srv\/certs\.d/,
-  )
+  assert.match(elsewhere.stderr, /config_path is \/srv\/certs\.d, .*; set certsDir to \/srv\/certs\.d in \//)
   assert.ok(!(await readdir(dir)).includes('certs.d'), 'something was written before')
   await writeFile(file, text)
 

@@ -1,6 +1,6 @@
-import { advice } from '../../base/core/advice.ts'
 import { link, lstat, mkdir, readFile, realpath, rename, rm, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { advice } from '../../base/core/advice.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import { replaceFile, syncFolder } from '../../base/system/replace-file.ts'

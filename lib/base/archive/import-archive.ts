@@ -1,8 +1,8 @@
 // Imports Docker and OCI image archives into a content store. An archive is untrusted input: it is decompressed and
 // hashed in one streaming pass, and its images are published only after all of them have been validated.
 
-import { advice } from '../core/advice.ts'
 import { Readable } from 'node:stream'
+import { advice } from '../core/advice.ts'
 import type { ImageTarget, ImportTransaction } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
 import { formatReference, parseReference } from '../core/reference.ts'

@@ -1,8 +1,8 @@
 // Parses and validates config.yaml. This directory also reads registries.yaml, watches both files, and generates
 // containerd's hosts.toml files (`hosts/`).
 
-import { advice } from '../core/advice.ts'
 import { posix } from 'node:path'
+import { advice } from '../core/advice.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
 import { type Endpoint, formatEndpoint, isLoopback } from '../core/peer.ts'

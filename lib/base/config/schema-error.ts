@@ -1,5 +1,5 @@
-import { advice } from '../core/advice.ts'
 import type { ErrorObject } from 'ajv'
+import { advice } from '../core/advice.ts'
 import { withoutPassword } from '../core/secret-text.ts'
 import { textFormats } from './formats.ts'
 import { shownHostKey } from './host-key.ts'
@@ -96,7 +96,10 @@ function describeType(error: ErrorObject, label: string, schema: Described, hint
   if (quoted && wanted.includes('string') && schema.format === undefined) {
     return [`${label} must be text, not ${shown}`, 'put it in quotes']
   }
-  return [`${label} must be ${noun}, not ${shown}`, isMapping ? `see ${advice.command('config schema')}` : hint]
+  return [
+    `${label} must be ${noun}, not ${shown}`,
+    isMapping ? `see ${advice.command('config schema')}` : hint,
+  ]
 }
 
 function describeFormat(
@@ -179,7 +182,10 @@ export function describeSchemaError(error: ErrorObject): SchemaProblem | undefin
         pointerTo(pointer, Math.max(Number(params.i), Number(params.j))),
       )
     default:
-      return at(`${label} cannot be used: ${error.message ?? error.keyword}`, `see ${advice.command('config schema')}`)
+      return at(
+        `${label} cannot be used: ${error.message ?? error.keyword}`,
+        `see ${advice.command('config schema')}`,
+      )
   }
 }
 

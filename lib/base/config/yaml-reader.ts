@@ -11,7 +11,7 @@ export interface ReaderOptions {
   /** The values in earlier documents of the same file. */
   readonly valuesRead: number
   /**
-   * Accepts what kubectl accepts: duplicate keys and anchors, unknown tags, and any character in a value. Manifests can be
+   * Accepts what kubectl accepts: duplicate anchors, unknown tags, and any character in a value. Manifests can be
    * large, so the reader also records no positions and stops at the first problem.
    */
   readonly isManifest: boolean
@@ -124,7 +124,8 @@ export class YamlReader {
       const next = this.read(empty || value === null ? null : value, child, depth + 1, keyAt)
       // K3s merges a repeated section, and uses the last of any other repeated key.
       const isJoined = depth === 0 && isObject(before) && isObject(next)
-      if (own.has(name)) {
+      // Many charts render a label twice with the same value, which loses nothing.
+      if (own.has(name) && !(this.#options.isManifest && before === next)) {
         // The key is not shown if it could be a misplaced password.
         const shown = pointer.startsWith('/configs') ? 'a key' : `the key ${JSON.stringify(name)}`
         const message = `${shown} appears twice`
@@ -133,12 +134,12 @@ export class YamlReader {
           at: keyAt,
           reason: 'duplicate',
           message,
-          hint: 'remove one of them',
+          hint: `remove one of them${this.#options.isManifest ? ', or separate the documents with ---' : ''}`,
           isLocal: true,
           instead,
         })
       }
-      if (!this.#options.isManifest) own.add(name)
+      own.add(name)
       result[name] = isJoined ? Object.assign(before, next) : next
     }
     return result

@@ -15,6 +15,11 @@ const tooLong: YamlProblem = {
   message: `a document has more than ${maxDocumentTokens} YAML tokens`,
   hint: 'split it into several documents, or use JSON',
 }
+const repeatedKey: YamlProblem = {
+  reason: 'duplicate',
+  message: 'this key appears twice',
+  hint: 'remove one of them',
+}
 const template: YamlProblem = {
   message: 'the file contains an unrendered template ({{ … }})',
   hint: 'render it first, for example with helm template',
@@ -139,19 +144,29 @@ function readJsonObjects(source: SourceText): StreamDocument[] | undefined {
   return documents
 }
 
+/** Also rejects a repeated key, of which `JSON.parse` would keep only the last value. */
 function endOfJsonObject(source: SourceText, start: number): number {
   const { text } = source
-  let depth = 0
+  const keysByDepth: Set<string>[] = []
+  let stringAt: number | undefined
   let isInString = false
   for (let at = start; at < text.length; at++) {
     const character = text[at]
     if (character === '\\') at += 1
-    else if (character === '"') isInString = !isInString
-    else if (isInString) continue
-    else if (character === '{' || character === '[') depth += 1
-    else if (character === '}' || character === ']') depth -= 1
-    if (depth === 0) return at + 1
-    if (depth > maxDepth) throw source.error(at, tooDeep)
+    else if (character === '"') {
+      isInString = !isInString
+      if (isInString) stringAt = at
+    } else if (isInString) continue
+    else if (character === '{' || character === '[') keysByDepth.push(new Set())
+    else if (character === '}' || character === ']') keysByDepth.pop()
+    else if (character === ':' && stringAt !== undefined) {
+      const key = text.slice(stringAt, at).trimEnd()
+      if (keysByDepth.at(-1)?.has(key)) throw source.error(stringAt, repeatedKey)
+      keysByDepth.at(-1)?.add(key)
+      stringAt = undefined
+    }
+    if (keysByDepth.length === 0) return at + 1
+    if (keysByDepth.length > maxDepth) throw source.error(at, tooDeep)
   }
   return text.length
 }

@@ -1,4 +1,3 @@
-import { advice } from '../core/advice.ts'
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import {
@@ -14,6 +13,7 @@ import {
   writeFile,
 } from 'node:fs/promises'
 import { join } from 'node:path'
+import { advice } from '../core/advice.ts'
 import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts'
 
 /** Identifies the process that holds the lock. A PID alone is insufficient, because PIDs are reused. */

@@ -1,6 +1,6 @@
-import { advice } from '../../base/core/advice.ts'
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { advice } from '../../base/core/advice.ts'
 import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { replaceFile, syncFolder } from '../../base/system/replace-file.ts'

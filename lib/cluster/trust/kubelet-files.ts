@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import { createPrivateKey } from 'node:crypto'
+import { advice } from '../../base/core/advice.ts'
 import type { KubeletFiles } from '../../base/core/config.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { formatAnchors } from './ca-bundle.ts'

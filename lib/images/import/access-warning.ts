@@ -12,6 +12,8 @@ export function importAccessWarning(names: readonly string[], settings: AccessSe
   })
   if (guarded.length === 0) return undefined
   const fix =
-    modeOf(settings) !== 'list' ? advice.set({ 'public.imports': true }) : `add the repository to ${advice.key('public.repositories')}`
+    modeOf(settings) !== 'list'
+      ? advice.set({ 'public.imports': true })
+      : `add the repository to ${advice.key('public.repositories')}`
   return `because of the private setting, pulls of ${someOf(guarded, 3)} may need the registry's authorization; to allow them for any pod, ${advice.either({ pod: '', host: 'on every node ' })}${fix}`
 }

@@ -1,4 +1,3 @@
-import { advice } from '../../base/core/advice.ts'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   type Build,
@@ -9,6 +8,7 @@ import {
   parseEntryList,
   sourceOf,
 } from '../../base/archive/import-entries.ts'
+import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'

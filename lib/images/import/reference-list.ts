@@ -2,10 +2,10 @@ import { constants } from 'node:fs'
 import { open, realpath } from 'node:fs/promises'
 import { dirname, sep } from 'node:path'
 import { fullName } from '../../base/archive/documents.ts'
+import { invalidEntry, parseImageList } from '../../base/config/image-list.ts'
 import type { ErrorReason } from '../../base/core/error-reason.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { decodeText, maxTextSizeBytes } from '../../base/system/decode-text.ts'
-import { oddCharacter } from '../../base/system/lookalikes.ts'
 
 const maxReferences = 10_000
 
@@ -13,36 +13,26 @@ export function isReferenceList(name: string): boolean {
   return /\.txt$/i.test(name)
 }
 
-/** Extracts a pasted reference, ignoring a list bullet, quotes, `docker://`, a trailing comma and a comment. */
-const referenceLine = /^(?:[-*]\s+)?(["'`]?)(?:docker:\/\/)?([^\s"'`,]+)\1,?(?:\s+#.*)?$/
-
 /**
  * Returns the list's unique, fully qualified references in order. Skips blank lines and comments.
  * @throws StarlingError REFERENCE_INVALID with the line number
  */
 export function parseReferenceList(content: string | Uint8Array, file: string): string[] {
   const names = new Set<string>()
-  const lines = decodeText(content, file, 'REFERENCE_INVALID').split('\n')
-  for (const [index, line] of lines.entries()) {
-    const written = line.trim()
-    if (written === '' || written.startsWith('#')) continue
-    const fail = (reason: ErrorReason, why: string, hint: string): never => {
-      throw new StarlingError('REFERENCE_INVALID', why, { reason, hint, position: { file, line: index + 1 } })
-    }
-    const name = fullName(referenceLine.exec(written)?.[2] ?? '')
-    if (name === undefined) {
-      // Never quote the line: the file might not be a list and could contain a secret.
-      const odd = oddCharacter(written)
-      if (odd !== undefined) fail(odd.reason, odd.message, odd.hint)
-      return fail(
-        'syntax',
-        'this line is not an image reference',
-        'write one registry/repository:tag per line',
-      )
-    }
-    names.add(name)
-    if (names.size > maxReferences)
-      fail('too-many', `the list has more than ${maxReferences} references`, 'split it into several files')
+  const code = 'REFERENCE_INVALID'
+  const entries = parseImageList(decodeText(content, file, code), file, code)
+  for (const [index, { image, line }] of entries.entries()) {
+    const position = { file, line }
+    // The images directory may contain notes, and nearly every word is a valid name on Docker Hub.
+    const isProse = !/[:/]/.test(image) && [entries[index - 1]?.line, entries[index + 1]?.line].includes(line)
+    const name = fullName(image)
+    if (name === undefined || isProse) throw invalidEntry(image, position, code)
+    if (names.add(name).size > maxReferences)
+      throw new StarlingError(code, `the list has more than ${maxReferences} references`, {
+        reason: 'too-many',
+        hint: 'split it into several files',
+        position,
+      })
   }
   return [...names]
 }

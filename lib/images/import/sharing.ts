@@ -1,7 +1,7 @@
 // Explains why other nodes could not pull an imported image.
 
-import { advice } from '../../base/core/advice.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { advice } from '../../base/core/advice.ts'
 import { isMirrored, isShareable, type MirrorSet } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
@@ -41,7 +41,7 @@ export function pullWarnings(names: readonly string[], config: NodeConfig): stri
     const resolve = resolveTagsOf(config, registry)
     if (resolve === 'current') return undefined
     if (!filter.offers(registry, repository, tag))
-      return `peers do not resolve ${name}, so pods would pull it from ${registry}; use another tag, or ${advice.set({ 'resolveTags': 'current' })}`
+      return `peers do not resolve ${name}, so pods would pull it from ${registry}; use another tag, or ${advice.set({ resolveTags: 'current' })}`
     if (resolve === true) return undefined
     return `${registry} resolves ${name}, because resolveTags is ${resolve}; pull by digest, or set it to current for that registry`
   })

@@ -247,6 +247,7 @@ export class KeepReconciler {
       ...this.#wanted
         .values()
         .filter(({ digest }) => this.#running?.has(digest))
+        .flatMap((image) => (image.path.length === 0 ? [image] : [image, { ...image, path: [] }]))
         .map(runningMark),
       ...(this.#running ? cluster.registries().map(reportingMark) : []),
     ])

@@ -1,6 +1,7 @@
 import { createReadStream, existsSync } from 'node:fs'
 import { glob, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isImageList, parseImageList } from '../../base/config/image-list.ts'
 import { readYamlStream } from '../../base/config/yaml-stream.ts'
 import { readAtMost } from '../../base/core/bounded.ts'
 import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -10,13 +11,27 @@ import { decodeText } from '../../base/system/decode-text.ts'
 const maxSizeBytes = 32 * 2 ** 20
 const manifestName = /\.(?:json|ya?ml)$/i
 
-/** One Kubernetes object. Nothing about its fields has been validated. */
+/** One Kubernetes object, or one entry of a list of images. Nothing about its fields has been validated. */
 export interface ManifestDocument {
   /** The path, or `standard input`. */
   readonly file: string
   /** The line on which the object, or the list that contains it, starts. */
   readonly line: number
   readonly value: Readonly<Record<string, unknown>>
+  /** The entry of a list. `value` then has it as a container. */
+  readonly image?: string
+}
+
+/** One of several files that the plugin has concatenated on standard input. */
+export interface AttachedFile {
+  readonly file: string
+  readonly sizeBytes: number
+}
+
+interface ReadOptions {
+  readonly recursive?: boolean | undefined
+  readonly stdin?: AsyncIterable<Uint8Array> | undefined
+  readonly attached?: readonly AttachedFile[] | undefined
 }
 
 /**
@@ -26,7 +41,7 @@ export interface ManifestDocument {
  */
 export async function readManifests(
   inputs: readonly string[],
-  { recursive = false }: { readonly recursive?: boolean | undefined } = {},
+  { recursive = false, stdin, attached }: ReadOptions = {},
 ): Promise<ManifestDocument[]> {
   const paths = new Set<string>()
   for (const input of inputs.flatMap((text) => (existsSync(text) ? text : text.split(',')))) {
@@ -36,20 +51,36 @@ export async function readManifests(
   let remainingBytes = maxSizeBytes
   for (const path of paths) {
     const file = path === '-' ? 'standard input' : path
-    const stream = path === '-' ? process.stdin : createReadStream(path)
+    const stream = path === '-' ? (stdin ?? process.stdin) : createReadStream(path)
     const content = await readInput(stream, remainingBytes, file).catch(rethrowFor(file))
     remainingBytes -= content.length
-    documents.push(parseManifests(content, file))
+    documents.push(attached ? parseAttached(content, attached) : parseManifests(content, file))
   }
   return documents.flat()
 }
 
+function parseAttached(content: Buffer, files: readonly AttachedFile[]): ManifestDocument[] {
+  let end = 0
+  return files.flatMap(({ file, sizeBytes }) => {
+    end += sizeBytes
+    if (end <= content.length) return parseManifests(content.subarray(end - sizeBytes, end), file)
+    throw new StarlingError('USAGE', 'the file arrived incomplete', { hint: 'try again', position: { file } })
+  })
+}
+
 /**
- * Parses the YAML or JSON of one file. Lists, such as the output of `kubectl get`, are replaced by their items.
+ * Parses a list of images, YAML or JSON. Lists of objects, such as the output of `kubectl get`, are replaced by their items.
  * @throws StarlingError USAGE with the position of the problem
  */
 export function parseManifests(content: string | Uint8Array, file: string): ManifestDocument[] {
   const text = decodeText(content, file, 'USAGE', maxSizeBytes)
+  if (isImageList(text))
+    return parseImageList(text, file, 'USAGE').map(({ image, line }) => ({
+      file,
+      line,
+      image,
+      value: { containers: [{ image }] },
+    }))
   return readYamlStream(text, file).flatMap(({ line, value }) =>
     listItems(value).map((item) => ({ file, line, value: item })),
   )
@@ -66,7 +97,7 @@ async function expandInput(input: string, recursive: boolean): Promise<string[]>
   if (input === '-') return [input]
   if (/^https?:\/\//i.test(input)) {
     throw new StarlingError('USAGE', '--filename does not download URLs', {
-      hint: 'use curl -fsSL URL | starling spread -f -',
+      hint: 'pipe the output of curl -fsSL URL into --filename -',
     })
   }
   const matches = existsSync(input) ? [] : await Array.fromAsync(glob(input))
@@ -88,7 +119,11 @@ async function manifestsIn(directory: string, recursive: boolean): Promise<strin
     .toSorted()
 }
 
-async function readInput(stream: AsyncIterable<Buffer>, limitBytes: number, file: string): Promise<Buffer> {
+async function readInput(
+  stream: AsyncIterable<Uint8Array>,
+  limitBytes: number,
+  file: string,
+): Promise<Buffer> {
   const content = await readAtMost(stream, limitBytes)
   if (content !== undefined) return content
   throw new StarlingError('USAGE', `the manifests exceed the limit of ${maxSizeBytes / 2 ** 20} MiB`, {

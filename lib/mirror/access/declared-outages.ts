@@ -1,7 +1,7 @@
 // An operator's statement that a registry is down. It travels as a mark, which every node repeats and saves, so that it outlasts any of them.
 
-import { advice } from '../../base/core/advice.ts'
 import { join } from 'node:path'
+import { advice } from '../../base/core/advice.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import type { Clock, Logger, Service } from '../../base/core/ports.ts'

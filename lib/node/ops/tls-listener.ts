@@ -1,7 +1,7 @@
-import { advice } from '../../base/core/advice.ts'
 import { constants } from 'node:crypto'
 import type { Server as HttpServer, RequestListener } from 'node:http'
 import { createServer, type Server, type ServerOptions } from 'node:https'
+import { advice } from '../../base/core/advice.ts'
 import { unauthenticatedLimits } from '../../base/core/connection-limits.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -82,7 +82,10 @@ export async function listenOnTcp(server: HttpServer, endpoint: Endpoint, key = 
         cause: error,
       })
     }
-    const hint = code === 'EACCES' ? 'ports below 1024 need root' : `set ${advice.key(key)} to an address of this machine`
+    const hint =
+      code === 'EACCES'
+        ? 'ports below 1024 need root'
+        : `set ${advice.key(key)} to an address of this machine`
     throw new StarlingError('OPS_SOCKET_FAILED', `${key} ${where} cannot be opened (${code ?? error})`, {
       hint,
       cause: error,

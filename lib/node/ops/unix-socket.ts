@@ -1,6 +1,7 @@
 import { chmod, lstat, mkdir, unlink } from 'node:fs/promises'
 import { connect, type Server } from 'node:net'
 import { dirname } from 'node:path'
+import { advice } from '../../base/core/advice.ts'
 import { ignoreMissing, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 
 const probeTimeoutMs = 1000
@@ -44,7 +45,11 @@ export async function listenOnUnixSocket(server: Server, path: string): Promise<
     await mkdir(dirname(path), { recursive: true, mode: 0o700 })
     const occupant = await occupantOf(path)
     if (occupant === 'alive') {
-      throw socketFailed(path, 'is used by another process', 'stop the other node or set ops.socket')
+      throw socketFailed(
+        path,
+        'is used by another process',
+        `stop the other node or set ${advice.key('ops.socket')}`,
+      )
     }
     if (occupant === 'stale') await unlink(path)
     await new Promise<void>((resolve, reject) => {
@@ -65,16 +70,16 @@ export async function listenOnUnixSocket(server: Server, path: string): Promise<
     if (error instanceof StarlingError) throw error
     const code = systemErrorCode(error) ?? String(error)
     const hints: Readonly<Record<string, string>> = {
-      EACCES: 'run as root or set ops.socket to a path that this user can write to',
-      EROFS: 'set ops.socket to a path on a writable file system',
+      EACCES: `run as root or set ${advice.key('ops.socket')} to a path that this user can write to`,
+      EROFS: `set ${advice.key('ops.socket')} to a path on a writable file system`,
       ENOSPC: 'free some disk space',
-      EADDRINUSE: 'stop the other node or set ops.socket',
+      EADDRINUSE: `stop the other node or set ${advice.key('ops.socket')}`,
       ENOTDIR: 'a path component is not a directory; change ops.socket',
     }
     throw socketFailed(
       path,
       `cannot be opened (${code})`,
-      hints[code] ?? 'set ops.socket to another path',
+      hints[code] ?? `set ${advice.key('ops.socket')} to another path`,
       error,
     )
   }

@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import { resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
 
@@ -10,14 +10,14 @@ export function defaultProblems(config: NodeConfig): Problem[] {
     problems.push(
       problem(
         'PRIVATE_NOT_SET',
-        `any pod can pull a node's private images without a pull secret; to accept that, ${advice.set({ 'private': [] })}`,
+        `any pod can pull a node's private images without a pull secret; to accept that, ${advice.set({ private: [] })}`,
       ),
     )
   if (config.unchosen?.includes('resolveTags') && resolveTagsOf(config, '*') === true)
     problems.push(
       problem(
         'TAGS_UNCHECKED',
-        `a tag that is pushed again keeps its old build; to accept that, ${advice.set({ 'resolveTags': true })}`,
+        `a tag that is pushed again keeps its old build; to accept that, ${advice.set({ resolveTags: true })}`,
       ),
     )
   return problems

@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import type { ExplainView } from '../../base/core/activity-view.ts'
+import { advice } from '../../base/core/advice.ts'
 import { isShareable } from '../../base/core/cluster.ts'
 import type { ExplainOutcome, StepCode } from '../../base/core/explain-codes.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'

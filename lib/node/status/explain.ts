@@ -1,6 +1,6 @@
-import { advice } from '../../base/core/advice.ts'
 import { imageParts } from '../../base/archive/image-parts.ts'
 import type { ExplainView } from '../../base/core/activity-view.ts'
+import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
@@ -261,7 +261,9 @@ function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step
   const [first, ...others] = network.order(usable)
   if (first === undefined) {
     const why =
-      holders.length === 0 ? 'no other live node has it' : `its holders are unavailable; see ${advice.command('status')}`
+      holders.length === 0
+        ? 'no other live node has it'
+        : `its holders are unavailable; see ${advice.command('status')}`
     const code = holders.length === 0 ? 'no-holder' : 'holders-unusable'
     return { step: 'order', state: 'warning', code, text: `no peer can serve it: ${why}` }
   }

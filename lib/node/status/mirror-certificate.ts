@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import { mirrorUrl } from '../../base/config/hosts/hosts-toml.ts'
+import { advice } from '../../base/core/advice.ts'
 import { mirrorBypassed, type Verdict, wrong } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'

@@ -1,6 +1,5 @@
 // Collects the problems of a running node. Each is derived from current state, so it disappears with its cause.
 
-import { advice } from '../../base/core/advice.ts'
 import { pinProblem } from '../../adapters/stores/containerd/pins.ts'
 import {
   embeddedMirrorProblem,
@@ -9,6 +8,7 @@ import {
 } from '../../base/config/hosts/embedded-mirror.ts'
 import { ownBlocksProblem } from '../../base/config/hosts/registry-blocks.ts'
 import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
+import { advice } from '../../base/core/advice.ts'
 import type { CheckLine } from '../../base/core/check-line.ts'
 import type { ImportView } from '../../base/core/ops-view.ts'
 import { formatEndpoint, type Member } from '../../base/core/peer.ts'
@@ -131,8 +131,7 @@ function networkProblems(
   }
   problems.push(...contacts)
   for (const [name, count] of countNames(members)) {
-    if (count > 1)
-      add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}`)
+    if (count > 1) add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}`)
   }
   if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
   add('PEER_PORT_BLOCKED', silenceLine(silenceOf(sources), network.membership))
@@ -140,10 +139,7 @@ function networkProblems(
   problems.push(...network.tags.problems())
   const leftOut = network.catalog.leftOut()
   if (leftOut.length > 0) {
-    add(
-      'REGISTRY_LIMIT_REACHED',
-      `"*" has reached its limit of registries and skips ${someOf(leftOut, 3)}`,
-    )
+    add('REGISTRY_LIMIT_REACHED', `"*" has reached its limit of registries and skips ${someOf(leftOut, 3)}`)
   }
   return problems
 }

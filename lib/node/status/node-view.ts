@@ -18,7 +18,7 @@ import {
   tryParseReference,
 } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
-import { buildMark, unkeptMark } from '../../images/keep/plan/cluster.ts'
+import { buildMark, runningMark, unkeptMark } from '../../images/keep/plan/cluster.ts'
 import type { FlightsService } from '../../mirror/flights/service.ts'
 import { flightsByNode } from '../../mirror/flights/views.ts'
 import type { QuarantineService } from '../../mirror/routing/quarantine/service.ts'
@@ -120,6 +120,7 @@ export function imageView(
     whole: whole === undefined ? null : namesOf(whole.slice(0, maxNames), membership),
     wholeCount: whole?.length ?? null,
     ...((lastUsedMs > 0 || marked(unkeptMark(entry).text).length > 0) && { inUse: true }),
+    ...(marked(runningMark({ ...entry, path: [] }).text).length > 0 && { running: true }),
     ...(keepers.length > 0 && {
       kept: {
         by: namesOf([...new Set(keepers.map(({ peerId }) => peerId))], membership),

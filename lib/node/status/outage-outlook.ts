@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
@@ -36,10 +36,18 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   namespaces: 'it is private, and available to the namespaces that have run it',
   'air-gapped': 'its registry counts as air-gapped',
   private: 'it is private, or deleted from the registry; see public.repositories and public.duringOutage',
-  get 'import-not-shared'() { return `it was imported; to let any pod pull it, ${advice.set({ 'public.imports': true })}` },
-  get unverified() { return `Starling has no response from the registry about it; see ${advice.command('status')}` },
-  get 'hosts-unknown'() { return `Starling cannot read containerd's hosts for the registry; ${advice.configure()}` },
-  get 'tag-not-shared'() { return `only the registry resolves this tag; pull by digest, or ${advice.set({ resolveTags: 'current' })}` },
+  get 'import-not-shared'() {
+    return `it was imported; to let any pod pull it, ${advice.set({ 'public.imports': true })}`
+  },
+  get unverified() {
+    return `Starling has no response from the registry about it; see ${advice.command('status')}`
+  },
+  get 'hosts-unknown'() {
+    return `Starling cannot read containerd's hosts for the registry; ${advice.configure()}`
+  },
+  get 'tag-not-shared'() {
+    return `only the registry resolves this tag; pull by digest, or ${advice.set({ resolveTags: 'current' })}`
+  },
   'tag-disputed': 'nodes hold different images under this tag; pull by digest, or see disputedTags',
   incomplete: "no node serves all of its layers for this node's platform",
 }

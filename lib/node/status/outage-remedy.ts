@@ -17,7 +17,7 @@ export function remedyOf(
     case 'hosts-unknown':
       return advice.configure()
     case 'tag-not-shared':
-      return advice.set({ 'resolveTags': 'current' })
+      return advice.set({ resolveTags: 'current' })
     case 'tag-disputed':
       return 'name the image by its digest'
     case 'incomplete':

@@ -4,8 +4,8 @@ import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
 
 function startupAdvice() {
-const remedy = `preload the archive of ${advice.plugin('export --output starling.tar')}`
-return { remedy, detail: `a new node needs it before Starling runs there; ${remedy}` }
+  const remedy = `preload the archive of ${advice.plugin('export --output starling.tar')}`
+  return { remedy, detail: `a new node needs it before Starling runs there; ${remedy}` }
 }
 
 /** Withdraws the promise of an outage outlook for the images that a node needs to start Starling. */

@@ -1,7 +1,6 @@
 // Implements `starling check`. The `*-facts` modules probe the machine and its peers, and `verdicts.ts` turns the
 // results into advice.
 
-import { advice } from '../../base/core/advice.ts'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   containerdCheck,
@@ -17,6 +16,7 @@ import { readHosts } from '../../base/config/hosts/hosts-folder.ts'
 import { mirrorUrl, ownerOf } from '../../base/config/hosts/hosts-toml.ts'
 import { rancherFiles, rancherLines } from '../../base/config/rancher-registries.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { advice } from '../../base/core/advice.ts'
 import { type CheckLine, finding, ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'

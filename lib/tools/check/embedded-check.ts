@@ -1,4 +1,3 @@
-import { advice } from '../../base/core/advice.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import {
   embeddedMirrorProblem,
@@ -14,6 +13,7 @@ import {
 } from '../../base/config/hosts/registry-blocks.ts'
 import { blockSettingsOf } from '../../base/config/hosts/registry-hosts.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { advice } from '../../base/core/advice.ts'
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'

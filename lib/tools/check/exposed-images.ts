@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { type Verdict, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'

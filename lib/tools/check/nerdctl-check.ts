@@ -1,7 +1,7 @@
-import { advice } from '../../base/core/advice.ts'
 import { readFile } from 'node:fs/promises'
 import { parse } from 'smol-toml'
 import type { ContainerdVersion } from '../../adapters/containerd-config/cri-settings.ts'
+import { advice } from '../../base/core/advice.ts'
 import { type CheckLine, warning } from '../../base/core/check-line.ts'
 
 /**

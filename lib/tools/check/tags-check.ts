@@ -1,7 +1,7 @@
-import { advice } from '../../base/core/advice.ts'
 import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { prefersRegistry, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
 import { isMirrored } from '../../base/core/cluster.ts'

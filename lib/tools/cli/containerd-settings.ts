@@ -1,6 +1,6 @@
-import { advice } from '../../base/core/advice.ts'
 import { Option } from 'commander'
 import type { ConfigChange } from '../../adapters/containerd-config/containerd-plan.ts'
+import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CliContext } from './context.ts'
 import { diffLines } from './line-diff.ts'

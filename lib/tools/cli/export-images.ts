@@ -16,13 +16,14 @@ import { possiblyPrivate } from '../../images/export/private-images.ts'
 import { saveArchive } from '../../images/export/save-archive.ts'
 import type { CliContext } from './context.ts'
 import { imagesInUse, listedImages } from './export-selection.ts'
-import { formatTable, printable, shortDigest } from './output.ts'
+import { formatTable, shortDigest, warnOnce } from './output.ts'
 import { showWaiting } from './progress.ts'
 
 export interface ExportOptions {
   readonly output: string
-  readonly filename?: string
+  readonly filename?: readonly string[]
   readonly inUse?: true
+  readonly running?: true
   readonly startup?: true
   readonly skipMissing?: true
   readonly withoutIndex?: true
@@ -38,7 +39,7 @@ export async function exportImages(
   options: ExportOptions,
   context: CliContext,
 ): Promise<void> {
-  const { output, filename, inUse, platform = hostPlatform() } = options
+  const { output, filename, running, inUse = running, platform = hostPlatform() } = options
   if (output === '-' && process.stdout.isTTY)
     throw new StarlingError('USAGE', 'standard output is a terminal', { hint: 'use --output FILE.tar' })
   using attached = options.attached === undefined ? undefined : attachedInput(process.stdin, options.attached)
@@ -50,18 +51,18 @@ export async function exportImages(
   const pod = isStartup ? ownPod() : undefined
   const config = await readConfig(options.config)
   const node = createOpsClient(config.ops.socket)
-  const references = [...given, ...(inUse ? await imagesInUse(node, context) : [])]
+  const references = [
+    ...given,
+    ...(inUse ? await imagesInUse(node, context, running ? 'running' : 'inUse') : []),
+  ]
   const request = { references, pod, platform, skipsMissing: options.skipMissing }
   await using found = await showWaiting('locating', openExport(config, request))
   const images = options.withoutIndex ? found.images.map(withoutIndex) : found.images
 
   context.note(imagesText(images, platform).trimEnd())
-  for (const message of found.missing) context.note(`warning: ${printable(message)}`)
-  for (const name of await possiblyPrivate(found.images, node))
-    context.note(`warning: ${name} may be private`)
-  context.note(
-    'Loading a private image from an archive makes it public: pods can then use it without credentials.',
-  )
+  warnOnce(context, 'skipped as missing', found.missing)
+  const exposure = 'possibly private, but any pod can use an image from an archive without credentials'
+  warnOnce(context, exposure, await possiblyPrivate(found.images, node))
 
   const archive = Readable.from(writeArchive(images), { objectMode: false })
   if (output === '-') {

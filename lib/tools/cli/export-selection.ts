@@ -1,53 +1,80 @@
 import type { OpsClient } from '../../adapters/ops-client/client.ts'
+import { advice } from '../../base/core/advice.ts'
 import { StarlingError } from '../../base/core/errors.ts'
+import type { ImageView } from '../../base/core/ops-view.ts'
 import { unlistedReasons } from '../../base/core/outage-readiness.ts'
 import { parseReference, type Reference, tryParseReference } from '../../base/core/reference.ts'
-import { parseImageList, readListFile, referencesInUse } from '../../images/export/image-list.ts'
-import { parseManifests } from '../../images/spread/manifest-files.ts'
+import { version } from '../../base/system/version.ts'
+import { readManifests } from '../../images/spread/manifest-files.ts'
 import { manifestImages } from '../../images/spread/manifest-images.ts'
 import type { CliContext } from './context.ts'
-import { fetchImagePages, fetchOutageReadiness } from './lists.ts'
-import { printable } from './output.ts'
+import { fetchImagePages, fetchOutageReadiness, fetchPeerOverview } from './lists.ts'
+import { warnOnce } from './output.ts'
+import { warnOfSkipped } from './spread-images.ts'
 
-/** Reads a list of images, or finds them in Kubernetes manifests. @throws StarlingError USAGE */
+/** The field of `ImageView` that selects an image. */
+type Use = 'inUse' | 'running'
+
+/** Reads lists of images, or finds them in Kubernetes manifests. @throws StarlingError USAGE */
 export async function listedImages(
-  path: string,
+  paths: readonly string[],
   context: CliContext,
-  input?: AsyncIterable<Uint8Array>,
+  stdin?: AsyncIterable<Uint8Array>,
 ): Promise<Reference[]> {
-  const { file, text } = await readListFile(path, input)
-  const references = parseImageList(text, file) ?? imagesOfManifests(text, file, context)
-  if (references.length > 0) return references
-  throw new StarlingError('USAGE', 'the file names no image', {
+  const found = manifestImages(await readManifests(paths, { stdin, recursive: true }))
+  warnOfSkipped(found, context)
+  if (found.images.length > 0) return found.images.map(({ image }) => parseReference(image))
+  throw new StarlingError('USAGE', '--filename names no image', {
     hint: 'pass one image per line, or Kubernetes manifests',
-    position: { file },
   })
-}
-
-function imagesOfManifests(text: string, file: string, context: CliContext): Reference[] {
-  const { images, skipped } = manifestImages(parseManifests(text, file))
-  for (const { image, source, reason } of skipped)
-    context.note(printable(`warning: ${source}: skipped ${JSON.stringify(image)}: ${reason}`))
-  return images.map(({ image }) => parseReference(image))
 }
 
 /**
- * Includes the images without a holder, so that the export reports them as missing. Warns about those that are not shared.
+ * Warns about the images that are not shared. `inUse` includes those without a holder, so that the export reports them as missing.
+ * Whether they still run is unknown.
  * @throws StarlingError NOT_FOUND, OPS_UNAVAILABLE
  */
-export async function imagesInUse(node: OpsClient, context: Pick<CliContext, 'note'>): Promise<Reference[]> {
-  const references = referencesInUse((await fetchImagePages(node)).items)
+export async function imagesInUse(
+  node: OpsClient,
+  context: Pick<CliContext, 'note'>,
+  use: Use = 'inUse',
+): Promise<Reference[]> {
+  const references = referencesInUse((await fetchImagePages(node)).items, use)
   const outage = await fetchOutageReadiness(node)
+  const omitted: string[] = []
   for (const { reference, reason, fix } of outage?.notReady ?? []) {
-    const lost = reason === 'no-holder' ? tryParseReference(reference) : undefined
+    const lost = reason === 'no-holder' && use === 'inUse' ? tryParseReference(reference) : undefined
     if (lost !== undefined) references.push(lost)
-    else if (unlistedReasons.some((unlisted) => unlisted === reason))
-      context.note(printable(`warning: --in-use omits ${reference}, which is not shared; ${fix}`))
+    else if (unlistedReasons.some((unlisted) => unlisted === reason)) omitted.push(`${reference}; ${fix}`)
   }
-  if (outage === undefined || outage.unreportedNodes)
-    context.note('warning: --in-use may omit the images of older or unresponsive nodes')
+  warnOnce(context, 'omitted, because no node shares them', omitted)
+  // Version 0.10.0 does not announce that a multi-platform build is running.
+  const peers = use === 'running' ? (await fetchPeerOverview(node)).items : []
+  const isMixed = peers.some((peer) => peer.state !== 'left' && peer.version !== version)
+  if (outage === undefined || outage.unreportedNodes || isMixed)
+    context.note('warning: the export may omit the images of older or unresponsive nodes')
   if (references.length > 0) return references
   throw new StarlingError('NOT_FOUND', 'no image is known to be in use', {
-    hint: 'enable keepUsed, or pass a list or manifests with --filename',
+    hint: `pass a list or manifests with --filename, or ${advice.set({ 'keepUsed.enabled': true })}`,
   })
+}
+
+/**
+ * Names each build in use by its tag and its digest, because a pod may use either. The first build of a tag is the one that a pull
+ * would get without the registry, or else the one that was used last.
+ */
+export function referencesInUse(images: readonly ImageView[], use: Use = 'inUse'): Reference[] {
+  const isOutdated = ({ withoutRegistry }: ImageView) => Number(withoutRegistry?.reason === 'tag-disputed')
+  const lastUse = ({ kept }: ImageView) => kept?.lastUsedAt ?? ''
+  return images
+    .filter((image) => image[use])
+    .sort(
+      (a, b) =>
+        a.reference.localeCompare(b.reference) ||
+        isOutdated(a) - isOutdated(b) ||
+        lastUse(b).localeCompare(lastUse(a)),
+    )
+    .map(({ registry, repository, tag, digest }) =>
+      parseReference(`${registry}/${repository}${tag && `:${tag}`}@${digest}`),
+    )
 }

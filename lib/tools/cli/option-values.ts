@@ -7,3 +7,6 @@ export function parseDuration(text: string): number {
   if (ms !== undefined) return ms
   throw new InvalidArgumentError('expected a duration such as 30m or 2h')
 }
+
+/** Collects the values of a repeatable option. */
+export const append = (value: string, before: readonly string[] = []): readonly string[] => [...before, value]

@@ -12,7 +12,8 @@ export function outageLines(outage: OutageReadiness | undefined): string[] {
     unknown > 0 && `${unknown} not examined yet`,
     unreportedNodes > 0 &&
       `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,
-    neededAtStartup > 0 && `a new node also needs the archive of ${advice.plugin('export --output starling.tar')}`,
+    neededAtStartup > 0 &&
+      `a new node also needs the archive of ${advice.plugin('export --output starling.tar')}`,
   ].filter((line) => line !== false)
 }
 

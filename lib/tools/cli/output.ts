@@ -98,3 +98,9 @@ export function listSome(names: readonly string[], total = names.length): string
   const more = total - Math.min(names.length, maxListed)
   return `${names.slice(0, maxListed).join(',')}${more > 0 ? ` and ${more} more` : ''}`
 }
+
+/** Prints one warning for all of its cases, if there are any. Several cases get a line each. */
+export function warnOnce(context: Pick<CliContext, 'note'>, text: string, cases: readonly string[]): void {
+  const separator = cases.length > 1 ? '\n  ' : ' '
+  if (cases.length > 0) context.note([`warning: ${text}:`, ...cases].map(printable).join(separator))
+}

@@ -4,9 +4,7 @@ import type { ManifestDocument } from '../../images/spread/manifest-files.ts'
 import { type ManifestImages, manifestImages } from '../../images/spread/manifest-images.ts'
 import { maxItems } from '../../images/spread/order.ts'
 import type { CliContext } from './context.ts'
-import { formatTable, printable } from './output.ts'
-
-const maxWarnings = 20
+import { formatTable, warnOnce } from './output.ts'
 
 /**
  * Combines the images on the command line with those in the manifests.
@@ -35,12 +33,8 @@ export function selectImages(
 }
 
 export function warnOfSkipped({ skipped }: Pick<ManifestImages, 'skipped'>, context: CliContext): void {
-  for (const { image, source, reason } of skipped.slice(0, maxWarnings)) {
-    context.note(printable(`warning: ${source}: skipped ${JSON.stringify(image)}: ${reason}`))
-  }
-  if (skipped.length > maxWarnings) {
-    context.note(`warning: skipped ${skipped.length - maxWarnings} more values; --dry-run lists them all`)
-  }
+  const cases = skipped.map(({ image, source, reason }) => `${JSON.stringify(image)} in ${source}: ${reason}`)
+  warnOnce(context, 'skipped', cases)
 }
 
 export function dryRunText({ images, skipped }: ManifestImages): string {

@@ -34,11 +34,12 @@ export function printPrePullPods(
   }
   parseReference(helperImage)
   const { images, skipped } = selectImages(references, documents)
-  const workloads = [
-    ...documents.flatMap(({ value }) => findWorkloads(value)),
-    ...[...new Set(references)].map(workloadFor),
-  ]
   const wanted = new Set(images.map(({ image }) => image))
+  const listed = new Set([...references, ...documents.flatMap(({ image }) => image ?? [])])
+  const workloads = [
+    ...documents.flatMap(({ value, image }) => (image === undefined ? findWorkloads(value) : [])),
+    ...[...listed].filter((image) => wanted.has(image)).map(workloadFor),
+  ]
   const plan = planPrePull(workloads, wanted, { helperImage, copies, zones: zone, nodes: node })
   const unplaced = images
     .filter(({ image }) => !plan.images.has(image))

@@ -1,5 +1,5 @@
-import { advice } from '../../base/core/advice.ts'
 import type { ClusterHealthView } from '../../base/core/activity-view.ts'
+import { advice } from '../../base/core/advice.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { ProblemCode } from '../../base/core/problems.ts'
 import type { InstallFinding } from './plan/facts.ts'

@@ -115,7 +115,7 @@ describe('spread --as-pods', () => {
     ])
     assert.deepEqual([names.length, pod.containers.length], [1, 1])
     assert.deepEqual(
-      warnings.map((line) => /skipped "(.*)"/.exec(line)?.[1]),
+      Array.from(warnings.join().matchAll(/"(.*?)"/g), ([, name]) => name),
       ['local:1', 'iis:1', 'prometheus:3', 'auto'],
     )
   })

@@ -6,9 +6,8 @@ import type { OpsClient } from '../../../lib/adapters/ops-client/client.ts'
 import type { ImageView } from '../../../lib/base/core/ops-view.ts'
 import { formatReference, parseReference } from '../../../lib/base/core/reference.ts'
 import { archiveNames } from '../../../lib/images/export/archive-names.ts'
-import { referencesInUse } from '../../../lib/images/export/image-list.ts'
 import type { CliContext } from '../../../lib/tools/cli/context.ts'
-import { imagesInUse, listedImages } from '../../../lib/tools/cli/export-selection.ts'
+import { imagesInUse, listedImages, referencesInUse } from '../../../lib/tools/cli/export-selection.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const [a, b, c] = ['a', 'b', 'c'].map((letter) => `sha256:${letter.repeat(64)}`)
@@ -16,7 +15,7 @@ const [a, b, c] = ['a', 'b', 'c'].map((letter) => `sha256:${letter.repeat(64)}`)
 async function read(content: string | Buffer): Promise<string[]> {
   await using dir = await tempFolder('list')
   await writeFile(join(dir.path, 'list'), content)
-  return (await listedImages(join(dir.path, 'list'), {} as CliContext)).map(formatReference)
+  return (await listedImages([join(dir.path, 'list')], {} as CliContext)).map(formatReference)
 }
 
 it('reads a list as people save it, and manifests', async () => {
@@ -24,6 +23,7 @@ it('reads a list as people save it, and manifests', async () => {
   const pod = { kind: 'Pod', spec: { containers: images.map((image) => ({ image })) } }
   for (const content of [
     images.join(' '),
+    images.map((image) => `    image: ${image}\n`).join(''),
     `\uFEFF# images: two\r\n${images[0]}  # first\r\n\r\n\t${images[1]}`,
     Buffer.from(`\uFEFF${images.join('\r\n')}`, 'utf16le'),
     JSON.stringify({ kind: 'List', items: [pod] }, null, 2),
@@ -104,4 +104,23 @@ it('requests an image in use that has no holder, and names each one that is not 
     notReady.filter(({ reference }) => notes.join().includes(reference)),
     notReady.slice(2),
   )
+  assert.equal(notes.length, 1)
+})
+
+it('selects only the running builds, and warns about a lost image and an older node', async () => {
+  const build = { reference: 'r.test/x:1', registry: 'r.test', repository: 'x', tag: '1', inUse: true }
+  const node = {
+    listImages: async () => ({
+      total: 2,
+      items: [
+        { ...build, digest: a },
+        { ...build, digest: b, running: true },
+      ],
+    }),
+    listPeers: async () => ({ total: 1, items: [{ state: 'alive', version: '0.9.0' }] }),
+    outage: async () => ({ notReady: [{ reference: 'r.test/lost:1', reason: 'no-holder' }] }),
+  } as unknown as OpsClient
+  const notes: string[] = []
+  const references = await imagesInUse(node, { note: (line) => notes.push(line) }, 'running')
+  assert.deepEqual([references.map(formatReference), notes.length], [[`r.test/x:1@${b}`], 2])
 })

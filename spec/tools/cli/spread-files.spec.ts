@@ -3,6 +3,8 @@ import { mkdir, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { readManifests } from '../../../lib/images/spread/manifest-files.ts'
+import { fakeKubectl } from '../../support/fake-kubectl.ts'
+import { projectDir } from '../../support/project.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { runCliWith } from './run-cli.ts'
 
@@ -60,4 +62,26 @@ test('spread -f names the file that is too large, or has too many images or none
     assert.match(stderr, message)
     assert.equal(code, 2)
   }
+})
+
+test('the plugin passes lists and manifests to spread unchanged, with their names', async () => {
+  await using directory = await tempFolder()
+  const { path } = directory
+  const { plugin, setPods } = await fakeKubectl(
+    path,
+    `case $* in *--help*) echo --attached ;; *) ${process.execPath} ${projectDir}/bin/starling.ts "$@" ;; esac`,
+  )
+  await setPods(['a'])
+  await mkdir(join(path, 'my apps/sub'), { recursive: true })
+  await writeFile(join(path, 'list'), '\ufeff  image: a:1\r\n  image: b:1', 'utf16le')
+  await writeFile(join(path, 'my apps/c.json'), pod('c:1'))
+  await writeFile(join(path, 'my apps/sub/d.yaml'), 'name: d\nimage: d:1\nimage: e:1')
+  const args = ['spread', '-f', `${path}/li*`, '-f', `${path}/my apps`, '--dry-run', '-o', 'json']
+  assert.partialDeepStrictEqual(JSON.parse((await plugin(...args)).stdout).images, [
+    { image: 'a:1' },
+    { image: 'b:1', source: `${path}/list:2` },
+    { image: 'c:1' },
+  ])
+  const { code, stderr } = await plugin(...args, '-R')
+  assert.deepEqual([code, stderr.includes('d.yaml:3:')], [2, true])
 })

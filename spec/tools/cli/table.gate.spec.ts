@@ -63,6 +63,8 @@ describe('a table', () => {
       detail,
     )
     assert.deepEqual(wrapWords('a word-that-is-longer b', 6), ['a', 'word-that-is-longer', 'b'])
+    const command = "kubectl starling install --set 'a={b,c}' -n d;"
+    assert.deepEqual(wrapWords(`run ${command} then wait`, 6), ['run', command, 'then', 'wait'])
   })
 
   it('moves a text column below its row on a narrow terminal', () => {

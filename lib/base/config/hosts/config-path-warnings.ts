@@ -1,5 +1,5 @@
-import { advice } from '../../core/advice.ts'
 import { join } from 'node:path'
+import { advice } from '../../core/advice.ts'
 import { someOf } from '../../core/some-of.ts'
 import { readHosts } from './hosts-folder.ts'
 import { effectiveHosts, type FoundFolder, foldersOf, hostOfFolder } from './hosts-lookup.ts'
@@ -19,7 +19,7 @@ export async function lostHostsWarnings(folders: readonly string[], certsDir: st
       if (typeof state.hosts === 'object') {
         const subject = hosts.length === 0 ? 'its settings' : 'its hosts'
         lines.push(
-          `containerd no longer reads ${place} or ${subject}: move it to ${certsDir}, or ${advice.set({ 'certsDir': dir })}`,
+          `containerd no longer reads ${place} or ${subject}: move it to ${certsDir}, or ${advice.set({ certsDir: dir })}`,
         )
       } else if (ca !== undefined) {
         const settings = `configs: {"${host}": {tls: {ca_file: ${join(place, ca)}}}}`

@@ -1,5 +1,5 @@
-import { advice } from '../../core/advice.ts'
 import { join } from 'node:path'
+import { advice } from '../../core/advice.ts'
 import { mirrorBypassed, type Verdict, warning, wrong } from '../../core/check-line.ts'
 import { isMirrored, isShareable } from '../../core/cluster.ts'
 import type { NodeConfig } from '../../core/config.ts'

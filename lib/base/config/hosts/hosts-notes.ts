@@ -1,5 +1,5 @@
-import { advice } from '../../core/advice.ts'
 import { join, resolve } from 'node:path'
+import { advice } from '../../core/advice.ts'
 import type { CheckLine } from '../../core/check-line.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { StarlingError } from '../../core/errors.ts'

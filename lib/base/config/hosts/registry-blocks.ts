@@ -94,10 +94,7 @@ export function blocksLostWithEmbeddedMirror(
  * Describes the blocks that depend on the embedded mirror, with the command that keeps them.
  * @param blocked the complete new value of `blockedRegistries`
  */
-export function lostBlocksProblem(
-  lost: readonly string[],
-  blocked: readonly string[],
-): string | undefined {
+export function lostBlocksProblem(lost: readonly string[], blocked: readonly string[]): string | undefined {
   if (lost.length === 0) return undefined
   const fix = advice.set({ blockedRegistries: [...new Set(blocked)].sort() })
   return `turning off the embedded mirror would unblock the default endpoint of ${namesText(lost)}; to keep the block, first ${fix}`

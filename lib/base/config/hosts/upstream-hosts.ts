@@ -1,7 +1,7 @@
-import { advice } from '../../core/advice.ts'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { parse } from 'smol-toml'
+import { advice } from '../../core/advice.ts'
 import { isMirrored } from '../../core/cluster.ts'
 import type { NodeConfig } from '../../core/config.ts'
 import { isObject } from '../../core/is-object.ts'

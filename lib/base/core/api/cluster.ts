@@ -71,6 +71,8 @@ export const image = object(
     kept: optional(object({ by: list(text), lastUsedAt: nullable(time) })),
     /** A container has used the build within `keepUsed.period`. Absent without `keepUsed`. */
     inUse: optional(flag),
+    /** A live node has a container of the build now. Absent without `keepUsed`, and up to 0.10.0. */
+    running: optional(flag),
     /** Whether a node could pull the image while its registry is down. Absent up to 0.4.0. */
     withoutRegistry: optional(
       object({

@@ -1,5 +1,5 @@
-import { advice } from '../../../base/core/advice.ts'
 import { defaultCopies, type Entry, isBuild } from '../../../base/archive/import-entries.ts'
+import { advice } from '../../../base/core/advice.ts'
 import { repairCommand } from '../../../base/core/import-record.ts'
 import { type Problem, problem } from '../../../base/core/problems.ts'
 import { someOf } from '../../../base/core/some-of.ts'

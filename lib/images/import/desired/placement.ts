@@ -1,6 +1,5 @@
 // Turns staged builds into entries, and chooses the nodes that take the first copies.
 
-import { advice } from '../../../base/core/advice.ts'
 import { hash } from 'node:crypto'
 import {
   type Build,
@@ -14,6 +13,7 @@ import {
   overlaps,
   parseEntry,
 } from '../../../base/archive/import-entries.ts'
+import { advice } from '../../../base/core/advice.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { type DiskLimits, type DiskUsage, diskLimits } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'

@@ -45,8 +45,8 @@ export const userMark = (build: BlobName, id = '*') => mark(build, `user ${id}`)
 /** A container has used the build, but no node keeps it. */
 export const unkeptMark = (build: BlobName): CatalogMark => ({ value: 1, ...mark(build, 'used') })
 
-/** A container of the build is running. */
-export const runningMark = (image: KeptImage): CatalogMark => ({
+/** A container of the build is running. An empty path stands for any platform. */
+export const runningMark = (image: BlobName & Pick<KeptImage, 'path'>): CatalogMark => ({
   value: 1,
   ...mark(image, `runs ${manifestOf(image)}`),
 })

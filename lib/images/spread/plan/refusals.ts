@@ -21,5 +21,7 @@ export function checkDiskSpace(
 /** @throws Error if the node would move the tag back to an imported build */
 export function checkImport(name: string, digest: Digest, imported: Digest | undefined): void {
   if (imported === undefined || imported === digest) return
-  throw new Error(`an import points this tag to ${imported}; to end it, run ${advice.plugin(`remove ${name}`)}`)
+  throw new Error(
+    `an import points this tag to ${imported}; to end it, run ${advice.plugin(`remove ${name}`)}`,
+  )
 }

@@ -53,5 +53,7 @@ export function quarantineProblems(
 
 function bounded(lines: readonly string[], what: string): string[] {
   const more = lines.length - maxLines
-  return more > 0 ? [...lines.slice(0, maxLines), `${more} more ${what}: see ${advice.command('peers')}`] : [...lines]
+  return more > 0
+    ? [...lines.slice(0, maxLines), `${more} more ${what}: see ${advice.command('peers')}`]
+    : [...lines]
 }

@@ -1,6 +1,6 @@
-import { advice } from '../../../base/core/advice.ts'
 import { type Command, InvalidArgumentError } from 'commander'
 import type { ExplainView, TransferView } from '../../../base/core/activity-view.ts'
+import { advice } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { type CliContext, examples } from '../context.ts'
@@ -60,7 +60,7 @@ export function addExplainCommand(program: Command, context: CliContext): void {
     )
     .action(async (reference: string | undefined, { last, ...options }: Options) => {
       if ((reference === undefined) === (last === undefined)) {
-        const hint = `name an image, or run ${advice.command('explain --last')}`
+        const hint = `for example ${advice.command('explain docker.io/library/alpine:3.20')}, or ${advice.command('explain --last')}`
         throw new StarlingError('USAGE', 'specify either an image or --last', { hint })
       }
       const node = await findNode(options)

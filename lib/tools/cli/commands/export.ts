@@ -1,7 +1,8 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type Platform, parsePlatform } from '../../../base/core/platform.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
 import type { ExportOptions } from '../export-images.ts'
+import { append } from '../option-values.ts'
 
 /** `starling export` */
 export function addExportCommand(program: Command, context: CliContext): void {
@@ -12,8 +13,18 @@ export function addExportCommand(program: Command, context: CliContext): void {
     )
     .argument('[image...]', 'reference with a tag or digest')
     .requiredOption('-o, --output <file>', '.tar file to write, or - for standard output', parseOutput)
-    .option('-f, --filename <file>', 'list of images, or Kubernetes manifests; - for standard input')
-    .option('--in-use', 'export every image in use, and in a pod those of --startup; needs keepUsed')
+    .option(
+      '-f, --filename <file>',
+      'list of images, or Kubernetes manifests; - for standard input (repeatable)',
+      append,
+    )
+    .option(
+      '--in-use',
+      'export every image that has run recently, and in a pod those of --startup; needs keepUsed',
+    )
+    .addOption(
+      new Option('--running', 'like --in-use, but only the images of current containers').conflicts('inUse'),
+    )
     .option('--startup', "also export the images that Starling's pod needs")
     .option('--skip-missing', 'omit the images that no node can serve, instead of failing')
     .option('--without-index', 'omit multi-platform indexes, as kind needs; this changes the digests')

@@ -1,5 +1,5 @@
-import { advice } from '../../../base/core/advice.ts'
 import { type Command, Option } from 'commander'
+import { advice } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { canonicalRegistry } from '../../../base/core/reference.ts'
 import type { DeclaredOutage } from '../../../mirror/access/declared-outages.ts'
@@ -29,7 +29,9 @@ export function addOutageCommand(program: Command, context: CliContext): void {
     .addHelpText('after', examples(['starling outage registry.example.com --for 2h', 'Declare an outage']))
     .action(async (given: string | undefined, options: Options) => {
       if (given === undefined && (options.end || options.for !== undefined))
-        throw new StarlingError('USAGE', 'specify a registry', { hint: `see ${advice.command('outage --help')}` })
+        throw new StarlingError('USAGE', 'specify a registry', {
+          hint: `see ${advice.command('outage --help')}`,
+        })
       const registry =
         given === undefined ? given : canonicalRegistry(given.toLowerCase().replace(/^https?:\/\/|\/$/g, ''))
       const node = await findNode(options)

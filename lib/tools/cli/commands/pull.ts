@@ -1,6 +1,6 @@
-import { advice } from '../../../base/core/advice.ts'
 import type { Command } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
+import { advice } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { formatReference, parseReference } from '../../../base/core/reference.ts'
 import { formatSize } from '../../../base/core/units.ts'

@@ -1,5 +1,5 @@
-import { advice } from '../../../base/core/advice.ts'
 import type { Command } from 'commander'
+import { advice } from '../../../base/core/advice.ts'
 import { type CliContext, defaultConfigFile, examples, exitCodes } from '../context.ts'
 import { formatTable, type OutputFormat, outputOption, print, printable } from '../output.ts'
 
@@ -52,7 +52,9 @@ async function removeImages(given: readonly string[], options: Options, context:
     if (isPinned) context.note(`warning: ${image} stays, because another tool has pinned it`)
     if (names.length > 0) continue
     if (!isPinned)
-      context.note(`starling: this node does not hold ${image}; list the holders with ${advice.command('images')}`)
+      context.note(
+        `starling: this node does not hold ${image}; list the holders with ${advice.command('images')}`,
+      )
     context.setExitCode(exitCodes.failed)
   }
   const rows = results.flatMap(({ names }) => names.map((name) => [name]))

@@ -4,9 +4,10 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { OpsClient } from '../../../adapters/ops-client/client.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { maxPinMs, type SpreadRequest, type SpreadView } from '../../../base/core/spread.ts'
+import type { AttachedFile } from '../../../images/spread/manifest-files.ts'
 import { type CliContext, examples, exitCodes } from '../context.ts'
 import { addNodeOptions, findSocket, type NodeOptions } from '../find-node.ts'
-import { parseDuration } from '../option-values.ts'
+import { append, parseDuration } from '../option-values.ts'
 import { type OutputFormat, outputOption, print } from '../output.ts'
 import { createSpreadProgress, spreadText } from '../spread-text.ts'
 
@@ -16,6 +17,7 @@ export const spreadAnswerMs = 30_000
 
 interface Options extends NodeOptions {
   readonly filename?: readonly string[]
+  readonly attached?: readonly AttachedFile[]
   readonly recursive?: boolean
   readonly dryRun?: boolean
   readonly asPods?: boolean
@@ -47,10 +49,11 @@ export function addSpreadCommand(program: Command, context: CliContext): void {
     .argument('[reference...]', 'images, as registry/repository:tag or registry/repository@sha256:…')
     .option(
       '-f, --filename <file>',
-      'Kubernetes manifest file or directory, or - for standard input (repeatable)',
+      'list of images, manifest file or directory, or - for standard input (repeatable)',
       append,
     )
     .option('-R, --recursive', 'also read the subdirectories of --filename')
+    .option('--attached <bytes:file>', 'set by kubectl starling: a part of standard input', appendAttached)
     .option('--dry-run', 'list the images found and skipped, without contacting a node')
     .addOption(
       new Option('--as-pods', 'print Kubernetes manifests that make kubelets pull the images').conflicts([
@@ -103,6 +106,10 @@ Ctrl-C cancels the pulls on all nodes. Run the command again to resume them.
 The exit code is 1 if a reachable node could not pull an image.`,
     )
     .action((references: string[], options: Options) => spread(references, options, context))
+}
+
+function appendAttached(text: string, earlier: readonly AttachedFile[] = []): AttachedFile[] {
+  return [...earlier, { sizeBytes: Number.parseInt(text, 10), file: text.slice(text.indexOf(':') + 1) }]
 }
 
 async function spread(references: readonly string[], options: Options, context: CliContext): Promise<void> {
@@ -174,8 +181,6 @@ export async function runOrder(
     process.off('SIGINT', onSignal).off('SIGTERM', onSignal)
   }
 }
-
-const append = (value: string, before: readonly string[] = []): readonly string[] => [...before, value]
 
 export function number(text: string): number {
   const value = Number(text)

@@ -17,13 +17,17 @@ interface Options extends InstallerOptions {
   readonly dryRun?: 'server' | 'client'
 }
 
-/** Runs a command line that starts with `installer`. See `runProgram`. */
-export function main(argv: readonly string[], context: CliContext): Promise<void> {
+export function createInstaller(context: CliContext): Command {
   const program = emptyProgram(context, 'kubectl starling')
   addInstall(program, context)
   addUninstall(program, context)
   addPodSteps(program, context)
-  return runProgram(program, argv.slice(1), context)
+  return program
+}
+
+/** Runs a command line that starts with `installer`. See `runProgram`. */
+export function main(argv: readonly string[], context: CliContext): Promise<void> {
+  return runProgram(createInstaller(context), argv.slice(1), context)
 }
 
 /** The plugin passes kubectl's options as arguments, after `--`. */

@@ -1,5 +1,5 @@
-import { advice } from '../../../base/core/advice.ts'
 import { keyOf } from '../../../base/archive/import-entries.ts'
+import { advice } from '../../../base/core/advice.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import { withWriter } from '../../../images/copies/writer.ts'
 import { StepInput } from '../../../images/import/cluster/messages.ts'

@@ -1,8 +1,8 @@
 // The steps of `kubectl starling remove`, in the order in which the plugin runs them.
 
-import { advice } from '../../../base/core/advice.ts'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Entry, isBuild, mergeEntries } from '../../../base/archive/import-entries.ts'
+import { advice } from '../../../base/core/advice.ts'
 import { isDigest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { isInRepository, parseReference } from '../../../base/core/reference.ts'

@@ -24,7 +24,7 @@ it('warns about configuration lost by changing config_path, with a fix', async (
   const lines = await lostHostsWarnings([old, certsDir], certsDir)
   assert.deepEqual(lines.toSorted(), [
     `containerd no longer reads ${old}/a.test: add this to registries.yaml: configs: {"a.test": {tls: {ca_file: ${old}/a.test/ca.crt}}}`,
-    `containerd no longer reads ${old}/b.test_5000_ or its hosts: move it to ${certsDir}, or set certsDir to ${old}`,
+    `containerd no longer reads ${old}/b.test_5000_ or its hosts: move it to ${certsDir}, or set certsDir to ${old} in /etc/starling/config.yaml`,
   ])
 })
 
