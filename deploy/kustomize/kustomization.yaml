@@ -1,6 +1,7 @@
 # The Helm chart, rendered with its default values. Create the namespace and the keys first:
 #   kubectl create namespace starling
-#   kubectl label namespace starling pod-security.kubernetes.io/enforce=privileged
+#   kubectl label namespace starling pod-security.kubernetes.io/enforce=privileged \
+#     pod-security.kubernetes.io/warn=privileged pod-security.kubernetes.io/audit=privileged
 #   starling trust secret | kubectl apply -n starling -f -
 # After changing a key that is read only at startup, such as log, restart the pods:
 #   kubectl rollout restart -n starling daemonset/starling

@@ -235,19 +235,27 @@ spec:
             - {name: p2p-udp, containerPort: 5001, protocol: UDP}
             - {name: registry, containerPort: 5002}
             - {name: health, containerPort: 5003}
-          startupProbe:
-            httpGet: {path: /healthz, port: health}
-            periodSeconds: 2
-            failureThreshold: 60
-          readinessProbe:
-            httpGet: {path: /readyz, port: health}
-            periodSeconds: 10
-            timeoutSeconds: 5
           livenessProbe:
-            httpGet: {path: /healthz, port: health}
-            periodSeconds: 10
-            timeoutSeconds: 5
             failureThreshold: 6
+            httpGet:
+              path: /healthz
+              port: health
+            periodSeconds: 10
+            timeoutSeconds: 10
+          readinessProbe:
+            failureThreshold: 3
+            httpGet:
+              path: /readyz
+              port: health
+            periodSeconds: 10
+            timeoutSeconds: 10
+          startupProbe:
+            failureThreshold: 600
+            httpGet:
+              path: /healthz?started
+              port: health
+            periodSeconds: 2
+            timeoutSeconds: 10
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}

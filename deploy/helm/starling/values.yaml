@@ -119,6 +119,10 @@ skippedNodes: []
 # rollingUpdate.maxUnavailable defaults to 2, or to 10% if Helm finds more than 20 nodes. Dead nodes count towards it.
 updateStrategy: {type: RollingUpdate}
 terminationGracePeriodSeconds: 30
+# The timing of the probes. The startup probe passes when the start is complete, and allows it 20 minutes.
+startupProbe: {periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 600}
+readinessProbe: {periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 3}
+livenessProbe: {periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
 # On a node whose pods use all CPUs, the CPU request determines how quickly Starling responds to containerd.
 # Reported memory use includes the page cache of served layers, which the kernel reclaims at the limit.
 resources:

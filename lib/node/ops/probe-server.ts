@@ -41,12 +41,15 @@ export function createProbeServer({ view, listen, metrics, log }: ProbeServerOpt
   }).watch(server)
 
   async function answer({ method, url = '' }: IncomingMessage, response: ServerResponse): Promise<void> {
-    const path = url.split('?', 1)[0]
+    const [path, query] = url.split('?', 2)
     const send = (status: number, body: string, type = 'application/json') => {
       response.writeHead(status, { 'content-type': type, 'content-length': Buffer.byteLength(body) })
       response.end(method === 'HEAD' ? undefined : body)
     }
     if (method !== 'GET' && method !== 'HEAD') return send(405, '{"error":"only GET and HEAD are allowed"}')
+    // Unlike readiness, a finished start does not depend on containerd or the settings, which a restart would not repair.
+    if (path === '/healthz' && query === 'started' && view.ready().starting)
+      return send(503, '{"starting":true}')
     if (path === '/healthz') return send(200, '{"healthy":true}')
     if (path === '/readyz') {
       const ready = view.ready()

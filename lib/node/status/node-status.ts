@@ -105,17 +105,20 @@ function quarantineOf({ quarantine }: PeerNetwork): NonNullable<StatusView['quar
 
 export function readyView(sources: StatusSources): ReadyView {
   const network = sources.mirror.network()
-  if (network === undefined) {
-    const reason = sources.copies.problem() ?? sources.mirror.problem()?.message
-    return { ready: reason === undefined, reasons: reason === undefined ? [] : [reason] }
+  const store = network?.store.status()
+  const isListing = store?.state === 'connected' && !network?.hasInventory()
+  let reason: string | undefined
+  if (store === undefined) reason = sources.copies.problem() ?? sources.mirror.problem()?.message
+  else if (store.state !== 'connected') reason = `the store is not connected: ${store.problem ?? store.state}`
+  else if (isListing) reason = 'the store is still being listed'
+  if (sources.isStarting()) reason ??= 'the node is still starting'
+  const passedBy = network && bypassReason(containerdView(sources))
+  return {
+    ready: reason === undefined,
+    reasons: reason === undefined ? [] : [reason],
+    ...(passedBy !== undefined && { passedBy }),
+    ...((isListing || sources.isStarting()) && { starting: true }),
   }
-  const reasons: string[] = []
-  const bypass = bypassReason(containerdView(sources))
-  const store = network.store.status()
-  if (store.state !== 'connected') reasons.push(`the store is not connected: ${store.problem ?? store.state}`)
-  else if (!network.hasInventory()) reasons.push('the store is still being listed')
-  else if (sources.isStarting()) reasons.push('the node is still starting')
-  return { ready: reasons.length === 0, reasons, ...(bypass === undefined ? {} : { passedBy: bypass }) }
 }
 
 function sharingReason(sources: StatusSources): string {

@@ -3,10 +3,11 @@ import { createNamespace, hasNamespace } from './namespace.ts'
 import type { HelmRelease, InstallFacts, InstallFinding, InstallPlan } from './plan/facts.ts'
 import { manualChanges } from './plan/manual-changes.ts'
 import { shareAllOption } from './plan/mirror-values.ts'
-import type { PodObject } from './plan/objects.ts'
+import type { KubeEvent, PodObject } from './plan/objects.ts'
 import { chartPermissions, installerPermissions } from './plan/permissions.ts'
 import { inspectionRequest, planInstall } from './plan/plan.ts'
 import { sharedRegistries } from './plan/registry-policy.ts'
+import { restartFindings } from './plan/restarts.ts'
 import { hasNeverStarted, isPodReady, nodeOf, podProblem } from './plan/rollout.ts'
 import { cleanupName } from './plan/task-pods.ts'
 import { peerPortsText } from './plan/values.ts'
@@ -164,11 +165,8 @@ async function undoPreparation(
   )
 }
 
-async function rollOut(
-  session: InstallerSession,
-  { release, nodes }: InstallFacts,
-  plan: InstallPlan,
-): Promise<void> {
+async function rollOut(session: InstallerSession, facts: InstallFacts, plan: InstallPlan): Promise<void> {
+  const { release } = facts
   const { tools } = session
   // After an interrupted uninstallation, it would remove the new agents' files.
   await tools.delete('daemonset', [cleanupName])
@@ -183,7 +181,31 @@ async function rollOut(
     '--wait=false',
   )
   session.report('Applied the Helm release.')
-  const result = await waitForPods(session, 'starling', 'Nodes ready', plan.excusedNodes)
+  const onStall = () => reportRestarts(session, pods)
+  await verifyRollout(session, facts, plan, onStall).finally(onStall)
+}
+
+/** A restart explains a slow rollout or a failed verification. Never throws, because that would hide the failure itself. */
+async function reportRestarts(
+  { tools, warn }: InstallerSession,
+  earlier: readonly PodObject[],
+): Promise<void> {
+  const [pods, kills] = await Promise.all([
+    tools.listNamed<PodObject>('pods', 'starling').catch(() => []),
+    tools.list<KubeEvent>('events', '--field-selector=reason=Killing').catch(() => []),
+  ])
+  const findings = restartFindings(earlier, pods, kills)
+  if (findings.length > 0) warn(findings)
+}
+
+async function verifyRollout(
+  session: InstallerSession,
+  { release, nodes }: InstallFacts,
+  plan: InstallPlan,
+  onStall: () => Promise<void>,
+): Promise<void> {
+  const { tools } = session
+  const result = await waitForPods(session, 'starling', 'Nodes ready', plan.excusedNodes, onStall)
   const { ready, skipped } = result
   const others = [...skipped, ...result.failed].map(({ node }) => node)
   const total = ready.length + new Set([...others, ...(plan.values.skippedNodes ?? [])]).size

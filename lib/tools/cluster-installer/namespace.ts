@@ -1,5 +1,7 @@
+import { describeError } from '../../base/core/errors.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { KubeObject, PodObject } from './plan/objects.ts'
+import { podSecurityLabels } from './plan/objects.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import type { ClusterTools } from './tools.ts'
 import { listNodes } from './wait-for-pods.ts'
@@ -47,23 +49,26 @@ function reportedCause({ status }: NamespaceObject): string {
   return `Kubernetes has not removed its content (${messages.join('; ') || 'no reason is reported'}); resolve that, or pass another --namespace`
 }
 
-const podSecurityLabel = 'pod-security.kubernetes.io/enforce'
+function namespaceObject(name: string, existing?: KubeObject): KubeObject {
+  const labels = podSecurityLabels.map((label) => [label, existing?.metadata.labels?.[label] ?? 'privileged'])
+  return { apiVersion: 'v1', kind: 'Namespace', metadata: { name, labels: Object.fromEntries(labels) } }
+}
 
-export function namespaceObject(name: string): KubeObject {
-  return {
-    apiVersion: 'v1',
-    kind: 'Namespace',
-    metadata: { name, labels: { [podSecurityLabel]: 'privileged' } },
+/** An existing namespace keeps its Pod Security levels, because other workloads may rely on them. */
+export async function createNamespace(tools: ClusterTools): Promise<void> {
+  try {
+    await tools.uninterruptible().create([namespaceObject(tools.namespace)])
+  } catch (error) {
+    if (!/rancher\.cattle\.io\.namespaces.*denied/s.test(describeError(error))) throw error
+    const detail = `cannot create the namespace (${describeError(error)}); for its Pod Security labels, Rancher requires the verb updatepsa on projects.management.cattle.io`
+    throw new InstallProblems([{ code: 'PERMISSION_MISSING', detail }])
   }
 }
 
-/** An existing namespace keeps its Pod Security level, because other workloads may rely on it. */
-export async function createNamespace(tools: ClusterTools): Promise<void> {
-  await tools.uninterruptible().create([namespaceObject(tools.namespace)])
-}
-
-/** Whether applying `namespaceObject` would change the Pod Security level of an existing namespace. */
-export async function hasOwnPodSecurity(tools: ClusterTools): Promise<boolean> {
-  const namespace = await tools.find('namespace', tools.namespace)
-  return namespace !== undefined && namespace.metadata.labels?.[podSecurityLabel] !== 'privileged'
+/** The Namespace for a directory of manifests, unless it would change the level that an existing one enforces. */
+export async function namespaceManifests(tools: ClusterTools): Promise<KubeObject[]> {
+  const existing = await tools.find('namespace', tools.namespace)
+  const hasOwnLevel =
+    existing !== undefined && existing.metadata.labels?.[podSecurityLabels[0]] !== 'privileged'
+  return hasOwnLevel ? [] : [namespaceObject(tools.namespace, existing)]
 }

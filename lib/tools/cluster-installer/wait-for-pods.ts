@@ -1,21 +1,14 @@
 import { StarlingError } from '../../base/core/errors.ts'
 import { type NodeObject, readNode } from './plan/distribution.ts'
 import type { InstallFinding, KubeNode } from './plan/facts.ts'
-import type { DaemonSetObject, KubeObject, PodObject } from './plan/objects.ts'
+import type { DaemonSetObject, KubeEvent, KubeObject, PodObject } from './plan/objects.ts'
+import { podSecurityLabels } from './plan/objects.ts'
 import { type PendingPod, type RolloutState, rolloutState } from './plan/rollout.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import type { ClusterTools } from './tools.ts'
 
 /** The kubelet first retries a pull or a container after 10 s, so a problem that lasts this long has occurred twice. */
 const retryMs = 20_000
-
-interface WarningEvent {
-  readonly involvedObject: { readonly name: string; readonly uid: string }
-  readonly reason: string
-  readonly message: string
-  readonly count?: number
-  readonly lastTimestamp: string | null
-}
 
 export async function listNodes(tools: ClusterTools): Promise<KubeNode[]> {
   return (await tools.list<NodeObject>('nodes')).map(readNode)
@@ -31,6 +24,7 @@ export interface RolloutResult extends Pick<RolloutState, 'ready' | 'skipped'> {
  * @param name the value of its `nameLabel`
  * @param step the text of the progress lines
  * @param excused see `rolloutState`
+ * @param onStall called regularly while the rollout makes no progress
  * @throws InstallProblems if Kubernetes does not create the pods
  */
 export async function waitForPods(
@@ -38,11 +32,12 @@ export async function waitForPods(
   name: string,
   step: string,
   excused: readonly string[] = [],
+  onStall?: () => Promise<unknown>,
 ): Promise<RolloutResult> {
   const { tools } = session
   let nodes = await listNodes(tools)
   let failingSinceMs = new Map<string, number>()
-  let events: readonly WarningEvent[] = []
+  let events: readonly KubeEvent[] = []
   let sandboxErrors = new Map<string, string>()
   let best = { count: 0, atMs: performance.now() }
   for (let reviewedMs = best.atMs; ; await tools.pause()) {
@@ -65,9 +60,10 @@ export async function waitForPods(
     const isLate = nowMs - best.atMs > session.timeoutMs
     if (!isLate && nowMs - Math.max(best.atMs, reviewedMs) < retryMs) continue
     reviewedMs = nowMs
+    await onStall?.()
     nodes = await listNodes(tools)
     const earlier = events
-    events = await tools.list<WarningEvent>('events', '--field-selector=type=Warning')
+    events = await tools.list<KubeEvent>('events', '--field-selector=type=Warning')
     sandboxErrors = recurringSandboxErrors(earlier, events)
     const stalled = stalledPods(tools.namespace, events, daemonSet, state)
     if (isLate && !lacksPods) return { ready, skipped, failed: stalled }
@@ -100,15 +96,15 @@ async function readRollout(
 
 /** The message for each pod whose sandbox has failed again since the `earlier` events. A pod's status does not report that. */
 export function recurringSandboxErrors(
-  earlier: readonly WarningEvent[],
-  events: readonly WarningEvent[],
+  earlier: readonly KubeEvent[],
+  events: readonly KubeEvent[],
 ): Map<string, string> {
-  const byPod = (list: readonly WarningEvent[]) =>
+  const byPod = (list: readonly KubeEvent[]) =>
     Map.groupBy(
       list.filter(({ reason }) => reason === 'FailedCreatePodSandBox'),
       ({ involvedObject }) => involvedObject.name,
     )
-  const total = (list: readonly WarningEvent[]) => list.reduce((sum, { count = 1 }) => sum + count, 0)
+  const total = (list: readonly KubeEvent[]) => list.reduce((sum, { count = 1 }) => sum + count, 0)
   const before = byPod(earlier)
   const recurring = [...byPod(events)].filter(
     ([pod, list]) => total(list) > Math.max(1, total(before.get(pod) ?? [])),
@@ -121,7 +117,7 @@ export function recurringSandboxErrors(
 /** Only events explain a rejected pod, a failed mount or a failed probe. */
 function stalledPods(
   namespace: string,
-  warnings: readonly WarningEvent[],
+  warnings: readonly KubeEvent[],
   daemonSet: DaemonSetObject,
   { pending, lacksPods }: RolloutState,
 ): InstallFinding[] {
@@ -134,7 +130,7 @@ function stalledPods(
   if (!lacksPods) return findings
   const cause = events.find(({ involvedObject }) => involvedObject.uid === daemonSet.metadata.uid)?.message
   const detail = cause?.includes('PodSecurity')
-    ? `Pod Security forbids the pods; run kubectl label --overwrite namespace ${namespace} pod-security.kubernetes.io/enforce=privileged`
+    ? `Pod Security forbids the pods; run kubectl label --overwrite namespace ${namespace} ${podSecurityLabels.map((label) => `${label}=privileged`).join(' ')}`
     : `Kubernetes does not create the pods (${cause ?? 'no event reports why'}); check the namespace's quotas and admission policies`
   return [...findings, { code: 'POD_REJECTED', detail }]
 }

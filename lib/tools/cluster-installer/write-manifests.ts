@@ -3,7 +3,7 @@ import { someOf } from '../../base/core/some-of.ts'
 import { type ClusterInstallOptions, inspectAndPlan, readFacts } from './install.ts'
 import { readManifestDir, writeManifestDir } from './manifest-dir.ts'
 import { isFromDirectory } from './manifest-files.ts'
-import { hasNamespace, hasOwnPodSecurity, namespaceObject } from './namespace.ts'
+import { hasNamespace, namespaceManifests } from './namespace.ts'
 import { redactValues } from './plan/credentials.ts'
 import { planInstall } from './plan/plan.ts'
 import type { ChartValues } from './plan/values.ts'
@@ -36,7 +36,7 @@ export async function writeManifests(
   const runningIn = namespaces.includes(tools.namespace) ? tools.namespace : namespaces[0]
   const start = await readFacts(session, options, await readManifestDir(dir, tools.namespace, runningIn))
   refuseCredentials(planInstall(start.facts).values)
-  const namespace = (await hasOwnPodSecurity(tools)) ? [] : [namespaceObject(tools.namespace)]
+  const namespace = await namespaceManifests(tools)
   const plan = await inspectAndPlan(session, start, options, {
     isApplied: false,
     undo: (created) =>

@@ -103,10 +103,7 @@ it('reports a field without a usable value', () => {
     '"a:1" "b:1"',
   ]) {
     const text = `image: r.test/a:1\nimage: ${value}`
-    assert.deepEqual(
-      new Set(scan(text).skipped.map(({ source }) => source)),
-      new Set(['list:2']),
-    )
+    assert.deepEqual(new Set(scan(text).skipped.map(({ source }) => source)), new Set(['list:2']))
     assert.throws(() => parseReferenceList(text, 'list'), errorWith({ code: 'REFERENCE_INVALID', line: 2 }))
   }
 })

@@ -6,7 +6,7 @@ import { fakeNodeView } from './fake-node-view.ts'
 import { recordingLog } from './recording-log.ts'
 
 it('serves only probes and, if enabled, metrics over plain HTTP', async () => {
-  let ready = { ready: false, reasons: ['the store is still being listed'] }
+  let ready = { ready: false, reasons: ['the store is still being listed'], starting: true }
   const view = { ready: () => ready, metrics: fakeNodeView().metrics }
   const ask = async (port: number, path: string, method = 'GET') => {
     const answer = await fetch(`http://127.0.12.7:${port}${path}`, {
@@ -23,7 +23,10 @@ it('serves only probes and, if enabled, metrics over plain HTTP', async () => {
   try {
     assert.equal((await ask(23_501, '/healthz'))[0], 200)
     assert.deepEqual(await ask(23_501, '/readyz'), [503, JSON.stringify(ready)])
-    ready = { ready: true, reasons: [] }
+    assert.equal((await ask(23_501, '/healthz?started'))[0], 503)
+    ready = { ready: false, reasons: ['the store is not connected'], starting: false }
+    assert.equal((await ask(23_501, '/healthz?started'))[0], 200)
+    ready = { ready: true, reasons: [], starting: false }
     assert.equal((await ask(23_501, '/readyz?verbose'))[0], 200)
     assert.equal((await ask(23_501, '/metrics'))[0], 404)
     assert.match((await ask(23_502, '/metrics'))[1], /starling/)

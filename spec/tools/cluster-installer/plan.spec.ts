@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { RegistryFile } from '../../../lib/base/config/hosts/registry-blocks.ts'
+import { adviseFor } from '../../../lib/base/core/advice.ts'
 import { mirrorBypassed, warning } from '../../../lib/base/core/check-line.ts'
 import { valuesText } from '../../../lib/tools/cli/installer/text.ts'
 import { readNode } from '../../../lib/tools/cluster-installer/plan/distribution.ts'
@@ -17,8 +18,10 @@ import {
   withRemovalMarks,
 } from '../../../lib/tools/cluster-installer/plan/values.ts'
 import { readChart } from '../../../lib/tools/cluster-installer/release.ts'
+import { errorWith } from '../../support/errors.ts'
 import { fc } from '../../support/fast-check.ts'
 
+adviseFor({ namespace: 'starling' })
 const chart = await readChart()
 const program = { digest: 'a'.repeat(64), parts: 2, version: '1.2.3' }
 const pathsIn = (dataDir: string) => ({
@@ -268,4 +271,18 @@ it('the values of a dry run hide credentials', () => {
   })
   assert.doesNotMatch(text, /hunter2/)
   assert.match(text, /HTTPS_PROXY.*cache\.test.*a\.test/s)
+})
+
+it('spells the chart value for a key of config.yaml or registries.yaml', () => {
+  const given = { transfer: { metered: true }, certsDir: '/a', configs: { 'r.test': { auth: {} } } }
+  const values = ['config.transfer.metered', 'containerd.certsDir', 'registryConfigs.r\\.test.auth']
+  assert.throws(() => plan([{}], { given }), errorWith({ code: 'USAGE', values }))
+})
+
+it('warns about a value that config overrides', () => {
+  const facts = {
+    given: { resolveTags: 'current' },
+    release: release('0.10.0', { config: { resolveTags: true } }),
+  }
+  assert.deepEqual(codes(plan([{}], facts).warnings), ['CONFIG_INEFFECTIVE'])
 })

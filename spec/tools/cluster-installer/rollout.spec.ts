@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { readNode } from '../../../lib/tools/cluster-installer/plan/distribution.ts'
 import type { DaemonSetObject, PodObject } from '../../../lib/tools/cluster-installer/plan/objects.ts'
+import { restartFindings } from '../../../lib/tools/cluster-installer/plan/restarts.ts'
 import { rolloutState } from '../../../lib/tools/cluster-installer/plan/rollout.ts'
 import { recurringSandboxErrors } from '../../../lib/tools/cluster-installer/wait-for-pods.ts'
 
@@ -90,4 +91,36 @@ it('a sandbox counts as failing only while its error recurs', () => {
     event('waiting', 9, 'FailedMount'),
   ]
   assert.deepEqual([...recurringSandboxErrors(earlier, later).keys()], ['stuck'])
+})
+
+it('reports each new restart with its cause', () => {
+  const restarted = (uid: string, terminated = {}) =>
+    ({
+      metadata: { uid },
+      spec: { nodeName: uid, containers: [{ livenessProbe: { failureThreshold: 6 } }] },
+      status: { containerStatuses: [{ name: 'starling', restartCount: 1, lastState: { terminated } }] },
+    }) as unknown as PodObject
+  const kills = ['probe', 'crash'].map((uid) => ({
+    involvedObject: { name: uid, uid },
+    reason: 'Killing',
+    message: 'Container starling failed liveness probe, will be restarted',
+    lastTimestamp: '2026-01-01T00:00:00Z',
+  }))
+  const earlier = [restarted('earlier')]
+  const pods = [
+    restarted('probe'),
+    restarted('memory', { reason: 'OOMKilled' }),
+    restarted('crash', { exitCode: 7, startedAt: '2026-01-01T00:01:00Z' }),
+  ]
+  assert.deepEqual(
+    restartFindings(earlier, [...earlier, ...pods], kills).map(({ node, detail }) => [
+      node,
+      /\w+Probe\S+|limits\.memory|7/.exec(detail)?.[0],
+    ]),
+    [
+      ['probe', 'livenessProbe.failureThreshold=30'],
+      ['memory', 'limits.memory'],
+      ['crash', '7'],
+    ],
+  )
 })

@@ -160,19 +160,7 @@ spec:
             - {name: p2p-udp, containerPort: {{ .Values.ports.p2p }}, protocol: UDP}
             - {name: registry, containerPort: {{ .Values.ports.registry }}}
             - {name: health, containerPort: {{ .Values.ports.health }}}
-          startupProbe:
-            httpGet: {path: /healthz, port: health}
-            periodSeconds: 2
-            failureThreshold: 60
-          readinessProbe:
-            httpGet: {path: /readyz, port: health}
-            periodSeconds: 10
-            timeoutSeconds: 5
-          livenessProbe:
-            httpGet: {path: /healthz, port: health}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
+          {{- include "starling.probes" . | nindent 10 }}
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}

@@ -229,6 +229,8 @@ export const ready = object(
     reasons: list(text),
     /** Why containerd bypasses this mirror, if it is known to. */
     passedBy: optional(text),
+    /** The node is starting its services or listing its store. Absent up to 0.10.0. */
+    starting: optional(flag),
   },
   'Ready',
 )

@@ -8,8 +8,8 @@ import type { FromWorker, MetricChange, RegistryWorkerData, ToWorker } from './m
 
 const entry = workerEntry('lib/mirror/registry/threads/worker')
 
-/** Long enough for an overloaded machine, but a hung worker must still fail the start. */
-const startTimeoutMs = 60_000
+/** The budget of the chart's startup probe. On a node that lacks CPU time, a second attempt would be no faster. */
+const startTimeoutMs = 20 * 60_000
 /** A worker is terminated this long after its grace period. */
 const extraStopMs = 4000
 /**

@@ -9,6 +9,7 @@ export const installerCodes = [
   'IMAGE_VERSION',
   'IMAGE_REPLACED',
   'POD_FAILED',
+  'POD_RESTARTED',
   'POD_REJECTED',
   'NODE_SKIPPED',
   'RUNTIME_UNSUPPORTED',

@@ -26,6 +26,8 @@ interface Named {
 
 interface Container extends Named {
   readonly image: string
+  readonly startupProbe?: { readonly failureThreshold?: number }
+  readonly livenessProbe?: { readonly failureThreshold?: number }
   readonly ports?: readonly { readonly containerPort: number }[]
   readonly volumeMounts?: readonly Named[]
 }
@@ -68,10 +70,17 @@ export interface DaemonSetObject extends KubeObject {
 
 interface ContainerState {
   readonly waiting?: { readonly reason?: string; readonly message?: string }
-  readonly terminated?: { readonly exitCode: number; readonly reason?: string; readonly message?: string }
+  readonly terminated?: {
+    readonly exitCode: number
+    readonly startedAt?: string
+    readonly reason?: string
+    readonly message?: string
+  }
 }
 
 export interface KubeContainerStatus {
+  readonly name: string
+  readonly restartCount: number
   readonly image: string
   readonly ready: boolean
   readonly state?: ContainerState
@@ -95,5 +104,20 @@ export interface PodObject extends KubeObject {
     readonly containerStatuses?: readonly KubeContainerStatus[]
   }
 }
+
+export interface KubeEvent {
+  readonly involvedObject: { readonly name: string; readonly uid: string }
+  readonly reason: string
+  readonly message: string
+  readonly count?: number
+  readonly lastTimestamp: string | null
+}
+
+/** Without `warn` and `audit`, a cluster's restricted default would report every change of the DaemonSet. */
+export const podSecurityLabels = [
+  'pod-security.kubernetes.io/enforce',
+  'pod-security.kubernetes.io/warn',
+  'pod-security.kubernetes.io/audit',
+] as const
 
 export const nameLabel = 'app.kubernetes.io/name'

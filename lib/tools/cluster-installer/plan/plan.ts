@@ -2,6 +2,7 @@ import { distributionOf, mostCommon, presetOf } from './distribution.ts'
 import type { InspectionRequest, InstallFacts, InstallFinding, InstallPlan } from './facts.ts'
 import { initialKeepValues } from './keep-values.ts'
 import { initialMirrorValues } from './mirror-values.ts'
+import { overriddenValues, refuseMisplacedValues } from './misplaced-values.ts'
 import { nodeProblems, nodeWarnings } from './node-findings.ts'
 import { selectNodes } from './node-selection.ts'
 import { initialOutageValues } from './outage-values.ts'
@@ -13,9 +14,11 @@ import { type ChartValues, hostPortsOf, mergeValues, withoutRemovedKeys } from '
  * Decides the release's values, and finds the problems that they would cause. The operator's values override the release's, which
  * override the detected ones. An upgrade gets no preset, `private`, `resolveTags` or `keepUsed`, because each could change the
  * cluster's behaviour.
+ * @throws StarlingError USAGE
  */
 export function planInstall(facts: InstallFacts): InstallPlan {
   const { release, inspections } = facts
+  refuseMisplacedValues(facts.given, facts.defaults)
   const inspected = [...inspections.values()]
   const paths = mostCommon(inspected.map((node) => node.paths))
   const distribution = distributionOf(facts.nodes, paths)
@@ -49,6 +52,7 @@ export function planInstall(facts: InstallFacts): InstallPlan {
     problems: selection.problems,
     warnings: [
       ...selection.warnings,
+      ...overriddenValues(facts.given, values),
       ...imageWarnings(facts, values),
       ...policyWarnings(inspections, values),
       ...[...inspections].flatMap((node) => nodeWarnings(...node)),

@@ -140,4 +140,4 @@ function containerProblem({ image, state, lastState }: KubeContainerStatus): Ins
   return { code: 'POD_FAILED', detail: lastLine(ended.message ?? ended.reason).replace(/^starling: /, '') }
 }
 
-const lastLine = (text = '') => (text.trim().split('\n').at(-1) ?? '').slice(-maxMessageLength)
+export const lastLine = (text = '') => (text.trim().split('\n').at(-1) ?? '').slice(-maxMessageLength)
