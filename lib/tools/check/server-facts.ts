@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LoadedConfig } from '../../base/config/config-file.ts'
@@ -19,7 +20,7 @@ const concurrency = 8
  */
 export async function readCheckedConfig(file: string): Promise<LoadedConfig> {
   const read = await readConfigFile(file)
-  if (!(await hasServerFolder(read.config.dataDir))) return read
+  if (!existsSync(join(read.config.dataDir, serverFolder))) return read
   // A former server's file may now be valid only for an agent.
   return readConfigFile(file, 'server').catch(() => read)
 }
@@ -29,7 +30,8 @@ export async function serverPortFacts(
   config: NodeConfig,
   node: Pick<NodeAnswers, 'status'> | undefined,
 ): Promise<PortFacts[]> {
-  const isServer = node === undefined ? await hasServerFolder(config.dataDir) : node.status.role === 'server'
+  const isServer =
+    node === undefined ? existsSync(join(config.dataDir, serverFolder)) : node.status.role === 'server'
   const facts: PortFacts[] = []
   for (const endpoint of isServer ? (config.supervisor?.listen ?? []) : []) {
     const { host, port } = endpoint
@@ -54,13 +56,6 @@ export async function serverFacts(config: NodeConfig): Promise<ReachFacts[] | un
     facts.push({ address, problem: await connectProblem(host, Number(port === '' ? 443 : port)) })
   })
   return facts.sort((a, b) => (a.address < b.address ? -1 : 1))
-}
-
-async function hasServerFolder(dataDir: string): Promise<boolean> {
-  return access(join(dataDir, serverFolder)).then(
-    () => true,
-    () => false,
-  )
 }
 
 /** Whether a file is missing. A permission error counts as present. */

@@ -1,4 +1,4 @@
-import { access } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { createOpsClient, type OpsClient } from '../../adapters/ops-client/client.ts'
@@ -33,14 +33,14 @@ export async function findNode(options: NodeOptions, timeoutMs?: number): Promis
  */
 export async function findSocket(options: NodeOptions): Promise<string> {
   if (options.socket !== undefined) return options.socket
-  const file = options.config ?? ((await exists(defaultConfigFile)) ? defaultConfigFile : undefined)
+  const file = options.config ?? (existsSync(defaultConfigFile) ? defaultConfigFile : undefined)
   if (file === undefined) return defaultSocket
   const { readConfig } = await import('../../base/config/config-files.ts')
   try {
     return (await readConfig(file)).ops.socket
   } catch (error) {
     const socket = await socketIn(file).catch(() => undefined)
-    if (socket === undefined || !(await exists(socket))) throw error
+    if (socket === undefined || !existsSync(socket)) throw error
     return socket
   }
 }
@@ -55,11 +55,4 @@ async function socketIn(file: string): Promise<string> {
   const socket = parseDocument(decodeText(content, file, 'CONFIG_INVALID')).getIn(['ops', 'socket'])
   const hostEnvironment = { hostname: 'node', folder: dirname(resolve(file)), variables: process.env }
   return parseConfig(JSON.stringify({ ops: { socket } }), file, hostEnvironment).ops.socket
-}
-
-function exists(path: string): Promise<boolean> {
-  return access(path).then(
-    () => true,
-    () => false,
-  )
 }

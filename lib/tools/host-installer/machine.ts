@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { access, lstat, mkdir, readFile, realpath, rm, rmdir } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { lstat, mkdir, readFile, realpath, rm, rmdir } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
@@ -8,12 +9,6 @@ import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { packageFileUrl } from '../../base/system/program-files.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
 import { type Distribution, type MachineFacts, type PlannedFile, type Program, ports } from './plan.ts'
-
-const exists = (path: string) =>
-  access(path).then(
-    () => true,
-    () => false,
-  )
 
 const rancher = [
   ['k3s', '/var/lib/rancher/k3s/agent', '/etc/rancher/k3s/registries.yaml'],
@@ -52,7 +47,7 @@ export async function readMachine(ownPorts: ReadonlySet<number>): Promise<Machin
 
 async function readDistribution(): Promise<Omit<MachineFacts, 'takenPorts'>> {
   for (const [distribution, folder, file] of rancher) {
-    if (await exists(folder)) return { distribution, registriesFile: (await exists(file)) ? file : undefined }
+    if (existsSync(folder)) return { distribution, registriesFile: existsSync(file) ? file : undefined }
   }
   return { distribution: 'plain', registriesFile: undefined }
 }
@@ -135,8 +130,8 @@ function fileError(path: string, cause: unknown): StarlingError {
 const run = promisify(execFile)
 
 /** Whether the host was booted with systemd. */
-export function hasSystemd(): Promise<boolean> {
-  return exists('/run/systemd/system')
+export function hasSystemd(): boolean {
+  return existsSync('/run/systemd/system')
 }
 
 /** @throws StarlingError USAGE with the last line of systemctl's error output */

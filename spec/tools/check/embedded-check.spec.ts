@@ -108,7 +108,7 @@ describe('starling check beside the embedded mirror', () => {
   it('gives the setting that keeps a registry blocked, with the registries that it already has', async () =>
     assert.match(
       (await needed([], '"*": ', 'blockedRegistries: [z.test]')).join(),
-      /blockedRegistries\W+alone\.test\W+z\.test/,
+      /blockedRegistries to \W+alone\.test\W+z\.test/,
     ))
 
   it('warns if the images cannot be listed', async () => assert.equal((await needed(undefined)).length, 1))

@@ -11,7 +11,7 @@ it('warns about a registry in resolveTags that is not mirrored', async () => {
     tagLines(config, parseRegistries(`mirrors: {${mirrors}}`, 'r.yaml'))
   assert.match(
     (await lines('docker.io: ')).map(codedLine).join('\n'),
-    /^CONFIG_INEFFECTIVE .* docker,.* r\.yaml$/,
+    /^CONFIG_INEFFECTIVE .* docker,.*\/registries\.yaml$/,
   )
   assert.deepEqual(await lines('docker: , docker.io: '), [])
 })

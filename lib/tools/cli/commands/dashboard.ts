@@ -1,11 +1,12 @@
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import { type Forwarder, forwardPage } from '../../../node/ops/page/forward.ts'
 import { type CliContext, examples } from '../context.ts'
 import { takeDashboardSlot } from '../dashboard-slot.ts'
 import { addNodeOptions, findSocket, type NodeOptions } from '../find-node.ts'
+import { integerIn } from '../option-values.ts'
 
 /** Without a terminal, a command in a pod is not notified when `kubectl exec` ends. */
 const detachedLifetimeMs = 60 * 60_000
@@ -25,7 +26,9 @@ export function addDashboardCommand(program: Command, context: CliContext): void
   addNodeOptions(program.command('dashboard'))
     .description('Serve the cluster dashboard for a web browser')
     .addOption(
-      new Option('--port <number>', 'port on 127.0.0.1').argParser(parsePort).default(0, 'any free port'),
+      new Option('--port <number>', 'port on 127.0.0.1')
+        .argParser(integerIn(0, 65_535))
+        .default(0, 'any free port'),
     )
     .option('--attached', 'print only the link, and stop when standard input closes')
     .addHelpText(
@@ -91,10 +94,4 @@ Then open this single-use link in a browser. Press Ctrl-C to stop the dashboard.
 
   ${url}
 `
-}
-
-function parsePort(text: string): number {
-  const port = Number(text)
-  if (/^\d{1,5}$/.test(text) && port <= 65_535) return port
-  throw new InvalidArgumentError('Expected a number from 0 to 65535.')
 }

@@ -1,10 +1,11 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import type { Command } from 'commander'
 import type { ExplainView, TransferView } from '../../../base/core/activity-view.ts'
 import { advice } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { type CliContext, examples } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
+import { integerIn } from '../option-values.ts'
 import {
   formatFacts,
   formatTable,
@@ -48,7 +49,7 @@ export function addExplainCommand(program: Command, context: CliContext): void {
     .option(
       '--last [count]',
       `explain the most recent pulls on this node (default: ${defaultPullCount})`,
-      parseCount,
+      integerIn(1, 1000),
     )
     .addOption(outputOption())
     .addHelpText(
@@ -154,10 +155,4 @@ function sourcesOf({ from, parts, missed, bytes, tagReason }: RecentPull): strin
   const nodes = from.length > 0 ? listSome(from) : bytes > 0 ? 'this node' : '-'
   if (missed > 0) return `${nodes}; ${missed} of ${parts} parts from the registry`
   return tagReason === null ? nodes : `${nodes}; tag resolved by the registry`
-}
-
-function parseCount(text: string): number {
-  const value = Number(text)
-  if (Number.isInteger(value) && value >= 1 && value <= 1000) return value
-  throw new InvalidArgumentError('Expected an integer from 1 to 1000.')
 }

@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type Platform, parsePlatform } from '../../../base/core/platform.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
 import type { ExportOptions } from '../export-images.ts'
-import { append } from '../option-values.ts'
+import { append, integerIn } from '../option-values.ts'
 
 /** `starling export` */
 export function addExportCommand(program: Command, context: CliContext): void {
@@ -29,11 +29,7 @@ export function addExportCommand(program: Command, context: CliContext): void {
     .option('--skip-missing', 'omit the images that no node can serve, instead of failing')
     .option('--without-index', 'omit multi-platform indexes, as kind needs; this changes the digests')
     .option('--platform <os/arch>', "platform to export (default: the node's)", parseOnePlatform)
-    .option(
-      '--attached <bytes>',
-      'set by kubectl starling: await input after this many bytes',
-      parseByteCount,
-    )
+    .option('--attached <bytes>', 'set by kubectl starling: await input after this many bytes', integerIn(0))
     .option('--config <file>', 'configuration file', defaultConfigFile)
     .addHelpText(
       'after',
@@ -53,11 +49,6 @@ export function addExportCommand(program: Command, context: CliContext): void {
 function parseOutput(text: string): string {
   if (text === '-' || text.endsWith('.tar')) return text
   throw new InvalidArgumentError('Expected a name that ends in .tar, or -.')
-}
-
-function parseByteCount(text: string): number {
-  if (/^\d+$/.test(text)) return Number(text)
-  throw new InvalidArgumentError('Expected a number of bytes.')
 }
 
 function parseOnePlatform(text: string): Platform {

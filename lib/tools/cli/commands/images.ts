@@ -1,9 +1,10 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import type { Command } from 'commander'
 import type { ImageView } from '../../../base/core/ops-view.ts'
 import { outageReadiness } from '../../../base/core/outage-readiness.ts'
 import { type CliContext, examples } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
 import { fetchImagePages, fetchOutageReadiness, truncationNote } from '../lists.ts'
+import { integerIn } from '../option-values.ts'
 import { notReadyText } from '../outage-text.ts'
 import {
   formatAge,
@@ -37,7 +38,7 @@ export function addImagesCommand(program: Command, context: CliContext): void {
     .option(
       '--replicas-below <count>',
       'list only images with fewer complete copies than this',
-      parseReplicas,
+      integerIn(1, 65_535),
     )
     .option('--pinned', 'list pinned images in the local store')
     .option('--missing', 'list incomplete images in the local store')
@@ -120,10 +121,4 @@ function copies(image: ImageView): number {
 
 function holdersOf({ holders, holdersCount }: ImageView): number {
   return holdersCount ?? holders.length
-}
-
-function parseReplicas(text: string): number {
-  const value = Number(text)
-  if (Number.isInteger(value) && value >= 1 && value <= 65_535) return value
-  throw new InvalidArgumentError('Expected an integer from 1 to 65535.')
 }

@@ -103,7 +103,7 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   const keepsUsed = installed === undefined || installed.keepUsed !== undefined
   const facts = await machine.readMachine(new Set(ownPorts))
   const unit = planUnit(await machine.readUnitTemplate(), await machine.runningProgram(), role.role)
-  const withSystemd = await machine.hasSystemd()
+  const withSystemd = machine.hasSystemd()
   const planned = [...planFiles(facts, role, checksTags, keepsUsed), ...(withSystemd ? [unit] : [])]
   const before = await readRecord()
   const written = new Map<PlannedFile, FileState>()

@@ -1,6 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { isCopies } from '../../../base/archive/import-entries.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
+import { integerIn } from '../option-values.ts'
 import { outputOption } from '../output.ts'
 import type { PluginStep, StepOptions } from '../plugin/step.ts'
 import { usageErrors } from '../program.ts'
@@ -38,7 +39,7 @@ export function addPluginCommands(program: Command, context: CliContext): void {
       .option(
         '--max-disk <percent>',
         'maximum disk usage after a copy (default: evictionPercent - 5)',
-        parsePercent,
+        integerIn(1, 100),
       )
       .option('--node <name>', 'node that receives the archives')
       .option('--repair [image]', 'restore all entries that the ConfigMap lacks, or declare one import again')
@@ -89,11 +90,6 @@ export function addPluginCommands(program: Command, context: CliContext): void {
       ),
     async () => (await import('../plugin/remove-steps.ts')).removeSteps,
   )
-}
-
-function parsePercent(text: string): number {
-  if (/^(?:[1-9]\d?|100)$/.test(text)) return Number(text)
-  throw new InvalidArgumentError('Expected a number from 1 to 100.')
 }
 
 function parseCopies(text: string): string {

@@ -41,7 +41,7 @@ export function addUninstallCommand(program: Command, context: CliContext): void
         })
       }
       const config = await readRemovalConfig(context, configFile)
-      const withSystemd = await hasSystemd()
+      const withSystemd = hasSystemd()
       if (withSystemd) await removeService()
       else await assertStopped(config.ops.socket)
       const { refused } = await cleanupHosts({ certsDir: config.certsDir, dryRun: false })

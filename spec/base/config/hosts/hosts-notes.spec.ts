@@ -52,7 +52,7 @@ configs:
       notes.join(),
       /hosts\.toml:2:\d+: the TOML syntax is invalid, so containerd and Starling ignore this file/,
     )
-    assert.match(notes.join(), /configs in registries\.yaml: {"r\.test": {tls: {ca_file: …}}}/)
+    assert.match(notes.join(), /configs in \S+registries\.yaml: {"r\.test": {tls: {ca_file: …}}}/)
   })
 
   it('keeps the referrers capability only if containerd supports it, without a warning', async () => {
