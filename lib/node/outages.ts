@@ -1,7 +1,7 @@
 // Connects `public.duringOutage: namespaces` with the catalog, the tags and the registry.
 
-import { advice } from '../base/core/advice.ts'
 import { manifestUrl } from '../adapters/upstream/manifest-request.ts'
+import { advice } from '../base/core/advice.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
 import { isDigest } from '../base/core/digest.ts'
 import { StarlingError } from '../base/core/errors.ts'
@@ -109,7 +109,10 @@ export function outageActions(network: () => PeerNetwork | undefined): AdminActi
       if (registry === undefined) return { outages: tags.declarations.list() }
       if (!isEnabled(imageAccess.settings()))
         throw new StarlingError('USAGE', 'no namespace has a record, so a declaration would have no effect', {
-          hint: advice.either({pod: advice.set({ 'public.duringOutage': 'namespaces', 'keepUsed.enabled': true }), host: 'use it in a Kubernetes installation'}),
+          hint: advice.either({
+            pod: advice.set({ 'public.duringOutage': 'namespaces', 'keepUsed.enabled': true }),
+            host: 'use it in a Kubernetes installation',
+          }),
         })
       if (typeof registry !== 'string' || !catalog.registries().includes(registry))
         throw new StarlingError(

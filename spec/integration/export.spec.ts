@@ -82,7 +82,7 @@ describe('starling export, while a registry that requires credentials is down', 
     const { code, stderr } = await exportTo(names.secret, `${names.open}@${open.root.digest}`, names.own)
     assert.equal(code, 0, stderr)
     assert.equal((await stat(file)).mode & 0o777, 0o600)
-    assert.deepEqual(stderr.match(/(?<=^warning: )\S+/gm), [names.secret, names.own])
+    assert.deepEqual(stderr.match(/(?<=^ {2})\S+/gm), [names.secret, names.own])
     for (const [at, release] of (await testedReleases()).entries()) {
       const containerd = await startContainerd({ dir: join(dir, `cd${at}`), release, cri: {} })
       await using _stop = { [Symbol.asyncDispose]: () => containerd.kill() }

@@ -100,7 +100,12 @@ describe('the images that have run', { skip: skipLab }, () => {
 
   it('outlast garbage collection with the newest build under a tag, and stay as public or private as they were', async (test) => {
     await provide(app, images.new)
-    await runBriefly(lab.node(0), app)
+    const running = async () =>
+      (await listed(lab.node(1))).flatMap((one) => (one.running ? one.digest : [])).join()
+    await lab.node(0).containerd.ctr('containers', 'create', '--snapshotter=native', app, 'app', '/none')
+    await eventually(async () => (await running()) === images.new.root.digest, waiting)
+    await lab.node(0).containerd.ctr('containers', 'rm', 'app')
+    await eventually(async () => (await running()) === '', waiting)
     await keepersOf(images.new)
     await collectImages(lab.node(0))
     for (const node of lab.nodes) {

@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { imageParts } from '../../base/archive/image-parts.ts'
+import { advice } from '../../base/core/advice.ts'
 import { retryDelayMs } from '../../base/core/backoff.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
@@ -165,7 +166,7 @@ export class LazyCopies implements Service {
     const maxPercent = config.transfer?.lazyMaxDiskPercent ?? 0
     if (sizeBytes > spareBytes(await contentDisk(config, source), maxPercent))
       throw new Error(
-        `the copy would raise the disk usage of ${source.contentPath} above ${maxPercent}%; free disk space or increase transfer.lazyMaxDiskPercent`,
+        `the copy would raise the disk usage of ${source.contentPath} above ${maxPercent}%; free disk space or increase ${advice.key('transfer.lazyMaxDiskPercent')}`,
       )
     using mirror = localMirror(() => mirrorAddress(config), this.#stopped.signal)
     // The queue has its own backoff.

@@ -148,7 +148,10 @@ describe('starling check for private images', () => {
 
   it("warns if containerd's hosts are unknown", async () => {
     for (const setting of ['[a.test]', 'auto'])
-      assert.match(await said(`private: ${setting}`, ''), /^REGISTRY_HOSTS_UNKNOWN .*a\.test.*\/registries\.yaml$/)
+      assert.match(
+        await said(`private: ${setting}`, ''),
+        /^REGISTRY_HOSTS_UNKNOWN .*a\.test.*\/registries\.yaml$/,
+      )
   })
 
   it('warns that redirects expose credentials', async () => {
