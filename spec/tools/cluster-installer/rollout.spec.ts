@@ -108,7 +108,7 @@ it('reports each new restart with its cause', () => {
   }))
   const earlier = [restarted('earlier')]
   const pods = [
-    restarted('probe'),
+    restarted('probe', { exitCode: 137, startedAt: '2026-01-01T00:01:00Z' }),
     restarted('memory', { reason: 'OOMKilled' }),
     restarted('crash', { exitCode: 7, startedAt: '2026-01-01T00:01:00Z' }),
   ]

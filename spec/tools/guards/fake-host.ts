@@ -35,7 +35,7 @@ await replaceModule<typeof machine>(
     mustBeRoot() {},
     readMachine: async () => ({ distribution: 'plain', takenPorts: new Set(), registriesFile: undefined }),
     runningProgram: async () => ({ node: '/opt/node', main: '/opt/starling' }),
-    hasSystemd: async () => hostFacts.hasSystemd,
+    hasSystemd: () => hostFacts.hasSystemd,
     stateOf: async () => 'absent',
     missingFolders: async () => [],
     containerdService: async () => 'containerd',

@@ -1,7 +1,7 @@
 import { advice } from '../../../base/core/advice.ts'
 import type { InstallFinding } from './facts.ts'
 import type { KubeContainerStatus, KubeEvent, PodObject } from './objects.ts'
-import { lastLine, nodeOf } from './rollout.ts'
+import { killedExitCode, lastLine, nodeOf } from './rollout.ts'
 
 const agentOf = (pod: PodObject | undefined) =>
   pod?.status.containerStatuses?.find(({ name }) => name === 'starling')
@@ -36,7 +36,9 @@ function causeOf(
 ): string {
   const { reason, exitCode, message, startedAt = '' } = lastState?.terminated ?? {}
   if (reason === 'OOMKilled') return `it ran out of memory; raise ${advice.key('resources.limits.memory')}`
-  const recent = kills.filter(({ lastTimestamp }) => (lastTimestamp ?? '') >= startedAt)
+  // The kubelet drops the events of a pod that restarts often, so an earlier one also explains a stop by a signal.
+  const wasStopped = exitCode === 0 || exitCode === killedExitCode
+  const recent = kills.filter(({ lastTimestamp }) => wasStopped || (lastTimestamp ?? '') >= startedAt)
   const kind = (['startup', 'liveness'] as const).find((one) =>
     recent.some((kill) => kill.message.includes(`${one} probe`)),
   )

@@ -26,6 +26,8 @@ export interface RolloutState {
 
 const imageReasons = /^(?:ErrImage|ImagePullBackOff|InvalidImageName)/
 const maxMessageLength = 600
+/** After SIGKILL. The last line of the log then explains nothing. */
+export const killedExitCode = 137
 
 /**
  * Classifies the pods of a DaemonSet.
@@ -132,6 +134,8 @@ function containerProblem({ image, state, lastState }: KubeContainerStatus): Ins
   if (reason.endsWith('Error')) return { code: 'POD_FAILED', detail: lastLine(message) }
   const ended = state?.terminated ?? (reason === 'CrashLoopBackOff' ? lastState?.terminated : undefined)
   if (ended === undefined || ended.exitCode === 0) return undefined
+  if (ended.exitCode === killedExitCode)
+    return { code: 'POD_FAILED', detail: `the container was killed (${ended.reason})` }
   if (ended.message?.includes("unknown command 'installer'"))
     return {
       code: 'IMAGE_VERSION',
