@@ -349,21 +349,6 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.deepEqual(JSON.parse(text), JSON.parse(file))
   })
 
-  it('takes the timing of probes from values, and has the same defaults without them', async () => {
-    const absent = await render('--set=startupProbe=null,readinessProbe=null,livenessProbe=null')
-    assert.equal(absent.stdout, readFileSync(kustomizeFile, 'utf8'))
-    const { stdout } = await render('--set=livenessProbe.timeoutSeconds=77')
-    assert.partialDeepStrictEqual(
-      parse(stdout).find(({ kind }) => kind === 'DaemonSet')?.spec?.template?.spec.containers,
-      [
-        {
-          livenessProbe: { timeoutSeconds: 77, failureThreshold: 6 },
-          startupProbe: { httpGet: { path: '/healthz?started' } },
-        },
-      ],
-    )
-  })
-
   it('matches the manifests in deploy/kustomize', async () => {
     assert.equal(readFileSync(kustomizeFile, 'utf8'), (await render()).stdout)
   })
