@@ -144,9 +144,8 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
         [upstream, outcome, true],
       )
       const archive = join(first.starling.dir, 'image.tar')
-      const commands =
-        codeBlocks('docs/reference/access-rules.md', 'sh').find((block) => block.includes('images export')) ??
-        ''
+      const blocks = codeBlocks('docs/reference/access-rules.md', 'sh')
+      const commands = blocks.find((block) => block.includes('images export')) ?? ''
       for (const [, command = ''] of commands
         .replace(/registry\.example\S+/, name)
         .matchAll(/ctr -n k8s\.io (.+)/g))
@@ -305,9 +304,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
       await setPrivate(starling, 'credentials', { public: { duringOutage: true } })
     await pull(first, name, pullSecret)
     await shows(second, name, 'public-during-outage')
-    await using distant = await startTokenRegistry(world.lab, {
-      intercept: () => elapse(500, "the registry's latency"),
-    })
+    await using distant = await startTokenRegistry(world.lab, { intercept: () => elapse(500, 'latency') })
     world.setRegistry('unreachable')
     route(distant, [first, third])
     await assert.rejects(pull(second, name))
