@@ -3,28 +3,11 @@
 import assert from 'node:assert/strict'
 import { copyFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { it, type TestContext } from 'node:test'
-import { fakeKubectl, pluginFile } from '../../support/fake-kubectl.ts'
+import { it } from 'node:test'
+import { pluginFile } from '../../support/fake-kubectl.ts'
 import { runOrFail } from '../../support/processes.ts'
-import { skipWithout } from '../../support/requirements.ts'
-import { openTerminal } from '../cli/on-terminal.ts'
+import { nothing, removal, startCluster } from './plugin-cluster.ts'
 import { scratchDir } from './scene.ts'
-
-/** A cluster with the last copy of an import. */
-async function startCluster(t: TestContext) {
-  const kubectl = await fakeKubectl(
-    await scratchDir(t),
-    `case $* in *=plan*) echo 'patch {"key":null}' ;; esac
-    case $* in *--yes*) ;; *=plan*) echo confirm ;; esac
-    echo exit 0`,
-  )
-  await kubectl.setPods(['a'])
-  const changes = async () => new Set(await kubectl.received()).intersection(removal)
-  return { ...kubectl, changes }
-}
-
-const removal = new Set(['--step=commit', 'patch'])
-const nothing = new Set()
 
 for (const [options, code, expected] of [
   [['--yes'], 0, removal],
@@ -34,21 +17,6 @@ for (const [options, code, expected] of [
   it(`remove [${options}] without a terminal ${expected === removal ? 'deletes' : 'keeps'} the last copy`, async (t) => {
     const { plugin, changes } = await startCluster(t)
     assert.deepEqual([(await plugin('remove', 'app', ...options)).code, await changes()], [code, expected])
-  })
-
-for (const [keys, expected] of [
-  ['y\n', removal],
-  ['\n', nothing],
-] as const)
-  it(`remove ${expected === removal ? 'deletes' : 'keeps'} the last copy after ${JSON.stringify(keys)}`, {
-    skip: skipWithout('script'),
-  }, async (t) => {
-    const { env, changes } = await startCluster(t)
-    await using terminal = openTerminal(`'${pluginFile}' remove app`, env)
-    await terminal.sees(/\[y\/N\]/)
-    terminal.type(keys)
-    await terminal.ended
-    assert.deepEqual(await changes(), expected)
   })
 
 for (const input of ['app', '--filename=app.yaml'])
