@@ -32,6 +32,15 @@ function templateEnd(source: string, start: number): number {
   return source.length
 }
 
+/** Code without a character that can begin or end a comment, a string, a regular expression or a part of a template. */
+const plainCode = /[^/'"`{}]*/y
+
+function plainCodeEnd(source: string, start: number): number {
+  plainCode.lastIndex = start
+  plainCode.test(source)
+  return plainCode.lastIndex
+}
+
 const blank = (text: string) => text.replace(/[^\n]/g, ' ')
 
 /**
@@ -69,7 +78,7 @@ export function blankText(source: string, keepStrings = false): string {
       const depth = depths.at(-1)
       if (depth !== undefined && char === '{') depths[depths.length - 1] = depth + 1
       if (depth !== undefined && char === '}') depths[depths.length - 1] = depth - 1
-      take(at + 1, true)
+      take(plainCodeEnd(source, at + 1), true)
     }
   }
   return out
