@@ -28,8 +28,8 @@ const site = [1, 2]
 const sizeBytes = 48 * 2 ** 20
 const linkMbit = 40
 const closely = { ...waiting, intervalMs: 50 }
-const imageOf = (seed: string, bytes: number) =>
-  buildImage({ seed, layers: [{ sizeBytes: bytes }], entrypoint: ['/none'] })
+const imageOf = (seed: string, bytes: number, count = 1) =>
+  buildImage({ seed, layers: Array(count).fill({ sizeBytes: bytes / count }), entrypoint: ['/none'] })
 
 for (const hasZones of [true, false]) {
   const layout = hasZones ? 'between zones' : 'inside a zone'
@@ -71,8 +71,8 @@ for (const hasZones of [true, false]) {
       await cri.pull(name, lab.node(index).pullSecret)
     }
 
-    async function publish(): Promise<void> {
-      image = await imageOf(`update ${++updates}`, sizeBytes)
+    async function publish(layers = 1): Promise<void> {
+      image = await imageOf(`update ${++updates}`, sizeBytes, layers)
       await lab.push(`team/app:${updates}`, image)
       await pull(0, appName(String(updates)))
       startBytes = network.siteBytes()
@@ -104,6 +104,12 @@ for (const hasZones of [true, false]) {
 
     it('serves both nodes and the kept copy', { skip: beyondGate }, async (t) => {
       await updateUntil(0)
+      await assertOneCopy(t, site)
+    })
+
+    it('passes each layer on while the later ones arrive', { skip: beyondGate }, async (t) => {
+      await publish(4)
+      await lab.runPod(0, pod(), true)
       await assertOneCopy(t, site)
     })
 

@@ -1,5 +1,6 @@
 // Brings the layers of one prefetch at a time from peers into containerd's content store.
 
+import { tolerateGarbage } from '../../base/system/memory/heap-growth.ts'
 import { stat } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { writeBlob } from '../../adapters/stores/containerd/blob-write.ts'
@@ -127,13 +128,14 @@ export class LayerDownloads implements UnfinishedLayers {
   ): Promise<string | undefined> {
     const { build, layers, isPulling, signal } = request
     if (layers.length === 0) return undefined
+    using _ = tolerateGarbage()
     using peers = await this.#sources.openPeers(build, this.#paceOf(request), signal)
     // As after a pull, the label limits a private layer to its repository.
     const labels = Object.fromEntries([sourceLabel({ ...build, tag: undefined })])
     for (const [index, layer] of layers.entries()) {
       const { digest, sizeBytes } = layer
       if (this.#wanted.includes(digest) && !this.#turn?.covers(digest)) {
-        await this.#offered({ ...request, layers: layers.slice(0, index) })
+        if (this.#turn?.isExclusive) await this.#offered({ ...request, layers: layers.slice(0, index) })
         const obstacle = await this.awaitTurn({ ...request, layers: layers.slice(index) })
         if (obstacle !== undefined) return obstacle
       }

@@ -1,4 +1,4 @@
-import { setFlagsFromString } from 'node:v8'
+import { growHeapSlowly } from '../../base/system/memory/heap-growth.ts'
 import { mayTuneMemory } from '../../base/system/memory/tuning.ts'
 import { type CliContext, exitCodeOf } from './context.ts'
 import type { PodStartup } from './pod-startup.ts'
@@ -64,14 +64,6 @@ export async function runNode(
   context.setExitCode(code)
   // Whatever still holds the event loop open must not keep the service manager waiting.
   process.exit(code)
-}
-
-/**
- * V8 collects garbage after the heap grows by a set factor. A small factor limits memory use under load. It
- * is set late because most startup allocations survive, so early collections waste about 8% of CPU time.
- */
-function growHeapSlowly(): void {
-  setFlagsFromString('--heap-growing-percent=35')
 }
 
 export const signalsHelp = `

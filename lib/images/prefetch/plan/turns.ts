@@ -71,6 +71,11 @@ export class DownloadTurn {
     this.#digests = digests
   }
 
+  /** Whether it takes the only place for a layer. */
+  get isExclusive(): boolean {
+    return this.#claimed.some(({ places }) => places === 1)
+  }
+
   covers(digest: Digest): boolean {
     return this.#claimed.some((layer) => layer.digest === digest)
   }
