@@ -9,7 +9,7 @@ import { chartPath } from '../lib/base/core/advice.ts'
 import { isObject } from '../lib/base/core/is-object.ts'
 import { mergeValues } from '../lib/tools/cluster-installer/plan/values.ts'
 import { installedSettings } from '../spec/support/installed.ts'
-import { projectDir } from '../spec/support/project.ts'
+import { projectDir } from './project.ts'
 
 export const settingsReferenceFile = join(projectDir, 'docs/reference/settings.md')
 

@@ -1,0 +1,39 @@
+import assert from 'node:assert/strict'
+import { globSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { it } from 'node:test'
+import {
+  pluginCommands,
+  pluginReference,
+  pluginReferenceFile,
+  pluginUsage,
+} from '../../../scripts/plugin-reference.ts'
+import { projectDir } from '../../support/project.ts'
+
+/** The plugin's script consumes these options itself. */
+const scriptOptions = ['--node', '--namespace', '-n', '--context', '--help']
+
+it("the plugin's reference matches its help text", () => {
+  assert.equal(readFileSync(pluginReferenceFile, 'utf8'), pluginReference(), 'run npm run docs:commands')
+})
+
+it('the manual uses only commands and options that the plugin has', () => {
+  const commands = pluginCommands(pluginUsage())
+  const uses = globSync(['*.md', 'docs/**/*.md'], { cwd: projectDir }).flatMap((page) => [
+    ...readFileSync(join(projectDir, page), 'utf8').matchAll(
+      /(?:^|`|[$|] |bin\/)kubectl[ -]starling ([a-z][\w-]*)([^`|#\n]*)/gm,
+    ),
+  ])
+  assert.notDeepEqual(uses, [])
+  const wrong = uses.filter(([, name, rest = '']) => {
+    const command = commands.find((known) => known.name === name)?.command
+    if (command === undefined) return true
+    const options = [command, ...command.commands].flatMap((each) => each.options)
+    const flags = [...scriptOptions, ...options.flatMap(({ long, short }) => [long, short])]
+    return rest.match(/(?<= )--?[a-z][\w-]*/g)?.some((flag) => !flags.includes(flag))
+  })
+  assert.deepEqual(
+    wrong.map(([text]) => text),
+    [],
+  )
+})
