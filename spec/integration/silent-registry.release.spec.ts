@@ -174,6 +174,18 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
         await gets(/^new/, 4)
       })
 
+    for (const kind of ['public', 'private'] as const)
+      it(`explain names the cache that refuses a ${kind} image`, async (t) => {
+        const { cache, host, name } = await setUp(t, kind, { hasCache: true })
+        cache.intercept = async () => 401
+        host.intercept = async () => 503
+        const { starling } = lab.node(1)
+        lab.apis[1]?.pods.delete(name.replace(/\/.*/, ''))
+        const { verdict, steps } = await starling.ops<ExplainView>(`explain/${name}`)
+        const text = kind === 'private' ? verdict : steps.find(({ step }) => step === 'tag')?.text
+        assert.ok(text?.includes(new URL(cache.url).host), text)
+      })
+
     it('a slow cache before a firewall', async (t) => {
       const { cache, host, gets } = await setUp(t, 'public', { hasCache: true })
       cache.intercept = async ({ url }) =>

@@ -58,7 +58,10 @@ export function nextState(
       if (state === undefined) return probing({ sinceMs: nowMs, steps: event.steps })
       return nowMs - state.probedMs < timing.briefMs ? { state } : probing(state)
     case 'response':
-      return { state: state && event.step <= state.steps ? state : undefined }
+      if (state === undefined || event.step <= state.steps) return { state }
+      if (event.step === Infinity || state.failedPull) return { state: undefined }
+      // The request may stall again at its next step.
+      return { state: { ...state, sinceMs: nowMs, steps: event.step } }
     case 'cannot-probe':
       return { state: state?.failedPull && state }
     case 'pull-failed': {

@@ -35,6 +35,12 @@ export function isRefusal(response: HostResponse): boolean {
   return outcomeOf(response) === 'refused'
 }
 
+/** Names the host of a response, unless it is the registry itself. */
+export function mirrorOf(response: HostResponse | undefined): { readonly mirror?: string } {
+  const host = response?.host
+  return host?.namespace === undefined ? {} : { mirror: `the endpoint ${URL.parse(host.url)?.host}` }
+}
+
 /** Whether containerd may succeed at this host with the node's credentials or TLS settings, which Starling lacks. */
 export function mayServeContainerd(response: HostResponse): boolean {
   // Some registries hide private repositories behind 404.

@@ -16,6 +16,7 @@ import {
   isFromRegistry,
   isRefusal,
   mayServeContainerd,
+  mirrorOf,
   tryInOrder,
 } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
@@ -65,6 +66,8 @@ export interface ImageProbe {
   readonly withheld?: readonly string[]
   /** Identifies the host that has served or refused them. */
   readonly source?: string | undefined
+  /** The refusing host, if it is not the registry itself. */
+  readonly mirror?: string
   /** The refusal was a 403. */
   readonly isForbidden?: true
   /** The refusal was a redirect or token realm from HTTPS to this HTTP origin. */
@@ -213,6 +216,7 @@ export class RegistryClient implements Disposable {
         result: outcome,
         withheld: names,
         source,
+        ...mirrorOf(responses.findLast(isRefusal)),
         ...(by.status === 403 && { isForbidden: true }),
         ...(by.downgrade && { downgrade: by.downgrade }),
       }

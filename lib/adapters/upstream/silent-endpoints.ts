@@ -13,7 +13,7 @@ import {
 const maxEndpoints = 128
 
 /** One host of a registry. A cache may respond for one registry, and hang for another. */
-export interface Endpoint {
+export interface ProbedEndpoint {
   readonly registry: string
   readonly url: string
   /** The number of the registry's hosts. */
@@ -26,14 +26,14 @@ export interface Endpoint {
 export type Finding = ProbeOutcome | 'silent'
 
 interface Tracked {
-  endpoint: Endpoint
+  endpoint: ProbedEndpoint
   state: EndpointState
   timer?: NodeJS.Timeout
   readonly probes: AbortController
-  readonly waiting: Map<(finding: Finding) => void, NodeJS.Timeout>
+  readonly waiting: Map<(finding: Finding) => void, { readonly startedMs: number; readonly timer: NodeJS.Timeout }>
 }
 
-const keyOf = ({ registry, url }: Endpoint) => `${registry} ${url}`
+const keyOf = ({ registry, url }: ProbedEndpoint) => `${registry} ${url}`
 
 /** Runs the timers and probes of endpoint-state.ts, and notifies the waiting pulls. */
 export class SilentEndpoints implements Disposable {
@@ -47,39 +47,39 @@ export class SilentEndpoints implements Disposable {
     this.#timing = timing
   }
 
-  stateOf(endpoint: Endpoint): 'responsive' | 'suspected' | 'silent' {
+  stateOf(endpoint: ProbedEndpoint): 'responsive' | 'suspected' | 'silent' {
     const state = this.#tracked.get(keyOf(endpoint))?.state
     return state === undefined ? 'responsive' : this.#remainingMs(state) > 0 ? 'suspected' : 'silent'
   }
 
   /** The silent endpoints, each with the time since its first missing response. */
-  list(): (Endpoint & { readonly forMs: number })[] {
+  list(): (ProbedEndpoint & { readonly forMs: number })[] {
     return [...this.#tracked.values()]
       .filter(({ endpoint }) => this.stateOf(endpoint) === 'silent')
       .map(({ endpoint, state }) => ({ forMs: this.#clock.monotonicMs() - state.sinceMs, ...endpoint }))
   }
 
   /** Finds out for a pull whether containerd gets a response. See `EndpointState` for `steps`. */
-  watch(endpoint: Endpoint, steps: number, notify: (finding: Finding) => void): void {
+  watch(endpoint: ProbedEndpoint, steps: number, notify: (finding: Finding) => void): void {
     const tracked = this.report(endpoint, { type: 'pull', steps })
-    const waitMs = tracked ? Math.max(this.#remainingMs(tracked.state), this.#timing.briefMs) : Infinity
-    if (tracked === undefined || waitMs === Infinity) {
+    const startedMs = this.#clock.monotonicMs()
+    const { briefMs, silentAfterMs } = this.#timing
+    if (tracked === undefined || this.#remainingMs(tracked.state) === Infinity) {
       notify('unknown')
       return
     }
-    const endMs = this.#clock.monotonicMs() + waitMs
     const wait = () => {
-      const leftMs = endMs - this.#clock.monotonicMs()
+      const leftMs = Math.max(tracked.state.sinceMs + silentAfterMs, startedMs + briefMs) - this.#clock.monotonicMs()
       // `setImmediate` lets a response be read first, so that a busy event loop causes no silence.
       const resume = () => setImmediate(() => tracked.waiting.has(notify) && wait())
-      if (leftMs > 0) tracked.waiting.set(notify, setTimeout(resume, leftMs))
+      if (leftMs > 0) tracked.waiting.set(notify, { startedMs, timer: setTimeout(resume, leftMs) })
       else if (tracked.waiting.delete(notify)) notify('silent')
     }
     wait()
   }
 
-  /** @param finding for the waiting pulls, if the event ends the state */
-  report(endpoint: Endpoint, event: EndpointEvent, finding: Finding = 'unknown'): Tracked | undefined {
+  /** @param finding for the waiting pulls, if the event ends their wait */
+  report(endpoint: ProbedEndpoint, event: EndpointEvent, finding: Finding = 'unknown'): Tracked | undefined {
     const [key, nowMs] = [keyOf(endpoint), this.#clock.monotonicMs()]
     const known = this.#tracked.get(key)
     if (known === undefined && (this.#isDisposed || this.#tracked.size >= maxEndpoints)) return undefined
@@ -92,6 +92,8 @@ export class SilentEndpoints implements Disposable {
     clearTimeout(tracked.timer)
     const tick = () => this.report(endpoint, { type: 'tick' })
     tracked.timer = setTimeout(tick, Math.max(1, nextTickMs(state, this.#timing) - nowMs)).unref()
+    // The count has begun again too late for these pulls, because containerd would stop waiting for the mirror.
+    release(tracked, finding, state.sinceMs - this.#timing.briefMs)
     if (startsProbe) void this.#probe(tracked)
     return tracked
   }
@@ -114,14 +116,19 @@ export class SilentEndpoints implements Disposable {
     else this.report(endpoint, { type: 'response', step: Infinity }, outcome)
   }
 
-  #end({ endpoint, timer, probes, waiting }: Tracked, finding: Finding): void {
-    this.#tracked.delete(keyOf(endpoint))
+  #end(tracked: Tracked, finding: Finding): void {
+    this.#tracked.delete(keyOf(tracked.endpoint))
+    clearTimeout(tracked.timer)
+    tracked.probes.abort()
+    release(tracked, finding, Infinity)
+  }
+}
+
+function release({ waiting }: Tracked, finding: Finding, startedBeforeMs: number): void {
+  for (const [notify, { startedMs, timer }] of waiting) {
+    if (startedMs >= startedBeforeMs) continue
+    waiting.delete(notify)
     clearTimeout(timer)
-    probes.abort()
-    for (const [notify, deadline] of waiting) {
-      clearTimeout(deadline)
-      notify(finding)
-    }
-    waiting.clear()
+    notify(finding)
   }
 }

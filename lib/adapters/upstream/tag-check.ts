@@ -7,7 +7,7 @@ import type { AnonymousSession } from './anonymous-session.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
-import { type Endpoint, SilentEndpoints } from './silent-endpoints.ts'
+import { type ProbedEndpoint, SilentEndpoints } from './silent-endpoints.ts'
 import {
   type Attempt,
   hasResponse,
@@ -22,6 +22,8 @@ import {
 export const tagCheckMs = 4_000
 /** A request is stalled after this time without a response. Its host is then probed, and the next hosts are requested. */
 export const headStartMs = 1_000
+/** Containerd has passed its endpoints by then, so a later request to the second entry belongs to another pull. */
+const maxPullMs = 180_000
 const maxRunning = 1_024
 
 export interface TagCheckOptions {
@@ -37,7 +39,7 @@ export interface SilenceParts {
 }
 
 type HostsOf = (registry: string) => Promise<readonly UpstreamHost[] | undefined>
-type Running = Attempt & { readonly endpoint: Endpoint; isWatched?: true }
+type Running = Attempt & { readonly endpoint: ProbedEndpoint; isWatched?: true }
 
 const keyOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
 const outcomeOfStatus = (status: number | string) => (isFromRegistry(status) ? 'responded' : 'failed')
@@ -68,8 +70,12 @@ export class TagChecks {
     if (hosts.length === 0) return { state: 'no-upstream' }
     if (this.#running >= maxRunning) return undecided(`${maxRunning} other checks of tags are running`)
     const attempts: Running[] = []
+    const startedMs = systemClock.monotonicMs()
     const result = await this.#run(name, hosts, attempts, options)
     const endedMs = systemClock.monotonicMs()
+    // Containerd would reach the registry behind a silent cache only now, so its earlier failure is outdated.
+    const isOutdated = attempts.at(-1)?.finding !== 'silent' && endedMs - startedMs > tagCheckMs
+    if (options.pull && 'isSilent' in result && isOutdated) return this.#run(name, hosts, [], options)
     if (options.pull) this.#last.set(keyOf(name), { endedMs, attempts, ...options })
     return result
   }
@@ -77,7 +83,7 @@ export class TagChecks {
   /** Call when containerd requests a name at the second entry. */
   pullFailed(name: TagName): void {
     const last = this.#last.get(keyOf(name))
-    if (last === undefined) return
+    if (last === undefined || systemClock.monotonicMs() - last.endedMs > maxPullMs) return
     this.#last.delete(keyOf(name))
     const { endedMs: startedMs, attempts, stopsAtLogin, pull } = last
     if (attempts.some(({ finding }) => finding === 'unknown'))
@@ -129,7 +135,7 @@ export class TagChecks {
   #start(
     name: TagName,
     host: UpstreamHost,
-    endpoint: Endpoint,
+    endpoint: ProbedEndpoint,
     options: TagCheckOptions,
     changed: () => void,
   ) {
@@ -159,8 +165,8 @@ export class TagChecks {
     return attempt
   }
 
-  #endpointOf(name: TagName, { url }: UpstreamHost, hostCount: number, { pull }: TagCheckOptions): Endpoint {
-    const probe: Endpoint['probe'] = async ({ failedPull }, signal) => {
+  #endpointOf(name: TagName, { url }: UpstreamHost, hostCount: number, { pull }: TagCheckOptions): ProbedEndpoint {
+    const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
       const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
       if (host === undefined) return 'failed'
       const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'

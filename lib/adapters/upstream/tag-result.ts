@@ -2,7 +2,7 @@
 
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import { classify } from './classify.ts'
-import { type HostResponse, isRefusal, mayServeContainerd } from './host-response.ts'
+import { type HostResponse, isRefusal, mayServeContainerd, mirrorOf } from './host-response.ts'
 import type { Finding } from './silent-endpoints.ts'
 
 /** Containerd would end at this host, or may do so with the node's credentials or its own TLS settings. */
@@ -26,7 +26,12 @@ function resultOf(responses: readonly HostResponse[]): TagCheck {
   const final = responses.find(isFinal)
   const hasCredentials = responses.some(mayServeContainerd)
   const page = responses.find((response) => response.page)?.page
-  const refused = { state: 'refused', hasCredentials, ...(page && { page }) } as const
+  const refused = {
+    state: 'refused',
+    hasCredentials,
+    ...(page && { page }),
+    ...mirrorOf(responses.findLast(isRefusal)),
+  } as const
   if (final?.failure === 'tls')
     return { state: 'undecided', problem: final.problem ?? 'the TLS handshake failed' }
   if (final?.digest !== undefined) {

@@ -10,6 +10,8 @@ export type TagCheck =
       readonly state: 'refused' | 'missing'
       /** Containerd may get the tag with the node's credentials. Some registries hide private images behind 404. */
       readonly hasCredentials: boolean
+      /** The refusing host, if it is not the registry itself. */
+      readonly mirror?: string
       /** A host after the refusing one serves the tag. */
       readonly isServedLater?: true
       /** The digest of a document that a host has sent with the status 200 in place of the manifest, such as a maintenance page. */

@@ -26,6 +26,8 @@ export interface Authorization {
     | 'downgraded'
     | 'not-requested'
     | 'unknown'
+  /** The refusing host, if it is not the registry itself. */
+  readonly mirror?: string | undefined
   /** Whether a live node has the image. */
   readonly isHeld: boolean
   /** The safest way to a successful pull. */
@@ -133,7 +135,7 @@ function planOf(facts: PullFacts): Plan {
 /** @param plan the outcome after the registry has authorized the pull */
 function authorizedPlan(
   { reference }: PullFacts,
-  { response, isHeld, fix }: Authorization,
+  { response, isHeld, fix, mirror }: Authorization,
   plan: Plan,
 ): Plan {
   const registry = reference?.registry
@@ -172,7 +174,7 @@ function authorizedPlan(
     case 'refused':
       return result(
         'credentials-required',
-        `${registry} ${isHeld ? '' : 'lacks the image, or '}requires credentials from the pod's imagePullSecrets`,
+        `${mirror ?? registry} ${isHeld ? '' : 'lacks the image, or '}requires credentials from the pod's imagePullSecrets`,
       )
     case 'downgraded':
       return result(authorized, `the image counts as private, because ${registry} leads from HTTPS to HTTP`)

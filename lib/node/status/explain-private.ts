@@ -187,10 +187,11 @@ export async function explainPrivate(
       problem === undefined ? sharingFix(name) : obstructionAdvice(problem),
     )
   // Registries such as Docker Hub also refuse a repository that they lack.
-  return result(
+  const step = result(
     'good',
     who,
     'refused',
     isHeld ? `give the pod a valid pull secret; ${sharingFix(name)}` : secretFix,
   )
+  return { ...step, authorization: { ...step.authorization, mirror: probe?.mirror } }
 }

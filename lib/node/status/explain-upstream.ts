@@ -1,3 +1,4 @@
+import { mirrorOf } from '../../adapters/upstream/host-response.ts'
 import type { ExplainView, TransferView } from '../../base/core/activity-view.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { StepCode } from '../../base/core/explain-codes.ts'
@@ -55,7 +56,8 @@ export async function explainUpstream(
       codes.includes(one),
     ) ?? 'unreachable'
   const [finding, fix] = advice[code]
-  const verdict = `a pull here needs ${registry}, which ${finding} (${statuses[codes.indexOf(code)]})`
+  const by = responses[codes.lastIndexOf(code)]
+  const verdict = `a pull here needs ${mirrorOf(by).mirror ?? registry}, which ${finding} (${by?.status})`
   return { step: { step: 'fallback', state: 'warning', code, text }, verdict, fix }
 }
 

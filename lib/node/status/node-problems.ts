@@ -26,6 +26,7 @@ import { defaultProblems } from './default-problems.ts'
 import { disputeLines } from './disputes.ts'
 import { sharedKeyLine } from './shared-keys.ts'
 import { silenceLine, silenceOf } from './silence-line.ts'
+import { longSilences } from './silent-endpoints.ts'
 import type { StatusSources } from './status-sources.ts'
 
 /** The status lists at most this many warnings about files. The log and `starling check` show them all. */
@@ -51,6 +52,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   add('CONFIG_REJECTED', settings.problem())
   add('CONFIG_INEFFECTIVE', ...settings.warnings().slice(0, maxFileWarnings))
   problems.push(...diskProblems(sources.disks.diskSpaces()), ...costProblems(findings.containerd))
+  problems.push(...longSilences(sources.registryClient.silentEndpoints(), config.blockedRegistries))
   for (const { registry, problem: reason } of sources.upstream.unreachable()) {
     add(
       'REGISTRY_UNREACHABLE',

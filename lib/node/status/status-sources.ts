@@ -39,7 +39,7 @@ export interface StatusSources extends ContainerdSources {
   readonly upstream: Pick<UpstreamReach, 'unreachable' | 'decidesTag'>
   readonly registryClient: Pick<
     RegistryClient,
-    'requestManifest' | 'probeImage' | 'registriesWithUnknownHosts'
+    'requestManifest' | 'probeImage' | 'registriesWithUnknownHosts' | 'silentEndpoints'
   >
   readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem'>
 }

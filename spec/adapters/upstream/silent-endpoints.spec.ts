@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it, mock } from 'node:test'
 import {
-  type Endpoint,
+  type ProbedEndpoint,
   type Finding,
   SilentEndpoints,
 } from '../../../lib/adapters/upstream/silent-endpoints.ts'
@@ -24,7 +24,7 @@ async function play(phases: readonly Phase[], probeSeconds: number) {
   const up: boolean[] = []
   const probes: number[] = []
   const pulls: { from: number; to?: number; finding?: Finding }[] = []
-  const endpoint: Endpoint = {
+  const endpoint: ProbedEndpoint = {
     registry: 'r.test',
     url: 'https://r.test/v2',
     hostCount: 1,

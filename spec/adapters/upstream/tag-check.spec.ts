@@ -17,7 +17,7 @@ import { fakeDigest } from '../../support/fake-cluster.ts'
 const name = { registry: 'registry.test', repository: 'team/web', tag: 'main' }
 const digest = fakeDigest('current')
 const head = { mediaType: mediaTypes.ociManifest, sizeBytes: 321 }
-const timing = { ...silenceTiming, silentAfterMs: 3_000, probeIntervalMs: 1_000 }
+const timing = { ...silenceTiming, silentAfterMs: 3_200, probeIntervalMs: 1_000 }
 const forPull = { pull: { hasSecondEntry: true } }
 const upToLogin = { ...forPull, stopsAtLogin: true }
 const silent = { state: 'down', isSilent: true }
@@ -105,6 +105,16 @@ for (const [statuses, expected] of [
   })
 }
 
+it('attributes a refusal to the cache that has sent it', async (t) => {
+  const { check, client } = await setUp(t, [status(401), status(503)], { namespace: name.registry })
+  const [cache] = (await client.hostsOf(name.registry)) ?? []
+  for (const result of [
+    await check(),
+    await client.probeImage({ ...name, reference: name.tag }, { held: [] }),
+  ])
+    assert.ok('mirror' in result && result.mirror.includes(new URL(cache?.url ?? '').host))
+})
+
 it('notes that a 404 may hide an image for which the node has credentials', async (t) => {
   const { check } = await setUp(t, [status(404)], { hasCredentials: true })
   assert.deepEqual(await check(), { state: 'missing', hasCredentials: true })
@@ -179,6 +189,13 @@ describe('with an unresponsive host', { concurrency: true }, () => {
     respond = hangsAtLogin
     assert.equal((await check()).state, 'undecided')
     for (const options of [forPull, upToLogin]) assert.partialDeepStrictEqual(await check(options), silent)
+  })
+
+  it('a registry that has failed is requested again after the wait for its cache', async (t) => {
+    const responders = [serves, status(503)]
+    const { check, containerd } = await setUp(t, [hangs, (...request) => responders.pop()?.(...request)])
+    containerd.push('timeout', 'failed')
+    assert.equal((await check()).state, 'served')
   })
 
   it('a slow cache is awaited, although the registry behind it is silent', async (t) => {

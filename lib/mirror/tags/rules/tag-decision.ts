@@ -107,7 +107,7 @@ export const pageProblem = (registry: string) => `${registry} sends a web page i
 function problemOf(registry: string, check: FailedCheck): string {
   if ('page' in check) return pageProblem(registry)
   if ('problem' in check) return check.problem
-  return `${registry} ${check.state === 'refused' ? 'refuses anonymous requests' : 'does not have the tag'}`
+  return `${check.mirror ?? registry} ${check.state === 'refused' ? 'refuses anonymous requests' : 'does not have the tag'}`
 }
 
 /**
@@ -119,7 +119,7 @@ export function failureCause(registry: string, check: TagCheck): string {
     case 'refused':
     case 'missing':
       if (check.page) return pageProblem(registry)
-      return `not found, or not authorized at ${registry}; check the image's name and the pod's imagePullSecrets`
+      return `not found, or not authorized at ${check.mirror ?? registry}; check the image's name and the pod's imagePullSecrets`
     case 'served':
       return `${registry} serves the image to Starling, but not to containerd; check the pod's imagePullSecrets, and containerd's proxy and CA`
     case 'no-upstream':

@@ -7,6 +7,7 @@ const url = `https://r.test/v2/app/manifests/sha256:0?ns=${name}`
 const request = `failed to do request: Head "${url}"`
 
 for (const [cause, durationMs, expected] of [
+  ['pulling from host r.test failed with status code [manifests sha256:0]: 503', 10, 'failed'],
   ['not found', 20_000, 'responded'],
   ['pull access denied, repository does not exist or may require authorization', 10, 'responded'],
   [`unexpected status from HEAD request to ${url}: 403 Forbidden`, 10, 'responded'],
