@@ -1,7 +1,6 @@
 // The composition root. It creates a node's services, connects them, and starts and stops them in order.
 
 import { createContainerdWatch } from '../adapters/containerd-config/containerd-watch.ts'
-import { createUpstreamReach } from '../adapters/upstream/upstream-reach.ts'
 import { readConfig } from '../base/config/config-files.ts'
 import { createHostsTomlSync } from '../base/config/hosts/hosts-toml-sync.ts'
 import { createSettingsWatcher } from '../base/config/settings-watcher.ts'
@@ -43,11 +42,11 @@ import { createOpsServer } from './ops/server.ts'
 import { outageActions } from './outages.ts'
 import { createPodWatch } from './pod-watch.ts'
 import { untilReady } from './readiness.ts'
-import { createRegistryClient } from './registry-client.ts'
 import { createNodeView } from './status/create-view.ts'
 import { isOffered } from './status/node-view.ts'
 import { PullDiagnostics } from './status/pull-diagnostics.ts'
 import { unlistedImages } from './status/unlisted-images.ts'
+import { createUpstream } from './upstream.ts'
 import { withdrawAfterFailedStart, withdrawIfBroken } from './withdraw.ts'
 
 export type { RunningNode, StartOptions }
@@ -140,13 +139,8 @@ export async function startNode(
     await running.start(settings)
 
     const requests = new RecentRequests()
-    const { client: registryClient, ...probes } = createRegistryClient(() => settings.current())
+    const { registryClient, upstream, probes } = createUpstream(() => settings.current(), common)
     await running.start(probes)
-    const upstream = createUpstreamReach({
-      ...common,
-      client: registryClient,
-      isReachableByDefault: config.store.type === 'containerd',
-    })
     const clusterImports = createClusterImports({
       ...common,
       config: () => settings.current().config,

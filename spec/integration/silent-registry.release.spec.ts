@@ -212,7 +212,8 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
     it('a silent cache, a silent token service and many pulls', async (t) => {
       const { cache, host, pullers, gets } = await setUp(t, 'public', { hasCache: true })
       await cache.drop()
-      host.intercept = async ({ url }) => (url?.startsWith('/token') ? hangs() : undefined)
+      host.intercept = async ({ url }) =>
+        url?.startsWith('/token') ? hangs() : void (await elapse(1_200, 'a distant registry'))
       await gets(/^old/, 30, { nodes: pullers.flatMap((node) => Array(8).fill(node)) })
       await gets(/^old/, 4)
     })

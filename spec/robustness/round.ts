@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
+import { silenceTiming } from '../../lib/adapters/upstream/endpoint-state.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { seededRng } from '../sim/random.ts'
 import { openCri } from '../support/cri/client.ts'
@@ -135,6 +136,12 @@ async function referenceTime(round: Round): Promise<Comparison['control']> {
   const { testbed, plan, image } = round
   const control = await resultOf(round, testbed.control)
   assert.equal(control.error, undefined, 'the control failed, so the testbed is broken')
+  // The control still reaches the registry, whereas each node's first pull must wait until it is silent.
+  if (plan.uplink === 'outage' && plan.outage === 'drop')
+    return {
+      machine: 'control plus the wait for silence',
+      durationMs: control.durationMs + silenceTiming.silentAfterMs,
+    }
   if (plan.uplink !== 'slow-uplink' || unavoidableCopies(plan) < 2) return control
   const copyMs = image.pulledBytes / (slowUplinkMbit * 125)
   return { machine: 'control plus a second copy', durationMs: control.durationMs + copyMs }

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import type { Digest } from '../../base/core/digest.ts'
 import type { ManifestHead } from '../../base/core/lookup.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
@@ -70,4 +71,25 @@ export async function tryInOrder(
     if (isServed(response) || mayServeContainerd(response) || response.failure === 'unresponsive') break
   }
   return responses
+}
+
+/** Identifies a host in evidence, without the credentials that its URL may contain. */
+export function hostId({ url }: UpstreamHost): string {
+  const { host, pathname } = new URL(url)
+  return hash('sha256', host + pathname, 'hex').slice(0, 8)
+}
+
+export function isServedOrRefused(response: HostResponse): boolean {
+  return response.status === 200 || isRefusal(response)
+}
+
+/** Whether containerd can get a response from a registry's hosts. */
+export type Availability =
+  | { readonly state: 'up' | 'no-upstream' | 'hosts-unknown' }
+  | { readonly state: 'down'; readonly problem: string }
+
+export function availabilityOf(responses: readonly HostResponse[]): Availability {
+  if (responses.length === 0) return { state: 'no-upstream' }
+  const problem = responses.every(({ problem }) => problem !== undefined) ? responses[0]?.problem : undefined
+  return problem === undefined ? { state: 'up' } : { state: 'down', problem }
 }

@@ -1,4 +1,3 @@
-import { hash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { TagName } from '../../base/core/cluster.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
@@ -12,9 +11,13 @@ import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits 
 import { classify, type OutageCause, outcomeOf } from './classify.ts'
 import type { BodyConsumer } from './connections.ts'
 import {
+  type Availability,
+  availabilityOf,
   type HostResponse,
+  hostId,
   isFromRegistry,
   isRefusal,
+  isServedOrRefused,
   mayServeContainerd,
   mirrorOf,
   tryInOrder,
@@ -92,11 +95,6 @@ export interface ImageProbeOptions extends Pick<ManifestRequest, 'isPatient'> {
   /** Selects the hosts whose responses must not count. They are not contacted. */
   readonly skips?: ((host: UpstreamHost) => boolean) | undefined
 }
-
-/** Whether containerd can get a response from a registry's hosts. */
-export type Availability =
-  | { readonly state: 'up' | 'no-upstream' | 'hosts-unknown' }
-  | { readonly state: 'down'; readonly problem: string }
 
 export interface BlobAccess {
   /**
@@ -410,20 +408,4 @@ export class RegistryClient implements Disposable {
       isFinal,
     )
   }
-}
-
-/** Identifies a host in evidence, without the credentials that its URL may contain. */
-export function hostId({ url }: UpstreamHost): string {
-  const { host, pathname } = new URL(url)
-  return hash('sha256', host + pathname, 'hex').slice(0, 8)
-}
-
-function isServedOrRefused(response: HostResponse): boolean {
-  return response.status === 200 || isRefusal(response)
-}
-
-function availabilityOf(responses: readonly HostResponse[]): Availability {
-  if (responses.length === 0) return { state: 'no-upstream' }
-  const problem = responses.every(({ problem }) => problem !== undefined) ? responses[0]?.problem : undefined
-  return problem === undefined ? { state: 'up' } : { state: 'down', problem }
 }

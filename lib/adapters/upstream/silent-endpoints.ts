@@ -30,7 +30,10 @@ interface Tracked {
   state: EndpointState
   timer?: NodeJS.Timeout
   readonly probes: AbortController
-  readonly waiting: Map<(finding: Finding) => void, { readonly startedMs: number; readonly timer: NodeJS.Timeout }>
+  readonly waiting: Map<
+    (finding: Finding) => void,
+    { readonly startedMs: number; readonly timer: NodeJS.Timeout }
+  >
 }
 
 const keyOf = ({ registry, url }: ProbedEndpoint) => `${registry} ${url}`
@@ -69,7 +72,8 @@ export class SilentEndpoints implements Disposable {
       return
     }
     const wait = () => {
-      const leftMs = Math.max(tracked.state.sinceMs + silentAfterMs, startedMs + briefMs) - this.#clock.monotonicMs()
+      const leftMs =
+        Math.max(tracked.state.sinceMs + silentAfterMs, startedMs + briefMs) - this.#clock.monotonicMs()
       // `setImmediate` lets a response be read first, so that a busy event loop causes no silence.
       const resume = () => setImmediate(() => tracked.waiting.has(notify) && wait())
       if (leftMs > 0) tracked.waiting.set(notify, { startedMs, timer: setTimeout(resume, leftMs) })

@@ -165,7 +165,12 @@ export class TagChecks {
     return attempt
   }
 
-  #endpointOf(name: TagName, { url }: UpstreamHost, hostCount: number, { pull }: TagCheckOptions): ProbedEndpoint {
+  #endpointOf(
+    name: TagName,
+    { url }: UpstreamHost,
+    hostCount: number,
+    { pull }: TagCheckOptions,
+  ): ProbedEndpoint {
     const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
       const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
       if (host === undefined) return 'failed'

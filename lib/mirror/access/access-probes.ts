@@ -1,10 +1,10 @@
 import { classify, outcomeOf } from '../../adapters/upstream/classify.ts'
-import {
-  type AnonymousProbeResult,
-  hostId,
-  type ImageProbe,
-  type ProbeProgress,
-  type RegistryClient,
+import { hostId } from '../../adapters/upstream/host-response.ts'
+import type {
+  AnonymousProbeResult,
+  ImageProbe,
+  ProbeProgress,
+  RegistryClient,
 } from '../../adapters/upstream/registry-client.ts'
 import { probeWaitMs } from '../../adapters/upstream/upstream-reach.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'

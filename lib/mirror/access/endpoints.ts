@@ -1,8 +1,8 @@
-import {
-  hostId,
-  type ImageProbe,
-  type ImageProbeOptions,
-  type RegistryClient,
+import { hostId } from '../../adapters/upstream/host-response.ts'
+import type {
+  ImageProbe,
+  ImageProbeOptions,
+  RegistryClient,
 } from '../../adapters/upstream/registry-client.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'

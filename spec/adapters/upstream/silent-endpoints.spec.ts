@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { it, mock } from 'node:test'
 import {
-  type ProbedEndpoint,
   type Finding,
+  type ProbedEndpoint,
   SilentEndpoints,
 } from '../../../lib/adapters/upstream/silent-endpoints.ts'
 import { fc } from '../../support/fast-check.ts'
@@ -89,6 +89,25 @@ it('keeps its promises in any sequence of outages and pulls', async () => {
     numRuns: 200,
   })
 })
+
+for (const [challengeSecond, expected] of [
+  [2, ['silent', 26]],
+  [10, ['responded', 10]],
+] as const)
+  it(`counts again from a challenge after ${challengeSecond} s, and holds no pull for 30 s`, async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout', 'Date'] })
+    using endpoints = new SilentEndpoints({ monotonicMs: Date.now, wallMs: Date.now })
+    const endpoint = { registry: 'r.test', url: '', hostCount: 1, probe: () => new Promise<never>(() => {}) }
+    const found: unknown[] = []
+    endpoints.watch(endpoint, 0, (finding) => found.push(finding, Date.now() / 1000))
+    for (let second = 1; second < 40; second++) {
+      t.mock.timers.tick(1000)
+      if (second >= challengeSecond) endpoints.report(endpoint, { type: 'response', step: 1 }, 'responded')
+      assert.equal(endpoints.stateOf(endpoint), second < challengeSecond + 24 ? 'suspected' : 'silent')
+      await new Promise(setImmediate)
+    }
+    assert.deepEqual(found, expected)
+  })
 
 it('waits briefly after an idle hour', async () => {
   const { pulls } = await play(

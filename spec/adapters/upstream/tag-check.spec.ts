@@ -68,7 +68,7 @@ async function setUp(t: TestContext, responders: readonly Respond[], more: Parti
     containerd,
     probes,
     client,
-    skip(ms: number) {
+    advance(ms: number) {
       skippedMs += ms
     },
     check: (options: object = forPull, tag = name.tag) => client.checkTag({ ...name, tag }, options),
@@ -184,10 +184,12 @@ describe('with an unresponsive host', { concurrency: true }, () => {
 
   it('a challenge ends the silence only if it is new', async (t) => {
     let respond = hangs
-    const { check } = await setUp(t, [(...request) => respond(...request)])
+    const { check, client } = await setUp(t, [(...request) => respond(...request)])
     await check()
     respond = hangsAtLogin
-    assert.equal((await check()).state, 'undecided')
+    const checking = check()
+    await eventually(() => client.silentEndpoints().length === 0)
+    await checking
     for (const options of [forPull, upToLogin]) assert.partialDeepStrictEqual(await check(options), silent)
   })
 
@@ -207,15 +209,15 @@ describe('with an unresponsive host', { concurrency: true }, () => {
   for (const hasRoute of [true, false])
     it(`the second entry replaces the probe, ${hasRoute ? 'until a response' : 'briefly if Starling has no route'}`, async (t) => {
       let respond = serves
-      const { check, client, containerd, skip } = await setUp(t, [(...request) => respond(...request)])
+      const { check, client, containerd, advance } = await setUp(t, [(...request) => respond(...request)])
       containerd.push('unknown')
       if (hasRoute) await check()
       respond = hangs
       assert.equal((await check()).state, 'undecided')
-      skip(30_000)
+      advance(30_000)
       client.pullFailed(name)
       assert.partialDeepStrictEqual(await check(), silent)
-      skip(10_000)
+      advance(10_000)
       assert.equal('isSilent' in (await check()), hasRoute)
       respond = serves
       assert.equal((await check()).state, 'served')

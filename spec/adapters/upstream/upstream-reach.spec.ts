@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Availability } from '../../../lib/adapters/upstream/registry-client.ts'
+import type { Availability } from '../../../lib/adapters/upstream/host-response.ts'
 import {
   createUpstreamReach,
   probeWaitMs,

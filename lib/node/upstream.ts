@@ -1,4 +1,5 @@
 import { RegistryClient } from '../adapters/upstream/registry-client.ts'
+import { createUpstreamReach, type UpstreamReachOptions } from '../adapters/upstream/upstream-reach.ts'
 import { removeProbeDirs, withProbeName } from '../base/config/hosts/probe-hosts.ts'
 import { upstreamHosts } from '../base/config/hosts/upstream-hosts.ts'
 import type { NodeSettings } from '../base/config/settings-watcher.ts'
@@ -6,7 +7,10 @@ import type { Service } from '../base/core/ports.ts'
 import type { EndpointProbe } from '../base/core/tag-check.ts'
 
 /** Creates a node's client for registries, which probes endpoints through containerd. */
-export function createRegistryClient(settings: () => NodeSettings): Service & { client: RegistryClient } {
+export function createUpstream(
+  settings: () => NodeSettings,
+  ports: Pick<UpstreamReachOptions, 'clock' | 'log' | 'metrics'>,
+) {
   const probe: EndpointProbe = async ({ registry, repository }, { url, rewrite }, signal) => {
     const { store, certsDir } = settings().config
     // Docker and nerdctl pull in their own processes, which may have another proxy than containerd.
@@ -19,12 +23,14 @@ export function createRegistryClient(settings: () => NodeSettings): Service & { 
   }
   const hostsOf = (registry: string) => upstreamHosts(settings().config, settings().registries, registry)
   const client = new RegistryClient(hostsOf, { probe })
-  return {
-    client,
+  const isReachableByDefault = settings().config.store.type === 'containerd'
+  const upstream = createUpstreamReach({ client, isReachableByDefault, ...ports })
+  const probes: Service = {
     start: () => removeProbeDirs(settings().config.certsDir),
     stop() {
       client[Symbol.dispose]()
       return removeProbeDirs(settings().config.certsDir)
     },
   }
+  return { registryClient: client, upstream, probes }
 }
