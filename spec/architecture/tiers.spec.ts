@@ -11,7 +11,8 @@ const textOf = (file: string) => readSource(file) ?? ''
 const basicPrograms = ['sh', '/bin/sh', 'mkfifo', 'git']
 const programStart = /\b(?:(?:spawn|execFile)(?:Sync)?|runToEnd|runOrFail|startOwned)\(\s*'([^']+)'/g
 /** A test that can be skipped depends on the machine, unless only the release tier runs it. */
-const skipping = /\bskip(?:: (?!\(?beyondGate)|,| \}|\()/
+const skipping =
+  /\bskip: (?!\(?beyondGate)|(?<=, \{\s+(?:\w+: \w+,\s+)*)skip(?=,| \})|(?<=\b(?:t|it|test|describe)\.)skip\(/
 const systemHelper =
   /\b(?:findProgram|findOrFetch|isRoot|releasedBin|releasedSource|runNpm|startContainerd|startLab)\(/
 
@@ -70,6 +71,8 @@ describe('the need for root, a system program or a download', () => {
     const start = (program: string) => `runToEnd(${`'${program}'`}, [])`
     assert.deepEqual(systemNeeds(`it('a', { skip }, () => ${start('ctr')})`), ['ctr', 'skip'])
     assert.deepEqual(systemNeeds("it('a', { skip: skipLab }, () => startLab())"), ['skip', 'startLab'])
+    assert.deepEqual(systemNeeds('t.skip()'), ['skip'])
+    assert.deepEqual(systemNeeds('const { clock, skip } = setUp(); skip(1000)'), [])
     assert.deepEqual(systemNeeds(`it('skip, then', { skip: beyondGate }, () => ${start('sh')})`), [])
   })
 
