@@ -36,8 +36,9 @@ test('a running node loads no code for other commands, archives or .proto files'
       }
     })
   assert.ok(sources.some((path) => path.endsWith('lib/node/node.ts')))
+  // prefetch.ts is the wiring that loads the feature once it is enabled.
   const unwanted =
-    /cli\/commands\/(?!agent|server)|lib\/tools\/\w+-installer\/|lib\/images\/prefetch\/|archive\/unpack|tar-stream|proto-loader|protobufjs\/src\/parse/
+    /cli\/commands\/(?!agent|server)|lib\/tools\/\w+-installer\/|lib\/images\/prefetch\/(?!prefetch\.ts)|archive\/unpack|tar-stream|proto-loader|protobufjs\/src\/parse/
   assert.deepEqual(
     sources.filter((path) => unwanted.test(path)),
     [],
