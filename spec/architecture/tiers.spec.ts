@@ -8,7 +8,7 @@ const specs = findSpecs()
 const textOf = (file: string) => readSource(file) ?? ''
 
 /** Every Linux system with a clone has these. */
-const basicPrograms = ['sh', '/bin/sh', 'mkfifo', 'git']
+const basicPrograms = ['sh', '/bin/sh', 'grep', 'mkfifo', 'git']
 const programStart = /\b(?:(?:spawn|execFile)(?:Sync)?|runToEnd|runOrFail|startOwned)\(\s*'([^']+)'/g
 /** A test that can be skipped depends on the machine, unless only the release tier runs it. */
 const skipping =
