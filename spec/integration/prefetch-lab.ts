@@ -158,7 +158,7 @@ export async function startPodApis(undo: AsyncDisposableStack, count: number, gi
   await writeFile(join(dir, 'ca.crt'), serverCaPem)
   await writeFile(join(dir, 'token'), 'test')
   const apis = await Array.fromAsync({ length: count }, async () => {
-    const pods = new Map<string, ReturnType<typeof podObject>>()
+    const pods = new Map<string, Omit<ReturnType<typeof podObject>, 'status'> & { status: object }>()
     const { send, requests } = podApi(() => [...pods.values()])
     const server = createServer(
       { cert: serving?.certPem, key: serving?.keyPem },

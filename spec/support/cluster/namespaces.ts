@@ -58,6 +58,8 @@ export interface NamespaceOptions {
 }
 
 export interface NamespaceNetwork extends CuttableNetwork {
+  /** Gives the host a further address with this last byte, and returns it. */
+  addHostAddress(last: number): Promise<string>
   /** Limits a node's link, by default in both directions. */
   setRate(index: number, rate: string, only?: Direction): Promise<void>
   /** The bytes that have entered the remote site, including packet headers. 0 if there is no such site. */
@@ -198,6 +200,10 @@ export async function namespaceNetwork(
     hostAddress: `${prefix}.254`,
     addressOf: (index) => linkOf(index).address,
     commandFor: (index, file, args) => ['ip', 'netns', 'exec', linkOf(index).namespace, file, ...args],
+    async addHostAddress(last) {
+      await runOrFail('ip', ['address', 'add', `${prefix}.${last}/24`, 'dev', bridge])
+      return `${prefix}.${last}`
+    },
     async setHostCongestionControl(name) {
       const route = [`${prefix}.0/24`, 'dev', bridge, 'src', `${prefix}.254`]
       await runOrFail('ip', ['route', 'replace', ...route, ...(name === undefined ? [] : ['congctl', name])])
