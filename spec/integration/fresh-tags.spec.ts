@@ -120,8 +120,10 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
   for (const [index, release] of releases.entries()) {
     it(`the cluster resolves tags while the registry is unreachable: containerd ${release.series}`, {
       skip: release.skip,
-    }, async () => {
+    }, async (t) => {
       const node = lab.node(index)
+      // The outage must last until `explain`, which probes the registry again.
+      t.after(() => lab.admit(node))
       const other = lab.node((index + 1) % lab.nodes.length)
       for (const how of ['ctr', 'kubelet']) {
         const target = `team/down-${how}-${index}:1`
@@ -131,14 +133,11 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
         await pull(other, 'ctr', name)
         await waitHolders(node.starling, name, [other.starling.name])
         // Either the registry is unreachable, or its load balancer responds with an error.
+        lab.admit(node)
         if (how === 'ctr') lab.proxy.refuse(node.starling.name)
         else await lab.answerWith(node, 503)
-        try {
-          await pull(node, how, name)
-          await has(node, name, expected)
-        } finally {
-          lab.proxy.admit(node.starling.name)
-        }
+        await pull(node, how, name)
+        await has(node, name, expected)
       }
       const { stdout } = await node.starling.cli('status')
       const explained = await node.starling.ops<ExplainView>(
