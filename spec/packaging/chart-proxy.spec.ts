@@ -19,7 +19,14 @@ it('the values in docs/guides/proxy.md give the pod a proxy and a company CA', {
   const values = join(folder.path, 'values.yaml')
   await writeFile(values, /^extraEnv:[^`]+/m.exec(page)?.[0] ?? '')
   const chart = join(projectDir, 'deploy', 'helm', 'starling')
-  const args = ['template', chart, '--values', values, '--set', 'image.repository=a,trust.existingSecret=b']
+  const args = [
+    'template',
+    chart,
+    '--values',
+    values,
+    '--set',
+    'image.repository=a,trust.existingSecret=b,hostCAs=true',
+  ]
   const { code, stdout, stderr } = await runToEnd('path' in helm ? helm.path : 'helm', args)
   assert.equal(code, 0, stderr)
   const pod = parseAllDocuments(stdout)
@@ -32,4 +39,7 @@ it('the values in docs/guides/proxy.md give the pod a proxy and a company CA', {
     `${named(volumeMounts, 'company-ca')?.mountPath}/ca.crt`,
   )
   assert.deepEqual(named(pod.volumes, 'company-ca')?.configMap, { name: 'company-ca' })
+  const { mountPath, readOnly } = named(volumeMounts, 'system-cas') ?? assert.fail()
+  assert.deepEqual([named(env, 'SSL_CERT_DIR')?.value, readOnly], [`/etc/ssl/certs:${mountPath}`, true])
+  assert.ok(named(pod.volumes, 'system-cas')?.hostPath)
 })

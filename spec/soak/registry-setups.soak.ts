@@ -88,7 +88,7 @@ test('an open registry with a CA that Starling lacks is not said to require cred
   const name = `${registry}/open/app:1`
   await lab.upstream.store('open/app', '1', image)
   await pull(lab.node(0), name)
-  await eventually(() => reports(lab.node(0), 'PRIVATE_UNVERIFIED', 'NODE_EXTRA_CA_CERTS'))
+  await eventually(() => reports(lab.node(0), 'PRIVATE_UNVERIFIED', 'trusted certificates'))
   for (const { starling } of lab.nodes) {
     const { outcome, verdict } = JSON.parse((await starling.cli('explain', name, '--output', 'json')).stdout)
     assert.equal(outcome, 'tag-from-registry', verdict)

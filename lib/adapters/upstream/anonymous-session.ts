@@ -1,5 +1,5 @@
 import type { OutgoingHttpHeaders } from 'node:http'
-import { createSecureContext, getCACertificates, type SecureContext } from 'node:tls'
+import type { SecureContext } from 'node:tls'
 import { createLru } from '../../base/core/lru.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { readHostCa } from '../../base/system/host-ca-files.ts'
@@ -12,6 +12,7 @@ import {
   RequestFailure,
   UpstreamConnections,
 } from './connections.ts'
+import { MachineTrust } from './machine-trust.ts'
 import { withUnreadableCas } from './obstruction-advice.ts'
 
 /** The same limit as containerd's. */
@@ -62,8 +63,7 @@ export class AnonymousSession {
   readonly #tokens = createLru<string, { readonly token: string; readonly untilMs: number }>(maxCachedTokens)
   /** By URL. */
   readonly #reached = createLru<string, true>(maxHosts)
-  /** Created on demand, because most registries need none of it. */
-  #machineTrust: SecureContext | undefined
+  readonly #machineTrust = new MachineTrust()
 
   /**
    * Follows redirects, and fetches an anonymous token if a host requires one (RFC 6750 §3). A token is sent only to the origin that
@@ -146,8 +146,8 @@ export class AnonymousSession {
       sendWith(ca.length === 0 ? {} : { ca, allowPartialTrustChain: true }, ...request).catch(
         (error: unknown) => {
           if (!isCertificateFailure(error)) throw error
-          this.#machineTrust ??= machineTrust()
-          return sendWith({ secureContext: this.#machineTrust }, ...request).catch((last: unknown) => {
+          const connect = (secureContext: SecureContext) => sendWith({ secureContext }, ...request)
+          return this.#machineTrust.use(connect, isCertificateFailure).catch((last: unknown) => {
             if (!isCertificateFailure(last) || unreadable.length === 0) throw last
             throw new RequestFailure(last.kind, last.code, withUnreadableCas(last.message, unreadable))
           })
@@ -166,12 +166,6 @@ export class AnonymousSession {
 
 function isCertificateFailure(error: unknown): error is RequestFailure {
   return error instanceof RequestFailure && certificateError.test(error.code)
-}
-
-/** The CAs of Node.js and of the operating system. As in Go, any of them ends a chain, even an intermediate CA or a leaf. */
-function machineTrust(): SecureContext {
-  const ca = new Set([...getCACertificates('default'), ...getCACertificates('system')])
-  return createSecureContext({ ca: [...ca], allowPartialTrustChain: true })
 }
 
 /** HTTP follows HTTPS only if the port does not speak TLS, or if the two use different ports and 443 is closed. */

@@ -1,4 +1,4 @@
-import { deploymentKind } from '../../base/system/deployment-kind.ts'
+import { advice } from '../../base/core/advice.ts'
 import { certificateError } from './connections.ts'
 
 /** The TLS alerts of a server that expects a client certificate. TLS 1.2 has no specific one. */
@@ -17,12 +17,21 @@ export function withUnreadableCas(problem: string, files: readonly string[]): st
  */
 export function obstructionAdvice(problem = ''): string {
   if (problem.includes(unreadableCa))
-    return deploymentKind() === 'pod'
-      ? "set the chart value hostCAs=true, and restart this node's pod to copy that file; the log of its container host-cas reports any failure"
-      : 'let the user of the Starling service read that file and its directories'
+    return advice.either({
+      pod: `${copyHostCas()}; the log of the container host-cas reports any failure`,
+      host: 'let the user of the Starling service read that file and its directories',
+    })
   if (clientCertificateAlert.test(problem))
     return 'list only its public images in public.repositories, which opens them to every pod; it requires a client certificate, which Starling never sends'
   if (problem.match(/[A-Z_]{4,}/g)?.some((code) => certificateError.test(code)))
-    return 'configure Starling with the same CA (NODE_EXTRA_CA_CERTS) as containerd'
-  return 'configure Starling with the same proxy (HTTPS_PROXY) and CA (NODE_EXTRA_CA_CERTS) as containerd'
+    return advice.either({
+      pod: `add its CA to the node's trusted certificates; if it is already there, ${copyHostCas()}`,
+      host: "add its CA to this host's trusted certificates, which Starling reads without a restart",
+    })
+  return 'configure Starling with the same proxy (HTTPS_PROXY) as containerd'
+}
+
+/** A pod with `hostCAs` copies its node's CA files when it starts. */
+function copyHostCas(): string {
+  return process.env.STARLING_HOST_CA_DIR === undefined ? advice.set({ hostCAs: true }) : advice.restart()
 }

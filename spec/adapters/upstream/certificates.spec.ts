@@ -1,15 +1,17 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
+import { appendFile, mkdir, writeFile } from 'node:fs/promises'
 import { createServer as createPlainServer } from 'node:http'
 import { createServer } from 'node:https'
 import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { after, describe, it } from 'node:test'
+import { after, describe, it, type TestContext } from 'node:test'
 import { obstructionAdvice } from '../../../lib/adapters/upstream/obstruction-advice.ts'
 import { RegistryClient } from '../../../lib/adapters/upstream/registry-client.ts'
+import { adviseFor } from '../../../lib/base/core/advice.ts'
 import type { UpstreamHost } from '../../../lib/base/core/upstream-host.ts'
 import { makeForeignCertificate } from '../../cluster/trust/foreign-pki.ts'
+import { eventually } from '../../support/eventually.ts'
 import { runOrFail } from '../../support/processes.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
@@ -45,6 +47,15 @@ async function resultOf(host: UpstreamHost) {
   return response?.failure ?? response?.status
 }
 
+function setVariable(t: TestContext, name: string, value: string): void {
+  const before = process.env[name]
+  process.env[name] = value
+  t.after(() => {
+    if (before === undefined) delete process.env[name]
+    else process.env[name] = before
+  })
+}
+
 describe("a registry's certificate", () => {
   after(() => cleanup.disposeAsync())
 
@@ -74,12 +85,37 @@ describe("a registry's certificate", () => {
       assert.equal(stdout, '200 200 ')
     })
 
+  it("is trusted without a restart once its CA is in the system's bundle", async (t) => {
+    const bundle = join(dir, 'system', 'bundle.crt')
+    await mkdir(join(dir, 'system'))
+    await writeFile(
+      bundle,
+      `${pairs.selfSigned.certPem}\n-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n`,
+    )
+    setVariable(t, 'SSL_CERT_DIR', `${join(dir, 'missing')}:${join(dir, 'system')}`)
+    const url = await serve('leaf')
+    using client = new RegistryClient(async () => [{ url }])
+    const request = async () => (await client.findOpenHost('a.test'))[0]
+    assert.equal((await request())?.failure, 'tls')
+    await appendFile(bundle, root.certPem)
+    await eventually(async () => (await request())?.status === 200, { intervalMs: 500, timeoutMs: 30_000 })
+  })
+
+  it('needs hostCAs in a pod, and a restart if the pod already has it', (t) => {
+    adviseFor({ namespace: 'starling' })
+    t.after(() => adviseFor({}))
+    const commands = () => obstructionAdvice('SELF_SIGNED_CERT_IN_CHAIN').match(/hostCAs=true|delete pod/g)
+    assert.deepEqual(commands(), ['hostCAs=true'])
+    setVariable(t, 'STARLING_HOST_CA_DIR', dir)
+    assert.deepEqual(commands(), ['delete pod'])
+  })
+
   it('is not blamed if the registry demands a client certificate', async () => {
     const adviceFor = async (host: UpstreamHost) => {
       using client = new RegistryClient(async () => [host])
       const [response] = await client.findOpenHost('a.test')
       return obstructionAdvice(response?.problem)
-        .match(/public\.repositories|NODE_EXTRA_CA_CERTS|HTTPS_PROXY/g)
+        .match(/public\.repositories|trusted certificates|HTTPS_PROXY/g)
         ?.join()
     }
     const { certPem: cert, keyPem: key } = pairs.selfSigned
@@ -87,7 +123,7 @@ describe("a registry's certificate", () => {
       const url = await urlOf(createServer({ cert, key, requestCert: true, maxVersion }))
       assert.equal(await adviceFor({ url, ca: [fileOf('selfSigned')] }), 'public.repositories')
     }
-    assert.equal(await adviceFor({ url: await serve('leaf') }), 'NODE_EXTRA_CA_CERTS')
+    assert.equal(await adviceFor({ url: await serve('leaf') }), 'trusted certificates')
   })
 
   it('is not blamed if a CA file is unreadable, unless another CA suffices', async () => {
@@ -100,7 +136,7 @@ describe("a registry's certificate", () => {
       { held: [] },
     )
     assert.deepEqual([cause, problem.match(/\S+\.crt/g)], ['obstructed', [hidden]])
-    assert.doesNotMatch(obstructionAdvice(problem), /NODE_EXTRA_CA_CERTS|HTTPS_PROXY/)
+    assert.doesNotMatch(obstructionAdvice(problem), /trusted certificates|HTTPS_PROXY/)
   })
 
   it('is bypassed with plain HTTP only if the port does not speak TLS', async () => {

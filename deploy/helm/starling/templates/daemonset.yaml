@@ -153,6 +153,9 @@ spec:
             {{- if not (toJson .Values.extraEnv | contains `"SSL_CERT_FILE"`) }}
             - {name: SSL_CERT_FILE, value: /etc/starling-cas/system.pem}
             {{- end }}
+            {{- if not (toJson .Values.extraEnv | contains `"SSL_CERT_DIR"`) }}
+            - {name: SSL_CERT_DIR, value: "/etc/ssl/certs:/etc/starling-system-cas"}
+            {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
@@ -187,6 +190,7 @@ spec:
             {{- end }}
             {{- if .Values.hostCAs }}
             - {name: host-cas, mountPath: /etc/starling-cas, readOnly: true}
+            - {name: system-cas, mountPath: /etc/starling-system-cas, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
@@ -212,5 +216,7 @@ spec:
         {{- if .Values.hostCAs }}
         - {name: host, hostPath: {path: /, type: Directory}}
         - {name: host-cas, emptyDir: {}}
+        # Shows a CA that is added later, unless the directory only links to its bundle.
+        - {name: system-cas, hostPath: {path: /etc/ssl/certs, type: DirectoryOrCreate}}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
