@@ -59,10 +59,12 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
       `${registry} cannot be reached from here, so a pull needs an image that is listed as available offline: ${reason}`,
     )
   }
-  add(
-    'REGISTRY_HOSTS_UNKNOWN',
-    unknownHostsProblem(settings.current(), sources.registryClient.registriesWithUnknownHosts()),
-  )
+  // A node that is still starting has yet to write the files, and the fix would restart it.
+  if (!sources.isStarting())
+    add(
+      'REGISTRY_HOSTS_UNKNOWN',
+      unknownHostsProblem(settings.current(), sources.registryClient.registriesWithUnknownHosts()),
+    )
   add('HOSTS_BROKEN', sources.hosts.problem())
   problems.push(...k3sProblems(sources), ...sources.clusterProblems())
   problems.push(...keepProblems(sources.kept.state()))

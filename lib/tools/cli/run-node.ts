@@ -71,4 +71,4 @@ Signals:
   SIGTERM, SIGINT  Notify peers, wait up to shutdownGrace for transfers, and
                    exit. A second signal exits immediately.
   SIGHUP           Reload the configuration, registries and certificates now.
-                   These files are also checked every two seconds.`
+                   Changes of these files are also detected automatically.`

@@ -118,7 +118,9 @@ describe('the commands and settings in fixes', () => {
 
   it('are accepted by the command line and the files of a host', () => {
     adviseFor({ configFile: '/srv/node.yaml', config: configOf({}) })
-    const fixes = fixesInSources().filter((fix) => !/^kubectl|resources\.|hostCAs|extraEnv/.test(fix))
+    const fixes = fixesInSources().filter(
+      (fix) => !/^kubectl|resources\.|^ports\.|hostCAs|extraEnv/.test(fix),
+    )
     assertAll([...catalogFixes(), ...fixes, ...others()], assertWorksOnHost)
   })
 

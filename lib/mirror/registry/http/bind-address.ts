@@ -1,4 +1,5 @@
 import type { AddressInfo, Server } from 'node:net'
+import { advice } from '../../../base/core/advice.ts'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../../../base/core/peer.ts'
 
@@ -21,6 +22,7 @@ export function bindAddress(
 
 function listenError(error: Error, endpoint: Endpoint): Error {
   const place = formatEndpoint(endpoint)
+  const fix = `change ${advice.either({ pod: advice.key('ports.registry'), host: advice.key('registry.listen') })}`
   const code = systemErrorCode(error)
   if (code === 'EADDRINUSE') {
     const kubernetes = endpoint.port === 6443 ? ' (a Kubernetes API server also uses 6443)' : ''
@@ -28,7 +30,7 @@ function listenError(error: Error, endpoint: Endpoint): Error {
       'PORT_IN_USE',
       `port ${endpoint.port} of ${place} is already taken${kubernetes}`,
       {
-        hint: 'stop what listens there, or set registry.listen to another address or port',
+        hint: `stop what listens there, or ${fix}`,
         cause: error,
       },
     )
@@ -36,7 +38,7 @@ function listenError(error: Error, endpoint: Endpoint): Error {
   if (code === 'EADDRNOTAVAIL' || code === 'EACCES') {
     const why = code === 'EACCES' ? 'needs more privileges' : 'is not an address of this machine'
     return new StarlingError('CONFIG_INVALID', `cannot listen on ${place}: it ${why}`, {
-      hint: 'set registry.listen to another address or port',
+      hint: fix,
       cause: error,
     })
   }

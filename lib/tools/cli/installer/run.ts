@@ -56,7 +56,7 @@ export async function runInstaller(
       },
       async confirm(question) {
         if (options.yes || !process.stdin.isTTY) return
-        if (await confirm(question).catch(() => false)) return cluster.verify()
+        if (await confirm(question)) return cluster.verify()
         throw new StarlingError('INSTALL_FAILED', 'cancelled; nothing was changed')
       },
     })
