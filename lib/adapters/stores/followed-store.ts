@@ -4,6 +4,7 @@ import type { BlobReader, StoreChange, StoreStatus } from '../../base/core/conte
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { StoreView } from '../../base/core/store-view.ts'
+import { untilAborted } from '../../base/system/within.ts'
 
 export interface FollowedStoreOptions {
   readonly log: Logger
@@ -54,9 +55,7 @@ export abstract class FollowedStore {
   async stop(): Promise<void> {
     this.#stopping.abort()
     await this.#running
-    const readers = [...this.#readers]
-    this.#readers.clear()
-    await Promise.all(readers.map((reader) => reader.close()))
+    await Promise.all([...this.#readers].map((reader) => reader.close()))
     this.setStatus('stopped', this.#status.version, undefined)
   }
 
@@ -66,6 +65,8 @@ export abstract class FollowedStore {
 
   /** Closes the reader when the store stops, or immediately if it has stopped already. */
   protected own(reader: BlobReader): BlobReader {
+    const close = reader.close.bind(reader)
+    reader.close = () => close().finally(() => this.#readers.delete(reader))
     if (this.#stopping.signal.aborted) void reader.close()
     else this.#readers.add(reader)
     return reader
@@ -117,13 +118,4 @@ export abstract class FollowedStore {
       await delay(backoffMs(failures++, backoff), undefined, { signal }).catch(() => {})
     }
   }
-}
-
-/** Settles as `work` does, or resolves when the signal is aborted. */
-function untilAborted(work: Promise<void>, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const stop = (): void => resolve()
-    signal.addEventListener('abort', stop, { once: true })
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop))
-  })
 }

@@ -7,34 +7,46 @@ import { invalidArchive } from './archive-error.ts'
 const pieceBytes = 2 ** 16
 
 /** An archive that is read once, sequentially, and hashed while it is read. */
-export interface ArchiveSource extends AsyncDisposable {
+export abstract class ArchiveSource {
   readonly path: string
   /** 0 for a stream, whose size is unknown. */
   readonly sizeBytes: number
   /** How many bytes were read. */
-  readonly position: number
+  position = 0
+  readonly #hash = createHash('sha256')
+
+  constructor(path: string, sizeBytes: number) {
+    this.path = path
+    this.sizeBytes = sizeBytes
+  }
+
   /** Returns the first bytes without advancing the read position. */
-  peek(sizeBytes: number): Promise<Uint8Array>
-  pieces(): AsyncGenerator<Uint8Array>
+  abstract peek(sizeBytes: number): Promise<Uint8Array>
+  abstract pieces(): AsyncGenerator<Uint8Array>
   /** Waits until `nextSync` can return this many bytes, or all that remain. */
-  prefetch?(sizeBytes: number): Promise<void>
+  async prefetch(_sizeBytes: number): Promise<void> {}
   /** Reads the next chunk for a synchronous decoder. Returns an empty chunk at the end. */
-  nextSync(): Uint8Array
+  abstract nextSync(): Uint8Array
+
   /** Reads the rest and returns the archive's SHA-256 in hex. Call this only once. */
-  finish(): Promise<string>
+  async finish(): Promise<string> {
+    for await (const _ of this.pieces());
+    return this.#hash.digest('hex')
+  }
+
+  protected took(piece: Uint8Array): Uint8Array {
+    this.position += piece.length
+    this.#hash.update(piece)
+    return piece
+  }
 }
 
-export class ArchiveFile implements ArchiveSource {
-  readonly path: string
-  readonly sizeBytes: number
+export class ArchiveFile extends ArchiveSource {
   readonly #handle: FileHandle
-  readonly #hash = createHash('sha256')
-  #position = 0
 
   private constructor(path: string, handle: FileHandle, sizeBytes: number) {
-    this.path = path
+    super(path, sizeBytes)
     this.#handle = handle
-    this.sizeBytes = sizeBytes
   }
 
   /** @throws StarlingError ARCHIVE_INVALID if the path is not a readable, non-empty regular file */
@@ -63,10 +75,6 @@ export class ArchiveFile implements ArchiveSource {
     }
   }
 
-  get position(): number {
-    return this.#position
-  }
-
   async peek(sizeBytes: number): Promise<Uint8Array> {
     const bytes = new Uint8Array(sizeBytes)
     const { bytesRead } = await this.#handle.read(bytes, 0, sizeBytes, 0)
@@ -76,30 +84,19 @@ export class ArchiveFile implements ArchiveSource {
   async *pieces(): AsyncGenerator<Uint8Array> {
     for (;;) {
       const piece = new Uint8Array(pieceBytes)
-      const { bytesRead } = await this.#handle.read(piece, 0, piece.length, this.#position)
+      const { bytesRead } = await this.#handle.read(piece, 0, piece.length, this.position)
       if (bytesRead === 0) return
-      yield this.#took(piece.subarray(0, bytesRead))
+      yield this.took(piece.subarray(0, bytesRead))
     }
   }
 
   nextSync(): Uint8Array {
     const piece = new Uint8Array(pieceBytes)
-    const bytesRead = readSync(this.#handle.fd, piece, 0, piece.length, this.#position)
-    return this.#took(piece.subarray(0, bytesRead))
-  }
-
-  async finish(): Promise<string> {
-    for await (const _ of this.pieces());
-    return this.#hash.digest('hex')
+    const bytesRead = readSync(this.#handle.fd, piece, 0, piece.length, this.position)
+    return this.took(piece.subarray(0, bytesRead))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#handle.close()
-  }
-
-  #took(piece: Uint8Array): Uint8Array {
-    this.#position += piece.length
-    this.#hash.update(piece)
-    return piece
   }
 }

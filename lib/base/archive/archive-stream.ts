@@ -1,27 +1,22 @@
-import { createHash } from 'node:crypto'
 import { addAbortListener } from 'node:events'
 import type { Readable } from 'node:stream'
 import { StarlingError, systemErrorCode } from '../core/errors.ts'
 import { invalidArchive } from './archive-error.ts'
-import type { ArchiveSource } from './archive-file.ts'
+import { ArchiveSource } from './archive-file.ts'
 
 /** `docker save` writes nothing until it has prepared the complete archive. */
 const idleTimeoutMs = 900_000
 
 /** Reads an archive from a pipe. */
-export class ArchiveStream implements ArchiveSource {
-  readonly path: string
-  readonly sizeBytes = 0
+export class ArchiveStream extends ArchiveSource {
   readonly #stream: Readable
   readonly #chunks: AsyncIterator<Uint8Array>
-  readonly #hash = createHash('sha256')
   readonly #queue: Uint8Array[] = []
   #receivedBytes = 0
-  #position = 0
 
   /** @param path names the archive in errors */
   constructor(path: string, stream: Readable, signal?: AbortSignal) {
-    this.path = path
+    super(path, 0)
     this.#stream = stream
     // The next read reports the error.
     stream.on('error', () => {})
@@ -29,12 +24,8 @@ export class ArchiveStream implements ArchiveSource {
     this.#chunks = stream[Symbol.asyncIterator]()
   }
 
-  get position(): number {
-    return this.#position
-  }
-
-  async prefetch(sizeBytes: number): Promise<void> {
-    while (this.#receivedBytes - this.#position < sizeBytes) {
+  override async prefetch(sizeBytes: number): Promise<void> {
+    while (this.#receivedBytes - this.position < sizeBytes) {
       const { done, value } = await this.#receive()
       if (done) return
       if (value.length > 0) this.#queue.push(value)
@@ -54,15 +45,7 @@ export class ArchiveStream implements ArchiveSource {
   }
 
   nextSync(): Uint8Array {
-    const piece = this.#queue.shift() ?? new Uint8Array(0)
-    this.#position += piece.length
-    this.#hash.update(piece)
-    return piece
-  }
-
-  async finish(): Promise<string> {
-    for await (const _ of this.pieces());
-    return this.#hash.digest('hex')
+    return this.took(this.#queue.shift() ?? new Uint8Array(0))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

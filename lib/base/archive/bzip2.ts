@@ -11,7 +11,7 @@ const maxBlockBytes = 3 * 2 ** 20
  * @throws Error on malformed input
  */
 export async function* unpackBzip2(source: ArchiveSource): AsyncGenerator<Uint8Array> {
-  await source.prefetch?.(maxBlockBytes)
+  await source.prefetch(maxBlockBytes)
   let piece = source.nextSync()
   let at = 0
   const refill = (): boolean => {
@@ -45,7 +45,7 @@ export async function* unpackBzip2(source: ArchiveSource): AsyncGenerator<Uint8A
   }
   const decoder = new Bunzip(input, output)
   for (;;) {
-    await source.prefetch?.(maxBlockBytes)
+    await source.prefetch(maxBlockBytes)
     if (decoder._init_block()) {
       decoder._read_bunzip()
       yield* full.splice(0)

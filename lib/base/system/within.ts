@@ -1,3 +1,5 @@
+import { addAbortListener } from 'node:events'
+
 /** Thrown by `within` when its time limit passes. */
 export class TimeoutError extends Error {}
 
@@ -13,4 +15,11 @@ export async function within<T>(timeoutMs: number, work: Promise<T>): Promise<T>
   } finally {
     clearTimeout(timer)
   }
+}
+
+/** Settles as `work` does, or resolves to undefined when the signal is aborted. */
+export async function untilAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+  const { promise: aborted, resolve } = Promise.withResolvers<undefined>()
+  using _ = addAbortListener(signal, () => resolve(undefined))
+  return await Promise.race([work, aborted])
 }

@@ -1,4 +1,3 @@
-import { addAbortListener } from 'node:events'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
@@ -8,10 +7,11 @@ import type { ImportView } from '../../base/core/ops-view.ts'
 import { parsePlatform } from '../../base/core/platform.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { every } from '../../base/system/ticker.ts'
+import { untilAborted } from '../../base/system/within.ts'
 import { importDir, withImportLock } from '../copies/lock.ts'
 import { mirrorAddress } from '../copies/mirror-address.ts'
 import type { MirrorAddress } from '../copies/mirror-client.ts'
-import { openWriter } from '../copies/writer.ts'
+import { withWriter } from '../copies/writer.ts'
 import { nameStored } from './import-file.ts'
 import type { FileOutcome } from './import-known.ts'
 import { FolderLister, type SkippedFile } from './list-folder.ts'
@@ -112,8 +112,9 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     comparedMs = clock.monotonicMs()
     const imported = [...state.values()].flatMap(({ images }) => images)
     const platform = needsRestore ? (parsePlatform(config.images.platform) ?? 'all') : undefined
-    const found =
-      imported.length === 0 ? [] : await untilStopped(missingImages(config.store, imported, platform))
+    // An unresponsive store must not delay the shutdown.
+    const compare = () => untilAborted(missingImages(config.store, imported, platform), stopping.signal)
+    const found = imported.length === 0 ? [] : await compare().catch(() => undefined)
     if (found === undefined) return false
     const lost = [...found].filter((name) => !missing.has(name))
     if (lost.length > 0)
@@ -121,14 +122,6 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     missing.clear()
     for (const name of found) missing.add(name)
     return true
-  }
-
-  /** Returns undefined after a failure or a stop, so that an unresponsive store cannot delay the shutdown. */
-  async function untilStopped<T>(work: Promise<T>): Promise<T | undefined> {
-    const { promise, resolve } = Promise.withResolvers<T | undefined>()
-    using _ = addAbortListener(stopping.signal, () => resolve(undefined))
-    work.then(resolve, () => resolve(undefined))
-    return await promise
   }
 
   async function reconcile(due: readonly FolderFile[], gone: readonly string[]): Promise<void> {
@@ -152,7 +145,8 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       const record = await recordOf(file, show)
       // Map order is import order. A changed file moves to the end, where it wins name conflicts.
       if (!isUnchanged(file, before)) state.delete(file.name)
-      await saveRecord(file.name, record.next)
+      state.set(file.name, record.next)
+      await writeState(stateFile, state)
       for (const { name } of record.next.images) missing.delete(name)
       metrics.count('starling_imports_total', { outcome: record.outcome })
       const durationMs = Math.round(clock.monotonicMs() - startedMs)
@@ -250,19 +244,11 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     }
     const names = orphanedNames(records, state)
     if (names.length === 0) return
-    const writer = await openWriter(config.store)
-    try {
+    await withWriter(config.store, async (writer) => {
       const stored = await writer.images()
       const all = [...names, ...configNames(records, state, stored)]
       for (const name of all) await writer.labelImage(name, unpinning(name, stored))
-    } finally {
-      await writer.close()
-    }
-  }
-
-  async function saveRecord(name: string, record: FileRecord): Promise<void> {
-    state.set(name, record)
-    await writeState(stateFile, state)
+    })
   }
 
   /** Schedules the next poll. Polls never overlap, and a failed poll is retried after a longer delay. */

@@ -1,3 +1,4 @@
+import { addAbortListener } from 'node:events'
 import { Worker } from 'node:worker_threads'
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
 import { type ErrorCode, StarlingError } from '../../base/core/errors.ts'
@@ -34,8 +35,7 @@ export async function runJob(
     resourceLimits: { maxOldGenerationSizeMb: maxHeapMb },
     name: 'starling-import',
   })
-  const stop = (): void => void worker.terminate()
-  signal.addEventListener('abort', stop, { once: true })
+  using _ = addAbortListener(signal, () => void worker.terminate())
   try {
     return await new Promise<FileOutcome | undefined>((resolve, reject) => {
       worker.on('message', (message: FromImportWorker) => {
@@ -47,7 +47,6 @@ export async function runJob(
       worker.once('exit', () => reject(new StarlingError('INTERNAL', 'the import was interrupted')))
     })
   } finally {
-    signal.removeEventListener('abort', stop)
     await worker.terminate()
   }
 }

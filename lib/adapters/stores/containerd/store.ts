@@ -12,10 +12,9 @@ import type {
 import type { Digest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { keptNamespace } from '../../../base/core/kept-image.ts'
-import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
 import type { OfferFilter } from '../../../base/core/reference.ts'
 import { type ProcessId, processCpuTimes } from '../../../base/system/cpu-wait.ts'
-import { FollowedStore } from '../followed-store.ts'
+import { FollowedStore, type FollowedStoreOptions } from '../followed-store.ts'
 import { createContainerdReader } from './blob-reader.ts'
 import { testWrite } from './blob-write.ts'
 import { ContainerdClient } from './client.ts'
@@ -26,7 +25,7 @@ import { MaskedBlobs } from './masked-blobs.ts'
 import { probeSocket, probeVersion } from './probe.ts'
 import { Session } from './session.ts'
 
-export interface ContainerdStoreOptions {
+export interface ContainerdStoreOptions extends FollowedStoreOptions {
   /** Absolute path of containerd's socket. */
   readonly socket: string
   readonly namespaces: readonly string[]
@@ -34,9 +33,6 @@ export interface ContainerdStoreOptions {
   readonly contentPath?: string | undefined
   /** Default: nothing is excluded. */
   readonly filter?: OfferFilter
-  readonly log: Logger
-  readonly clock: Clock
-  readonly metrics: Metrics
   /** Timing overrides for tests. */
   readonly timing?: Partial<StoreTiming>
 }

@@ -2,8 +2,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { StoreChange, StoreImage } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError, StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
-import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
 import type { StoreView } from '../../../base/core/store-view.ts'
+import type { FollowedStoreOptions } from '../followed-store.ts'
 import { differenceOf } from './difference.ts'
 import { LayoutFolderWatch } from './folder-watch.ts'
 import { indexStamp, readIndex, readLayoutVersion } from './layout.ts'
@@ -14,12 +14,9 @@ const debounceMs = 20
 const settleMs = 500
 const maxUnsettled = 4096
 
-export interface LayoutWatchOptions {
+export interface LayoutWatchOptions extends FollowedStoreOptions {
   readonly path: string
   readonly view: StoreView
-  readonly log: Logger
-  readonly clock: Clock
-  readonly metrics: Metrics
   readonly emit: (change: StoreChange) => Promise<void>
   /** Called after each scan with the layout version and any error in index.json. */
   readonly status: (version: string, problem: string | undefined) => void

@@ -3,17 +3,13 @@
 
 import { resolve } from 'node:path'
 import type { BlobReader, BlobSource, ContentStore, StoreStatus } from '../../../base/core/content-store.ts'
-import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
-import { FollowedStore } from '../followed-store.ts'
+import { FollowedStore, type FollowedStoreOptions } from '../followed-store.ts'
 import { createOciLayoutReader } from './blob-reader.ts'
 import { LayoutWatch } from './layout-watch.ts'
 
-export interface OciLayoutStoreOptions {
+export interface OciLayoutStoreOptions extends FollowedStoreOptions {
   /** The layout directory. It does not have to exist yet. */
   readonly path: string
-  readonly log: Logger
-  readonly clock: Clock
-  readonly metrics: Metrics
 }
 
 export function createOciLayoutStore(options: OciLayoutStoreOptions): ContentStore {

@@ -28,10 +28,6 @@ export async function unlessCancelled<T>(
       controller.abort(new StarlingError('USAGE', 'the import was cancelled'))
   }
   await poll()
-  const timer = setInterval(poll, pollIntervalMs)
-  try {
-    return await work(controller.signal)
-  } finally {
-    clearInterval(timer)
-  }
+  using _ = setInterval(poll, pollIntervalMs)
+  return await work(controller.signal)
 }
