@@ -301,6 +301,7 @@ export async function startNode(
         ...peerActions(() => network()?.quarantine),
         ...outageActions(() => network()),
         ...spread.admin,
+        ...kept.admin,
         ...clusterImports.admin,
       },
       log,

@@ -184,9 +184,14 @@ export const problemCatalog = {
   IMPORT_UNRECORDED: warning(() => `Run ${plugin('import --repair')}`),
   COPIES_MISSING: warning(() => `Add nodes or disk space, or change ${key('keepUsed')} or ${key('keep')}`),
   PRIVATE_COPY_EXPOSED: error('Free disk space, or remove the image from that node'),
-  LAST_COPY_LOST: warning('Restore the nodes or the space, and run the image again if you need it'),
+  KEEPING_BEHIND: warning(
+    () => `Delete unused images later, or list short-lived ones in ${key('keepUsed.exclude')}`,
+  ),
+  LAST_COPY_LOST: warning(
+    () => `Restore the nodes or the space and use the image again, or run ${command('remove IMAGE')}`,
+  ),
   IMAGE_WITHDRAWN: warning(
-    () => `Restore the image in its registry, or run ${command('remove IMAGE --all-builds')}`,
+    () => `Restore the image in its registry and pull it, or run ${command('remove IMAGE --all-builds')}`,
   ),
 } as const
 

@@ -20,11 +20,11 @@ export interface StateFormat<T> {
 export class StateFile<T> {
   readonly #path: string
   readonly #format: StateFormat<T>
-  readonly #log: Logger
+  readonly #log: Pick<Logger, 'warn'>
   readonly #writes = new SerialQueue()
   #failed = false
 
-  constructor(path: string, format: StateFormat<T>, log: Logger) {
+  constructor(path: string, format: StateFormat<T>, log: Pick<Logger, 'warn'>) {
     this.#path = path
     this.#format = format
     this.#log = log

@@ -1,10 +1,12 @@
 // The part of `remove` that concerns kept copies.
 
+import { createOpsClient } from '../../adapters/ops-client/client.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageWriter } from '../../base/core/image-writer.ts'
 import { keptCopyOf, keptLabels, keptName, keptNamespace, tagNameOf } from '../../base/core/kept-image.ts'
-import { isInRepository, parseReference } from '../../base/core/reference.ts'
+import { isInRepository, parseReference, type Reference } from '../../base/core/reference.ts'
 import { openKeptStore, ownerOf } from '../copies/kept-store.ts'
+import { lossesFile, namesLoss } from '../copies/lost-images.ts'
 import { withWriter } from '../copies/writer.ts'
 import { planRemoval, type RemovalOptions, type StoredName } from './name-plan.ts'
 
@@ -71,4 +73,24 @@ export async function findKeptBuilds(
   return names.flatMap(({ copy }) =>
     tag === undefined || copy.tags.some((one) => one.tag === tag) ? copy.digest : [],
   )
+}
+
+/** The node reports a damaged file itself. */
+const lossesOf = ({ dataDir }: NodeConfig) => lossesFile(dataDir, { warn() {} })
+
+/** The digests of the builds that this node reports in `LAST_COPY_LOST`, or among the images in use that have vanished. */
+export async function findLost(config: NodeConfig, reference: Reference): Promise<string[]> {
+  const losses = (await lossesOf(config).load()) ?? []
+  return losses.flatMap((loss) => (namesLoss(reference, loss) ? loss.digest : []))
+}
+
+/** Ends those reports. A node that is stopped, or shares nothing, has them only in its file. */
+export async function forgetLost(config: NodeConfig, name: string): Promise<void> {
+  await createOpsClient(config.ops.socket)
+    .admin('keep-forget', { type: 'forget', name })
+    .catch(() => {})
+  const file = lossesOf(config)
+  const losses = (await file.load()) ?? []
+  const others = losses.filter((loss) => !namesLoss(parseReference(name), loss))
+  if (others.length < losses.length) await file.save(() => others)
 }

@@ -1,4 +1,4 @@
-import { flag, list, object, record, type TypeOf, text } from '../../base/core/api/shape.ts'
+import { flag, list, object, optional, record, type TypeOf, text } from '../../base/core/api/shape.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { imageLabels, isFromArchive, isPinnedByOthers } from '../../base/core/image-labels.ts'
@@ -7,7 +7,7 @@ import { importEndedLabel } from '../../base/core/import-record.ts'
 import { isInRepository, parseReference } from '../../base/core/reference.ts'
 import { withWriter } from '../copies/writer.ts'
 import { planRemoval, type RemovalOptions, selectedBy } from './name-plan.ts'
-import { findKept, findKeptBuilds, removeKept } from './remove-kept.ts'
+import { findKept, findKeptBuilds, findLost, removeKept } from './remove-kept.ts'
 import { applyChanges, nameImage, relatedNames, restoringFiles } from './stored-names.ts'
 
 export const holdingSchema = object({
@@ -17,6 +17,8 @@ export const holdingSchema = object({
   isImport: flag,
   /** The files that would restore the image. */
   files: list(text),
+  /** The node reports that a build of the image has lost its last copy. */
+  isLost: optional(flag),
 })
 
 /** The state of one image in one namespace of a node. */
@@ -41,7 +43,9 @@ export async function findHoldings(config: NodeConfig, image: string): Promise<H
     }),
   )
   const [kept, ...found] = await Promise.all([findKept(config, image), ...holdings])
-  return kept.length === 0 ? found : [...found, { image, stored: kept, isImport: false, files: [] }]
+  const isLost = (await findLost(config, parseReference(image))).length > 0
+  const copies = { image, stored: kept, isImport: false, files: [], ...(isLost && { isLost }) }
+  return kept.length > 0 || isLost ? [...found, copies] : found
 }
 
 /**
@@ -53,7 +57,9 @@ export async function findBuilds(
   { image, isRepository }: { readonly image: string; readonly isRepository: boolean },
 ): Promise<string[]> {
   const reference = parseReference(image)
-  const digests = await findKeptBuilds(config, image, isRepository ? undefined : reference.tag)
+  const tag = isRepository ? undefined : reference.tag
+  const digests = await findKeptBuilds(config, image, tag)
+  digests.push(...(await findLost(config, { ...reference, tag })))
   for (const store of storesOf(config))
     for (const { name, target } of await withWriter(store, (writer) => writer.images()))
       if (isRepository ? isInRepository(name, reference) : name === image) digests.push(target)

@@ -65,7 +65,7 @@ export function keepCluster(
     holders: ({ registry, digest }, blobs) => catalog.completeHolders(registry, digest, blobs) ?? [],
     builds: ({ registry, repository }, tag) =>
       catalog.tagHolders(registry, repository, tag).map(({ digest }) => digest),
-    formerTags: (build) => (hasNotes(build.registry) ? tags.notes.formerTags(build) : []),
+    formerTags: (build) => tags.notes.formerTags(build),
     notedMs({ registry, repository, digest }, tag) {
       if (!hasNotes(registry)) return undefined
       const notes = tags.notes

@@ -2,6 +2,7 @@ import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import { parseJson } from '../../base/archive/documents.ts'
 import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
+import { forEachBounded } from '../../base/core/bounded.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { DiskUsage } from '../../base/core/disk-space.ts'
@@ -9,6 +10,7 @@ import type { KeptImage, UseReport } from '../../base/core/kept-image.ts'
 import { keptName, manifestOf } from '../../base/core/kept-image.ts'
 import type { RequestReport } from '../../base/core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
+import type { AdminActions } from '../../base/core/ops-view.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Service, Subscribable } from '../../base/core/ports.ts'
@@ -17,12 +19,21 @@ import { Poll } from '../../base/system/poll.ts'
 import { every } from '../../base/system/ticker.ts'
 import type { NetworkObserver, PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import type { ImageUses, UseSubscription } from '../copies/image-uses.ts'
+import { lossesFile } from '../copies/lost-images.ts'
 import type { PullPriority } from '../copies/pull-priority.ts'
+import { Backlog } from './backlog.ts'
 import { buildDescriber, imageTests, keepCluster, ruleServers } from './keep-facts.ts'
 import { keepStore } from './keep-store.ts'
-import { Losses, lossesFile } from './losses.ts'
+import { Losses } from './losses.ts'
 import { MaskedPulls } from './masked-pulls.ts'
-import { type KeepRequest, parseRequest, parseResponse, parseRules, rulesRequest } from './messages.ts'
+import {
+  type KeepRequest,
+  parseForget,
+  parseRequest,
+  parseResponse,
+  parseRules,
+  rulesRequest,
+} from './messages.ts'
 import { LocalImages } from './plan/local-images.ts'
 import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from './plan/policy.ts'
 import { PodUsers } from './pod-users.ts'
@@ -36,6 +47,7 @@ const duringPull = { intervalMs: 100, forMs: 30_000 }
 const lossesIntervalMs = 10_000
 /** A release may be urgent, so it waits only briefly for another keeper. */
 const confirmTimeoutMs = 2000
+const concurrentNotices = 16
 const rulesIntervalMs = 5000
 const maxListingIntervalMs = 600_000
 /** The peer reads the image's manifests before it responds. */
@@ -65,6 +77,7 @@ export interface KeptImagesOptions {
 /** The copies of `keepUsed` and `keep`. */
 export interface KeptImages extends Service {
   state(): KeepState | undefined
+  readonly admin: AdminActions
   readonly observer: Omit<NetworkObserver, 'memberChanged'>
 }
 
@@ -78,6 +91,7 @@ export function createKeptImages(options: KeptImagesOptions): KeptImages {
   const tick = () => current?.tick()
   return {
     state: () => current?.state(),
+    admin: { 'keep-forget': async (body) => ({ wasLost: await current?.forget(body) }) },
     observer: {
       stored: (change) => current?.stored(change),
       requested: (report) => current?.requested(report),
@@ -123,7 +137,7 @@ function keepOnNetwork(
 
   async function request(
     peerId: PeerId,
-    message: object,
+    message: unknown,
     timeoutMs = rpcOptions.timeoutMs,
   ): Promise<unknown> {
     const [frame] = await rpc.request(peerId, rpcProtocols.keep, encode(message), {
@@ -172,6 +186,9 @@ function keepOnNetwork(
     images: () => network()?.catalog.eachTag() ?? [],
     file: lossesFile(config().dataDir, log),
   })
+  const describe = buildDescriber(local, network)
+  const backlog = new Backlog({ ...common, policy, describe, metrics: rest.metrics })
+  local.onFirstUse = (build) => void backlog.add(build)
   const isMetered = () => config().transfer?.metered === true
 
   const reconciler = new KeepReconciler({
@@ -179,7 +196,7 @@ function keepOnNetwork(
     ...facts,
     policy,
     onLoss: (copy, cause) => losses.released(copy, cause),
-    describe: buildDescriber(local, network),
+    describe,
     disk: () => prefetch.diskForCopies(),
     isDamaged: (image) =>
       !local.contentOf(image).isComplete || network()?.catalog.lacksParts(manifestOf(image)) !== false,
@@ -214,7 +231,9 @@ function keepOnNetwork(
   }
 
   rpc.handle(rpcProtocols.keep, async function* (sender, frame) {
-    const message = parseRequest(parseJson(frame))
+    const value = parseJson(frame)
+    const [message, removed] = [parseRequest(value), parseForget(value)]
+    if (removed !== undefined) await losses.forget(removed)
     if (message?.type === 'rules') return yield encode(config().keep ?? {})
     if (message?.isPulling && message.type !== 'update') priority.sourceIsPulling()
     yield encode({
@@ -266,7 +285,18 @@ function keepOnNetwork(
     answering: (report: RequestReport) => maskedPulls.requested(report),
     state(): KeepState | undefined {
       const state = reconciler.state()
-      return state && { ...state, lost: losses.list(), vanished: losses.vanished() }
+      return state && { ...state, lost: losses.list(), vanished: losses.vanished(), backlog: backlog.state() }
+    },
+    /** Several nodes can have noticed one loss, so the peers forget it too. */
+    async forget(message: unknown): Promise<boolean> {
+      const removed = parseForget(message)
+      if (removed === undefined || !(await losses.forget(removed))) return false
+      const view = cluster()
+      const peers = view?.nodes(removed.registry).filter(({ peerId }) => peerId !== view.self.peerId) ?? []
+      void forEachBounded(peers, concurrentNotices, async ({ peerId }) => {
+        await request(peerId, message).catch(() => {})
+      })
+      return true
     },
     requested(report: RequestReport): void {
       maskedPulls.requested(report)
@@ -302,6 +332,7 @@ function keepOnNetwork(
         watchUses(applied.used !== undefined || applied.rules !== undefined)
         reconciler.settingsChanged()
       }
+      backlog.update()
       if (watched !== undefined) void Promise.all([reconciler.step(), check.run()])
     },
     async shareRules(): Promise<void> {

@@ -1,30 +1,16 @@
-import { join } from 'node:path'
 import { evictOldest } from '../../base/core/bounded.ts'
-import type { CatalogTag } from '../../base/core/cluster.ts'
-import { isDigest } from '../../base/core/digest.ts'
-import { isObject } from '../../base/core/is-object.ts'
-import { type KeptCopy, type LossCause, lossCauses, manifestOf } from '../../base/core/kept-image.ts'
+import { type KeptCopy, type LossCause, manifestOf } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
+import type { Reference } from '../../base/core/reference.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
-import { StateFile } from '../../base/system/state-file.ts'
+import type { StateFile } from '../../base/system/state-file.ts'
+import { type Loss, type LostBuild, maxLosses, namesLoss } from '../copies/lost-images.ts'
 import { buildMark, copyMark, type KeepCluster, reportersOf, unkeptMark } from './plan/cluster.ts'
 import { restartMs } from './plan/memory.ts'
 import { keeperOrder } from './plan/placement.ts'
 
-const maxLosses = 100
 const reportMs = 7 * 86_400_000
-
-export type LostBuild = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
-
-export interface Loss extends LostBuild {
-  /** The platform's manifest, or the build's digest if every platform is lost. */
-  readonly manifest: LostBuild['digest']
-  readonly cause: LossCause
-  readonly atMs: number
-  /** It was in use without a copy, so only the count of images in use includes it. */
-  readonly wasUnkept?: true
-}
 
 interface Watched {
   readonly build: LostBuild
@@ -86,11 +72,21 @@ export class Losses {
     const routine = this.#losses.values().find((one) => one.cause === 'displaced' || one.wasUnkept)
     if (routine !== undefined && this.#losses.size > maxLosses) this.#losses.delete(keyOf(routine))
     evictOldest(this.#losses, maxLosses)
-    this.#save()
+    void this.#save()
   }
 
-  #save(): void {
-    void this.#loading.then(() => this.#options.file.save(() => [...this.#losses.values()]))
+  /** Ends the losses of an image that the operator has removed. Returns whether there was one. */
+  async forget(reference: Reference): Promise<boolean> {
+    await this.#loading
+    for (const [key, { build }] of this.#watched) if (namesLoss(reference, build)) this.#watched.delete(key)
+    const named = [...this.#losses.values()].filter((loss) => namesLoss(reference, loss))
+    for (const loss of named) this.#losses.delete(keyOf(loss))
+    if (named.length > 0) await this.#save()
+    return named.length > 0
+  }
+
+  #save(): Promise<void> {
+    return this.#loading.then(() => this.#options.file.save(() => [...this.#losses.values()]))
   }
 
   /** The losses of the last week that no new copy has ended, the latest first. */
@@ -134,7 +130,7 @@ export class Losses {
       (loss) => !open.has(loss) && this.#ageMs(loss) > restartMs,
     )
     for (const loss of ended) this.#losses.delete(keyOf(loss))
-    if (ended.length > 0) this.#save()
+    if (ended.length > 0) void this.#save()
 
     const reporters = reportersOf(cluster)
     const registries = cluster.registries().filter((registry) =>
@@ -176,31 +172,4 @@ export class Losses {
     })
     return this.#watched.values().some(({ missedMs }) => missedMs !== undefined)
   }
-}
-
-export function lossesFile(dataDir: string, log: Logger): StateFile<readonly Loss[]> {
-  const format = {
-    what: 'lost images',
-    maxSizeBytes: maxLosses * 2048,
-    encode: (losses: readonly Loss[]) => `${JSON.stringify({ version: 1, losses })}\n`,
-    decode(bytes: Buffer): readonly Loss[] {
-      const { version, losses } = JSON.parse(bytes.toString('utf8'))
-      if (version !== 1 || !Array.isArray(losses) || !losses.every(isLoss))
-        throw new Error('the file is malformed or has an unknown version')
-      return losses
-    },
-  }
-  return new StateFile(join(dataDir, 'lost-images'), format, log)
-}
-
-function isLoss(value: unknown): value is Loss {
-  if (!isObject(value)) return false
-  const { registry, repository, tag, digest, manifest, cause, atMs } = value
-  return (
-    [registry, repository, tag].every((text) => typeof text === 'string') &&
-    [digest, manifest].every((text) => typeof text === 'string' && isDigest(text)) &&
-    lossCauses.some((known) => known === cause) &&
-    typeof atMs === 'number' &&
-    !Number.isNaN(new Date(atMs).getTime())
-  )
 }

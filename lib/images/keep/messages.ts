@@ -3,6 +3,7 @@
 import type { KeepConfig } from '../../base/core/config.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import { type KeptImage, parseKeptImage } from '../../base/core/kept-image.ts'
+import { type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { type KeepResponse, keepResponses } from './plan/placement.ts'
 
 const maxRules = 256
@@ -29,6 +30,12 @@ export interface KeepRequest extends Readonly<Partial<Record<(typeof flags)[numb
 
 /** A server responds with its `KeepConfig`. */
 export const rulesRequest = { type: 'rules' } as const
+
+/** The operator has removed an image that had lost its last copy. Version 0.10.0 ignores it. */
+export function parseForget(value: unknown): Reference | undefined {
+  const { type, name } = isObject(value) ? value : {}
+  return type === 'forget' && typeof name === 'string' ? tryParseReference(name) : undefined
+}
 
 export function parseRequest(value: unknown): KeepRequest | typeof rulesRequest | undefined {
   if (!isObject(value)) return undefined

@@ -271,8 +271,7 @@ export class KeepReconciler {
       if (image === undefined) return void (build.lastUsedMs > 0 && unshared.push(build))
       const tags = image.tags.map(({ tag, atMs }) => ({ tag, atMs: cluster.notedMs(image, tag) ?? atMs }))
       // Like a copy, the record keeps a tag that has moved on to another build.
-      const earlier = this.#wanted.get(keptName(image))?.tags ?? []
-      const all = [...tags, ...earlier, ...cluster.formerTags(image)]
+      const all = [...tags, ...cluster.formerTags(image)]
       wanted.set(keptName(image), mergeKept({ ...image, tags: all }))
     })
     this.#wanted = wanted

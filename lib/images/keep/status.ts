@@ -5,9 +5,10 @@ import { nameOfImage } from '../../base/core/cluster.ts'
 import { type KeptImage, type LossCause, type Shortage, shortages } from '../../base/core/kept-image.ts'
 import type { KeepView } from '../../base/core/ops-view.ts'
 import type { Metrics } from '../../base/core/ports.ts'
-import { type Problem, problem } from '../../base/core/problems.ts'
+import { type Problem, problem, problemsOf } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
-import type { Loss, LostBuild } from './losses.ts'
+import type { Loss, LostBuild } from '../copies/lost-images.ts'
+import type { BacklogState } from './backlog.ts'
 import type { LocalBuild } from './plan/local-images.ts'
 import type { KeepTerms } from './plan/policy.ts'
 
@@ -34,15 +35,15 @@ export interface KeepState {
   readonly unshared?: readonly LocalBuild[]
   /** See `Losses.vanished`. */
   readonly vanished?: readonly LostBuild[]
+  readonly backlog?: BacklogState
 }
 
 const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
 
-const causes = (): Record<Shortage, string> => ({
+const causes = (): Record<Exclude<Shortage, 'other-zones'>, string> => ({
   'no-space': `no further node has space; raise keepUsed.budget or ${advice.key('keepBudget')}, or free disk space`,
   incomplete:
     'no node has all layers; run ctr -n k8s.io content fetch --user USER IMAGE on a node that uses it',
-  'other-zones': `the remaining nodes are in other zones; lower the copies, or ${advice.set({ 'keepUsed.crossZones': true })}`,
   'no-node': `no further node accepts a copy; add nodes, or lower the copies in ${advice.key('keep')}`,
 })
 
@@ -69,6 +70,8 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
     copies,
     usedBytes,
     budgetBytes,
+    waiting: state.backlog?.waiting ?? 0,
+    missed: state.backlog?.missed ?? 0,
     missing: missing.slice(0, maxListed),
     lost: lost.map((one) => ({
       reference: nameOfImage(one),
@@ -79,11 +82,16 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
   }
 }
 
-export function keepProblems({ short, lost = [], exposed = [] }: KeepState = off): Problem[] {
+export function keepProblems({ short, lost = [], exposed = [], backlog }: KeepState = off): Problem[] {
   const losses = [...Map.groupBy(lost, ({ cause }) => cause)].map(([cause, images]) => {
     // The tag may name a newer build, which still has its copies.
     const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
-    return problem('LAST_COPY_LOST', `no kept copy is left of ${someOf(names, 3)}: ${lossTexts()[cause]}`)
+    const builds = images.slice(0, 3).map((one) => `${one.registry}/${one.repository}@${one.digest}`)
+    const otherwise = `to accept the loss, run ${advice.command(`remove ${builds.join(' ')}`)}`
+    return problem(
+      'LAST_COPY_LOST',
+      `no kept copy is left of ${someOf(names, 3)}: ${lossTexts()[cause]}; ${otherwise}`,
+    )
   })
   const names = someOf(
     exposed.map((image) => nameOf({ image })),
@@ -94,17 +102,27 @@ export function keepProblems({ short, lost = [], exposed = [] }: KeepState = off
     ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
     ...losses,
     ...shortageProblems(short),
+    ...(backlog ? backlogProblems(backlog, short) : []),
   ]
+}
+
+/** An image for which no node was found has its own problem. */
+function backlogProblems({ overdue, missed, lastMissed }: BacklogState, short: readonly ShortImage[]) {
+  const refused = new Set(short.flatMap(({ image, shortage }) => (shortage ? image.digest : [])))
+  const names = overdue.flatMap((image) => (refused.has(image.digest) ? [] : nameOf({ image })))
+  return problemsOf(
+    'KEEPING_BEHIND',
+    names.length > 0 ? `the first kept copy of ${someOf(names, 3)} has been pending for minutes` : undefined,
+    lastMissed &&
+      `${nameOf({ image: lastMissed })} was deleted before its first kept copy (${missed} in total since the start)`,
+  )
 }
 
 /** A cluster or a zone with fewer nodes than the default number of copies has no problem. */
 function shortageProblems(short: readonly ShortImage[]): Problem[] {
-  const reported = short.filter(
-    ({ shortage, terms }) =>
-      (shortage !== 'no-node' && shortage !== 'other-zones') || terms.reason === 'rule',
-  )
+  const reported = short.filter(({ shortage, terms }) => shortage !== 'no-node' || terms.reason === 'rule')
   return [...Map.groupBy(reported, ({ shortage }) => shortage)].flatMap(([shortage, images]) =>
-    shortage === undefined
+    shortage === undefined || shortage === 'other-zones'
       ? []
       : problem(
           'COPIES_MISSING',
@@ -117,6 +135,7 @@ export function setKeepMetrics(metrics: Metrics, state: KeepState = off): void {
   metrics.set('starling_kept_copies', state.copies)
   metrics.set('starling_kept_bytes', state.usedBytes)
   metrics.set('starling_kept_budget_bytes', state.budgetBytes)
+  metrics.set('starling_kept_waiting_images', state.backlog?.waiting ?? 0)
   for (const reason of shortages) {
     const { length } = state.short.filter(({ shortage }) => shortage === reason)
     metrics.set('starling_kept_short_images', length, { reason })

@@ -200,7 +200,7 @@ export class TagNotes implements Service {
 
   #replaced(name: TagName, digest: Digest): void {
     const note = this.#notes.peek(buildKey(name, digest))
-    if (note === undefined || !this.#options.applies(name)) return
+    if (note === undefined) return
     const others = (this.#moved.peek(digest) ?? []).filter((one) => nameOf(one) !== nameOf(name))
     this.#moved.set(digest, [note, ...others].slice(0, maxKeptTags))
   }

@@ -34,6 +34,8 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_kept_bytes: gauge('Size of the kept copies on this node'),
   starling_kept_budget_bytes: gauge('Size limit for the kept copies on this node'),
   starling_kept_short_images: gauge('Images for which this node finds no further keeper', 'reason'),
+  starling_kept_waiting_images: gauge('Images used on this node that wait for their first kept copy'),
+  starling_kept_missed_images_total: counter('Used images that vanished before their first kept copy'),
   starling_prefetches: gauge('Current prefetches on this node', 'state'),
   starling_prefetches_total: counter('Released prefetches that had written data', 'outcome'),
   starling_disk_free_bytes: gauge('Free disk space for images (content) and dataDir (data)', 'disk'),

@@ -2,12 +2,14 @@ import assert from 'node:assert/strict'
 import { promises } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { test } from 'node:test'
+import { diskLimits } from '../../../lib/base/core/disk-space.ts'
 import { createUnlinkedFile } from '../../../lib/base/system/unlinked-file.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const gib = 2 ** 30
 
-for (const [name, sizes, neededGib, isCreated] of [
+for (const [name, sizes, neededGib, isCreated, evictionPercent] of [
+  ['spares 3 GiB if the kubelet evicts at 95%', { bsize: 4096 }, 3, true, 95],
   ['spares 1 GiB', { bsize: 4096, frsize: 4096 }, 1, true],
   ['spares 1 GiB if Node.js reports no fragment size', { bsize: 4096 }, 1, true],
   ["is not filled to the kubelet's eviction threshold", { bsize: 4096, frsize: 4096 }, 3, false],
@@ -21,7 +23,7 @@ for (const [name, sizes, neededGib, isCreated] of [
       bavail: (18 * gib) / 4096,
     }))
     syncBuiltinESMExports()
-    await using file = await createUnlinkedFile(dir.path, neededGib * gib)
+    await using file = await createUnlinkedFile(dir.path, neededGib * gib, diskLimits(evictionPercent))
     assert.equal(file !== undefined, isCreated)
   })
 }

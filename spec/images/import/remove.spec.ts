@@ -4,9 +4,10 @@ import { imageLabels, pinnedLabels } from '../../../lib/base/core/image-labels.t
 import type { Labels } from '../../../lib/base/core/image-writer.ts'
 import { importEndedLabel } from '../../../lib/base/core/import-record.ts'
 import { keptCopyOf, keptLabels, keptName } from '../../../lib/base/core/kept-image.ts'
+import { lossesFile } from '../../../lib/images/copies/lost-images.ts'
 import { withWriter } from '../../../lib/images/copies/writer.ts'
-import { findHoldings, removeImage } from '../../../lib/images/import/remove.ts'
-import { findKept, removeKept } from '../../../lib/images/import/remove-kept.ts'
+import { findBuilds, findHoldings, removeImage } from '../../../lib/images/import/remove.ts'
+import { findKept, forgetLost, removeKept } from '../../../lib/images/import/remove-kept.ts'
 import { keptCopy, layoutConfig } from '../../support/fixtures.ts'
 import { buildImage, type TestImage } from '../../support/oci-image.ts'
 
@@ -81,4 +82,25 @@ it('returns a tag to the build that another tool had pinned before the import', 
   ])
   await removeImage(config, name)
   assert.equal((await list()).find((one) => one.name === name)?.target, older.root.digest)
+})
+
+it('finds and ends only the named losses of a stopped node', async (t) => {
+  const layout = await layoutConfig(t, [])
+  const config = { ...layout, ops: { ...layout.ops, socket: `${layout.dataDir}/ops.sock` } }
+  const lost = ({ root: { digest } }: TestImage, tag: string) =>
+    ({
+      registry: 'r.test',
+      repository: 'team/app',
+      tag,
+      digest,
+      manifest: digest,
+      cause: 'no-space',
+      atMs: 1,
+    }) as const
+  await lossesFile(config.dataDir, { warn() {} }).save(() => [lost(current, '1'), lost(older, '2')])
+  const isLost = async () => (await findHoldings(config, name)).some((holding) => holding.isLost)
+  assert.equal(await isLost(), true)
+  await forgetLost(config, name)
+  assert.equal(await isLost(), false)
+  assert.deepEqual(await findBuilds(config, { image: name, isRepository: true }), [byDigest(older)])
 })

@@ -133,6 +133,27 @@ describe('a local build', async () => {
   ] as const)
     it(`is not kept if ${title}`, async () => assert.equal(await described(facts), undefined))
 
+  it('reads only stored manifests below an index, and each once', async (t) => {
+    const read = t.mock.fn(({ digest }: BlobName) => expectedBytes(index, digest))
+    const imageAccess = { requests: { canServe: () => true }, grantsOf: () => ({}) }
+    const network = networkWith({ catalog: { hasLocal: () => true }, manifests: { read }, imageAccess })
+    const describe = buildDescriber(local, () => network)
+    for (const digest of [manifest, root, root]) await describe({ ...app, digest })
+    assert.deepEqual(
+      read.mock.calls.map((call) => call.arguments[0].digest),
+      [root, manifest],
+    )
+
+    const emulating = new LocalImages()
+    emulating.apply({
+      type: 'snapshot',
+      images: [],
+      blobs: [blob(root, otherDigest), blob(otherDigest, image.config.digest)],
+    })
+    const kept = await buildDescriber(emulating, () => network)({ ...app, digest: root })
+    assert.deepEqual(kept?.path, [otherDigest])
+  })
+
   it('stays an import until its registry has served it', async () => {
     assert.equal((await described({ isImport: true }))?.isImport, true)
     assert.equal((await described({ grants: { importProof: 'confirmed' } }))?.isImport, true)

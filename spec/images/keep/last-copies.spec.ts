@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { parseReference } from '../../../lib/base/core/reference.ts'
 import { keepProblems } from '../../../lib/images/keep/status.ts'
 import { dayMs, minuteMs } from './histories/simulated-cluster.ts'
 import type { SimulatedNode } from './histories/simulated-node.ts'
@@ -233,4 +234,19 @@ it('another node counts an image without a copy while its only node is down, and
   first.start()
   seen.push(await vanishedAfter(minuteMs))
   assert.deepEqual(seen, [0, 1, 1, 0, 0])
+})
+
+it('the removal of a lost image ends its report for good, even before the loss is certain', async () => {
+  for (const downMs of [25_000, 2 * minuteMs]) {
+    const { cluster, job } = start(5)
+    const image = await job(cluster.build('app:1'))
+    for (const node of cluster.keepers(image)) node.stop()
+    await cluster.pass(downMs)
+    for (const { losses } of cluster.live()) {
+      assert.equal(await losses?.forget(parseReference(`r.test/other@${image.digest}`)), false)
+      await losses?.forget(parseReference(`r.test/app@${image.digest}`))
+    }
+    await cluster.pass(2 * minuteMs)
+    assert.deepEqual([cluster.reportedLosses(), cluster.live().flatMap((node) => node.savedLosses)], [[], []])
+  }
 })

@@ -155,6 +155,10 @@ export const keep = object({
   ),
   /** Up to 100 images that have lost their last copy in the past week, as far as this node has noticed. Absent up to 0.9.0. */
   lost: optional(list(object({ reference: text, digest: text, reason: choice(...lossCauses), at: time }))),
+  /** The images used on this node that wait for their first copy. This and the next field are absent up to 0.10.0. */
+  waiting: optional(number),
+  /** The used images that have vanished before their first copy, since the node started. */
+  missed: optional(number),
 })
 
 export const prefetch = object(

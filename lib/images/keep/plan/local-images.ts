@@ -41,16 +41,23 @@ export class LocalImages {
   /** An image layout records no times, so the first sighting of each target stands in. */
   readonly #sightedMs = new Map<Digest, number>()
   #report: UseReport = { current: [], started: [], collected: undefined, isPartial: true }
-  /** Caches that last until the next change of the store. */
+  /** Caches, which `apply` drops. */
   #own: ReadonlySet<Digest> | undefined
   #byBlob: ReadonlyMap<Digest, readonly KeptCopy[]> | undefined
   #unresolved: readonly ImageUse[] = []
 
+  /** Reports a build as soon as a container uses it, because it may be gone by the next plan. */
+  onFirstUse: ((build: LocalBuild) => void) | undefined
+
   /** Returns the names of the copies that have left the store. */
   apply(change: StoreChange): string[] {
+    if (this.#mayChangeCopies(change)) this.#byBlob = undefined
     this.#view.apply(change)
-    this.#own = this.#byBlob = undefined
+    this.#own = undefined
     if (change.type === 'image-put') this.#index(change.image)
+    // Any namespace could run the import, so only those that still have a container remain users.
+    if (change.type === 'image-put' && change.image.isImportEnded && this.#users.delete(change.image.target))
+      this.#resolve(this.#report.current)
     if (change.type === 'image-deleted' && this.#copies.delete(change.name)) {
       this.copiesRevision += 1
       return [change.name]
@@ -60,6 +67,15 @@ export class LocalImages {
     this.#copies.clear()
     for (const image of change.images) this.#index(image)
     return before.filter((name) => !this.#copies.has(name))
+  }
+
+  /** Whether the copies, or the parts that their manifests list, may differ afterwards. */
+  #mayChangeCopies(change: StoreChange): boolean {
+    if (change.type === 'snapshot') return true
+    if (change.type === 'image-deleted') return this.#copies.has(change.name)
+    if (change.type === 'image-put' && change.image.kept) return true
+    const blobs = 'blobs' in change ? change.blobs : ['blob' in change ? change.blob : change]
+    return blobs.some(({ digest }) => this.#byBlob?.get(digest)?.some((copy) => manifestOf(copy) === digest))
   }
 
   #index({ namespace, name, kept }: StoreImage): void {
@@ -115,11 +131,13 @@ export class LocalImages {
     const targetsOf = this.#resolver()
     const unresolved: ImageUse[] = []
     const latestMs = uses.reduce((latest, use) => Math.max(latest, use.lastUsedMs), 0)
+    const first = new Set<Digest>()
     for (const use of uses) {
       const targets = targetsOf(use)
       if (targets.length === 0 && latestMs - use.sinceMs < minCollectedAgeMs) unresolved.push(use)
       for (const target of targets) {
         this.#addUser(target, use)
+        if (!this.#uses.has(target)) first.add(target)
         const { sinceMs, lastUsedMs } = this.#uses.get(target) ?? use
         this.#uses.set(target, {
           sinceMs: Math.min(sinceMs, use.sinceMs),
@@ -128,6 +146,9 @@ export class LocalImages {
       }
     }
     this.#unresolved = unresolved.slice(-maxUnresolved)
+    const names = this.#names().filter(({ target }) => first.has(target))
+    for (const [digest, images] of Map.groupBy(names, ({ target }) => target))
+      for (const build of this.#buildsOf(digest, images, latestMs)) this.onFirstUse?.(build)
   }
 
   #addUser(target: Digest, { user, lastUsedMs }: ImageUse): void {
@@ -221,26 +242,34 @@ export class LocalImages {
     for (const known of [this.#uses, this.#users, this.#sightedMs])
       for (const target of known.keys()) if (!byTarget.has(target)) known.delete(target)
     for (const [digest, images] of byTarget) {
-      const use = this.#uses.get(digest)
-      if (use === undefined && selection === 'used') continue
+      if (!this.#uses.has(digest) && selection === 'used') continue
       const sightedMs = this.#sightedMs.get(digest) ?? wallMs
       this.#sightedMs.set(digest, sightedMs)
-      const names = localImages({ type: 'snapshot', images, blobs: [...this.#tree([digest]).values()] })
-      for (const group of Map.groupBy(names, (one) => `${one.registry}/${one.repository}`).values()) {
-        const [first] = group
-        if (first === undefined || group.some(({ provenance }) => provenance === 'staged')) continue
-        yield {
-          registry: first.registry,
-          repository: first.repository,
-          digest,
-          tags: group.flatMap(({ reference: tag, stored }) =>
-            isDigest(tag) ? [] : { tag, atMs: Math.floor(stored.updatedMs ?? sightedMs) },
-          ),
-          sinceMs: Math.floor(use?.sinceMs ?? first.stored.updatedMs ?? sightedMs),
-          ...this.#users.get(digest)?.get(`${first.registry}/${first.repository}`),
-          lastUsedMs: Math.floor(use?.lastUsedMs ?? 0),
-          isImport: group.some(({ provenance, stored }) => provenance !== 'pulled' || stored.isImportEnded),
-        }
+      yield* this.#buildsOf(digest, images, sightedMs)
+    }
+  }
+
+  /** One build for each repository among the names of a target. */
+  *#buildsOf(digest: Digest, images: readonly StoreImage[], sightedMs: number): Generator<LocalBuild> {
+    const use = this.#uses.get(digest)
+    const names = localImages({ type: 'snapshot', images, blobs: [...this.#tree([digest]).values()] })
+    for (const all of Map.groupBy(names, (one) => `${one.registry}/${one.repository}`).values()) {
+      // A tag that has outlasted an import came from the registry. The import's remains then neither prevent a copy nor name it.
+      const lasting = all.filter(({ stored }) => !stored.isImportEnded)
+      const group = lasting.some(({ reference }) => !isDigest(reference)) ? lasting : all
+      const [first] = group
+      if (first === undefined || group.some(({ provenance }) => provenance === 'staged')) continue
+      yield {
+        registry: first.registry,
+        repository: first.repository,
+        digest,
+        tags: group.flatMap(({ reference: tag, stored }) =>
+          isDigest(tag) ? [] : { tag, atMs: Math.floor(stored.updatedMs ?? sightedMs) },
+        ),
+        sinceMs: Math.floor(use?.sinceMs ?? first.stored.updatedMs ?? sightedMs),
+        ...this.#users.get(digest)?.get(`${first.registry}/${first.repository}`),
+        lastUsedMs: Math.floor(use?.lastUsedMs ?? 0),
+        isImport: group.some(({ provenance, stored }) => provenance !== 'pulled' || stored.isImportEnded),
       }
     }
   }

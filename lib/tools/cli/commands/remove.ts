@@ -30,6 +30,7 @@ async function removeImages(given: readonly string[], options: Options, context:
   const { withImportLock } = await import('../../../images/copies/lock.ts')
   const { planRemoval } = await import('../../../images/import/name-plan.ts')
   const { findBuilds, findHoldings, removeImage } = await import('../../../images/import/remove.ts')
+  const { forgetLost } = await import('../../../images/import/remove-kept.ts')
   const images = new Set(given.map(readImageName))
   const config = await readConfig(options.config)
   for (const selection of options.allBuilds ? given.map(readBuildsArgument) : []) {
@@ -44,6 +45,8 @@ async function removeImages(given: readonly string[], options: Options, context:
     const names = options.dryRun
       ? holdings.flatMap(({ stored }) => planRemoval(image, stored).remove)
       : await withImportLock(config.dataDir, { onWait }, () => removeImage(config, image))
+    if (!options.dryRun) await forgetLost(config, image)
+    if (names.length === 0 && holdings.some(({ isLost }) => isLost)) names.push(image)
     const files = [...new Set(holdings.flatMap((holding) => holding.files))]
     for (const file of files)
       context.note(printable(`warning: ${file} would restore ${image}; delete that file`))

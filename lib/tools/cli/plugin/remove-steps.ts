@@ -12,6 +12,7 @@ import { formatMessage, StepInput } from '../../../images/import/cluster/message
 import { nextRevision } from '../../../images/import/desired/placement.ts'
 import { digestsOf, planRemoval, selectedBy } from '../../../images/import/name-plan.ts'
 import { findBuilds, findHoldings, removeImage } from '../../../images/import/remove.ts'
+import { forgetLost } from '../../../images/import/remove-kept.ts'
 import { exitCodes } from '../context.ts'
 import { namesRepository, readBuildsArgument, readImageName } from '../image-arguments.ts'
 import { formatTable, listSome, print, printable } from '../output.ts'
@@ -158,6 +159,7 @@ async function commit(call: StepCall): Promise<void> {
     await withImportLock(config.dataDir, { onWait }, () =>
       removeImage(config, image, { digests: digestsFor(image) }),
     )
+  for (const image of options.keepImage ? [] : imagesOf(call, input)) await forgetLost(config, image)
 }
 
 /** @throws StarlingError STORE_UNAVAILABLE */
@@ -233,8 +235,9 @@ function removals(call: StepCall, input: StepInput) {
     ].filter(isDigest)
     const chosen = holdings.filter(isChosen)
     const keepsImage = call.options.keepImage
-    const plans = chosen.map(({ node, stored }) => ({
+    const plans = chosen.map(({ node, stored, isLost }) => ({
       node,
+      isLost,
       ...planRemoval(image, stored, { digests, keepsImage }),
     }))
     const nodesOf = (some: typeof plans) => [...new Set(some.map(({ node }) => node))].sort()
@@ -243,7 +246,7 @@ function removals(call: StepCall, input: StepInput) {
     return {
       image,
       digests,
-      nodes: nodesOf(plans.filter(({ remove }) => remove.length > 0)),
+      nodes: nodesOf(plans.filter(({ remove, isLost }) => remove.length > 0 || isLost)),
       kept: nodesOf(plans.filter(({ isPinnedByOthers }) => isPinnedByOthers && !keepsImage)),
       isLastCopy: imports.length > 0 && imports.every(isChosen),
       files: chosen.flatMap(({ node, files }) => files.map((file) => ({ node, file }))),

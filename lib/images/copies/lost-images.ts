@@ -1,0 +1,56 @@
+// The record of images that have lost their last kept copy. Keeping writes it, and `remove` ends its entries.
+
+import { join } from 'node:path'
+import type { CatalogTag } from '../../base/core/cluster.ts'
+import { isDigest } from '../../base/core/digest.ts'
+import { isObject } from '../../base/core/is-object.ts'
+import { type LossCause, lossCauses } from '../../base/core/kept-image.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import type { Reference } from '../../base/core/reference.ts'
+import { StateFile } from '../../base/system/state-file.ts'
+
+export const maxLosses = 100
+
+export type LostBuild = Pick<CatalogTag, 'registry' | 'repository' | 'tag' | 'digest'>
+
+export interface Loss extends LostBuild {
+  /** The platform's manifest, or the build's digest if every platform is lost. */
+  readonly manifest: LostBuild['digest']
+  readonly cause: LossCause
+  readonly atMs: number
+  /** It was in use without a copy, so only the count of images in use includes it. */
+  readonly wasUnkept?: true
+}
+
+export function lossesFile(dataDir: string, log: Pick<Logger, 'warn'>): StateFile<readonly Loss[]> {
+  const format = {
+    what: 'lost images',
+    maxSizeBytes: maxLosses * 2048,
+    encode: (losses: readonly Loss[]) => `${JSON.stringify({ version: 1, losses })}\n`,
+    decode(bytes: Buffer): readonly Loss[] {
+      const { version, losses } = JSON.parse(bytes.toString('utf8'))
+      if (version !== 1 || !Array.isArray(losses) || !losses.every(isLoss))
+        throw new Error('the file is malformed or has an unknown version')
+      return losses
+    },
+  }
+  return new StateFile(join(dataDir, 'lost-images'), format, log)
+}
+
+function isLoss(value: unknown): value is Loss {
+  if (!isObject(value)) return false
+  const { registry, repository, tag, digest, manifest, cause, atMs } = value
+  return (
+    [registry, repository, tag].every((text) => typeof text === 'string') &&
+    [digest, manifest].every((text) => typeof text === 'string' && isDigest(text)) &&
+    lossCauses.some((known) => known === cause) &&
+    typeof atMs === 'number' &&
+    !Number.isNaN(new Date(atMs).getTime())
+  )
+}
+
+/** Whether a reference names a lost build. Without a tag or digest, it names the complete repository. */
+export function namesLoss({ registry, repository, tag, digest }: Reference, lost: LostBuild): boolean {
+  const isBuild = digest === undefined ? (tag ?? lost.tag) === lost.tag : digest === lost.digest
+  return registry === lost.registry && repository === lost.repository && isBuild
+}
