@@ -80,6 +80,10 @@ describe('a rolling update of a private image with prefetch', { skip: skipPrefet
   it('shows the prefetch in status, explain and the metrics', async () => {
     assert.partialDeepStrictEqual(await prefetchesOn(later), [{ workload: 'DaemonSet default/app' }])
     assert.match((await starlingOn(later, 'status')).stdout, /DaemonSet default\/app: ready/)
+    await eventually(async () => {
+      const { stdout } = await starlingOn(lab.node(0), 'status', '--cluster')
+      return stdout.includes(`1 ready on ${later.starling.name}`)
+    }, waiting)
     for (const tag of ['0', '1']) {
       const { steps } = await later.starling.ops<ExplainView>(`explain/${appName(tag)}`)
       assert.equal(

@@ -40,6 +40,7 @@ resolveTags: ""
 # image disk, or a size. `kubectl starling install` enables it for a new release. Add evictionPercent if the kubelet does not evict at 85 %.
 keepUsed: {enabled: false, period: 35d, copies: 2, budget: 10%, exclude: [], crossZones: false}
 # Once the first pod of a rolling update has its image, unpack it on the workload's other nodes. The pods may then list pods.
+# Add kinds: [DaemonSet, StatefulSet] to skip Deployments, whose new pods often go to other nodes.
 prefetch: {enabled: false}
 # Let a lazy snapshotter (SOCI or stargz) mount layers from peers. Its running containers then depend on Starling.
 lazyPulls: false

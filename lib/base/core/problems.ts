@@ -72,6 +72,7 @@ export const problemCatalog = {
   ),
   PROGRAM_MISSING: warning(() => `Run ${plugin('install')}`),
   OWN_IMAGE_MISSING: warning('Pull or import the image on that node'),
+  PODS_UNREADABLE: warning("Check the API server and Starling's ClusterRole; the node retries automatically"),
   CHECK_FAILED: error((node) => `Remove the reported cause, and run ${command('check', node)}`),
 
   STORE_UNAVAILABLE: error(

@@ -107,7 +107,7 @@ export class NodePrefetch implements Service {
     if (this.#config().prefetch === undefined) return []
     const failure = this.#running?.service.problem
     if (this.#options.listPods && this.#criSocket())
-      return problemsOf('CONFIG_INEFFECTIVE', failure && `prefetch cannot read this node's pods: ${failure}`)
+      return problemsOf('PODS_UNREADABLE', failure && `prefetch cannot read this node's pods: ${failure}`)
     return problemsOf(
       'CONFIG_INEFFECTIVE',
       'prefetch.enabled needs the containerd namespace k8s.io, and Starling in a Kubernetes pod with --list-pods',

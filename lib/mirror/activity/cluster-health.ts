@@ -170,6 +170,7 @@ function findingsOf(node: string, load: NodeLoad | undefined, ignoredCodes: read
     health: problems[0]?.severity ?? 'healthy',
     ...(load.health.configRevision !== undefined && { configRevision: load.health.configRevision }),
     ...(load.health.kept && { kept: load.health.kept }),
+    ...(load.health.prefetches && { prefetches: load.health.prefetches }),
     problems,
     traffic: { ...totalsView(load.health.totals), uploadBytesPerSecond: load.uploadBytesPerSecond },
   }

@@ -74,6 +74,7 @@ export function clusterText(
     ['versions', versions.map(([version, { length }]) => `${version} on ${length}`).join(', ')],
     ['saved', savedLines(cluster)],
     ['kept', keptLines(nodes)],
+    ['prefetches', prefetchLines(nodes)],
     ['in an outage', outageLines(cluster.outage)],
     ['problems', problems.length > 0 ? problems : 'none reported'],
   ])
@@ -125,6 +126,14 @@ function keptLines(nodes: readonly NodeHealthView[]): string[] {
   const all = nodes.flatMap(({ kept }) => kept ?? [])
   const sum = (key: keyof (typeof all)[number]) => formatSize(all.reduce((bytes, one) => bytes + one[key], 0))
   return all.length === 0 ? [] : [`${sum('usedBytes')} of images, in a budget of ${sum('budgetBytes')}`]
+}
+
+function prefetchLines(nodes: readonly NodeHealthView[]): string[] {
+  const all = nodes.flatMap(({ name, prefetches = [] }) => prefetches.map((state) => ({ name, state })))
+  if (all.length === 0) return nodes.some(({ prefetches }) => prefetches) ? ['none'] : []
+  return [...Map.groupBy(all, ({ state }) => state)].map(
+    ([state, some]) => `${some.length} ${state} on ${listSome([...new Set(some.map(({ name }) => name))])}`,
+  )
 }
 
 /** States each problem once, with its nodes. */
