@@ -2,7 +2,6 @@ import { hash } from 'node:crypto'
 import {
   type GossipSub,
   type GossipSubComponents,
-  type GossipsubOpts,
   gossipsub,
   type Message,
   StrictNoSign,
@@ -23,8 +22,7 @@ const maxRpcSizeBytes = 4 * 2 ** 20
 const maxOutboundBufferBytes = 8 * 2 ** 20
 const messageIdSizeBytes = 20
 
-export type MetricsRegister = NonNullable<GossipsubOpts['metricsRegister']>
-export type BusListener = Parameters<BroadcastBus['onMessage']>[0]
+type BusListener = Parameters<BroadcastBus['onMessage']>[0]
 
 const results: Readonly<Record<BroadcastVerdict, TopicValidatorResult>> = {
   accept: TopicValidatorResult.Accept,
@@ -53,13 +51,9 @@ export class Bus implements BroadcastBus {
     this.#scoring = new BusScoring(options.clock)
   }
 
-  /**
-   * Returns the gossipsub service factory for libp2p.
-   * @param metricsRegister receives gossipsub's internal metrics, which are disabled if it is omitted
-   */
-  service(metricsRegister?: MetricsRegister): (components: GossipSubComponents) => GossipSub {
+  /** Returns the gossipsub service factory for libp2p. */
+  service(): (components: GossipSubComponents) => GossipSub {
     return gossipsub({
-      ...(metricsRegister === undefined ? {} : { metricsRegister, metricsTopicStrToLabel: new Map() }),
       globalSignaturePolicy: StrictNoSign,
       msgIdFn: messageId,
       fallbackToFloodsub: false,

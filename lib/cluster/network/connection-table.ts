@@ -65,10 +65,6 @@ export class ConnectionTable {
     return this.#byPeer.keys()
   }
 
-  has(peerId: PeerId): boolean {
-    return this.#byPeer.has(peerId)
-  }
-
   /** Lists all connections. A peer can appear more than once. */
   list(): readonly ClusterConnection[] {
     return [...this.#byPeer].flatMap(([peerId, connections]) =>

@@ -69,12 +69,30 @@ export class Connector implements PeerConnector {
   }
 
   async connectPeer(peerId: PeerId, endpoints: readonly Endpoint[], timeoutMs: number): Promise<void> {
-    await withDeadline(timeoutMs, [], (signal) => this.#connectionTo(peerId, endpoints, signal))
+    await withDeadline(timeoutMs, [], (signal) => this.connectionTo(peerId, signal, endpoints))
   }
 
-  /** Returns an open connection to a peer, dialing the addresses in the address book if necessary. */
-  connectionTo(peerId: PeerId, signal: AbortSignal): Promise<Connection> {
-    return this.#connectionTo(peerId, undefined, signal)
+  /** Returns an open connection to a peer, dialing `endpoints` (by default, those in the address book) if necessary. */
+  async connectionTo(
+    peerId: PeerId,
+    signal: AbortSignal,
+    endpoints?: readonly Endpoint[],
+  ): Promise<Connection> {
+    const open = this.table.pick(peerId)
+    if (open !== undefined) return open
+    const candidates = (endpoints ?? this.#addressesOf(peerId)).slice(0, maxEndpointsPerDial)
+    if (peerId === this.#self || candidates.length === 0) {
+      const why = peerId === this.#self ? "the PeerId is this node's own" : 'no address is known'
+      throw new StarlingError('PEER_UNREACHABLE', `peer ${peerId} cannot be reached: ${why}`)
+    }
+    try {
+      return await this.#dial(
+        candidates.map((endpoint) => toMultiaddr(endpoint).encapsulate(`/p2p/${peerId}`)),
+        signal,
+      )
+    } catch (error) {
+      throw toDialError(error, `peer ${peerId} at ${candidates.map(formatEndpoint).join(', ')}`)
+    }
   }
 
   setAddressBook(addressesOf: (peerId: PeerId) => readonly Endpoint[]): void {
@@ -101,28 +119,6 @@ export class Connector implements PeerConnector {
 
   onConnection(listener: ConnectionListener): () => void {
     return this.table.onConnection(listener)
-  }
-
-  async #connectionTo(
-    peerId: PeerId,
-    endpoints: readonly Endpoint[] | undefined,
-    signal: AbortSignal,
-  ): Promise<Connection> {
-    const open = this.table.pick(peerId)
-    if (open !== undefined) return open
-    const candidates = (endpoints ?? this.#addressesOf(peerId)).slice(0, maxEndpointsPerDial)
-    if (peerId === this.#self || candidates.length === 0) {
-      const why = peerId === this.#self ? "the PeerId is this node's own" : 'no address is known'
-      throw new StarlingError('PEER_UNREACHABLE', `peer ${peerId} cannot be reached: ${why}`)
-    }
-    try {
-      return await this.#dial(
-        candidates.map((endpoint) => toMultiaddr(endpoint).encapsulate(`/p2p/${peerId}`)),
-        signal,
-      )
-    } catch (error) {
-      throw toDialError(error, `peer ${peerId} at ${candidates.map(formatEndpoint).join(', ')}`)
-    }
   }
 
   async #dial(addresses: Multiaddr[], signal: AbortSignal, onReached?: () => void): Promise<Connection> {

@@ -1,20 +1,16 @@
 import type { LRUCache } from 'lru-cache'
 import { createLru } from '../../base/core/lru.ts'
 
-export interface ReceiveGateOptions {
+export const defaultReceiveGate = {
   /** Invalid datagrams allowed per second before datagrams from unknown sources are dropped unread. */
-  readonly refusalsPerSecond: number
-  /** Maximum number of known source addresses. */
-  readonly maxSources: number
-  /** How long a source stays known after its last valid datagram. */
-  readonly knownForMs: number
-}
-
-export const defaultReceiveGate: ReceiveGateOptions = {
   refusalsPerSecond: 2_000,
+  /** Maximum number of known source addresses. */
   maxSources: 4_096,
+  /** How long a source stays known after its last valid datagram. */
   knownForMs: 60_000,
 }
+
+export type ReceiveGateOptions = Readonly<typeof defaultReceiveGate>
 
 /**
  * Limits the CPU cost of a flood of invalid datagrams. Each invalid datagram consumes a token. While the bucket is

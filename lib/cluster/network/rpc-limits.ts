@@ -1,33 +1,23 @@
 /** Limits for `PeerRpc`. With the defaults, a node with 64 connections uses a few tens of megabytes. */
-export interface RpcLimits {
-  readonly maxRequestSizeBytes: number
-  /** Maximum size of one response frame. */
-  readonly maxAnswerFrameSizeBytes: number
-  /** Maximum number of concurrent inbound requests. */
-  readonly maxInbound: number
-  readonly maxInboundPerPeer: number
-  /** Maximum number of concurrent outbound requests. */
-  readonly maxOutbound: number
-  readonly maxOutboundPerPeer: number
-  /** Time allowed for a peer to send its request after opening a stream. */
-  readonly requestTimeoutMs: number
-  /** The stream is aborted if the peer stops reading the response for this long. */
-  readonly stallTimeoutMs: number
-  /** Maximum response data buffered for a slow reader. */
-  readonly maxBufferedBytes: number
-}
-
-export const defaultRpcLimits: RpcLimits = {
+export const defaultRpcLimits = {
   maxRequestSizeBytes: 2 ** 20,
+  /** Maximum size of one response frame. */
   maxAnswerFrameSizeBytes: 2 ** 20,
+  /** Maximum number of concurrent inbound requests. */
   maxInbound: 128,
   maxInboundPerPeer: 16,
+  /** Maximum number of concurrent outbound requests. */
   maxOutbound: 256,
   maxOutboundPerPeer: 32,
+  /** Time allowed for a peer to send its request after opening a stream. */
   requestTimeoutMs: 5_000,
+  /** The stream is aborted if the peer stops reading the response for this long. */
   stallTimeoutMs: 15_000,
+  /** Maximum response data buffered for a slow reader. */
   maxBufferedBytes: 256 * 1024,
 }
+
+export type RpcLimits = Readonly<typeof defaultRpcLimits>
 
 /** Limits concurrent operations, both in total and per key. */
 export class InFlight<K> {

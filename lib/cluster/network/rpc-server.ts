@@ -9,7 +9,7 @@ import { readFirstFrame, readStream } from './frame-stream.ts'
 import { encodeEnd, encodeFrame } from './frames.ts'
 import { InFlight, type RpcLimits } from './rpc-limits.ts'
 import { isStreamClosed, whenDrained } from './stream-flow.ts'
-import { markActive, markIdle } from './stream-pool.ts'
+import { idleStreams } from './stream-pool.ts'
 
 export type RpcHandler = Parameters<PeerRpc['handle']>[1]
 
@@ -91,14 +91,14 @@ export class RpcServer {
 
   /** Waits for the next request. Closes the stream and returns false if none arrives. */
   async #waitForNextRequest(stream: Stream): Promise<boolean> {
-    markIdle(stream)
+    idleStreams.add(stream)
     try {
       return await this.#within(idleTimeoutMs, (signal) => whenReadable(stream, signal))
     } catch {
       stream.close().catch(() => {})
       return false
     } finally {
-      markActive(stream)
+      idleStreams.delete(stream)
     }
   }
 

@@ -1,5 +1,6 @@
 import { isIPv6 } from 'node:net'
 import { type Endpoint, isLoopback } from '../../base/core/peer.ts'
+import { parseAddress } from '../membership/machine/address.ts'
 
 /**
  * Chooses the socket for sending to `to`. The IP family must match, and loopback is used only for loopback. A wildcard
@@ -33,18 +34,6 @@ function commonBits(a: Uint8Array, b: Uint8Array): number {
 
 /** The bytes of an IP address. */
 function bitsOf(host: string): Uint8Array {
-  if (!isIPv6(host)) return Uint8Array.from(host.split('.'), Number)
   const [address = host] = host.split('%')
-  const [head = '', tail] = address.split('::')
-  const groups = (text: string) => (text === '' ? [] : text.split(':').flatMap(groupBytes))
-  const front = groups(head)
-  const back = tail === undefined ? [] : groups(tail)
-  const middle = new Array<number>(Math.max(0, 16 - front.length - back.length)).fill(0)
-  return Uint8Array.from([...front, ...middle, ...back])
-}
-
-function groupBytes(group: string): number[] {
-  if (group.includes('.')) return group.split('.').map(Number)
-  const value = Number.parseInt(group, 16)
-  return [value >> 8, value & 255]
+  return parseAddress(address) ?? new Uint8Array()
 }

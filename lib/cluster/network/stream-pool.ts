@@ -6,20 +6,7 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 const idleTimeoutMs = 60_000
 
 /** Client and server streams that are between requests. They do not prevent a connection from being closed. */
-const idleStreams = new WeakSet<Stream>()
-
-export function isIdle(stream: Stream): boolean {
-  return idleStreams.has(stream)
-}
-
-/** Marks a stream as having no request in progress. */
-export function markIdle(stream: Stream): void {
-  idleStreams.add(stream)
-}
-
-export function markActive(stream: Stream): void {
-  idleStreams.delete(stream)
-}
+export const idleStreams = new WeakSet<Stream>()
 
 /**
  * Pools one idle stream per peer and protocol, like HTTP/1.1 keep-alive. Opening a stream costs both sides several
@@ -36,7 +23,7 @@ export class StreamPool {
     this.#kept.delete(key)
     const { stream, timer } = found
     clearTimeout(timer)
-    markActive(stream)
+    idleStreams.delete(stream)
     if (isUsable(stream)) return stream
     end(stream)
     return undefined
@@ -55,7 +42,7 @@ export class StreamPool {
       this.#kept.delete(key)
       end(stream)
     }, idleTimeoutMs).unref()
-    markIdle(stream)
+    idleStreams.add(stream)
     this.#kept.set(key, { stream, timer })
   }
 

@@ -9,6 +9,7 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { ThrottledLog } from '../../base/system/throttled-log.ts'
 import { DatagramCipher, DatagramOpener } from '../trust/datagram-cipher.ts'
+import { bootSaltSizeBytes } from '../trust/datagram-format.ts'
 import { PairSecrets } from '../trust/pair-secrets.ts'
 import type { ConnectionFailures } from './connection-failures.ts'
 import { bindAll } from './listeners.ts'
@@ -16,7 +17,6 @@ import { defaultReceiveGate, ReceiveGate, type ReceiveGateOptions } from './rece
 import { chooseSocket } from './socket-choice.ts'
 import { type BoundSocket, bindSocket, closeSocket } from './udp-socket.ts'
 
-const bootSaltSizeBytes = 16
 /** Maximum datagrams queued per socket while the kernel's send buffer is full. */
 const maxQueuedSends = 1_024
 const maxReplyRoutes = 4_096

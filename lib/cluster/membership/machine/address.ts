@@ -5,7 +5,7 @@ import { StarlingError } from '../../../base/core/errors.ts'
  * @throws StarlingError WIRE_MALFORMED for other input
  */
 export function packAddress(host: string): Uint8Array {
-  const packed = host.includes(':') ? packIpv6(host) : packIpv4(host)
+  const packed = parseAddress(host)
   if (packed === undefined)
     throw new StarlingError('WIRE_MALFORMED', `${JSON.stringify(host.slice(0, 60))} is not an IP address`)
   return packed
@@ -24,6 +24,11 @@ export function unpackAddress(bytes: Uint8Array): string {
   const run = longestZeroRun(groups)
   if (run.length < 2) return text.join(':')
   return `${text.slice(0, run.start).join(':')}::${text.slice(run.start + run.length).join(':')}`
+}
+
+/** Like `packAddress`, but returns undefined if the text is not an IP address. */
+export function parseAddress(host: string): Uint8Array | undefined {
+  return host.includes(':') ? packIpv6(host) : packIpv4(host)
 }
 
 function packIpv4(host: string): Uint8Array | undefined {
