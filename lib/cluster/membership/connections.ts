@@ -66,7 +66,7 @@ export class Connections {
     if (isComplete && connected.size <= defaultPeerCountLimits.maximum) return
     const candidates = live
       .map(({ record }) => record.peerId)
-      .filter((peerId) => connected.has(peerId) || this.#mayDial(peerId, nowMs))
+      .filter((peerId) => connected.has(peerId) || !this.#failedMs.has(peerId))
       .map((peerId) => ({ peerId, registries: registriesOf(peerId) }))
     const bounds = nowMs >= this.#nextFillUpMs ? defaultPeerCountLimits : urgentPeerCountLimits
     const plan = planConnections(candidates, connected.union(this.#dialling), registries, rng, bounds)
@@ -87,11 +87,6 @@ export class Connections {
 
   #ageMs(peerId: PeerId, nowMs: number): number {
     return nowMs - (this.#seenMs.get(peerId) ?? nowMs)
-  }
-
-  #mayDial(peerId: PeerId, nowMs: number): boolean {
-    const failedMs = this.#failedMs.get(peerId)
-    return failedMs === undefined || nowMs - failedMs >= dialBackoffMs
   }
 
   #hasCapacity(nowMs: number): boolean {

@@ -6,23 +6,8 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics, Rng } from '../../base/core/ports.ts'
 import type { MembershipSettings } from './machine/settings.ts'
 
-/** The fields of this node's member record, apart from its registries. */
-export interface OwnFacts {
-  readonly peerId: PeerId
-  readonly name: string
-  /** The addresses advertised to peers. */
-  readonly p2p: readonly Endpoint[]
-  readonly registryPort: number
-  readonly zone: string
-  /** `agent` or `server`. */
-  readonly role: string
-  readonly version: string
-  /** SHA-256 of the SubjectPublicKeyInfo of its serving certificate; 32 bytes. */
-  readonly certificateKeyHash: Uint8Array
-  readonly startedMs?: number
-  readonly createdMs?: number
-  readonly privateHash?: string
-}
+/** The fields of this node's member record, apart from those that `OwnRecord` derives. */
+export type OwnFacts = Omit<MemberRecord, 'sequence' | 'features' | 'registriesCount' | 'registriesHash'>
 
 /** The record fields that can change at run time. */
 export type ChangeableFacts = Partial<

@@ -2,7 +2,7 @@ import { describeError } from '../../base/core/errors.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import type { Logger } from '../../base/core/ports.ts'
+import type { Clock, Logger } from '../../base/core/ports.ts'
 import { decodeRegistries, encodeRequest, maxRegistriesAnswerSizeBytes } from './machine/exchange.ts'
 import { hashRegistries } from './machine/record.ts'
 
@@ -11,35 +11,31 @@ const maxInFlight = 4
 const maxLists = 1024
 const retryAfterMs = 10_000
 
+interface RegistryListsParts {
+  readonly rpc: PeerRpc
+  readonly logger: Logger
+  readonly clock: Clock
+  readonly onKnown: (hash: string) => void
+}
+
 /**
  * Resolves the registry list hashes in member records. Most nodes mirror the same registries, so each list is fetched
  * once and cached.
  */
 export class RegistryLists {
-  readonly #rpc: PeerRpc
-  readonly #logger: Logger
-  readonly #nowMs: () => number
-  readonly #onKnown: (hash: string) => void
+  readonly #parts: RegistryListsParts
   readonly #known = createLru<string, readonly string[]>(maxLists)
   readonly #emptyHash = Buffer.from(hashRegistries([])).toString('hex')
   readonly #askedMs = new Map<string, number>()
   #inFlight = 0
 
-  constructor(parts: {
-    rpc: PeerRpc
-    logger: Logger
-    nowMs: () => number
-    onKnown: (hash: string) => void
-  }) {
-    this.#rpc = parts.rpc
-    this.#logger = parts.logger
-    this.#nowMs = parts.nowMs
-    this.#onKnown = parts.onKnown
+  constructor(parts: RegistryListsParts) {
+    this.#parts = parts
     this.add([])
   }
 
-  /** Caches a list and returns its hash in hex. */
-  add(names: readonly string[]): string {
+  /** Caches a list under its hash. */
+  add(names: readonly string[]): void {
     const sorted = [...names].sort()
     const hash = Buffer.from(hashRegistries(sorted)).toString('hex')
     if (!this.#known.has(hash)) {
@@ -47,7 +43,6 @@ export class RegistryLists {
       this.#known.get(this.#emptyHash)
       this.#known.set(hash, Object.freeze(sorted))
     }
-    return hash
   }
 
   get(hash: string): readonly string[] | undefined {
@@ -56,7 +51,7 @@ export class RegistryLists {
 
   /** Fetches a list from a peer, unless it is cached or was requested recently. */
   want(hash: string, peer: PeerId): void {
-    const nowMs = this.#nowMs()
+    const nowMs = this.#parts.clock.monotonicMs()
     if (this.#known.has(hash) || this.#inFlight >= maxInFlight) return
     if (nowMs - (this.#askedMs.get(hash) ?? Number.NEGATIVE_INFINITY) < retryAfterMs) return
     if (this.#askedMs.size >= maxLists) this.#askedMs.clear()
@@ -65,19 +60,20 @@ export class RegistryLists {
   }
 
   async #fetch(hash: string, peer: PeerId): Promise<void> {
+    const { rpc, logger, onKnown } = this.#parts
     this.#inFlight++
     try {
       const request = encodeRequest({ kind: 'registries', hash })
       const options = { timeoutMs: requestTimeoutMs, maxAnswerSizeBytes: maxRegistriesAnswerSizeBytes }
-      const [frame] = await this.#rpc.request(peer, rpcProtocols.membership, request, options)
+      const [frame] = await rpc.request(peer, rpcProtocols.membership, request, options)
       const names = frame === undefined ? undefined : decodeRegistries(frame)
       if (names === undefined || Buffer.from(hashRegistries(names)).toString('hex') !== hash)
         throw new Error('the peer did not return the requested list')
       this.add(names)
       this.#askedMs.delete(hash)
-      this.#onKnown(hash)
+      onKnown(hash)
     } catch (error) {
-      this.#logger.debug(
+      logger.debug(
         { peerId: peer, reason: describeError(error) },
         'a list of registries could not be fetched',
       )

@@ -12,7 +12,6 @@ import { Connections } from './connections.ts'
 import { MembershipDriver, type ServiceEffect } from './driver.ts'
 import { Exchanger } from './exchanger.ts'
 import { RecordFetcher } from './fetcher.ts'
-import type { MembershipEvent } from './machine/events.ts'
 import { MembershipMachine } from './machine/machine.ts'
 import type { MembershipSnapshot } from './machine/snapshot.ts'
 import { MembershipMemory, type SnapshotFile, snapshotFile } from './memory.ts'
@@ -90,7 +89,7 @@ class Membership implements RunningMembership {
     })
     this.#reports = new MembershipReports(logger, metrics, clock)
     const receive = (from: PeerId, body: Uint8Array, replyTo: Endpoint | undefined) =>
-      this.#step({ type: 'message', from, body, replyTo })
+      this.#driver.step({ type: 'message', from, body, replyTo })
     const isConnected = (peerId: PeerId) => this.#connected().includes(peerId)
     const { datagrams } = options
     const sending = { datagrams, rpc, clock, logger, metrics }
@@ -105,12 +104,7 @@ class Membership implements RunningMembership {
       send: (to, endpoint, body) => this.#transport.send(to, endpoint, body),
       perform: (effect) => this.#perform(effect),
     })
-    this.#lists = new RegistryLists({
-      rpc,
-      logger,
-      nowMs: () => clock.monotonicMs(),
-      onKnown: (hash) => this.#registriesKnown(hash),
-    })
+    this.#lists = new RegistryLists({ rpc, logger, clock, onKnown: (hash) => this.#registriesKnown(hash) })
     this.#lists.add(this.#record.registries)
     this.#exchanger = new Exchanger({
       rpc,
@@ -119,7 +113,7 @@ class Membership implements RunningMembership {
       rng,
       logger,
       connected: () => this.#connected(),
-      apply: (from, updates) => this.#step({ type: 'updates', from, updates }),
+      apply: (from, updates) => this.#driver.step({ type: 'updates', from, updates }),
       registriesByHash: (hash) => this.#lists.get(hash),
     })
     this.#fetcher = new RecordFetcher({
@@ -131,7 +125,7 @@ class Membership implements RunningMembership {
       accept: (signed) => {
         const { peerId, startedMs } = signed.record
         if (peerId === own.peerId && startedMs !== own.startedMs) options.onDuplicateIdentity?.(signed.record)
-        this.#step({ type: 'record', signed })
+        this.#driver.step({ type: 'record', signed })
       },
     })
     const registriesOf = (peerId: PeerId) => this.registriesOf(peerId)
@@ -180,7 +174,7 @@ class Membership implements RunningMembership {
     this.#onLeft = resolve
     const timer = setTimeout(resolve, leaveTimeoutMs)
     this.#bootstrap.stop()
-    this.#step({ type: 'leave' })
+    this.#driver.step({ type: 'leave' })
     await promise
     clearTimeout(timer)
   }
@@ -209,7 +203,7 @@ class Membership implements RunningMembership {
   }
 
   hint(peerId: PeerId, hint: PeerHint): void {
-    this.#step({ type: 'hint', peerId, hint })
+    this.#driver.step({ type: 'hint', peerId, hint })
   }
 
   setRegistries(registries: readonly string[]): void {
@@ -228,15 +222,11 @@ class Membership implements RunningMembership {
   }
 
   expel(peerId: PeerId): void {
-    this.#step({ type: 'expel', peerId })
+    this.#driver.step({ type: 'expel', peerId })
   }
 
   hasLivePeers(): boolean {
     return this.#machine.gauges().live > 1
-  }
-
-  #step(event: MembershipEvent): void {
-    this.#driver.step(event)
   }
 
   #perform(effect: ServiceEffect): void {
@@ -283,7 +273,7 @@ class Membership implements RunningMembership {
   #maintain(): void {
     const { clock } = this.#options
     const offsetMs = clock.wallMs() - clock.monotonicMs()
-    if (offsetMs - this.#clockOffsetMs > sleptThresholdMs) this.#step({ type: 'slept' })
+    if (offsetMs - this.#clockOffsetMs > sleptThresholdMs) this.#driver.step({ type: 'slept' })
     this.#clockOffsetMs = offsetMs
     this.#checkTransport()
     const live = this.#view.reachable()
@@ -295,17 +285,17 @@ class Membership implements RunningMembership {
 
   #checkTransport(): void {
     const datagrams = this.#transport.usesDatagrams()
-    if (!datagrams) this.#step({ type: 'connected-peers', peers: this.#connected() })
+    if (!datagrams) this.#driver.step({ type: 'connected-peers', peers: this.#connected() })
     if (datagrams === this.#usesDatagrams) return
     this.#usesDatagrams = datagrams
-    this.#step({ type: 'transport', datagrams })
+    this.#driver.step({ type: 'transport', datagrams })
   }
 
   /** Announces the current record. If the service is not running yet, `start` announces it. */
   #announceOwnRecord(): void {
     this.#memory.changed(this.#record.sequence)
     this.#isRecordAnnounced = this.#driver.running
-    this.#step({ type: 'own-record', signed: this.#record.sign() })
+    this.#driver.step({ type: 'own-record', signed: this.#record.sign() })
   }
 
   #wantRegistries(member: Member): void {
