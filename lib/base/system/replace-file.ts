@@ -31,10 +31,6 @@ export async function replaceFile(
 
 /** Syncs a directory to disk, so that renames in it survive a power loss. */
 export async function syncFolder(dir: string): Promise<void> {
-  const handle = await open(dir)
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
-  }
+  await using handle = await open(dir)
+  await handle.sync()
 }

@@ -28,13 +28,9 @@ export function createEpochFile(dataDir: string, logger: Logger): EpochStore {
     async load() {
       let text: string
       try {
-        const file = await open(path, 'r')
-        try {
-          const { buffer, bytesRead } = await file.read(Buffer.alloc(maxFileBytes), 0, maxFileBytes, 0)
-          text = buffer.toString('latin1', 0, bytesRead)
-        } finally {
-          await file.close()
-        }
+        await using file = await open(path, 'r')
+        const { buffer, bytesRead } = await file.read(Buffer.alloc(maxFileBytes), 0, maxFileBytes, 0)
+        text = buffer.toString('latin1', 0, bytesRead)
       } catch (error) {
         if (systemErrorCode(error) === 'ENOENT') return 0
         throw unusable(path, 'cannot be read', error)

@@ -60,16 +60,12 @@ async function* gather(frames: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
  */
 export async function readSavedFrames(path: string): Promise<readonly Uint8Array[]> {
   // Without O_NONBLOCK opening a named pipe would wait for its writer for ever.
-  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK).catch(ignoreMissing)
+  await using file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK).catch(ignoreMissing)
   if (file === undefined) return []
-  try {
-    const status = await file.stat()
-    if (!status.isFile()) throw damaged('not a regular file')
-    if (status.size > maxSavedBytes) throw damaged(`the file is too large (${status.size} bytes)`)
-    return framesOf(await file.readFile())
-  } finally {
-    await file.close()
-  }
+  const status = await file.stat()
+  if (!status.isFile()) throw damaged('not a regular file')
+  if (status.size > maxSavedBytes) throw damaged(`the file is too large (${status.size} bytes)`)
+  return framesOf(await file.readFile())
 }
 
 function framesOf(bytes: Buffer): Uint8Array[] {

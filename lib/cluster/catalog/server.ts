@@ -4,7 +4,7 @@ import { comparisonFrames, hashOrigins } from './replica/comparison.ts'
 import { serveFetch } from './replica/serve-fetch.ts'
 import { differingBuckets } from './replica/set-hash.ts'
 import { encodeAnswer } from './replica/sync-answer.ts'
-import { decodeRequest, type SyncRequest } from './replica/sync-request.ts'
+import { decodeRequest } from './replica/sync-request.ts'
 
 /** Callbacks for information that a peer's request reveals. */
 export interface ServerEvents {
@@ -37,17 +37,8 @@ export function* answerRequest(
       yield answer
     }
   } else {
-    yield* answerComparison(events, mirrored, from, request)
+    const differs = differingBuckets(hashOrigins(mirrored.state), request.origins).length > 0
+    if (differs && !request.answering) events.onPeerDiffers(mirrored, from)
+    yield* comparisonFrames(mirrored.state, request.origins)
   }
-}
-
-function* answerComparison(
-  events: ServerEvents,
-  mirrored: MirroredRegistry,
-  from: PeerId,
-  request: Extract<SyncRequest, { kind: 'compare' }>,
-): Generator<Uint8Array> {
-  const differs = differingBuckets(hashOrigins(mirrored.state), request.origins).length > 0
-  if (differs && !request.answering) events.onPeerDiffers(mirrored, from)
-  yield* comparisonFrames(mirrored.state, request.origins)
 }

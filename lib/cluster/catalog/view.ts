@@ -1,4 +1,4 @@
-import type { CatalogService, CatalogTag, HolderSample, RegistrySummary } from '../../base/core/cluster.ts'
+import type { CatalogService, CatalogTag, RegistrySummary } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
@@ -17,44 +17,12 @@ import {
   livePairs,
   liveRepositories,
   liveTags,
+  noHolders,
   tagHolders,
 } from './replica/lookups.ts'
 import { markedPeers, markValues } from './replica/marks.ts'
 import type { ReplicaState } from './replica/replica-state.ts'
 import { findTagNotes } from './replica/tag-notes.ts'
-
-/** The query methods of the catalog. They use only local memory. */
-export type CatalogView = Pick<
-  CatalogService,
-  | 'registries'
-  | 'findHolders'
-  | 'findTag'
-  | 'findLatest'
-  | 'tagHolders'
-  | 'builds'
-  | 'hasLocal'
-  | 'hasBlob'
-  | 'localRepositories'
-  | 'localAncestors'
-  | 'localOrigin'
-  | 'peerGrants'
-  | 'markedPeers'
-  | 'markValues'
-  | 'peerTagNotes'
-  | 'lacksParts'
-  | 'expect'
-  | 'registryOf'
-  | 'repositories'
-  | 'tags'
-  | 'allTags'
-  | 'eachTag'
-  | 'summaries'
-  | 'digestCountOf'
-  | 'completeHolders'
-  | 'soleDigests'
->
-
-const noHolders: HolderSample = { holders: 0, peers: [] }
 
 interface KeptSummary {
   readonly summary: RegistrySummary
@@ -63,7 +31,8 @@ interface KeptSummary {
   readonly untilMs: number
 }
 
-export function createCatalogView(context: CatalogContext): CatalogView {
+/** The query methods of the catalog. They use only local memory. */
+export function createCatalogView(context: CatalogContext) {
   const { registries, local, options } = context
   const kept = new WeakMap<MirroredRegistry, KeptSummary>()
 
@@ -174,7 +143,7 @@ export function createCatalogView(context: CatalogContext): CatalogView {
         for (const digest of soleDigests(state, holder)) yield { registry: name, digest }
       }
     },
-  }
+  } satisfies Partial<CatalogService>
 }
 
 function summarise(context: CatalogContext, mirrored: MirroredRegistry): RegistrySummary {

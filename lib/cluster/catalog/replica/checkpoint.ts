@@ -1,5 +1,5 @@
 import { type KeyObject, sign, verify } from 'node:crypto'
-import { FieldWriter as Fields, type FieldWriter, readFields } from '../../../base/core/wire.ts'
+import { FieldWriter, readFields } from '../../../base/core/wire.ts'
 import { maxInventoryElements } from './elements.ts'
 import { hashSizeBytes } from './set-hash.ts'
 
@@ -23,7 +23,7 @@ const context = Buffer.from('starling checkpoint 1\n')
 const signatureSizeBytes = 64
 
 function signedBytes(registry: string, checkpoint: UnsignedCheckpoint): Uint8Array {
-  const fields = new Fields()
+  const fields = new FieldWriter()
     .string(1, registry)
     .uint(2, checkpoint.epoch)
     .uint(3, checkpoint.sequence)

@@ -2,7 +2,7 @@ import { publicKeySizeBytes } from '../../../base/core/peer-id.ts'
 import { FieldWriter, readVersioned, wireVersion } from '../../../base/core/wire.ts'
 import { type Checkpoint, readCheckpoint, writeCheckpoint } from './checkpoint.ts'
 import { checkPacked, readTagPair, writeTagPair } from './element-codec.ts'
-import type { ElementChange, TagPair } from './elements.ts'
+import { type ElementChange, noChange, type TagPair } from './elements.ts'
 
 /** Maximum size of a broadcast message. */
 export const maxDeltaSizeBytes = 65_536
@@ -53,10 +53,7 @@ export function decodeDelta(bytes: Uint8Array): Delta | 'reserved' | 'malformed'
   let registry = ''
   let origin: Uint8Array | undefined
   let checkpoint: Checkpoint | undefined
-  const none: Uint8Array = new Uint8Array(0)
-  let addDigests = none
-  let removeDigests = none
-  let removeTags = none
+  let { addDigests, removeDigests, removeTags } = noChange
   const addTags: TagPair[] = []
   readVersioned(bytes, (field) => {
     if (field.number === 1) kind = field.uint()

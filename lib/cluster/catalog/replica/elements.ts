@@ -55,9 +55,5 @@ export function changeSize(change: ElementChange): number {
 
 /** Concatenates 32-byte keys. */
 export function packKeys(keys: readonly Uint8Array[]): Uint8Array {
-  const packed = new Uint8Array(keys.length * keySizeBytes)
-  keys.forEach((key, index) => {
-    packed.set(key, index * keySizeBytes)
-  })
-  return packed
+  return new Uint8Array(Buffer.concat(keys))
 }

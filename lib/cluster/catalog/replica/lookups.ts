@@ -13,7 +13,7 @@ function idOf(state: ReplicaState, digest: Digest): number {
   return state.digests.table.find(keyBuffer)
 }
 
-const noHolders: HolderSample = { holders: 0, peers: [] }
+export const noHolders: HolderSample = { holders: 0, peers: [] }
 
 /** Counts the live peers that hold a digest, and samples up to `limit` of them. */
 export function findHolders(state: ReplicaState, digest: Digest, limit: number, rng: Rng): HolderSample {

@@ -7,7 +7,6 @@ import { type BucketHashes, bucketCount } from './set-hash.ts'
 /** One node's inventory of one registry. */
 export interface OriginEntry {
   readonly peerId: PeerId
-  readonly publicKey: Uint8Array
   /** See core/peer-id. */
   readonly shortId: string
   readonly shortIdBytes: Uint8Array
@@ -48,10 +47,6 @@ export class OriginTable {
     return this.#othersMask
   }
 
-  get size(): number {
-    return this.#byPeer.size
-  }
-
   get(peerId: PeerId): OriginEntry | undefined {
     return this.#byPeer.get(peerId)
   }
@@ -79,11 +74,9 @@ export class OriginTable {
   add(peerId: PeerId): OriginEntry | undefined {
     const index = this.#freeIndexes.pop() ?? this.#byIndex.length
     if (index >= maxOrigins) return undefined
-    const publicKey = publicKeyFromPeerId(peerId)
-    const shortId = shortIdOf(publicKey)
+    const shortId = shortIdOf(publicKeyFromPeerId(peerId))
     const entry: OriginEntry = {
       peerId,
-      publicKey,
       shortId,
       shortIdBytes: Buffer.from(shortId, 'hex'),
       index,

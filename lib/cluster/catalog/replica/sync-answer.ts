@@ -5,7 +5,7 @@ import { FieldWriter, readFields, readVersioned } from '../../../base/core/wire.
 import { type Checkpoint, readCheckpoint, writeCheckpoint } from './checkpoint.ts'
 import { checkPacked, readTagPair, writeTagPair } from './element-codec.ts'
 import type { TagPair } from './elements.ts'
-import { addRegistry, readShortId } from './sync-request.ts'
+import { addRegistry } from './sync-request.ts'
 
 /** Maximum size of one frame in a catalog response. */
 export const maxSyncFrameBytes = 65_536
@@ -122,7 +122,7 @@ export function decodeAnswer(bytes: Uint8Array): SyncAnswer | undefined {
     if (field.number === 1) kind = field.uint()
     else if (field.number === 2) mirrored = field.bool()
     else if (field.number === 3) origins.push(readSummary(field.bytes()))
-    else if (field.number === 4) shortId = readShortId(field.fixedBytes(shortIdSizeBytes))
+    else if (field.number === 4) shortId = field.hex(shortIdSizeBytes)
     else if (field.number === 5) checkpoint = readCheckpoint(field.bytes())
     else if (field.number === 6) buckets = [...field.bytes(64)].filter((bucket) => bucket < 64)
     else if (field.number === 7) digests = checkPacked(field.bytes())
@@ -148,7 +148,7 @@ function readSummary(bytes: Uint8Array): OriginSummary {
   let setHashPrefix: Uint8Array | undefined
   let count = 0
   readFields(bytes, (field) => {
-    if (field.number === 1) shortId = readShortId(field.fixedBytes(shortIdSizeBytes))
+    if (field.number === 1) shortId = field.hex(shortIdSizeBytes)
     else if (field.number === 2) epoch = field.uint()
     else if (field.number === 3) sequence = field.uint()
     else if (field.number === 4) setHashPrefix = field.fixedBytes(setHashPrefixBytes)

@@ -97,7 +97,7 @@ function readWant(bytes: Uint8Array): InventoryWant {
   let buckets: Uint8Array | undefined
   let proofOnly = false
   readFields(bytes, (field) => {
-    if (field.number === 1) shortId = readShortId(field.fixedBytes(shortIdSizeBytes))
+    if (field.number === 1) shortId = field.hex(shortIdSizeBytes)
     else if (field.number === 2) epoch = field.uint()
     else if (field.number === 3) sequence = field.uint()
     else if (field.number === 4) buckets = field.fixedBytes(shortHashesSizeBytes)
@@ -106,10 +106,6 @@ function readWant(bytes: Uint8Array): InventoryWant {
   if (shortId === undefined)
     throw new StarlingError('WIRE_MALFORMED', 'an inventory request lacks its origin')
   return { shortId, epoch, sequence, buckets, proofOnly }
-}
-
-export function readShortId(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('hex')
 }
 
 /** Appends a registry name unless it is invalid or the list is full. */
