@@ -4,7 +4,7 @@ import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { Poll } from '../../base/system/poll.ts'
 import { serverOf } from '../trust/cluster-changes.ts'
 import { type ClusterState, isClosedName } from '../trust/cluster-state.ts'
-import { advanceRotation, lateNodes, rotationOf } from '../trust/rotation.ts'
+import { advanceRotation, lateNodes, type Rotation, rotationOf } from '../trust/rotation.ts'
 import type { Acknowledgement } from './api.ts'
 import type { ClusterStore } from './cluster-store.ts'
 import { publishedView } from './published-view.ts'
@@ -139,10 +139,6 @@ export function createRotationController(options: RotationControllerOptions): Ro
   }
 }
 
-function logFields(rotation: {
-  readonly stage: string
-  readonly back: boolean
-  readonly kind: string
-}): object {
-  return { kind: rotation.kind, stage: rotation.stage, back: rotation.back }
+function logFields({ kind, stage, back }: Rotation): object {
+  return { kind, stage, back }
 }

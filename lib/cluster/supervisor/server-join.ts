@@ -75,7 +75,6 @@ export async function retryWhileUnavailable<T>(
   }
 }
 
-function isTemporary(error: StarlingError): boolean {
-  const reason = 'reason' in error ? error.reason : undefined
-  return error.code === 'SERVER_UNREACHABLE' || reason === 'busy' || reason === 'rate'
+function isTemporary({ code, reason }: StarlingError): boolean {
+  return code === 'SERVER_UNREACHABLE' || reason === 'busy' || reason === 'rate'
 }

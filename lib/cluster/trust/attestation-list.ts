@@ -1,4 +1,4 @@
-import { createHash, timingSafeEqual } from 'node:crypto'
+import { hash, timingSafeEqual } from 'node:crypto'
 import { StarlingError } from '../../base/core/errors.ts'
 import { FieldWriter, readVersioned } from '../../base/core/wire.ts'
 import { maxAttestationSizeBytes } from './attestation.ts'
@@ -11,7 +11,7 @@ export function encodeAttestationList(list: Iterable<Uint8Array>): Uint8Array {
   const writer = new FieldWriter()
   for (const bytes of list) writer.bytes(attestationField, bytes)
   const body = writer.finishVersioned()
-  return Buffer.concat([checksumOf(body), body])
+  return Buffer.concat([hash('sha256', body, 'buffer'), body])
 }
 
 /**
@@ -21,7 +21,7 @@ export function encodeAttestationList(list: Iterable<Uint8Array>): Uint8Array {
 export function decodeAttestationList(bytes: Uint8Array, maxEntries: number): Uint8Array[] {
   const checksum = bytes.subarray(0, checksumSizeBytes)
   const body = bytes.subarray(checksumSizeBytes)
-  if (checksum.length < checksumSizeBytes || !timingSafeEqual(checksum, checksumOf(body))) {
+  if (checksum.length < checksumSizeBytes || !timingSafeEqual(checksum, hash('sha256', body, 'buffer'))) {
     throw new StarlingError('WIRE_MALFORMED', 'checksum mismatch')
   }
   const list: Uint8Array[] = []
@@ -32,8 +32,4 @@ export function decodeAttestationList(bytes: Uint8Array, maxEntries: number): Ui
     list.push(field.bytes(maxAttestationSizeBytes))
   })
   return list
-}
-
-function checksumOf(body: Uint8Array): Buffer {
-  return createHash('sha256').update(body).digest()
 }

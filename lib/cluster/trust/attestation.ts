@@ -6,6 +6,7 @@ import { type PeerId, peerIdFromPublicKey, publicKeySizeBytes } from '../../base
 import { FieldWriter, readVersioned } from '../../base/core/wire.ts'
 import { type CaBundle, readCaBundle } from './ca-bundle.ts'
 import {
+  type ChainFault,
   certificateKeyHashOf,
   extensionsOf,
   findChainFault,
@@ -31,15 +32,7 @@ export const peerUriPrefix = 'starling:'
 export const loopbackNames: readonly string[] = ['localhost', '127.0.0.1', '::1']
 
 /** Reasons for rejecting an attestation. Used as metric label values. */
-export type AttestationRefusal =
-  | 'malformed'
-  | 'untrusted'
-  | 'expired'
-  | 'not-yet-valid'
-  | 'usage'
-  | 'unsupported'
-  | 'peer-id'
-  | 'signature'
+export type AttestationRefusal = ChainFault['reason'] | 'malformed' | 'peer-id' | 'signature'
 
 /** ATTESTATION_REFUSED with its reason. */
 export class AttestationRefusedError extends StarlingError {

@@ -244,13 +244,11 @@ function parse(pem: string): x509.X509Certificate {
   return new x509.X509Certificate(new X509Certificate(pem).raw)
 }
 
-function spkiOf(key: KeyObject): Uint8Array {
+export function spkiOf(key: KeyObject): Uint8Array {
   return key.export({ type: 'spki', format: 'der' })
 }
 
-export function signingAlgorithmOf(
-  key: KeyObject,
-): { name: string; hash: string; namedCurve: string } | { name: string; hash: string } {
+export function signingAlgorithmOf(key: KeyObject): { name: string; hash: string; namedCurve?: string } {
   const curve = { prime256v1: 'P-256', secp384r1: 'P-384', secp521r1: 'P-521' }[
     key.asymmetricKeyDetails?.namedCurve ?? ''
   ]

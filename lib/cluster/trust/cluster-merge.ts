@@ -1,12 +1,4 @@
-import {
-  type ClusterState,
-  isLater,
-  type NodeEntry,
-  type RevocationEntry,
-  type ServerEntry,
-  type SettingsEntry,
-  type TokenEntry,
-} from './cluster-state.ts'
+import { type ClusterState, isLater, type NodeEntry, type TokenEntry } from './cluster-state.ts'
 import { stableJson } from './stable-json.ts'
 
 /**
@@ -25,9 +17,9 @@ export function mergeStates(a: ClusterState, b: ClusterState): ClusterState {
     authority: later(a.authority, b.authority),
     tokens: mergeRecords(a.tokens, b.tokens, mergeTokens),
     nodes: mergeRecords(a.nodes, b.nodes, mergeNodes),
-    servers: mergeRecords<ServerEntry>(a.servers, b.servers, later),
-    settings: mergeRecords<SettingsEntry>(a.settings, b.settings, later),
-    revocations: mergeRecords(a.revocations, b.revocations, mergeRevocations),
+    servers: mergeRecords(a.servers, b.servers, later),
+    settings: mergeRecords(a.settings, b.settings, later),
+    revocations: mergeRecords(a.revocations, b.revocations, later),
   }
 }
 
@@ -52,10 +44,6 @@ function mergeNodes(a: NodeEntry, b: NodeEntry): NodeEntry {
   if (a.free !== b.free) return a.free ? a : b
   const sameBinding = a.bound.clock === b.bound.clock && a.bound.by === b.bound.by
   if (!sameBinding) return isLater(a.bound, b.bound) ? b : a
-  return later(a, b)
-}
-
-function mergeRevocations(a: RevocationEntry, b: RevocationEntry): RevocationEntry {
   return later(a, b)
 }
 

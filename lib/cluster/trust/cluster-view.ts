@@ -1,17 +1,12 @@
-import { hash, X509Certificate } from 'node:crypto'
-import { readCertificates } from './certificate-chain.ts'
+import { X509Certificate } from 'node:crypto'
+import { certificateKeyHashOf, readCertificates } from './certificate-chain.ts'
 import { type ClusterState, embeddedRegistryOf, isClosedName } from './cluster-state.ts'
 import { latestOf, type SignedRevocation } from './revocation-list.ts'
-import { type Rotation, type RotationStage, rotationOf } from './rotation.ts'
+import { type Rotation, rotationOf } from './rotation.ts'
 import { jsonHash } from './stable-json.ts'
 
 /** Progress of a key rotation, as reported to nodes. */
-export interface RotationView {
-  readonly kind: Rotation['kind']
-  readonly stage: RotationStage
-  /** Whether the rotation is being rolled back. */
-  readonly back: boolean
-}
+export type RotationView = Pick<Rotation, 'kind' | 'stage' | 'back'>
 
 /** The part of the cluster state that nodes receive. It includes the PSKs, so send it only to authenticated nodes. */
 export interface ClusterView {
@@ -58,8 +53,7 @@ function rotationViewOf(state: ClusterState): { readonly rotation?: RotationView
 
 /** Identifies a CA by the first 32 hex digits of the SHA-256 hash of its SubjectPublicKeyInfo. */
 export function signerOf(caPem: string): string {
-  const spki = new X509Certificate(caPem).publicKey.export({ type: 'spki', format: 'der' })
-  return hash('sha256', spki, 'hex').slice(0, 32)
+  return Buffer.from(certificateKeyHashOf(caPem)).toString('hex').slice(0, 32)
 }
 
 /** Whether a certificate is signed by the CA in the bundle whose key hash is `signer`. */

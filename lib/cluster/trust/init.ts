@@ -7,10 +7,9 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import { authorityFolder, type FileAuthority, issueNodeCertificates, openAuthority } from './authority.ts'
 import { exists, makeParentFolder, writeFolder } from './folder.ts'
 import { makeIdentityPem, readIdentity } from './identity.ts'
+import { backdateMs } from './revocation-list.ts'
 
 const dayMs = 86_400_000
-/** Certificates are backdated by this much to tolerate clock skew between nodes. */
-const backdateMs = 300_000
 export const authorityDays = 3650
 const maxDays = 36_500
 export const defaultTrustDays = 365

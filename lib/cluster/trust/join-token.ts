@@ -16,8 +16,6 @@ export interface JoinToken {
   readonly key: string
 }
 
-const tokenIdPattern = /^[a-z0-9]{6,16}$/
-const keyPattern = /^[A-Za-z0-9]{32,128}$/
 const maxTokenLength = 512
 /** The token format of K3s and RKE2. */
 const tokenPattern = /^K10([0-9a-f]{64})::(node|server):([a-z0-9]{6,16})\.([A-Za-z0-9]{32,128})$/i
@@ -62,7 +60,7 @@ export function tokenSecret({ id, key }: Pick<JoinToken, 'id' | 'key'>): string 
 /** Parses `<id>.<key>`. Returns undefined if the text is malformed. */
 export function readTokenSecret(secret: string): { id: string; key: string } | undefined {
   const [, id = '', key = ''] = secret.length <= maxTokenLength ? (barePattern.exec(secret) ?? []) : []
-  return tokenIdPattern.test(id) && keyPattern.test(key) ? { id, key } : undefined
+  return id === '' ? undefined : { id, key }
 }
 
 /** Returns the hash with which a token pins a root certificate. */

@@ -1,7 +1,7 @@
 import { hash, hkdfSync } from 'node:crypto'
 import type { Keyring, Psk } from '../../base/core/credentials.ts'
 import type { ErrorReason } from '../../base/core/error-reason.ts'
-import { StarlingError } from '../../base/core/errors.ts'
+import { type FilePosition, StarlingError } from '../../base/core/errors.ts'
 import { oddCharacter } from '../../base/system/lookalikes.ts'
 
 export const minPskSizeBytes = 32
@@ -16,11 +16,12 @@ export type KeyPurpose = 'datagram' | 'paired-datagram' | 'p2p-preamble' | 'p2p-
  * Wraps a key with its derived ID.
  * @throws StarlingError TRUST_FILE_INVALID if the key is shorter than 32 bytes
  */
-export function makePsk(key: Uint8Array): Psk {
+export function makePsk(key: Uint8Array, position?: FilePosition): Psk {
   if (key.length < minPskSizeBytes)
     throw refuse(
       'key-too-short',
       `the PSK has ${key.length} bytes, but at least ${minPskSizeBytes} are required`,
+      position,
     )
   return { id: hash('sha256', key, 'hex').slice(0, 2 * keyIdSizeBytes), key: Uint8Array.from(key) }
 }
@@ -39,16 +40,9 @@ export function parseKeyring(text: string, file: string): Keyring {
     if (written === '') continue
     const at = { file, line: index + 1 }
     const bytes = decodeKey(written, at)
-    if (bytes.length < minPskSizeBytes) {
-      throw refuse(
-        'key-too-short',
-        `the PSK has ${bytes.length} bytes, but at least ${minPskSizeBytes} are required`,
-        at,
-      )
-    }
     if (bytes.length > maxPskSizeBytes)
       throw refuse('too-large', `the PSK is longer than ${maxPskSizeBytes} bytes`, at)
-    const psk = makePsk(bytes)
+    const psk = makePsk(bytes, at)
     if (keys.some((other) => other.id === psk.id))
       throw refuse('duplicate', 'the PSK has the same ID as a key on an earlier line', at)
     if (keys.length === maxKeys) throw refuse('too-many', `there are more than ${maxKeys} PSKs`, at)
@@ -96,7 +90,7 @@ function decodeKey(written: string, at: { file: string; line: number }): Uint8Ar
 function refuse(
   reason: ErrorReason,
   message: string,
-  position?: { file: string; line?: number },
+  position?: FilePosition,
   hint = 'generate a key with: openssl rand -hex 32',
 ): StarlingError {
   return new StarlingError('TRUST_FILE_INVALID', message, { reason, hint, position })

@@ -7,7 +7,7 @@ import { replaceFile, syncFolder } from '../../base/system/replace-file.ts'
 import { loopbackNames, peerIdsNamedBy } from './attestation.ts'
 import { authorityFolder, readAuthority } from './authority.ts'
 import { extensionsOf, readCertificates } from './certificate-chain.ts'
-import { certifyClient, certifyServing } from './certificates.ts'
+import { certifyClient, certifyServing, spkiOf } from './certificates.ts'
 import { bearerNameOf } from './common-name.ts'
 import { exists, folderError } from './folder.ts'
 import { checkDays, defaultTrustDays, type TrustNode } from './init.ts'
@@ -71,8 +71,8 @@ export async function renewTrust(options: RenewTrustOptions): Promise<RenewTrust
       name,
       files,
       texts: [
-        await certifyServing(authority.serverCa, subject, spkiOf(serving), validity),
-        await certifyClient(authority.clientCa, nodeName, spkiOf(client), validity, { peerId }),
+        await certifyServing(authority.serverCa, subject, spkiOf(serving.publicKey), validity),
+        await certifyClient(authority.clientCa, nodeName, spkiOf(client.publicKey), validity, { peerId }),
       ],
     })
   }
@@ -105,10 +105,6 @@ async function readOwn(file: string, ca: KeyPair): Promise<X509Certificate> {
       position: { file },
     },
   )
-}
-
-function spkiOf(certificate: X509Certificate): Uint8Array {
-  return certificate.publicKey.export({ type: 'spki', format: 'der' })
 }
 
 /** Returns the host names and IP addresses in a serving certificate, excluding loopback. */

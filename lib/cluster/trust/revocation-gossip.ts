@@ -50,9 +50,9 @@ export function createRevocationGossip(options: RevocationGossipOptions): Servic
     }
   }
 
-  function broadcast(except?: PeerId): void {
+  function broadcast(): void {
     const peers = new Set(connector.connections().map(({ peerId }) => peerId))
-    for (const peer of peers) if (peer !== except) void sendTo(peer)
+    for (const peer of peers) void sendTo(peer)
   }
 
   /** Persists new revocations. The resulting credentials reload forwards them to other peers. */

@@ -31,12 +31,7 @@ export interface PskRotation extends Stage {
 }
 
 /** The issuing CAs and the bundles that nodes need to verify their certificates. */
-export interface Roots {
-  readonly serverCa: KeyPair
-  readonly clientCa: KeyPair
-  readonly serverCaPem: string
-  readonly clientCaPem: string
-}
+export type Roots = Pick<AuthorityEntry, 'serverCa' | 'clientCa' | 'serverCaPem' | 'clientCaPem'>
 
 export interface CaRotation extends Stage {
   readonly kind: 'ca'

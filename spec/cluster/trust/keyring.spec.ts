@@ -44,7 +44,7 @@ describe('keyring', () => {
     })
     fc.assert(
       fc.property(keys, (list) => {
-        const [first, ...rest] = list.map(makePsk)
+        const [first, ...rest] = list.map((key) => makePsk(key))
         assert.ok(first !== undefined)
         assert.deepEqual(parseKeyring(formatKeyring([first, ...rest]), 'psk'), [first, ...rest])
       }),
