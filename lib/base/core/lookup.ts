@@ -95,7 +95,7 @@ export interface LookupQuery {
 
 export type Claim = NonNullable<LookupQuery['claim']>
 
-/** Why a lookup found nothing; each has a sentence in the registry's error body. */
+/** Why a lookup found nothing. */
 export type LookupMiss =
   | 'no-registry'
   | 'ambiguous-registry'

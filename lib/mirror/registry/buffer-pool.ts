@@ -47,10 +47,6 @@ export class BufferPool {
     else if (this.#idle.length > this.#keptForGood) this.#releaseLater()
   }
 
-  get idle(): number {
-    return this.#idle.length
-  }
-
   #releaseLater(): void {
     this.#timer = setTimeout(() => {
       this.#timer = undefined

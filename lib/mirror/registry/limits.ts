@@ -6,7 +6,6 @@ import { defaultFlightSettings } from '../flights/planner/settings.ts'
 
 /** The credentials that workers need. They exclude the identity key and the PSK. */
 export interface RegistryCredentials {
-  readonly nodeName: string
   readonly serverCaPem: string
   readonly clientCaPem: string
   readonly revocations: readonly Revocation[]

@@ -183,9 +183,9 @@ export class PeerRanking {
   }
 
   /** Runs `change`, and logs the penalty that it imposes. @param rule the rule that has decided on it */
-  protected observe<T>(peerId: PeerId, change: () => T, rule?: string): T {
+  protected observe(peerId: PeerId, change: () => void, rule?: string): void {
     const before = this.penaltyOf(peerId)
-    const result = change()
+    change()
     const after = this.penaltyOf(peerId)
     if (after !== undefined && after.sinceMs !== before?.sinceMs) {
       const fields = {
@@ -196,7 +196,6 @@ export class PeerRanking {
       }
       this.#options.log.info(fields, 'a peer is avoided')
     }
-    return result
   }
 
   protected get self(): PeerId {

@@ -55,7 +55,12 @@ test('waits for a newly started holder that is still listing its store', async (
     asked += 1
     return asked > 2
       ? lookup(query)
-      : { found: false, registry: undefined, miss: 'still-listing', detail: '' }
+      : {
+          found: false,
+          registry: undefined,
+          miss: 'still-listing',
+          detail: 'this node is still scanning its store',
+        }
   }
   const answer = await fetchFrom(asking.endpoint, node('asking'), path)
   assert.ok(answer.body.equals(body))

@@ -25,6 +25,7 @@ import {
   type RegistryLimits,
 } from '../../../lib/mirror/registry/limits.ts'
 import { DataPlane } from '../../../lib/mirror/registry/threads/data-plane.ts'
+import { singleFlow } from './transfer/single-flow.ts'
 
 export const registry = 'registry.example.com:5000'
 export const repository = 'team/tool'
@@ -60,9 +61,9 @@ export function digestOf(bytes: Uint8Array): Digest {
 }
 
 export function registryCredentials(set: CredentialSet): RegistryCredentials {
-  const { nodeName, serverCaPem, clientCaPem, serving, client, revocations = [] } = set
+  const { serverCaPem, clientCaPem, serving, client, revocations = [] } = set
   const ticketKeys = randomBytes(48)
-  return { nodeName, serverCaPem, clientCaPem, revocations, serving, client, ticketKeys }
+  return { serverCaPem, clientCaPem, revocations, serving, client, ticketKeys }
 }
 
 /** In-memory blobs, with a count of open handles. */
@@ -125,10 +126,11 @@ export class SpecControl implements RegistryControl {
     }
     const digest =
       target.kind === 'digest' ? target.digest : this.tags.get(`${target.repository}:${target.tag}`)
-    if (digest === undefined) return { found: false, registry, miss: 'unknown-tag', detail: '' }
+    if (digest === undefined)
+      return { found: false, registry, miss: 'unknown-tag', detail: 'no node has the tag' }
     const local = this.local.blobs.has(digest)
     if (fromPeer && (!local || this.refusing))
-      return { found: false, registry, miss: 'not-local', detail: '' }
+      return { found: false, registry, miss: 'not-local', detail: 'this node does not hold the digest' }
     const candidates = fromPeer ? [] : this.candidates
     if (!local && candidates.length === 0) {
       return {
@@ -149,7 +151,7 @@ export class SpecControl implements RegistryControl {
     }
     const tags = names.filter(([name]) => name === query.repository).map(([, tag]) => tag)
     return tags.length === 0
-      ? { found: false, registry, miss: 'unknown-tag', detail: '' }
+      ? { found: false, registry, miss: 'unknown-tag', detail: 'no node has the tag' }
       : { found: true, registry, names: tags.sort() }
   }
 
@@ -215,6 +217,7 @@ export async function startPlane(
     credentials: registryCredentials(credentials),
     limits: { ...defaultRegistryLimits, ...limits },
     mapsPath: options.mapsPath,
+    flows: { uploads: singleFlow(), downloads: singleFlow() },
     reader: control.local.reader(),
     control,
     clock: systemClock,

@@ -37,64 +37,26 @@ export const askAgain = {
 /** The kind of content that a miss is about. */
 export type MissSubject = 'manifest' | 'blob' | 'list'
 
-const missAnswers: Record<LookupMiss, { status: number; code: OciErrorCode | 'unknown'; sentence: string }> =
-  {
-    'no-registry': {
-      status: 400,
-      code: 'NAME_UNKNOWN',
-      sentence: 'the request specifies no registry (ns=…) and no mirrored registry knows the repository',
-    },
-    'ambiguous-registry': {
-      status: 400,
-      code: 'NAME_UNKNOWN',
-      sentence: 'the request specifies no registry (ns=…) and could refer to several mirrored registries',
-    },
-    'not-mirrored': { status: 404, code: 'NAME_UNKNOWN', sentence: 'this node does not mirror the registry' },
-    excluded: { status: 404, code: 'unknown', sentence: 'the reference is excluded from sharing' },
-    'unknown-tag': { status: 404, code: 'unknown', sentence: 'no live node of the cluster has the tag' },
-    'other-platform': {
-      status: 404,
-      code: 'unknown',
-      sentence: 'live nodes have the tag only for other platforms',
-    },
-    'tag-disputed': {
-      status: 404,
-      code: 'unknown',
-      sentence: 'live nodes disagree on the digest of the tag, so upstream decides',
-    },
-    'upstream-decides': {
-      status: 404,
-      code: 'unknown',
-      sentence: 'the registry is reachable and resolves the tag',
-    },
-    private: {
-      status: 404,
-      code: 'unknown',
-      sentence: 'the image is private, so the registry must authorize the pull',
-    },
-    'no-holder': { status: 404, code: 'unknown', sentence: 'no live node of the cluster holds the digest' },
-    'still-listing': {
-      status: 503,
-      code: 'UNAVAILABLE',
-      sentence: 'this node has just started and is still scanning its store',
-    },
-    'registry-failed': { status: 404, code: 'unknown', sentence: 'containerd has failed at the registry' },
-    'not-local': { status: 404, code: 'unknown', sentence: 'this node does not hold the digest' },
-  }
+const unknownCodes: Record<MissSubject, OciErrorCode> = {
+  manifest: 'MANIFEST_UNKNOWN',
+  blob: 'BLOB_UNKNOWN',
+  list: 'NAME_UNKNOWN',
+}
 
-/** The error for a failed lookup. The control plane's `detail` replaces the generic message. */
-export function missFailure(
-  { miss, cause, detail: sentence, registry }: Miss,
-  subject: MissSubject,
-): OciFailure {
-  const answer = missAnswers[miss]
-  const unknown =
-    subject === 'manifest' ? 'MANIFEST_UNKNOWN' : subject === 'blob' ? 'BLOB_UNKNOWN' : 'NAME_UNKNOWN'
+/** Any other miss is a 404 with the code of its subject. */
+const specialMisses: Partial<Record<LookupMiss, Pick<OciFailure, 'status' | 'code'>>> = {
+  'no-registry': { status: 400, code: 'NAME_UNKNOWN' },
+  'ambiguous-registry': { status: 400, code: 'NAME_UNKNOWN' },
+  'not-mirrored': { status: 404, code: 'NAME_UNKNOWN' },
+  'still-listing': { status: 503, code: 'UNAVAILABLE' },
+}
+
+/** The error for a failed lookup. */
+export function missFailure({ miss, cause, detail, registry }: Miss, subject: MissSubject): OciFailure {
   return {
-    status: answer.status,
-    code: answer.code === 'unknown' ? unknown : answer.code,
+    ...(specialMisses[miss] ?? { status: 404, code: unknownCodes[subject] }),
     reason: cause ?? miss,
-    message: sentence === '' ? answer.sentence : sentence,
+    message: detail,
     detail: { reason: miss, ...(registry === undefined ? {} : { registry }) },
   }
 }

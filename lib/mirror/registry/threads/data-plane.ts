@@ -35,10 +35,8 @@ export interface DataPlaneOptions {
   readonly limits: RegistryLimits
   /** The directory of chunk maps. If undefined, local content is not verified. */
   readonly mapsPath?: string | undefined
-  /** Transfer counters shared by all threads. By default, this thread has its own. */
-  readonly flows?: { readonly uploads: FlowState; readonly downloads: FlowState }
-  /** The flight buffers shared by all threads. By default, this thread has its own. */
-  readonly passing?: RecentBytes
+  /** Transfer counters shared by all threads. */
+  readonly flows: { readonly uploads: FlowState; readonly downloads: FlowState }
   readonly reader: BlobReader
   readonly control: RegistryControl
   readonly clock: Clock
@@ -68,7 +66,7 @@ export class DataPlane {
     this.#disputes = new Disputes({ peers, control, log, now, diskLimits, folder: options.mapsPath })
     const maps = new AgreedMaps({ peers, disputes: this.#disputes })
     const store = new LocalStore(reader, limits)
-    const downloads = new TransferLimiter(limits.transfer.download, options.flows?.downloads)
+    const downloads = new TransferLimiter(limits.transfer.download, options.flows.downloads)
     const integrity =
       options.mapsPath === undefined
         ? undefined
@@ -107,9 +105,9 @@ export class DataPlane {
       hot: new HotBlobs(),
       metrics,
       slabs: new Slabs(blocks, limits.maxLargeAnswers),
-      passing: options.passing ?? new RecentBytes(createRecentBytesMemory(), 0),
+      passing: new RecentBytes(createRecentBytesMemory(), 0),
       budget: new TransferBudget(limits.transferMemoryBytes),
-      uploads: new TransferLimiter(limits.transfer.upload, options.flows?.uploads),
+      uploads: new TransferLimiter(limits.transfer.upload, options.flows.uploads),
       downloads,
       limits,
       now: () => clock.monotonicMs(),

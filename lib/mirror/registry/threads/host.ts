@@ -217,17 +217,8 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
 
 /** A fresh ticket key for each set of credentials: a session of an older set is not resumed. */
 function registryPart(set: CredentialSet): RegistryCredentials {
-  const { nodeName, serverCaPem, clientCaPem, serving, client, revocations = [], kubeletsOnly = false } = set
-  return {
-    nodeName,
-    serverCaPem,
-    clientCaPem,
-    revocations,
-    kubeletsOnly,
-    serving,
-    client,
-    ticketKeys: randomBytes(48),
-  }
+  const { serverCaPem, clientCaPem, serving, client, revocations = [], kubeletsOnly = false } = set
+  return { serverCaPem, clientCaPem, revocations, kubeletsOnly, serving, client, ticketKeys: randomBytes(48) }
 }
 
 /**

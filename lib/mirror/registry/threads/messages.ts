@@ -1,7 +1,7 @@
 import type { MessagePort } from 'node:worker_threads'
 import type { BlobSource } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import type { Endpoint, RegistryEndpoint } from '../../../base/core/peer.ts'
+import type { RegistryEndpoint } from '../../../base/core/peer.ts'
 import type { RegistryCredentials, RegistryLimits, RegistryTuning } from '../limits.ts'
 import type { RecentBytesMemory } from '../transfer/recent-bytes.ts'
 import type { SharedFlowMemory } from '../transfer/shared-flow.ts'
@@ -38,7 +38,7 @@ export type ToWorker =
 
 /** Worker → main thread. */
 export type FromWorker =
-  | { readonly type: 'listening'; readonly addresses: readonly Endpoint[] }
+  | { readonly type: 'listening' }
   | {
       readonly type: 'failed'
       readonly code: string | undefined

@@ -129,7 +129,8 @@ async function main(data: RegistryWorkerData): Promise<void> {
   followInFlight(plane, String(data.index), control)
   watchOthers()
   followMemoryRelease(() => plane.requestsInFlight() > 0)
-  send({ type: 'listening', addresses: await plane.listen(data.listen, { reusePort: true }) })
+  await plane.listen(data.listen, { reusePort: true })
+  send({ type: 'listening' })
 }
 
 main(workerData as RegistryWorkerData).catch((error: unknown) => {

@@ -13,6 +13,7 @@ import { startNoCheck } from '../../../../lib/mirror/registry/transfer/transfer-
 import { eventually } from '../../../support/eventually.ts'
 import { fakeDigest, fakeMember } from '../../../support/fake-cluster.ts'
 import { fc } from '../../../support/fast-check.ts'
+import { singleFlow } from './single-flow.ts'
 
 const mib = 2 ** 20
 const sizeBytes = 40 * mib
@@ -25,7 +26,7 @@ const outcomes = ['finished', 'cancelled', 'ended-early'] as const
 /** The resources that the transfers of one worker share. */
 class Worker {
   readonly budget = new TransferBudget(budgetBytes)
-  readonly downloads = new TransferLimiter(limits.transfer.download)
+  readonly downloads = new TransferLimiter(limits.transfer.download, singleFlow())
   readonly bodies = new Set<object>()
   requests = 0
   hasStriped = false

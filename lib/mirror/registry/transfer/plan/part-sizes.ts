@@ -1,4 +1,4 @@
-import { type BodySpan, type RequestedRange, wholeBody } from '../../../../base/core/byte-range.ts'
+import type { BodySpan, RequestedRange } from '../../../../base/core/byte-range.ts'
 
 /** The size of a prefetched part. A multiple of the chunk map's piece size. */
 export const stripeBytes = 4 * 2 ** 20
@@ -14,9 +14,8 @@ export interface PartSizing {
  * `Content-Range` supplies the size.
  */
 export function firstPart({ wanted, thresholdBytes }: PartSizing): RequestedRange {
-  const isOpenEnded = wanted === wholeBody || (wanted.kind === 'span' && wanted.end === undefined)
-  if (!isOpenEnded || thresholdBytes === undefined) return wanted
-  const start = wanted.kind === 'span' ? wanted.start : 0
+  if (wanted.kind !== 'span' || wanted.end !== undefined || thresholdBytes === undefined) return wanted
+  const { start } = wanted
   return { kind: 'span', start, end: start + Math.max(thresholdBytes, stripeBytes) - 1 }
 }
 

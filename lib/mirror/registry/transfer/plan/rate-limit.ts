@@ -8,18 +8,6 @@ export interface RateCell {
 /** The burst allowance, in milliseconds at the full rate. */
 const burstMs = 100
 
-export function localCell(): RateCell {
-  let value = 0
-  return {
-    read: () => value,
-    replace(before, after) {
-      if (before !== value) return false
-      value = after
-      return true
-    },
-  }
-}
-
 /**
  * A token bucket whose state is one number, the theoretical arrival time of the next byte, so that threads can share it without
  * a lock (ITU-T I.371, generic cell rate algorithm as virtual scheduling). Bytes are charged when they are requested.

@@ -1,6 +1,5 @@
 import type { FlowConfig } from '../../../../base/core/config.ts'
-import { createLru } from '../../../../base/core/lru.ts'
-import { chargeBytes, localCell, type RateCell } from './rate-limit.ts'
+import { chargeBytes, type RateCell } from './rate-limit.ts'
 
 /** Requests and bytes in one direction, counted by all threads of a node together. */
 export interface FlowState {
@@ -53,7 +52,7 @@ export class TransferLimiter {
   readonly #state: FlowState
   #limits: FlowConfig
 
-  constructor(limits: FlowConfig, state: FlowState = new LocalFlow()) {
+  constructor(limits: FlowConfig, state: FlowState) {
     this.#limits = limits
     this.#state = state
   }
@@ -92,34 +91,5 @@ export class TransferLimiter {
       chargeBytes(this.#state.charged(), bytes, bytesPerSecond, nowMs),
       chargeBytes(this.#state.charged(peer), bytes, bytesPerSecondPerPeer, nowMs),
     )
-  }
-}
-
-const maxPeers = 4096
-
-/** The state of a node with a single thread. */
-export class LocalFlow implements FlowState {
-  readonly #taken = new Map<string, number>()
-  readonly #cells = createLru<string, RateCell>(maxPeers)
-  readonly #all = localCell()
-  #total = 0
-
-  count(peer: string, change: 1 | 0 | -1): { total: number; ofPeer: number } {
-    this.#total += change
-    const ofPeer = (this.#taken.get(peer) ?? 0) + change
-    if (ofPeer === 0) this.#taken.delete(peer)
-    else this.#taken.set(peer, ofPeer)
-    return { total: this.#total, ofPeer }
-  }
-
-  peersWith(peer: string): number {
-    return this.#taken.size + (this.#taken.has(peer) ? 0 : 1)
-  }
-
-  charged(peer?: string): RateCell {
-    if (peer === undefined) return this.#all
-    const cell = this.#cells.get(peer) ?? localCell()
-    this.#cells.set(peer, cell)
-    return cell
   }
 }

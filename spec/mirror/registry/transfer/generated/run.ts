@@ -1,4 +1,5 @@
 /** Runs the real transfer code and the real control plane against generated holders, in virtual time. */
+
 import { getEventListeners } from 'node:events'
 import { syncBuiltinESMExports } from 'node:module'
 import { mock } from 'node:test'
@@ -21,6 +22,7 @@ import {
 } from '../../../../support/fake-cluster.ts'
 import { testControl } from '../../../../support/registry-control.ts'
 import { testSelector } from '../../../../support/source-selector.ts'
+import { singleFlow } from '../single-flow.ts'
 import { GeneratedHolder, type HolderPlan, type TestBlob } from './holder.ts'
 
 const name = { registry: 'registry.example.com', repository: 'team/app' }
@@ -151,7 +153,7 @@ export async function runMix(
   const maps = new AgreedMaps({ peers, disputes: { settle() {} } })
   const startCheck = createMapCheck({ peers, maps, isDisputed: () => false, metrics: recordingMetrics() })
   const budget = new CountingBudget(limits.transferMemoryBytes)
-  const downloads = new TransferLimiter(limits.transfer.download)
+  const downloads = new TransferLimiter(limits.transfer.download, singleFlow())
   const sink = new ComparingSink(blob.bytes)
   const client = new AbortController()
   const { signal } = client
