@@ -14,7 +14,6 @@ import type { PullRequests } from '../mirror/activity/pull-requests.ts'
 import { RollCaller, rollCallIntervalMs } from '../mirror/activity/roll-caller.ts'
 import { defaultRegistryLimits } from '../mirror/registry/limits.ts'
 import { PeerClient } from '../mirror/registry/peers/peer-client.ts'
-import { registryCredentials } from '../mirror/wiring/manifest-reader.ts'
 import type { PeerNetwork } from '../mirror/wiring/peer-network-parts.ts'
 
 const portsIntervalMs = 5000
@@ -83,7 +82,7 @@ export function createClusterWatch(
   let timers: (() => void)[] = []
 
   async function probe(member: Member, timeoutMs: number): Promise<string | undefined> {
-    const client = new PeerClient(registryCredentials(credentials.current()), defaultRegistryLimits, clock)
+    const client = new PeerClient(credentials.current(), defaultRegistryLimits, clock)
     const { peer } = toCandidate(member)
     // Node.js warns if one signal has more than ten listeners.
     const signal = AbortSignal.any([stopping.signal])

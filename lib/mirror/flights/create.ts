@@ -7,20 +7,9 @@ import type { FlightMemory, FlightsOptions } from './options.ts'
 import { defaultFlightSettings } from './planner/settings.ts'
 import { createFlightsService, type FlightsService } from './service.ts'
 
-export interface FlightsParts
-  extends Pick<
-    FlightsOptions,
-    | 'datagrams'
-    | 'rpc'
-    | 'store'
-    | 'spoolOf'
-    | 'isWithheld'
-    | 'maxConcurrentUploads'
-    | 'sources'
-    | 'clock'
-    | 'log'
-    | 'metrics'
-  > {
+type Derived = 'self' | 'members' | 'memberOf' | 'registriesOf' | 'isNamed' | 'isEnabled' | 'hasLocal'
+
+export interface FlightsParts extends Omit<FlightsOptions, Derived | 'settings'> {
   readonly peerId: PeerId
   readonly membership: MembershipService
   readonly catalog: CatalogService

@@ -2,7 +2,7 @@
 // and this service connects it to timers, the network and containerd's downloads.
 
 import type { ListedDownload, StoreChange } from '../../base/core/content-store.ts'
-import type { BlobName, FlightNote, TransferProgress, WaitingRequest } from '../../base/core/lookup.ts'
+import type { BlobName, Claim, FlightNote, TransferProgress, WaitingRequest } from '../../base/core/lookup.ts'
 import type { FlightView } from '../../base/core/ops-view.ts'
 import type { MemberChange } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
@@ -35,20 +35,12 @@ const maxPeekMs = 4000
 /** A parent, a requeue, or undefined for the registry. */
 type Source = PeerId | 'requeue' | undefined
 
-export interface KnownHolders {
+export interface KnownHolders extends Pick<Claim, 'lost' | 'sizeBytes' | 'offset' | 'canRequeue'> {
   readonly repository: string
   /** Nodes that have the whole blob. */
   readonly holders: readonly PeerId[]
   /** One of them is healthy and in this node's zone. */
   readonly hasNearHolder: boolean
-  /** The parents that have already failed this request. */
-  readonly lost: readonly PeerId[]
-  /** The blob's size, if a manifest stated it. */
-  readonly sizeBytes?: number | undefined
-  /** The offset at which the request resumes the blob. */
-  readonly offset?: number | undefined
-  /** The request holds one of containerd's download slots, and no response has been sent yet. */
-  readonly canRequeue?: boolean | undefined
   /** Containerd has not requested the blob yet, so this node cannot lead it. */
   readonly isAhead?: boolean | undefined
   /** This node is pulling several tags or platforms of the repository, so its last leader may not need the blob. */

@@ -4,7 +4,7 @@ import { wholeBody } from '../../base/core/byte-range.ts'
 import { toCandidate } from '../../base/core/candidate.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import type { BlobReader, ContentStore } from '../../base/core/content-store.ts'
-import type { CredentialSet, Credentials } from '../../base/core/credentials.ts'
+import type { Credentials } from '../../base/core/credentials.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { Candidate, TransferControl } from '../../base/core/lookup.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
@@ -13,7 +13,7 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
 import type { RunningMembership } from '../../cluster/membership/options.ts'
-import { defaultRegistryLimits, type RegistryCredentials } from '../registry/limits.ts'
+import { defaultRegistryLimits } from '../registry/limits.ts'
 import { PeerClient } from '../registry/peers/peer-client.ts'
 import { runTransfer } from '../registry/transfer/transfer.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
@@ -75,7 +75,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
   const { catalog, membership, store, quarantine, credentials, clock } = options
   /** The store closes this reader when it stops. */
   let reader: BlobReader | undefined
-  const peers = new PeerClient(registryCredentials(credentials.current()), limits, clock)
+  const peers = new PeerClient(credentials.current(), limits, clock)
   /** Discards all other reports, so that inspecting an image does not affect the ranking of peers. */
   const control: TransferControl = {
     transferStarted: ignore,
@@ -86,7 +86,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
       if (isSilent && durationMs >= defaultRegistryLimits.stallTimeoutMs) options.onUnresponsive(peerId)
     },
   }
-  const unsubscribe = credentials.subscribe((next) => peers.setCredentials(registryCredentials(next)))
+  const unsubscribe = credentials.subscribe((next) => peers.setCredentials(next))
   /**
    * Caches manifests from peers, because the same image is often inspected repeatedly. The key includes the repository,
    * because a peer may refuse the same digest under another name.
@@ -184,8 +184,4 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
       peers.close()
     },
   }
-}
-
-export function registryCredentials({ revocations = [], ...set }: CredentialSet): RegistryCredentials {
-  return { ...set, revocations, ticketKeys: new Uint8Array(48) }
 }

@@ -8,7 +8,6 @@ import type { RunningMembership } from '../../cluster/membership/options.ts'
 import { defaultRegistryLimits } from '../registry/limits.ts'
 import { PeerClient } from '../registry/peers/peer-client.ts'
 import type { PeerRecords } from '../routing/ranking/peer-records.ts'
-import { registryCredentials } from './manifest-reader.ts'
 
 const intervalMs = 5_000
 const timeoutMs = 3_000
@@ -38,14 +37,8 @@ export function createPortRecheck({
       .peers.flatMap(({ peerId }) => membership.get(peerId) ?? [])
       .filter(({ state }) => isReachable(state))
     if (blocked.length === 0) return
-    const client = new PeerClient(registryCredentials(credentials.current()), defaultRegistryLimits, clock)
-    const request = {
-      method: 'HEAD',
-      path: '/v2/',
-      range: undefined,
-      timeoutMs,
-      signal: stopping.signal,
-    } as const
+    const client = new PeerClient(credentials.current(), defaultRegistryLimits, clock)
+    const request = { method: 'HEAD', path: '/v2/', timeoutMs, signal: stopping.signal } as const
     const probes = shuffled(blocked, rng)
       .slice(0, maxProbes)
       .map(async (member) => {

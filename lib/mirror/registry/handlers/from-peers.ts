@@ -147,7 +147,7 @@ function finish({ exchange, found }: BlobRequest, services: PeerDeps, result: Tr
   const { digest } = found
   exchange.peers = peerNames(result.attempts)
   exchange.shares = sharesOf(result.attempts)
-  if (result.outcome !== 'finished') services.recentSizes.forget(digest)
+  if (result.outcome !== 'finished') services.recentSizes.delete(digest)
   if (result.verified && result.sizeBytes !== undefined) {
     services.cache.putDescriptor(digest, { sizeBytes: result.sizeBytes, manifestType: undefined })
   }

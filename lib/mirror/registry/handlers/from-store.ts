@@ -33,7 +33,7 @@ async function send(request: BlobRequest, services: StoreDeps, blob: LocalBlob):
     finishBody(exchange)
     return
   }
-  services.recentSizes.forget(found.digest)
+  services.recentSizes.delete(found.digest)
   if (!damaged) services.control.missing(found.digest)
   const text = `the local copy is ${damaged ? 'damaged' : 'unreadable'} after ${reached - range.start} bytes`
   exchange.reason = { code: 'store-failed', text }

@@ -39,7 +39,7 @@ export async function headBlob({ exchange, name, found }: BlobRequest, services:
   const blob = await openLocal(exchange, services, found)
   if (blob !== undefined) {
     blob.close()
-    services.recentSizes.put(digest, blob.sizeBytes)
+    services.recentSizes.set(digest, blob.sizeBytes)
     respond(blob.sizeBytes, 'local', fromLocalStore)
     return
   }
@@ -50,7 +50,7 @@ export async function headBlob({ exchange, name, found }: BlobRequest, services:
     exchange.fail(allHoldersFailed(found, attempts, 'BLOB_UNKNOWN'))
     return
   }
-  services.recentSizes.put(digest, sizeBytes)
+  services.recentSizes.set(digest, sizeBytes)
   exchange.peers = peerNames(attempts)
   respond(sizeBytes, 'peer', fromPeersReason(found, attempts))
 }

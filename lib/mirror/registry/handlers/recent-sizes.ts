@@ -9,23 +9,6 @@ const maxAgeMs = 5000
  * Briefly caches unverified blob sizes, which saves a file open or a peer request. Only HEAD uses them, and only after
  * a successful lookup.
  */
-export class RecentSizes {
-  readonly #sizes: LRUCache<Digest, number>
-
-  constructor(now: () => number) {
-    this.#sizes = new LRUCache({ max: maxSizes, ttl: maxAgeMs, ttlResolution: 0, perf: { now } })
-  }
-
-  get(digest: Digest): number | undefined {
-    return this.#sizes.get(digest)
-  }
-
-  put(digest: Digest, sizeBytes: number): void {
-    this.#sizes.set(digest, sizeBytes)
-  }
-
-  /** Drops the size of a missing or corrupt blob. */
-  forget(digest: Digest): void {
-    this.#sizes.delete(digest)
-  }
+export function createRecentSizes(now: () => number): LRUCache<Digest, number> {
+  return new LRUCache({ max: maxSizes, ttl: maxAgeMs, ttlResolution: 0, perf: { now } })
 }

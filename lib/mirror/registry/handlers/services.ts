@@ -1,3 +1,4 @@
+import type { LRUCache } from 'lru-cache'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { BlobName, Candidate, RegistryControl } from '../../../base/core/lookup.ts'
 import type { Metrics } from '../../../base/core/ports.ts'
@@ -15,7 +16,6 @@ import type { RecentBytes } from '../transfer/recent-bytes.ts'
 import type { TransferBudget } from '../transfer/transfer-budget.ts'
 import type { StartCheck } from '../transfer/transfer-check.ts'
 import type { CorruptionSuspicion } from '../transfer/transfer-job.ts'
-import type { RecentSizes } from './recent-sizes.ts'
 
 /** Services shared by all requests of a worker. */
 export interface RegistryServices {
@@ -39,7 +39,7 @@ export interface RegistryServices {
   readonly slabs: Slabs
   /** Recent bytes of flights, for the children of this node. */
   readonly passing: RecentBytes
-  readonly recentSizes: RecentSizes
+  readonly recentSizes: LRUCache<Digest, number>
   readonly hot: HotBlobs
   readonly metrics: Metrics
   /** The memory budget for read-ahead. */

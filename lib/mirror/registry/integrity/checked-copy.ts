@@ -40,7 +40,7 @@ export async function fetchCopy(
   const signal = AbortSignal.any([question.signal, AbortSignal.timeout(copyTimeoutMs)])
   try {
     for (let retries = 0; ; retries++) {
-      const answer = await peers.open({ peer, method: 'GET', path, range: undefined, signal })
+      const answer = await peers.open({ peer, method: 'GET', path, signal })
       if (!answer.ok) return undefined
       const { status, lengthBytes } = answer.head
       if (status === 200) return await takeCopy(question, answer.body, lengthBytes)

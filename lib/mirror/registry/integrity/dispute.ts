@@ -13,6 +13,7 @@ import type { CandidatePeer, CorruptionEvidence, RegistryControl } from '../../.
 import type { Logger } from '../../../base/core/ports.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
+import type { MapClaim } from '../transfer/plan/map-vote.ts'
 import { TransferAttempt } from '../transfer/transfer-attempt.ts'
 import type { ReceivedPiece } from '../transfer/transfer-check.ts'
 import type { CorruptionSuspicion } from '../transfer/transfer-job.ts'
@@ -27,12 +28,6 @@ export interface DisputeDeps {
   readonly control: RegistryControl
   readonly log: Logger
   readonly now: () => number
-}
-
-/** The chunk map that a holder supplied. */
-export interface DisputedClaim {
-  readonly peer: CandidatePeer
-  readonly key: string
 }
 
 /** The map and the pieces that one holder gave of a blob. */
@@ -95,7 +90,7 @@ export class Disputes {
   }
 
   /** Starts a dispute between holders with different maps. `path` is the blob's path and query. */
-  settle(digest: Digest, path: string, claims: readonly DisputedClaim[]): void {
+  settle(digest: Digest, path: string, claims: readonly MapClaim<CandidatePeer>[]): void {
     const dispute = this.#open(digest, path)
     for (const { peer, key } of claims) {
       const party = partyOf(dispute, peer)

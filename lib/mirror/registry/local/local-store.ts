@@ -1,15 +1,11 @@
 import type { BlobHandle, BlobReader, GrowingBlob } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
+import type { RegistryLimits } from '../limits.ts'
 import { Semaphore } from './semaphore.ts'
 import { TtlCache } from './ttl-cache.ts'
 
-export interface LocalStoreLimits {
-  /** The maximum number of concurrent reads and opens. */
-  readonly maxReads: number
-  /** A read or open that takes longer fails with STORE_UNAVAILABLE. */
-  readonly storeTimeoutMs: number
-}
+export type LocalStoreLimits = Pick<RegistryLimits, 'maxReads' | 'storeTimeoutMs'>
 
 /** A reference count, so that a replaced reader is closed after its last blob. */
 interface ReaderUse {

@@ -7,11 +7,11 @@ import type { Clock } from '../../../base/core/ports.ts'
 import { TimeoutError, within } from '../../../base/system/within.ts'
 import { BufferPool } from '../buffer-pool.ts'
 import { hopHeader } from '../http/request.ts'
-import type { RegistryCredentials, RegistryLimits } from '../limits.ts'
+import type { RegistryLimits } from '../limits.ts'
 import { ConnectionPool, type PoolSlot } from './connection-pool.ts'
 import type { HttpHead } from './http-head.ts'
 import { PeerConnection, slabSizeBytes } from './peer-connection.ts'
-import { PeerIdentity, peerKeyOf } from './peer-identity.ts'
+import { type ClientCredentials, PeerIdentity, peerKeyOf } from './peer-identity.ts'
 
 export interface PeerRequest {
   readonly peer: CandidatePeer
@@ -19,7 +19,7 @@ export interface PeerRequest {
   /** Path and query. */
   readonly path: string
   /** Value of the `Range` header. */
-  readonly range: string | undefined
+  readonly range?: string | undefined
   /** The timeout for each handshake with each address, and for the response headers. Default: the stall timeout. */
   readonly timeoutMs?: number
   /** Ends the request and its body. */
@@ -70,7 +70,7 @@ export class PeerClient {
   /** The last working address of each peer that has several. */
   readonly #reached = new LRUCache<string, string>({ max: maxPeers })
 
-  constructor(credentials: RegistryCredentials, limits: PeerLimits, clock: Clock) {
+  constructor(credentials: ClientCredentials, limits: PeerLimits, clock: Clock) {
     this.#limits = limits
     this.slabs = new BufferPool(slabSizeBytes, limits.maxPeerConnections * idleSlabsPerConnection)
     this.#identity = new PeerIdentity(credentials, clock)
@@ -78,7 +78,7 @@ export class PeerClient {
   }
 
   /** Running requests continue with the old credentials, and their connections are not reused. */
-  setCredentials(credentials: RegistryCredentials): void {
+  setCredentials(credentials: ClientCredentials): void {
     this.#identity.setCredentials(credentials)
     this.#pool.retire()
   }

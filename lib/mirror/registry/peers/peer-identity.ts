@@ -2,15 +2,17 @@ import { createHash, type X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import { type ConnectionOptions, createSecureContext, type SecureContext } from 'node:tls'
 import { LRUCache } from 'lru-cache'
+import type { CredentialSet } from '../../../base/core/credentials.ts'
 import type { CandidatePeer } from '../../../base/core/lookup.ts'
 import type { Clock } from '../../../base/core/ports.ts'
 import { cipherOptions } from '../../../base/system/tls-ciphers.ts'
 import { ecdhCurve } from '../../../base/system/tls-groups.ts'
 import { kubeletOfServing } from '../../../cluster/trust/kubelet-names.ts'
-import type { RegistryCredentials } from '../limits.ts'
 import type { PeerConnection } from './peer-connection.ts'
 
 const maxPeers = 256
+
+export type ClientCredentials = Pick<CredentialSet, 'serverCaPem' | 'client' | 'kubeletsOnly'>
 
 interface Known {
   /** The peer's addresses that its certificate covers. A redirected client can verify only these. */
@@ -24,16 +26,16 @@ interface Known {
 export class PeerIdentity {
   readonly #clock: Clock
   readonly #known = new LRUCache<string, Known>({ max: maxPeers })
-  #credentials: RegistryCredentials
+  #credentials: ClientCredentials
   /** Shared by all connections, because parsing the certificates costs more than a resumed handshake. */
   #context: SecureContext | undefined
 
-  constructor(credentials: RegistryCredentials, clock: Clock) {
+  constructor(credentials: ClientCredentials, clock: Clock) {
     this.#credentials = credentials
     this.#clock = clock
   }
 
-  setCredentials(credentials: RegistryCredentials): void {
+  setCredentials(credentials: ClientCredentials): void {
     this.#credentials = credentials
     this.#context = undefined
     this.#known.clear()

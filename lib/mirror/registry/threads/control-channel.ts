@@ -1,49 +1,30 @@
 import type { MessagePort } from 'node:worker_threads'
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../../base/core/errors.ts'
-import type {
-  BlobName,
-  FlightNote,
-  HolderRequest,
-  ListAnswer,
-  LookupAnswer,
-  LookupQuery,
-  RegistryControl,
-  RegistryListQuery,
-  RequestReport,
-  TransferDecision,
-  TransferProgress,
-  WaitingRequest,
-} from '../../../base/core/lookup.ts'
+import type { FlightNote, LookupQuery, RegistryControl, RequestReport } from '../../../base/core/lookup.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
-import type { Spool } from '../../../base/core/spool.ts'
 import { MessageBatch } from './message-batch.ts'
 import { TurnQueue } from './turn-queue.ts'
 
-type Question =
-  | { readonly ask: 'lookup'; readonly id: number; readonly query: LookupQuery }
-  | { readonly ask: 'progressed'; readonly id: number; readonly query: TransferProgress }
-  | { readonly ask: 'readAhead'; readonly id: number; readonly query: BlobName }
-  | { readonly ask: 'isLastSource'; readonly id: number; readonly query: HolderRequest }
-  | { readonly ask: 'sendHeadersEarly'; readonly id: number; readonly query: WaitingRequest }
-  | { readonly ask: 'isOffline'; readonly id: number; readonly query: string }
-  | { readonly ask: 'list'; readonly id: number; readonly query: RegistryListQuery }
-  | { readonly ask: 'flight'; readonly id: number; readonly query: FlightNote }
+/** The calls whose result a worker awaits. */
+type Call = {
+  [Name in keyof RegistryControl]: ReturnType<RegistryControl[Name]> extends Promise<unknown> ? Name : never
+}[keyof RegistryControl]
+type QueryOf<Name extends Call> = Parameters<RegistryControl[Name]>[0]
+type ResultOf<Name extends Call> = Awaited<ReturnType<RegistryControl[Name]>>
+
+type Question = { [Name in Call]: Readonly<{ ask: Name; id: number; query: QueryOf<Name> }> }[Call]
 
 type Notice =
   | { readonly notify: 'transferStarted'; readonly value: PeerId }
   | { readonly notify: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
   | { readonly notify: 'flight'; readonly value: FlightNote }
-  | { readonly notify: 'missing'; readonly value: Parameters<RegistryControl['missing']>[0] }
-  | { readonly notify: 'damaged'; readonly value: Digest }
-  | { readonly notify: 'verified'; readonly value: Digest }
+  | { readonly notify: 'missing' | 'damaged' | 'verified'; readonly value: Digest }
   | { readonly notify: 'answering'; readonly value: readonly RequestReport[]; readonly thread: string }
   | { readonly notify: 'requested'; readonly values: readonly RequestReport[]; readonly dropped: number }
 
-type Result = boolean | number | undefined | LookupAnswer | ListAnswer | TransferDecision | readonly Spool[]
-
 type Answer =
-  | { readonly id: number; readonly answer: Result }
+  | { readonly id: number; readonly answer: ResultOf<Call> }
   | { readonly id: number; readonly error: string }
   | { readonly id: number; readonly isPending: true }
   | { readonly requestsRead: number }
@@ -106,21 +87,21 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     else entry.resolve(message.answer as never)
   })
 
-  function ask<T>(question: (id: number) => Question, timeoutMs = options.timeoutMs): Promise<T> {
+  function ask<Name extends Call>(name: Name, query: QueryOf<Name>, timeoutMs = options.timeoutMs) {
     if (waiting.size >= options.maxInFlight) {
       return Promise.reject(
         new StarlingError('INTERNAL', "too many lookups are waiting for Starling's main thread"),
       )
     }
     const id = nextId++
-    return new Promise<T>((resolve, reject) => {
+    return new Promise<ResultOf<Name>>((resolve, reject) => {
       const timer = setTimeout(() => {
         waiting.delete(id)
         const seconds = timeoutMs / 1000
         reject(new StarlingError('INTERNAL', `Starling's main thread did not respond within ${seconds} s`))
       }, timeoutMs)
       waiting.set(id, { resolve, reject, timer })
-      send(question(id))
+      send({ ask: name, id, query } as Question)
     })
   }
 
@@ -147,21 +128,22 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
 
   return {
     lookup: (query) =>
-      ask<LookupAnswer>(
-        (id) => ({ ask: 'lookup', id, query }),
+      ask(
+        'lookup',
+        query,
         query.claim === undefined && query.target.kind !== 'tag' && query.entry !== 'second'
           ? options.timeoutMs
           : options.claimTimeoutMs,
       ),
-    progressed: (query) => ask<TransferDecision>((id) => ({ ask: 'progressed', id, query })),
-    readAhead: (query) => ask<readonly Spool[]>((id) => ({ ask: 'readAhead', id, query })),
-    isLastSource: (query) => ask<boolean>((id) => ({ ask: 'isLastSource', id, query })),
-    sendHeadersEarly: (query) => ask<number | undefined>((id) => ({ ask: 'sendHeadersEarly', id, query })),
-    isOffline: (query) => ask<boolean>((id) => ({ ask: 'isOffline', id, query })),
-    list: (query) => ask<ListAnswer>((id) => ({ ask: 'list', id, query })),
+    progressed: (query) => ask('progressed', query),
+    readAhead: (query) => ask('readAhead', query),
+    isLastSource: (query) => ask('isLastSource', query),
+    sendHeadersEarly: (query) => ask('sendHeadersEarly', query),
+    isOffline: (query) => ask('isOffline', query),
+    list: (query) => ask('list', query),
     async flight(query) {
       if (query.what === 'ended') outgoing.push({ notify: 'flight', value: query })
-      else await ask<void>((id) => ({ ask: 'flight', id, query }))
+      else await ask('flight', query)
     },
     transferStarted: (value) => outgoing.push({ notify: 'transferStarted', value }),
     transferred(value) {
@@ -216,17 +198,6 @@ export function serveControl(
     else running.delete(peerId)
   }
 
-  async function find(question: Question): Promise<Result> {
-    if (question.ask === 'lookup') return control.lookup(question.query)
-    if (question.ask === 'progressed') return control.progressed(question.query)
-    if (question.ask === 'readAhead') return control.readAhead(question.query)
-    if (question.ask === 'isLastSource') return control.isLastSource(question.query)
-    if (question.ask === 'sendHeadersEarly') return control.sendHeadersEarly(question.query)
-    if (question.ask === 'isOffline') return control.isOffline(question.query)
-    if (question.ask === 'list') return control.list(question.query)
-    return void (await control.flight(question.query))
-  }
-
   function renewTimeout(id: number, { head, target, fromPeer }: LookupQuery): Disposable | undefined {
     if (fromPeer || !(head || target.kind === 'tag')) return undefined
     let count = 0
@@ -241,7 +212,7 @@ export function serveControl(
     const { id } = question
     using _renewal = question.ask === 'lookup' ? renewTimeout(id, question.query) : undefined
     try {
-      port.postMessage({ id, answer: await find(question) } satisfies Answer)
+      port.postMessage({ id, answer: await control[question.ask](question.query as never) } satisfies Answer)
     } catch (error) {
       port.postMessage({ id, error: describeError(error) } satisfies Answer)
     }
@@ -256,13 +227,10 @@ export function serveControl(
       countRunning(message.value.peerId, -1)
       control.transferred(message.value)
     } else if (message.notify === 'flight') control.flight(message.value).catch(() => {})
-    else if (message.notify === 'missing') control.missing(message.value)
-    else if (message.notify === 'damaged') control.damaged(message.value)
-    else if (message.notify === 'verified') control.verified(message.value)
     else if (message.notify === 'answering') {
       thread = message.thread
       control.answering(thread, message.value)
-    } else {
+    } else if (message.notify === 'requested') {
       if (message.dropped > 0) onDropped(message.dropped)
       for (const report of message.values) control.requested(report)
       read += message.values.length
@@ -270,7 +238,7 @@ export function serveControl(
         port.postMessage({ requestsRead: read } satisfies Answer)
         read = 0
       }
-    }
+    } else control[message.notify](message.value)
   }
 
   const incoming = new TurnQueue(turnLimits, receive)

@@ -10,7 +10,7 @@ import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
 import { BufferPool } from '../buffer-pool.ts'
 import { fillSpools } from '../handlers/fill-spool.ts'
 import { RegistryHandler } from '../handlers/handler.ts'
-import { RecentSizes } from '../handlers/recent-sizes.ts'
+import { createRecentSizes } from '../handlers/recent-sizes.ts'
 import type { RegistryServices } from '../handlers/services.ts'
 import { RegistryServer } from '../http/server.ts'
 import { AgreedMaps } from '../integrity/agreed-maps.ts'
@@ -101,7 +101,7 @@ export class DataPlane {
       verifiedCopy: (digest, signal) => this.#disputes.verifiedCopy(digest, signal),
       peers,
       cache: new VerifiedCache(),
-      recentSizes: new RecentSizes(() => clock.monotonicMs()),
+      recentSizes: createRecentSizes(now),
       hot: new HotBlobs(),
       metrics,
       slabs: new Slabs(blocks, limits.maxLargeAnswers),
@@ -110,7 +110,7 @@ export class DataPlane {
       uploads: new TransferLimiter(limits.transfer.upload, options.flows.uploads),
       downloads,
       limits,
-      now: () => clock.monotonicMs(),
+      now,
     }
     const handler = new RegistryHandler(this.#services, log)
     this.#handler = handler

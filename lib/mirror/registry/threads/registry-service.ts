@@ -2,23 +2,18 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { normaliseTransfer } from '../../../base/config/transfer-section.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import type { BlobSource } from '../../../base/core/content-store.ts'
-import type { Credentials } from '../../../base/core/credentials.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { RegistryControl } from '../../../base/core/lookup.ts'
 import type { Endpoint } from '../../../base/core/peer.ts'
-import type { Logger, Metrics, Service } from '../../../base/core/ports.ts'
+import type { Service } from '../../../base/core/ports.ts'
 import type { RegistryTuning } from '../limits.ts'
-import { createRegistryHost, type RegistryHost } from './host.ts'
+import { createRegistryHost, type RegistryHost, type RegistryHostOptions } from './host.ts'
 
-export interface RegistryServiceOptions {
+export interface RegistryServiceOptions
+  extends Pick<RegistryHostOptions, 'credentials' | 'source' | 'control' | 'log' | 'metrics'> {
   readonly config: NodeConfig
-  readonly credentials: Credentials
-  readonly source: BlobSource
-  readonly control: RegistryControl
   /** The directory of chunk maps. */
   readonly mapsPath: string
-  readonly log: Logger
-  readonly metrics: Metrics
 }
 
 /**

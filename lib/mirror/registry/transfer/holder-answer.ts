@@ -181,12 +181,7 @@ export class HolderAnswer {
   }
 
   async #askLoad(): Promise<void> {
-    const request = {
-      peer: this.holder.peer,
-      method: 'HEAD',
-      path: this.#job.path,
-      range: undefined,
-    } as const
+    const request = { peer: this.holder.peer, method: 'HEAD', path: this.#job.path } as const
     const answer = await this.#deps.peers.open({ ...request, signal: this.#abort.signal })
     if (!answer.ok) return
     answer.body.end()

@@ -1,19 +1,10 @@
-import type { Digest } from '../../../base/core/digest.ts'
-import type { Candidate } from '../../../base/core/lookup.ts'
 import { readAnswerHead } from '../peers/answer-head.ts'
 import { TransferAttempt } from './transfer-attempt.ts'
-import type { TransferDeps } from './transfer-job.ts'
-
-export interface SizeQuestion {
-  readonly digest: Digest
-  readonly path: string
-  readonly candidates: readonly Candidate[]
-  readonly signal: AbortSignal
-}
+import type { TransferDeps, TransferJob } from './transfer-job.ts'
 
 /** Sends HEAD to each candidate until one reports the blob's size. The size is undefined if none does. */
 export async function askPeersForSize(
-  question: SizeQuestion,
+  question: Pick<TransferJob, 'digest' | 'path' | 'candidates' | 'signal'>,
   deps: TransferDeps,
 ): Promise<{ sizeBytes: number | undefined; attempts: readonly TransferAttempt[] }> {
   const { digest, path, signal } = question
@@ -24,7 +15,7 @@ export async function askPeersForSize(
     const attempt = new TransferAttempt(peer, deps)
     attempts.push(attempt)
     const timeoutMs = Math.round(deps.limits.stallTimeoutMs + roundTripMs)
-    const answer = await deps.peers.open({ peer, method: 'HEAD', path, range: undefined, timeoutMs, signal })
+    const answer = await deps.peers.open({ peer, method: 'HEAD', path, timeoutMs, signal })
     if (!answer.ok) {
       attempt.end(answer.outcome, answer.reason)
       continue

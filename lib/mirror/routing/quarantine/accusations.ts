@@ -5,11 +5,9 @@ import { describeEvidence } from './evidence.ts'
 import type { QuarantineNotice } from './notice.ts'
 
 /** Another node's notice that it has put this one into quarantine. Times in milliseconds since 1970. */
-export interface Accusation {
+export interface Accusation extends CorruptionEvidence {
   readonly peerId: PeerId
   readonly name: string
-  readonly digest: CorruptionEvidence['digest']
-  readonly evidence: CorruptionEvidence['evidence']
   readonly sinceMs: number
   readonly untilMs: number
 }

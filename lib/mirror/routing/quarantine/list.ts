@@ -3,14 +3,12 @@ import type { CorruptionEvidence } from '../../../base/core/lookup.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 
 /** Why a peer is in quarantine, or was. Times in milliseconds since 1970. */
-export interface QuarantineRecord {
+export interface QuarantineRecord extends CorruptionEvidence {
   readonly peerId: PeerId
   /** The peer's name when it was quarantined. */
   readonly name: string
   readonly sinceMs: number
   readonly untilMs: number
-  readonly digest: CorruptionEvidence['digest']
-  readonly evidence: CorruptionEvidence['evidence']
   /** The number of recent quarantines, including this one. */
   readonly times: number
 }

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { after, before, test } from 'node:test'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
-import { RecentSizes } from '../../../../lib/mirror/registry/handlers/recent-sizes.ts'
+import { createRecentSizes } from '../../../../lib/mirror/registry/handlers/recent-sizes.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import {
   blobPath,
@@ -35,8 +35,8 @@ const ask = (plane: TestPlane, digest: Digest, method: 'HEAD' | 'GET'): Promise<
 
 test('caches a size for five seconds', () => {
   let nowMs = 1000
-  const sizes = new RecentSizes(() => nowMs)
-  sizes.put('sha256:a' as Digest, 7)
+  const sizes = createRecentSizes(() => nowMs)
+  sizes.set('sha256:a' as Digest, 7)
   nowMs += 4900
   assert.equal(sizes.get('sha256:a' as Digest), 7)
   nowMs += 200
