@@ -1,3 +1,5 @@
+import type { BlobHandle } from './content-store.ts'
+
 /** Runs `task` for each item with limited concurrency. After an error, it waits for the running tasks and rejects. */
 export async function forEachBounded<T>(
   items: Iterable<T>,
@@ -34,6 +36,17 @@ export async function readAtMost(
     chunks.push(chunk)
   }
   return Buffer.concat(chunks)
+}
+
+/** Fills `target` from a blob. Returns the number of bytes read, which is smaller only at the blob's end. */
+export async function readFully(blob: Pick<BlobHandle, 'read'>, target: Uint8Array, offset = 0) {
+  let filled = 0
+  while (filled < target.length) {
+    const count = await blob.read(target.subarray(filled), offset + filled)
+    if (count === 0) break
+    filled += count
+  }
+  return filled
 }
 
 /**

@@ -1,4 +1,5 @@
 import { type Digest, isDigest } from './digest.ts'
+import { isObject } from './is-object.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from './media-types.ts'
 
 /** The parts of a manifest or index that a mirror needs. */
@@ -25,14 +26,13 @@ function childrenOf(list: readonly unknown[]): Required<Omit<ParsedManifest, 'me
 /** Parses an OCI or Docker schema 2 manifest or index. Returns undefined for any other data. */
 export function parseManifest(bytes: Uint8Array): ParsedManifest | undefined {
   if (bytes.length === 0 || bytes.length > maxManifestSizeBytes || bytes[0] !== 0x7b) return undefined
-  let json: unknown
+  let document: unknown
   try {
-    json = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
+    document = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
   } catch {
     return undefined
   }
-  if (typeof json !== 'object' || json === null || Array.isArray(json)) return undefined
-  const document = json as Record<string, unknown>
+  if (!isObject(document)) return undefined
   const declared =
     typeof document.mediaType === 'string' && isManifestMediaType(document.mediaType)
       ? document.mediaType

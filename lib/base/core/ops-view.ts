@@ -102,9 +102,9 @@ export interface NodeView {
   images(): readonly ImageView[]
   listPeers(query: PeersQuery): Page<PeerView>
   listRegistries(query: ListQuery): Page<RegistrySummary>
-  /** With an empty query, this returns the same list as `images` without blocking the event loop. */
   /** Counts the cluster's images in use that could start without their registry. */
   outage?(): Promise<OutageReadiness>
+  /** With an empty query, this returns the same list as `images` without blocking the event loop. */
   listImages(query: ListQuery): Promise<Page<ImageView>>
   /** `query` is a digest or an image reference. @throws StarlingError DIGEST_INVALID, REFERENCE_INVALID */
   where(query: string): WhereView

@@ -70,26 +70,15 @@ export class StoreView {
   readonly blobs = new Map<Digest, StoreBlob>()
 
   apply(change: StoreChange): void {
-    switch (change.type) {
-      case 'snapshot':
-        this.images.clear()
-        this.blobs.clear()
-        for (const image of change.images) this.images.set(imageKey(image.namespace, image.name), image)
-        for (const blob of change.blobs) this.blobs.set(blob.digest, blob)
-        break
-      case 'image-put':
-        this.images.set(imageKey(change.image.namespace, change.image.name), change.image)
-        for (const blob of change.blobs) this.blobs.set(blob.digest, blob)
-        break
-      case 'image-deleted':
-        this.images.delete(imageKey(change.namespace, change.name))
-        break
-      case 'blob-put':
-        this.blobs.set(change.blob.digest, change.blob)
-        break
-      case 'blob-deleted':
-        this.blobs.delete(change.digest)
+    if (change.type === 'image-deleted') this.images.delete(imageKey(change.namespace, change.name))
+    if (change.type === 'blob-deleted') this.blobs.delete(change.digest)
+    if (change.type === 'snapshot') {
+      this.images.clear()
+      this.blobs.clear()
     }
+    const { images, blobs } = addedBy(change)
+    for (const image of images) this.images.set(imageKey(image.namespace, image.name), image)
+    for (const blob of blobs) this.blobs.set(blob.digest, blob)
   }
 
   /** Counts the images and blobs of a listing that were added, removed or changed. */

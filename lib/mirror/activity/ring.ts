@@ -15,8 +15,6 @@ export class Ring<T> {
 
   /** Oldest first. */
   values(): T[] {
-    return this.#entries.length < this.#size
-      ? [...this.#entries]
-      : [...this.#entries.slice(this.#next), ...this.#entries.slice(0, this.#next)]
+    return [...this.#entries.slice(this.#next), ...this.#entries.slice(0, this.#next)]
   }
 }

@@ -1,6 +1,6 @@
-const maxWarnings = 200
-
 import type { NewEvent } from './event-log.ts'
+
+const maxWarnings = 200
 
 /** Emits an event whenever a problem appears in or disappears from the node's status. */
 export class WarningEvents {

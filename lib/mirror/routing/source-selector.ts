@@ -17,6 +17,7 @@ import type { ParsedManifest } from '../../base/core/manifest.ts'
 import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Metrics } from '../../base/core/ports.ts'
+import { addedBy } from '../../base/core/store-view.ts'
 import { within } from '../../base/system/within.ts'
 import type { SourceModel } from '../flights/planner/claimant-events.ts'
 import type { FlightFacts } from '../flights/planner/role-health.ts'
@@ -117,8 +118,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
   }
 
   storeChanged(change: StoreChange): void {
-    const blobs = 'blobs' in change ? change.blobs : 'blob' in change ? [change.blob] : []
-    for (const { digest, sizeBytes } of blobs) {
+    for (const { digest, sizeBytes } of addedBy(change).blobs) {
       this.grew(digest, sizeBytes, sizeBytes)
       this.sources.registries.stored(digest, this.nowMs)
       this.#trials.stored(digest)

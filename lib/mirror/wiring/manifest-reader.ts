@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
+import { readFully } from '../../base/core/bounded.ts'
 import { wholeBody } from '../../base/core/byte-range.ts'
 import { toCandidate } from '../../base/core/candidate.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
@@ -103,10 +104,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
     try {
       if (blob.sizeBytes > maxManifestSizeBytes) return undefined
       const bytes = new Uint8Array(blob.sizeBytes)
-      let length = 0
-      for (let read = 1; read > 0 && length < bytes.length; length += read) {
-        read = await blob.read(bytes.subarray(length), length)
-      }
+      await readFully(blob, bytes)
       return `sha256:${hash('sha256', bytes)}` === digest ? bytes : undefined
     } finally {
       await blob.close()

@@ -19,6 +19,7 @@
  *   parent. If no download of its node advances within the patience, and none of its leaders is known to be downloading, it
  *   is requeued or falls back to the registry.
  */
+import { evictOldest } from '../../../base/core/bounded.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import { type FlightKey, keyText } from './flight-key.ts'
 
@@ -106,9 +107,7 @@ export class DownloadQueue {
 
   #record(key: FlightKey, requeue: Requeue): void {
     this.#requeues.delete(keyText(key))
-    this.#requeues.set(keyText(key), requeue)
-    const [oldest = ''] = this.#requeues.keys()
-    if (this.#requeues.size > this.#maxSize) this.#requeues.delete(oldest)
+    evictOldest(this.#requeues.set(keyText(key), requeue), this.#maxSize)
   }
 
   #find(key: FlightKey, { attempt }: QueuedDownload): Requeue | undefined {

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
-import type { ByteRange } from '../../../base/core/byte-range.ts'
-import { rangeLength } from '../../../base/core/byte-range.ts'
+import { readFully } from '../../../base/core/bounded.ts'
+import { type ByteRange, rangeLength } from '../../../base/core/byte-range.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { BufferPool } from '../buffer-pool.ts'
 import type { ClientResponse } from '../http/client-response.ts'
@@ -136,14 +136,4 @@ async function sendSlabs(
     integrity?.inspect(digest)
   }
   return { reached: offset, damaged }
-}
-
-async function readFully(blob: LocalBlob, target: Uint8Array, offset: number): Promise<number> {
-  let filled = 0
-  while (filled < target.length) {
-    const count = await blob.read(target.subarray(filled), offset + filled)
-    if (count === 0) break
-    filled += count
-  }
-  return filled
 }

@@ -1,12 +1,11 @@
 import { describeError } from '../../../base/core/errors.ts'
 import { leaveReasons } from '../../../base/core/leave-reason.ts'
 import type { Found, PeerShare } from '../../../base/core/lookup.ts'
+import { someOf } from '../../../base/core/some-of.ts'
 import type { OciFailure } from '../http/oci-error.ts'
 import type { TransferAttempt } from '../transfer/transfer-attempt.ts'
 import type { TransferResult } from '../transfer/transfer-job.ts'
 import type { Reason } from './exchange.ts'
-
-const maxNamed = 5
 
 export const fromLocalStore: Reason = { code: 'local', text: 'from the local store' }
 
@@ -80,7 +79,5 @@ function lastOfEach(attempts: readonly TransferAttempt[]): TransferAttempt[] {
 }
 
 function list(attempts: readonly TransferAttempt[]): string {
-  const named = attempts.slice(0, maxNamed).map((attempt) => attempt.describe())
-  const more = attempts.length - named.length
-  return more > 0 ? `${named.join(', ')} and ${more} more` : named.join(', ')
+  return someOf(attempts.map((attempt) => attempt.describe()))
 }

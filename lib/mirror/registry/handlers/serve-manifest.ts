@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { wholeBody } from '../../../base/core/byte-range.ts'
 import { hasExternalUrls } from '../../../base/core/external-urls.ts'
 import { type Found, foundIn, hasCandidates, type LookupTarget } from '../../../base/core/lookup.ts'
@@ -112,10 +112,7 @@ async function readLocal(
       return 'answered'
     }
     const bytes = await blob.readAll()
-    if (
-      bytes !== undefined &&
-      `sha256:${createHash('sha256').update(bytes).digest('hex')}` === found.digest
-    ) {
+    if (bytes !== undefined && `sha256:${hash('sha256', bytes)}` === found.digest) {
       exchange.source = 'local'
       exchange.reason = fromLocalStore
       return bytes

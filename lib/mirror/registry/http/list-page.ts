@@ -22,7 +22,8 @@ export function pageOf(
 ): ListPage {
   const limit = Math.min(page.limit ?? maxPageNames, maxPageNames)
   const { after } = page
-  const start = after === undefined ? 0 : firstAfter(sorted, after)
+  const start =
+    after === undefined ? 0 : partitionPoint(sorted.length, (at) => (sorted[at] as string) <= after)
   const names = sorted.slice(start, start + limit)
   const last = names.at(-1)
   if (last === undefined || start + limit >= sorted.length) return { names, link: undefined }
@@ -32,9 +33,4 @@ export function pageOf(
     last,
   })
   return { names, link: `<${path}?${query}>; rel="next"` }
-}
-
-/** Index of the first name greater than `name`, which itself need not be in the list. */
-function firstAfter(sorted: readonly string[], name: string): number {
-  return partitionPoint(sorted.length, (at) => (sorted[at] as string) <= name)
 }

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
 import { decodeLocalMap, encodeLocalMap, type LocalMap } from './local-map.ts'
@@ -32,12 +32,7 @@ export class MapFolder {
     const temporary = `${file}.${randomUUID()}`
     await mkdir(this.#path, { recursive: true, mode: 0o700 })
     try {
-      const handle = await open(temporary, 'wx', 0o600)
-      try {
-        await handle.writeFile(encodeLocalMap(local))
-      } finally {
-        await handle.close()
-      }
+      await writeFile(temporary, encodeLocalMap(local), { flag: 'wx', mode: 0o600 })
       await rename(temporary, file)
     } catch (error) {
       await rm(temporary, { force: true }).catch(() => {})

@@ -1,3 +1,4 @@
+import { readFully } from '../../../base/core/bounded.ts'
 import type { BlobHandle, BlobReader, GrowingBlob } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
@@ -67,53 +68,45 @@ export class LocalStore {
     const kept = this.#kept.get(digest)
     if (kept !== undefined) return this.#share(digest, kept)
     const use = this.#current
-    use.users++
-    try {
-      const opening = this.#gate.run(() => use.reader.open(digest))
-      const handle = await this.#bounded(opening, (late) => void late?.close().catch(() => {}))
-      if (handle === undefined) {
-        this.#leave(use)
-        return undefined
-      }
-      const blob: OpenBlob = { handle, use, users: 0, isKept: use === this.#current }
-      const shared = this.#share(digest, blob)
-      if (blob.isKept) this.#kept.set(digest, blob)
-      return shared
-    } catch (error) {
-      this.#leave(use)
-      throw error
-    }
+    const handle = await this.#openWith(use, () => use.reader.open(digest))
+    if (handle === undefined) return undefined
+    const blob: OpenBlob = { handle, use, users: 0, isKept: use === this.#current }
+    const shared = this.#share(digest, blob)
+    if (blob.isKept) this.#kept.set(digest, blob)
+    return shared
   }
 
   /** A blob that is being written; undefined if there is none. @throws StarlingError STORE_UNAVAILABLE */
   async openGrowing(digest: Digest): Promise<GrowingBlob | undefined> {
     const use = this.#current
-    use.users++
-    try {
-      const opening = this.#gate.run(async () => use.reader.openGrowing?.(digest))
-      const blob = await this.#bounded(opening, (late) => void late?.close().catch(() => {}))
-      if (blob === undefined) {
+    const blob = await this.#openWith(use, async () => use.reader.openGrowing?.(digest))
+    if (blob === undefined) return undefined
+    return {
+      look: () => this.run(() => blob.look()),
+      ...(blob.watch && { watch: blob.watch.bind(blob) }),
+      read: (target, offset) => this.run(() => blob.read(target, offset)),
+      close: async () => {
         this.#leave(use)
-        return undefined
-      }
-      return {
-        look: () => this.#bounded(this.#gate.run(() => blob.look())),
-        ...(blob.watch && { watch: blob.watch.bind(blob) }),
-        read: (target, offset) => this.#bounded(this.#gate.run(() => blob.read(target, offset))),
-        close: async () => {
-          this.#leave(use)
-          await blob.close()
-        },
-      }
-    } catch (error) {
-      this.#leave(use)
-      throw error
+        await blob.close()
+      },
     }
   }
 
   /** Runs another file operation under the same concurrency limit and timeout. @throws StarlingError STORE_UNAVAILABLE */
   run<T>(work: () => Promise<T>): Promise<T> {
     return this.#bounded(this.#gate.run(work))
+  }
+
+  /** The reader stays in use only if a blob is returned. One that opens after the timeout is closed. */
+  async #openWith<T extends BlobHandle | GrowingBlob>(use: ReaderUse, open: () => Promise<T | undefined>) {
+    let blob: T | undefined
+    use.users++
+    try {
+      blob = await this.#bounded(this.#gate.run(open), (late) => void late?.close().catch(() => {}))
+      return blob
+    } finally {
+      if (blob === undefined) this.#leave(use)
+    }
   }
 
   #share(digest: Digest, blob: OpenBlob): LocalBlob {
@@ -125,7 +118,7 @@ export class LocalStore {
     return new LocalBlob(handle, {
       read: async (target, offset) => {
         try {
-          const count = await this.#bounded(this.#gate.run(() => handle.read(target, offset)))
+          const count = await this.run(() => handle.read(target, offset))
           if (count === 0) forget()
           return count
         } catch (error) {
@@ -213,12 +206,7 @@ export class LocalBlob {
   /** Reads the entire blob. Undefined if the file was truncated after it was opened. */
   async readAll(): Promise<Uint8Array | undefined> {
     const bytes = new Uint8Array(this.sizeBytes)
-    for (let offset = 0; offset < bytes.length; ) {
-      const count = await this.read(bytes.subarray(offset), offset)
-      if (count === 0) return undefined
-      offset += count
-    }
-    return bytes
+    return (await readFully(this, bytes)) === bytes.length ? bytes : undefined
   }
 
   /** Keeps the blob readable after `close`, until the returned function is called. Call it exactly once. */

@@ -5,6 +5,7 @@ import { describeError } from '../../../base/core/errors.ts'
 import { type PeerRpc, rpcProtocols } from '../../../base/core/messaging.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import type { Clock, Logger } from '../../../base/core/ports.ts'
+import { SerialQueue } from '../../../base/system/serial-queue.ts'
 import { applies, type CapacityResult, capacityTerms } from '../ranking/capacity.ts'
 import { sourcePolicy } from '../ranking/policy.ts'
 import { decodeCapacity, encodeCapacity, maxMessageSizeBytes } from './messages.ts'
@@ -40,7 +41,7 @@ export class CapacityTests {
   /** As a leader: the last test that it has passed with each zone. A failure may be the follower's fault. */
   readonly #passes = new LRUCache<string, CapacityResult>({ max: maxEntries })
   #startsMs: readonly number[] = []
-  #lastTest: Promise<unknown> = Promise.resolve()
+  readonly #tests = new SerialQueue()
 
   constructor(options: CapacityTestsOptions) {
     this.#options = options
@@ -85,9 +86,7 @@ export class CapacityTests {
     if (type === 'sample' && this.#admit()) yield* zeros(capacityTerms(bytesPerSecond).sizeBytes)
     if (type !== 'test') return
     // Concurrent tests would slow each other. The limits of `PeerRpc` bound this queue.
-    const test = this.#lastTest.then(() => this.#undergo(from, bytesPerSecond))
-    this.#lastTest = test
-    const pass = await test
+    const pass = await this.#tests.run(() => this.#undergo(from, bytesPerSecond))
     yield encodeCapacity({
       type: pass ? 'passed' : 'failed',
       bytesPerSecond: pass?.bytesPerSecond ?? bytesPerSecond,

@@ -21,15 +21,10 @@ export type MapVerdict<P> =
 /** Chooses a chunk map by plurality vote. */
 export function voteOnMaps<P>(claims: readonly MapClaim<P>[]): MapVerdict<P> {
   if (claims.length < 2) return { type: 'too-few' }
-  const byKey = new Map<string, P[]>()
-  for (const { peer, key } of claims) {
-    const voters = byKey.get(key)
-    if (voters === undefined) byKey.set(key, [peer])
-    else voters.push(peer)
-  }
+  const byKey = Map.groupBy(claims, ({ key }) => key)
   const [first, second] = [...byKey].sort((a, b) => b[1].length - a[1].length)
   if (first === undefined || first[1].length === second?.[1].length) return { type: 'tied' }
-  const [key, voters] = first
+  const [key, votes] = first
   const against = claims.filter((claim) => claim.key !== key).map((claim) => claim.peer)
-  return { type: 'agreed', key, voters, against }
+  return { type: 'agreed', key, voters: votes.map(({ peer }) => peer), against }
 }
