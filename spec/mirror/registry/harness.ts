@@ -61,9 +61,7 @@ export function digestOf(bytes: Uint8Array): Digest {
 }
 
 export function registryCredentials(set: CredentialSet): RegistryCredentials {
-  const { serverCaPem, clientCaPem, serving, client, revocations = [] } = set
-  const ticketKeys = randomBytes(48)
-  return { serverCaPem, clientCaPem, revocations, serving, client, ticketKeys }
+  return { revocations: [], ...set, ticketKeys: randomBytes(48) }
 }
 
 /** In-memory blobs, with a count of open handles. */
@@ -126,8 +124,7 @@ export class SpecControl implements RegistryControl {
     }
     const digest =
       target.kind === 'digest' ? target.digest : this.tags.get(`${target.repository}:${target.tag}`)
-    if (digest === undefined)
-      return { found: false, registry, miss: 'unknown-tag', detail: 'no node has the tag' }
+    if (digest === undefined) return { found: false, registry, miss: 'unknown-tag', detail: 'no such tag' }
     const local = this.local.blobs.has(digest)
     if (fromPeer && (!local || this.refusing))
       return { found: false, registry, miss: 'not-local', detail: 'this node does not hold the digest' }
@@ -151,7 +148,7 @@ export class SpecControl implements RegistryControl {
     }
     const tags = names.filter(([name]) => name === query.repository).map(([, tag]) => tag)
     return tags.length === 0
-      ? { found: false, registry, miss: 'unknown-tag', detail: 'no node has the tag' }
+      ? { found: false, registry, miss: 'unknown-tag', detail: 'no such tag' }
       : { found: true, registry, names: tags.sort() }
   }
 
