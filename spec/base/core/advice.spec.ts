@@ -94,7 +94,9 @@ function fixesInSources(): string[] {
   assert.ok(calls.length > 50)
   return calls.map(([, name, argument = '']) =>
     name === 'set'
-      ? advice.set(parse(argument.replaceAll(/: (?!true|false|null)[a-z]\w*/g, ': /a')))
+      ? advice.set(
+          parse(argument.replaceAll(/: (?!true|false|null)[a-z]\w*/g, ': /a').replace(/\[.+\]/, '[r.test]')),
+        )
       : advice[name as 'command'](argument.slice(1, -1).replaceAll(/\$\{.*?\}/g, '/a')),
   )
 }
