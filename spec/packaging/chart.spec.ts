@@ -93,10 +93,8 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     const offered = /--set '(.*)'/.exec(prefetchText({}))?.[1] ?? assert.fail()
     assert.deepEqual((await configWith(offered)).prefetch?.kinds, ['DaemonSet', 'StatefulSet'])
     assert.doesNotMatch((await render('--set', offered)).stdout, /deployments\/scale/)
-    assert.match(
-      (await render('--set', 'prefetch.enabled=true')).stdout,
-      /\[deployments\/scale\], verbs: \[get\]/,
-    )
+    const { stdout } = await render('--set', 'prefetch.enabled=true')
+    assert.match(stdout, /\[deployments\/scale\], verbs: \[get\]/)
   })
 
   it('with externalIP, advertises one address for a Node that has no other', async () => {
