@@ -125,6 +125,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     )
     assert.partialDeepStrictEqual(keepUsed, { copies: 2, budget: { bytes: 2 ** 31 } })
     assert.deepEqual(keep?.rules, [{ images: 'r.test', copies: 3 }])
+    assert.equal((await configWith('keepUsed.evictionPercent=95')).transfer?.evictionPercent, 95)
   })
 
   it('rejects a misspelt key, and reports a missing value', async () => {

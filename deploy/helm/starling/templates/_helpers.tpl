@@ -141,7 +141,7 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- if and .Values.public (or $isCredentials (.Values.public | values | compact)) }}
 {{- $_ := set $own "public" (deepCopy .Values.public) }}
 {{- end }}
-{{- if (.Values.keepUsed | default dict).enabled }}
+{{- if or (.Values.keepUsed | default dict).enabled (.Values.keepUsed | default dict).evictionPercent }}
 {{- $_ := set $own "keepUsed" (deepCopy .Values.keepUsed) }}
 {{- end }}
 {{- if (.Values.prefetch | default dict).enabled }}
