@@ -1,6 +1,6 @@
 import type { ConfigText } from './containerd-config.ts'
 import { isK0sFile, k0sDropInDir, sourceOfGenerated, talosFile, talosPatchFile } from './containerd-files.ts'
-import { type ConfigChange, layersKeys, planContainerd } from './containerd-plan.ts'
+import { type ConfigChange, layersPath, planContainerd } from './containerd-plan.ts'
 import { type ContainerdVersion, criPlugins, criSettings } from './cri-settings.ts'
 import { configPathKeys, readsFolder } from './registry-advice.ts'
 import { sectionLines, valueAt } from './toml-edit.ts'
@@ -12,7 +12,6 @@ export interface ContainerdEdit {
   readonly lines: readonly string[]
 }
 
-const layersPath = (plugin: string) => [...layersKeys(plugin), 'discard_unpacked_layers']
 const settingPaths = Object.values(criPlugins).flatMap((plugin) => [
   layersPath(plugin),
   ['plugins', plugin, 'registry', 'config_path'],

@@ -42,18 +42,20 @@ function ownFile([main]: readonly ConfigText[], [major]: ContainerdVersion): str
  * plugin name therefore depends on the other files.
  */
 function ownText(plugin: string, certsDir: string, keepsLayers: boolean): string {
-  const layers = [...layersKeys(plugin), 'discard_unpacked_layers']
-  return [
-    generatedHeader,
-    ...(keepsLayers ? sectionLines(layers, false) : []),
-    ...sectionLines(['plugins', plugin, 'registry', 'config_path'], certsDir),
-    '',
-  ].join('\n')
+  return [generatedHeader, ...settingLines(plugin, certsDir, keepsLayers), ''].join('\n')
 }
 
-/** The section with the key `discard_unpacked_layers`. */
-export const layersKeys = (plugin: string): readonly string[] =>
-  plugin === criPlugins.images ? ['plugins', plugin] : ['plugins', plugin, 'containerd']
+/** The TOML lines that set config_path and, with `keepsLayers`, turn off discard_unpacked_layers. */
+export const settingLines = (plugin: string, certsDir: string, keepsLayers: boolean): string[] => [
+  ...(keepsLayers ? sectionLines(layersPath(plugin), false) : []),
+  ...sectionLines(['plugins', plugin, 'registry', 'config_path'], certsDir),
+]
+
+/** The path of the key `discard_unpacked_layers`. */
+export const layersPath = (plugin: string): readonly string[] =>
+  plugin === criPlugins.images
+    ? ['plugins', plugin, 'discard_unpacked_layers']
+    : ['plugins', plugin, 'containerd', 'discard_unpacked_layers']
 
 /**
  * Plans the edits that set `config_path` to `certsDir` and keep unpacked layers.
@@ -110,7 +112,7 @@ type Edit = readonly [keys: readonly string[], value: TomlValue]
 /** Edits that set `config_path` at `keys` and turn off every `discard_unpacked_layers` in the text. */
 function editsOf(text: string, keys: readonly string[] | undefined, certsDir: string): Edit[] {
   const layers = Object.values(criPlugins)
-    .map((plugin) => [...layersKeys(plugin), 'discard_unpacked_layers'])
+    .map(layersPath)
     .filter((place) => valueAt(text, place) === true)
   return [
     ...(keys === undefined ? [] : [[keys, certsDir] as const]),

@@ -67,7 +67,7 @@ function deepMerge(to: Table, from: Table): Table {
 
 const versionOf = ({ content }: ConfigFile) => (typeof content.version === 'number' ? content.version : 0)
 
-const pick = (from: Table, keys: readonly string[]): Table =>
+export const pick = (from: Table, keys: readonly string[]): Table =>
   Object.fromEntries(keys.filter((key) => from[key] !== undefined).map((key) => [key, from[key]]))
 
 /** Keys that were in CRI's `containerd` table before 2.0. */

@@ -1,8 +1,8 @@
-import { access, readFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type ConfigChange, generatedHeader, layersKeys } from './containerd-plan.ts'
+import { firstReadable } from './containerd-files.ts'
+import { type ConfigChange, generatedHeader, settingLines } from './containerd-plan.ts'
 import { type ContainerdVersion, criPlugins } from './cri-settings.ts'
-import { sectionLines } from './toml-edit.ts'
 
 /**
  * On EKS, nodeadm regenerates containerd's configuration at every boot, merging the NodeConfigs in this directory (EKS,
@@ -14,10 +14,7 @@ const fileIn = (folder: string) => join(folder, 'zz-starling.yaml')
 
 function nodeConfig([major]: ContainerdVersion, certsDir: string): string {
   const plugin = major < 2 ? criPlugins.old : criPlugins.images
-  const lines = [
-    ...sectionLines([...layersKeys(plugin), 'discard_unpacked_layers'], false),
-    ...sectionLines(['plugins', plugin, 'registry', 'config_path'], certsDir),
-  ]
+  const lines = settingLines(plugin, certsDir, true)
   const head = [
     'apiVersion: node.eks.aws/v1alpha1',
     'kind: NodeConfig',
@@ -39,10 +36,7 @@ export async function planNodeadm(
   const path = fileIn(folder)
   const before = await readFile(path, 'utf8').catch(() => undefined)
   const after = nodeConfig(version, certsDir)
-  const isPresent = await access(folder).then(
-    () => true,
-    () => false,
-  )
+  const isPresent = (await firstReadable([folder])) !== undefined
   return isPresent && before !== after ? [{ path, before, after }] : []
 }
 

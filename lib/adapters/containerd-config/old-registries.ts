@@ -1,4 +1,4 @@
-import { type ConfigFile, type Table, table } from './cri-settings.ts'
+import { type ConfigFile, pick, type Table, table } from './cri-settings.ts'
 import { registrySections } from './registry-advice.ts'
 import { sectionHeader } from './toml-edit.ts'
 
@@ -13,9 +13,6 @@ export interface OldRegistries {
   /** Registries whose endpoint URLs had credentials removed. */
   readonly withPassword: readonly string[]
 }
-
-const pick = (from: Table, keys: readonly string[]): Table =>
-  Object.fromEntries(keys.filter((key) => from[key] !== undefined).map((key) => [key, from[key]]))
 
 /** @param files the main file first; for each registry, the last file wins */
 export function oldRegistries(files: readonly ConfigFile[]): OldRegistries {

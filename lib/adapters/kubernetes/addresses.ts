@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
 import type { ExpectedNode } from '../../base/core/peer.ts'
-import { type ApiClient, responseError } from './api-client.ts'
+import { type ApiClient, getJson } from './api-client.ts'
 import { isUninitialized, type KubernetesNode } from './node-api.ts'
 import { retry } from './retry.ts'
 import type { ZoneOptions } from './zone.ts'
@@ -90,8 +90,10 @@ async function list<T>(
   path: string,
   signal: AbortSignal,
 ): Promise<{ readonly items: readonly T[]; readonly next: string }> {
-  const response = await send('GET', path, signal)
-  if (response.status !== 200) throw responseError(response)
-  const { items, metadata } = JSON.parse(response.text)
+  const { items, metadata } = await getJson<{ items?: T[]; metadata?: { continue?: string } }>(
+    send,
+    path,
+    signal,
+  )
   return { items: items ?? [], next: metadata?.continue ?? '' }
 }

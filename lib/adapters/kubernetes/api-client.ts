@@ -63,3 +63,10 @@ export function responseError({ status, text }: ApiResponse): Error {
     `the API server responded with status ${status}: ${text.slice(0, maxMessageLength).trim()}`,
   )
 }
+
+/** Requests a JSON document. Throws unless the status is 200. */
+export async function getJson<T>(send: ApiClient, path: string, signal: AbortSignal): Promise<T> {
+  const response = await send('GET', path, signal)
+  if (response.status !== 200) throw responseError(response)
+  return JSON.parse(response.text)
+}

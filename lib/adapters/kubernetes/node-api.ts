@@ -1,5 +1,5 @@
 import { StarlingError } from '../../base/core/errors.ts'
-import { type ApiClient, createApiClient, responseError, serviceAccountDir } from './api-client.ts'
+import { type ApiClient, createApiClient, getJson, responseError, serviceAccountDir } from './api-client.ts'
 
 export interface Taint {
   readonly key: string
@@ -47,9 +47,7 @@ export function createNodeApi(env: NodeJS.ProcessEnv, accountDir = serviceAccoun
 
   return {
     async read(signal) {
-      const response = await send('GET', path, signal)
-      if (response.status !== 200) throw responseError(response)
-      const node: Partial<KubernetesNode> | null = JSON.parse(response.text)
+      const node = await getJson<Partial<KubernetesNode> | null>(send, path, signal)
       if (typeof node?.metadata?.resourceVersion !== 'string')
         throw new Error('the API server did not return a Node')
       return { metadata: node.metadata, spec: node.spec ?? {}, status: node.status ?? {} }

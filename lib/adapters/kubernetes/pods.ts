@@ -1,5 +1,5 @@
 import type { ListPods, PodFacts } from '../../base/core/pods.ts'
-import { type ApiClient, responseError } from './api-client.ts'
+import { type ApiClient, getJson } from './api-client.ts'
 
 interface Container {
   readonly name: string
@@ -43,13 +43,8 @@ export function podLister(send: ApiClient, node: string, signal: AbortSignal): L
   return async (only) => {
     const scope = only === undefined ? '' : `/namespaces/${encodeURIComponent(only.namespace)}`
     const fieldSelector = `spec.nodeName=${node}${only === undefined ? '' : `,metadata.name=${only.name}`}`
-    const response = await send(
-      'GET',
-      `/api/v1${scope}/pods?${new URLSearchParams({ fieldSelector })}`,
-      signal,
-    )
-    if (response.status !== 200) throw responseError(response)
-    return (JSON.parse(response.text) as { items: Pod[] }).items.map(factsOf)
+    const path = `/api/v1${scope}/pods?${new URLSearchParams({ fieldSelector })}`
+    return (await getJson<{ items: Pod[] }>(send, path, signal)).items.map(factsOf)
   }
 }
 
