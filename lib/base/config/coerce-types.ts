@@ -1,3 +1,4 @@
+import { isObject } from '../core/is-object.ts'
 import type { Schema } from './schema-parts.ts'
 import { pointerTo } from './yaml-reader.ts'
 import type { YamlSource } from './yaml-source.ts'
@@ -29,7 +30,7 @@ export function coerceTypes(source: YamlSource, schema: Schema): unknown {
       const fitted: Record<string, unknown> = Object.create(null)
       for (const [key, child] of Object.entries(value)) {
         const own = Object.hasOwn(known, key) ? known[key] : part.additionalProperties
-        fitted[key] = fit(child, isSchema(own) ? own : {}, pointerTo(pointer, key))
+        fitted[key] = fit(child, isObject(own) ? own : {}, pointerTo(pointer, key))
       }
       return fitted
     }
@@ -40,8 +41,4 @@ export function coerceTypes(source: YamlSource, schema: Schema): unknown {
     return value
   }
   return fit(source.value, schema, '')
-}
-
-function isSchema(value: unknown): value is Schema {
-  return typeof value === 'object' && value !== null
 }

@@ -12,12 +12,12 @@ import { deepFreeze } from './deep-freeze.ts'
 import { type EffectiveDocument, effectiveDocument, type HostEnvironment } from './effective-document.ts'
 import { isNodeName } from './formats.ts'
 import { hostKeyHint, hostOfKey } from './host-key.ts'
-import { findRoleConflicts } from './join-config.ts'
+import { reportRoleConflicts } from './join-config.ts'
 import { toNodeConfig } from './node-config.ts'
 import { createSchemaCheck } from './schema-check.ts'
 import { fillVariables, type Variables } from './variables.ts'
 import { pointerTo } from './yaml-reader.ts'
-import { readYaml, throwAll, type YamlSource } from './yaml-source.ts'
+import { readYaml, throwAll } from './yaml-source.ts'
 
 export { configJsonSchema } from './config-schema.ts'
 
@@ -73,28 +73,23 @@ export function parseConfigFile(
   const given = source.value as ConfigDocument
   const document = effectiveDocument(given, options.folder ?? posix.dirname(file), options)
   const config = toNodeConfig(document, given.token, options.role)
-  throwAll([
-    ...findConflicts(config, given, source, file),
-    ...findRoleConflicts(config, given, options.role).map(({ pointer, message, hint }) => {
-      const position = { file, ...source.placeOf(pointer, 'value') }
-      return new StarlingError(code, message, { hint, position })
-    }),
-  ])
+  const conflicts: StarlingError[] = []
+  const report = (pointer: string, message: string, hint: string) => {
+    const position = { file, ...source.placeOf(pointer, 'value') }
+    conflicts.push(new StarlingError(code, message, { hint, position }))
+  }
+  reportConflicts(config, given, report)
+  reportRoleConflicts(config, given, options.role, report)
+  throwAll(conflicts)
   return deepFreeze({ config, document })
 }
 
-/** Finds what a schema cannot express: values that are valid alone, but not together. */
-function findConflicts(
+/** Reports what a schema cannot express: values that are valid alone, but not together. */
+function reportConflicts(
   config: NodeConfig,
   document: ConfigDocument,
-  source: YamlSource,
-  file: string,
-): StarlingError[] {
-  const errors: StarlingError[] = []
-  const report = (pointer: string, message: string, hint: string) => {
-    const place = source.placeOf(pointer, 'value')
-    errors.push(new StarlingError(code, message, { hint, position: { file, ...place } }))
-  }
+  report: (pointer: string, message: string, hint: string) => void,
+): void {
   if (document.node?.name === undefined && !isNodeName(config.node.name)) {
     const shown = JSON.stringify(config.node.name)
     report('/node', `the host name ${shown} cannot be the name of a node`, 'set node.name')
@@ -164,5 +159,4 @@ function findConflicts(
       )
     }
   }
-  return errors
 }

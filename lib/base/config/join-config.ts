@@ -16,37 +16,28 @@ export function isJoined(document: ConfigDocument, role: NodeRole | undefined): 
   return role === 'server' || document.server !== undefined || isServerFile
 }
 
-/** Keys that are valid alone, but not together. */
-export interface Conflict {
-  /** JSON pointer of the value at fault. */
-  readonly pointer: string
-  readonly message: string
-  readonly hint: string
-}
-
-/** Finds keys that contradict the role or one another. */
-export function findRoleConflicts(
+/** Reports keys that contradict the role or one another, each with the JSON pointer of its value. */
+export function reportRoleConflicts(
   config: NodeConfig,
   document: ConfigDocument,
   role: NodeRole | undefined,
-): Conflict[] {
-  const found: Conflict[] = []
-  const add = (pointer: string, message: string, hint: string) => found.push({ pointer, message, hint })
+  report: (pointer: string, message: string, hint: string) => void,
+): void {
   for (const key of ['token', 'tokenFile'] as const) {
     if (document[key] === undefined || document.server !== undefined) continue
-    add(`/${key}`, `${key} applies only when server is set`, 'set server, or remove it')
+    report(`/${key}`, `${key} applies only when server is set`, 'set server, or remove it')
   }
   if (document.token !== undefined && document.tokenFile !== undefined) {
-    add('/tokenFile', 'token and tokenFile are mutually exclusive', 'remove one of them')
+    report('/tokenFile', 'token and tokenFile are mutually exclusive', 'remove one of them')
   }
   if (role === 'agent') {
     for (const key of ['embedded-registry', 'supervisor-metrics'] as const) {
       if (document[key] !== true) continue
-      add(`/${key}`, `${key} applies only to starling server`, 'remove it, or run starling server')
+      report(`/${key}`, `${key} applies only to starling server`, 'remove it, or run starling server')
     }
   }
   if (document.trust === 'files' && (document.server !== undefined || role === 'server')) {
-    add(
+    report(
       '/trust',
       'servers and the nodes that join them do not use static trust files',
       'remove trust, or remove server and run starling agent',
@@ -55,7 +46,6 @@ export function findRoleConflicts(
   const made = posix.join(config.dataDir, joinedTrustFolder)
   const elsewhere = Object.values(config.trust).some((file) => posix.dirname(file) !== made)
   if (typeof document.trust === 'object' && elsewhere && isJoined(document, role)) {
-    add('/trust', `certificates that come from the servers are kept in ${made}`, 'remove trust')
+    report('/trust', `certificates that come from the servers are kept in ${made}`, 'remove trust')
   }
-  return found
 }

@@ -10,6 +10,7 @@ import { type HostSettings, readHostSettings, type Warn } from './host-settings.
 import { type MirrorDocument, type RegistriesDocument, registriesJsonSchema } from './registries-schema.ts'
 import { type Rewrite, rewriteProblem } from './rewrite.ts'
 import { createSchemaCheck } from './schema-check.ts'
+import { segments } from './schema-error.ts'
 import { isSection, pointerTo } from './yaml-reader.ts'
 import { byPlace, readYaml, throwAll, type YamlPlace, type YamlSource } from './yaml-source.ts'
 
@@ -79,8 +80,7 @@ export function parseRegistries(content: string | Uint8Array, file: string): Reg
 
 /** Removes an invalid value. A registry or host with invalid settings stays, without settings. */
 function leaveOut(root: unknown, pointer: string): void {
-  const parts = pointer.split('/').slice(1)
-  const keys = parts.map((part) => part.replaceAll('~1', '/').replaceAll('~0', '~'))
+  const keys = segments(pointer)
   const last = keys.pop() ?? ''
   let parent = root as Record<string, unknown> | null | undefined
   for (const key of keys) parent = parent?.[key] as typeof parent

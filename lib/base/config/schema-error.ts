@@ -32,7 +32,8 @@ const typeNouns: Readonly<Record<string, string>> = {
   object: 'a mapping of keys and values',
 }
 
-function segments(pointer: string): string[] {
+/** The unescaped keys of a JSON pointer. */
+export function segments(pointer: string): string[] {
   return pointer
     .split('/')
     .slice(1)
@@ -158,7 +159,7 @@ export function describeSchemaError(error: ErrorObject): SchemaProblem | undefin
     case 'format':
       return at(...describeFormat(error, label, schema, hint))
     case 'enum':
-      return describeChoice(error, label, (schema.enum ?? []).map(String), pointer)
+      return at(...describeChoice(error, label, (schema.enum ?? []).map(String)))
     // The errors of the selected branch are reported separately.
     case 'if':
       return undefined
@@ -189,17 +190,10 @@ export function describeSchemaError(error: ErrorObject): SchemaProblem | undefin
   }
 }
 
-function describeChoice(
-  error: ErrorObject,
-  label: string,
-  known: readonly string[],
-  pointer: string,
-): SchemaProblem {
+function describeChoice(error: ErrorObject, label: string, known: readonly string[]): [string, string] {
   const suggestion = typeof error.data === 'string' ? suggest(error.data, known) : undefined
-  return {
-    message: `${label} must be ${anyOf(known)}, not ${describeValue(error.data)}`,
-    hint: suggestion === undefined ? 'use one of these' : `did you mean ${suggestion}?`,
-    pointer,
-    part: 'value',
-  }
+  return [
+    `${label} must be ${anyOf(known)}, not ${describeValue(error.data)}`,
+    suggestion === undefined ? 'use one of these' : `did you mean ${suggestion}?`,
+  ]
 }

@@ -225,11 +225,7 @@ export function mirrorAccess(config: NodeConfig): MirrorAccess {
   return { url, ca, clientCert, clientKey }
 }
 
-function resultOf(
-  certsDir: string,
-  plan: ReturnType<typeof planHosts>,
-  current: Awaited<ReturnType<typeof readHosts>>,
-): ConfigureResult {
+function resultOf(certsDir: string, plan: HostsPlan, current: readonly FoundFolder[]): ConfigureResult {
   const textOf = new Map(
     current.map(({ folder, hosts }) => [folder, typeof hosts === 'object' ? hosts.text : undefined]),
   )

@@ -22,12 +22,16 @@ export async function findHostsToml(
   certsDir: string,
   registry: string,
 ): Promise<(ConfiguredHosts & { readonly dir: string }) | undefined> {
-  for (const folder of foldersOf(registry)) {
-    const dir = join(certsDir, folder)
-    if ((await stat(dir).catch(() => undefined)) === undefined) continue
-    const file = await readHostsTomlIn(certsDir, folder)
-    return file && { ...file, dir }
-  }
+  const folder = await firstFolder(certsDir, registry)
+  if (folder === undefined) return undefined
+  const file = await readHostsTomlIn(certsDir, folder)
+  return file && { ...file, dir: join(certsDir, folder) }
+}
+
+/** The directory that containerd uses for a registry: the first candidate that exists. */
+export async function firstFolder(certsDir: string, registry: string): Promise<string | undefined> {
+  for (const folder of foldersOf(registry))
+    if ((await stat(join(certsDir, folder)).catch(() => undefined)) !== undefined) return folder
   return undefined
 }
 

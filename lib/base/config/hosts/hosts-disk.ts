@@ -1,6 +1,7 @@
 import { link, mkdir, open, rename, rm, rmdir, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { StarlingError, systemErrorCode } from '../../core/errors.ts'
+import { syncFolder } from '../../system/replace-file.ts'
 
 /** Individual file system operations, so that tests can simulate a crash between any two. */
 export interface HostsDisk {
@@ -45,10 +46,7 @@ export const nodeHostsDisk: HostsDisk = {
       if (!['ENOTEMPTY', 'EEXIST', 'ENOENT'].includes(systemErrorCode(error) ?? '')) throw error
     })
   },
-  async sync(path) {
-    await using handle = await open(path, 'r')
-    await handle.sync()
-  },
+  sync: syncFolder,
 }
 
 /** Converts a file system error into a user-facing error with a hint. */

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import type { Stats } from 'node:fs'
 import { lstat, readdir, readFile, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { systemErrorCode } from '../../core/errors.ts'
+import { ignoreMissing, systemErrorCode } from '../../core/errors.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
 import type { FoundFolder } from './hosts-lookup.ts'
 import type { HostsOperation } from './hosts-plan.ts'
@@ -85,11 +85,6 @@ async function targetOf(path: string): Promise<Stats | undefined> {
 
 async function statOf(path: string): Promise<Stats | undefined> {
   return lstat(path).catch(ignoreMissing)
-}
-
-function ignoreMissing(error: unknown): undefined {
-  if (systemErrorCode(error) === 'ENOENT') return undefined
-  throw error
 }
 
 /**

@@ -55,13 +55,6 @@ export interface HostsOptions extends BlockSettings {
 
 const mirrorDialTimeout = '1s'
 const pullOnly: readonly Capability[] = ['pull', 'resolve']
-const plainSettings: HostSettings = {
-  key: '',
-  tls: { caFile: undefined, certFile: undefined, keyFile: undefined, skipVerify: false },
-  authorization: undefined,
-  hasIdentityToken: false,
-  place: undefined,
-}
 
 /**
  * Finds the `configs` entry for a host and port: first an exact match, then another case or Docker Hub alias. Never
@@ -319,18 +312,18 @@ function endpointEntry(
 }
 
 function accessOf(plan: RegistriesPlan, settings: HostSettings | undefined): Partial<HostEntry> {
-  const { tls, authorization } = settings ?? plainSettings
+  const { tls, authorization } = settings ?? {}
   const { caFile, certFile, keyFile } = filesOf(plan, tls)
   return {
     ca: caFile === undefined ? undefined : [caFile],
     client: certFile === undefined ? undefined : [keyFile === undefined ? [certFile] : [certFile, keyFile]],
-    skipVerify: tls.skipVerify ? true : undefined,
+    skipVerify: tls?.skipVerify ? true : undefined,
     headers: authorization === undefined ? undefined : { Authorization: authorization },
   }
 }
 
 /** Resolves TLS paths relative to the directory of registries.yaml. */
-export function filesOf(plan: RegistriesPlan, tls: HostSettings['tls']) {
+export function filesOf(plan: RegistriesPlan, tls: Partial<HostSettings['tls']> = {}) {
   const full = (path: string | undefined) =>
     path === undefined || isAbsolute(path) ? path : join(dirname(plan.file), path)
   return { caFile: full(tls.caFile), certFile: full(tls.certFile), keyFile: full(tls.keyFile) }
