@@ -1,4 +1,5 @@
 import { constants } from 'node:crypto'
+import { once } from 'node:events'
 import type { Server as HttpServer, RequestListener } from 'node:http'
 import { createServer, type Server, type ServerOptions } from 'node:https'
 import { advice } from '../../base/core/advice.ts'
@@ -67,13 +68,9 @@ export function createTlsServer(
  * @throws StarlingError PORT_IN_USE, OPS_SOCKET_FAILED
  */
 export async function listenOnTcp(server: HttpServer, endpoint: Endpoint, key = 'ops.listen'): Promise<void> {
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ host: endpoint.host, port: endpoint.port }, () => {
-      server.off('error', reject)
-      resolve()
-    })
-  }).catch((error: unknown) => {
+  try {
+    await once(server.listen({ host: endpoint.host, port: endpoint.port }), 'listening')
+  } catch (error) {
     const where = formatEndpoint(endpoint)
     const code = systemErrorCode(error)
     if (code === 'EADDRINUSE') {
@@ -90,5 +87,5 @@ export async function listenOnTcp(server: HttpServer, endpoint: Endpoint, key = 
       hint,
       cause: error,
     })
-  })
+  }
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { chmod, lstat, mkdir, unlink } from 'node:fs/promises'
 import { connect, type Server } from 'node:net'
 import { dirname } from 'node:path'
@@ -52,19 +53,14 @@ export async function listenOnUnixSocket(server: Server, path: string): Promise<
       )
     }
     if (occupant === 'stale') await unlink(path)
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject)
-      // `listen` binds synchronously, so this umask ensures that the socket never has wider permissions.
-      const before = process.umask(0o177)
-      try {
-        server.listen({ path }, () => {
-          server.off('error', reject)
-          resolve()
-        })
-      } finally {
-        process.umask(before)
-      }
-    })
+    // `listen` binds synchronously, so this umask ensures that the socket never has wider permissions.
+    const before = process.umask(0o177)
+    try {
+      server.listen({ path })
+    } finally {
+      process.umask(before)
+    }
+    await once(server, 'listening')
     await chmod(path, 0o600)
   } catch (error) {
     if (error instanceof StarlingError) throw error

@@ -1,10 +1,8 @@
-import type { ExplainView } from '../../base/core/activity-view.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { Reference } from '../../base/core/reference.ts'
 import type { Basis } from '../../mirror/access/basis.ts'
+import type { Step } from './explain-step.ts'
 import type { StatusSources } from './status-sources.ts'
-
-type Step = ExplainView['steps'][number]
 
 /** Adds to the `rule` step why any pod may pull an image that the cluster holds. */
 export async function withBasis(

@@ -1,10 +1,8 @@
-import type { ExplainView } from '../../base/core/activity-view.ts'
 import type { Reference } from '../../base/core/reference.ts'
 import { within } from '../../base/system/within.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
+import { type Step, stepsOf } from './explain-step.ts'
 import type { StatusSources } from './status-sources.ts'
-
-type Step = ExplainView['steps'][number]
 
 const recheckMs = 1_000
 
@@ -25,7 +23,7 @@ export function fallbackStep(
   outage?: string,
 ): Step {
   const { upstream, settings } = sources
-  const step = 'fallback'
+  const stepOf = stepsOf('fallback')
   if (hosts.next.length === 0) {
     const { disableDefaultRegistryEndpoint, blockedRegistries = [] } = settings.current().config
     const why = blockedRegistries.includes(registry)
@@ -33,22 +31,12 @@ export function fallbackStep(
       : disableDefaultRegistryEndpoint
         ? `: disable-default-registry-endpoint is on, and ${registry} has neither an endpoint nor an entry under configs`
         : ''
-    return { step, state: 'warning', code: 'no-fallback', text: `containerd has no fallback${why}` }
+    return stepOf('warning', 'no-fallback', `containerd has no fallback${why}`)
   }
   const next = hosts.next.join(', then ')
   const down = upstream.unreachable().find((known) => known.registry === registry)?.problem ?? outage
   if (down !== undefined) {
-    return {
-      step,
-      state: 'bad',
-      code: 'unreachable',
-      text: `Starling cannot reach ${next}: ${down}`,
-    }
+    return stepOf('bad', 'unreachable', `Starling cannot reach ${next}: ${down}`)
   }
-  return {
-    step,
-    state: 'good',
-    code: 'available',
-    text: `anything that the mirror cannot serve comes from ${next}`,
-  }
+  return stepOf('good', 'available', `anything that the mirror cannot serve comes from ${next}`)
 }

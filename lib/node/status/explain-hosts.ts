@@ -1,17 +1,16 @@
-import { readFile, stat } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ownMirror, registryUrl } from '../../base/config/hosts/configured-hosts.ts'
+import { firstFolder, ownMirror, registryUrl } from '../../base/config/hosts/configured-hosts.ts'
 import { isEmbeddedMirror } from '../../base/config/hosts/embedded-mirror.ts'
-import { foldersOf } from '../../base/config/hosts/hosts-lookup.ts'
 import { type ConfiguredHosts, readHostsToml } from '../../base/config/hosts/hosts-read.ts'
 import { isK3sCertsDir } from '../../base/config/hosts/k3s-rules.ts'
-import type { ExplainView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { StepCode } from '../../base/core/explain-codes.ts'
 import { withoutPassword } from '../../base/core/secret-text.ts'
+import { type Step, stepsOf } from './explain-step.ts'
 
-type Step = ExplainView['steps'][number]
+const stepOf = stepsOf('hosts')
 
 export interface ExplainedHosts {
   readonly step: Step
@@ -25,7 +24,7 @@ export async function explainHosts(config: NodeConfig, registry: string): Promis
   const { certsDir } = config
   const alone = [registryUrl(registry)]
   const without = (state: Step['state'], code: StepCode, text: string): ExplainedHosts => {
-    return { step: { step: 'hosts', state, code, text }, next: alone, asksMirror: false }
+    return { step: stepOf(state, code, text), next: alone, asksMirror: false }
   }
   const folder = await firstFolder(certsDir, registry)
   if (folder === undefined) {
@@ -53,14 +52,6 @@ export async function explainHosts(config: NodeConfig, registry: string): Promis
   return inOrder(read, { config, registry, file, isDefault: folder === '_default' })
 }
 
-async function firstFolder(certsDir: string, registry: string): Promise<string | undefined> {
-  for (const folder of foldersOf(registry)) {
-    const found = await stat(join(certsDir, folder)).catch(() => undefined)
-    if (found !== undefined) return folder
-  }
-  return undefined
-}
-
 function inOrder(
   { hosts, server }: ConfiguredHosts,
   found: { config: NodeConfig; registry: string; file: string; isDefault: boolean },
@@ -80,22 +71,17 @@ function inOrder(
   const took = `containerd uses ${file}, ${whose}`
   if (at === -1) {
     const text = `${took}: it does not list this node, so containerd tries ${[...new Set(all)].map(withoutPassword).join(', then ')}; ${advice.configure()}`
-    return { step: { step: 'hosts', state: 'bad', code: 'mirror-absent', text }, next, asksMirror: false }
+    return { step: stepOf('bad', 'mirror-absent', text), next, asksMirror: false }
   }
   if (at === 0) {
     const then = embedded === undefined ? '' : ', and the embedded mirror may serve what it declines'
     return {
-      step: {
-        step: 'hosts',
-        state: 'good',
-        code: 'mirror-first',
-        text: `${took}: this node is the first host${then}`,
-      },
+      step: stepOf('good', 'mirror-first', `${took}: this node is the first host${then}`),
       next,
       asksMirror: true,
     }
   }
   const before = [...new Set(all.slice(0, at))].map(withoutPassword).join(', then ')
   const text = `${took}: it lists ${before} before this node`
-  return { step: { step: 'hosts', state: 'warning', code: 'mirror-later', text }, next, asksMirror: true }
+  return { step: stepOf('warning', 'mirror-later', text), next, asksMirror: true }
 }

@@ -5,8 +5,7 @@ import type { ExplainOutcome, StepCode } from '../../base/core/explain-codes.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
 import type { Reference } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
-
-type Step = ExplainView['steps'][number]
+import type { Step } from './explain-step.ts'
 
 /** The facts about a pull that the mirror leaves to the registry, because the image counts as private. */
 export interface Authorization {

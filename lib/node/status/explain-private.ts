@@ -1,7 +1,6 @@
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import type { ImageProbe, ManifestName } from '../../adapters/upstream/registry-client.ts'
 import { probeWaitMs } from '../../adapters/upstream/upstream-reach.ts'
-import type { ExplainView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
@@ -11,11 +10,10 @@ import { within } from '../../base/system/within.ts'
 import { adviceOn, type OutageProof } from '../../mirror/access/namespace-access.ts'
 import { modeOf } from '../../mirror/access/rules/image-access.ts'
 import type { Authorization } from './explain-outcome.ts'
+import { type Step, stepsOf } from './explain-step.ts'
 import { outlookDetails } from './outage-outlook.ts'
 import { outageFix, publishingFix, sharingFix } from './sharing-fix.ts'
 import type { StatusSources } from './status-sources.ts'
-
-type Step = ExplainView['steps'][number]
 
 /** Qualifies the verdict of `where` for an image that the cluster holds, but serves only after authorization. Never waits. */
 export function withAuthorization(
@@ -82,12 +80,7 @@ export async function explainPrivate(
 ): Promise<(Step & AccessFindings) | undefined> {
   const { imageAccess, tags } = mirror.network() ?? {}
   if (imageAccess === undefined || tags === undefined) return undefined
-  const stepOf = (state: Step['state'], text: string): Step => ({
-    step: 'rule',
-    state,
-    code: 'private',
-    text,
-  })
+  const stepOf = stepsOf('rule')
   const name = { registry, repository, reference: digest ?? tag, builds }
   const mode = modeOf(settings.current().config)
   // A pull needs no verdict under `credentials`, but the reason for a refusal does.
@@ -95,12 +88,12 @@ export async function explainPrivate(
   const { isOpen, reason } = await imageAccess.images.decide(name)
   if (isOpen && reason === 'public-during-outage') {
     const text = `any pod can pull it: ${registry} is down, and public.duringOutage is set`
-    return { step: 'rule', state: 'warning', code: 'mirrored', text }
+    return stepOf('warning', 'mirrored', text)
   }
   if (isOpen) {
     if (reason !== 'air-gapped') return undefined
     const text = `any pod can pull it: private is ${mode}, and ${registry} counts as air-gapped`
-    return { step: 'rule', state: 'warning', code: 'air-gapped', text }
+    return stepOf('warning', 'air-gapped', text)
   }
   const problem = imageAccess.unverified().find((known) => known.registry === registry)?.problem
   const isUnknown = mode !== 'list' && (reason === 'unverified' || reason === 'hosts-unknown')
@@ -118,7 +111,7 @@ export async function explainPrivate(
   const { config, access } = settings.current()
   const hasEmbeddedMirror = access?.hasEmbeddedMirror?.(registry)
   const result = (state: Step['state'], text: string, response: Authorization['response'], fix?: string) => ({
-    ...stepOf(isHeld || !isUnknown ? state : 'good', text),
+    ...stepOf(isHeld || !isUnknown ? state : 'good', 'private', text),
     authorization: { response, isHeld, fix, hasEmbeddedMirror },
   })
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))

@@ -3,7 +3,6 @@ import { compileReferencePattern } from '../../base/config/reference-pattern.ts'
 import { rewritesOfMirror } from '../../base/config/rewritten-names.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
-import type { ExplainView } from '../../base/core/activity-view.ts'
 import { isMirrored, isShareable } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { StepCode } from '../../base/core/explain-codes.ts'
@@ -11,19 +10,13 @@ import type { WhereView } from '../../base/core/ops-view.ts'
 import { formatReference, type Reference } from '../../base/core/reference.ts'
 import { isSharedTag } from '../../mirror/tags/references.ts'
 import type { TagResolution } from '../../mirror/tags/tag-resolver.ts'
+import { type Step, stepsOf } from './explain-step.ts'
 import type { StatusSources } from './status-sources.ts'
-
-type Step = ExplainView['steps'][number]
 
 /** Explains which configuration rule applies to an image. */
 export function explainRule(reference: Reference, { config, registries, mirrors }: NodeSettings): Step {
   const { registry, repository, tag = 'latest', digest } = reference
-  const stepOf = (state: Step['state'], code: StepCode, text: string): Step => ({
-    step: 'rule',
-    state,
-    code,
-    text,
-  })
+  const stepOf = stepsOf('rule')
   if (!isShareable(registry))
     return stepOf(
       'bad',
@@ -122,12 +115,7 @@ export function explainTag(
   if (network === undefined || found.code === 'not-mirrored') return undefined
   const { config } = settings.current()
   const name = formatReference({ ...reference, tag })
-  const stepOf = (state: Step['state'], code: StepCode, text: string): Step => ({
-    step: 'tag',
-    state,
-    code,
-    text,
-  })
+  const stepOf = stepsOf('tag')
   const resolve = resolveTagsOf(config, registry)
   if (!isSharedTag(offerFilter(config), network.catalog, { registry, repository, tag }, resolve)) {
     const why =

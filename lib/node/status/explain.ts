@@ -20,11 +20,10 @@ import { leaderStep } from './explain-flights.ts'
 import { explainHosts } from './explain-hosts.ts'
 import { conclude } from './explain-outcome.ts'
 import { type AccessFindings, type ExplainedPull, explainPrivate } from './explain-private.ts'
+import { type Step, stepsOf } from './explain-step.ts'
 import { beginCurrentTag, explainCurrentTag, explainRule, explainTag } from './explain-tag.ts'
 import { explainUpstream } from './explain-upstream.ts'
 import type { StatusSources } from './status-sources.ts'
-
-type Step = ExplainView['steps'][number]
 
 const maxHolders = 100
 const maxLast = 50
@@ -194,6 +193,7 @@ async function contentOf(
 }
 
 function contentStep(content: ExplainView['content']): Step {
+  const stepOf = stepsOf('content')
   const here = content.filter((part) => part.here).length
   const others = content.filter((part) => !part.here && part.holdersCount > 0).length
   const nowhere = content.length - here - others
@@ -204,9 +204,7 @@ function contentStep(content: ExplainView['content']): Step {
   ]
   const parts = content.length === 1 ? '1 part' : `${content.length} parts`
   const text = `${parts}: ${locations.join(', ')}`
-  return nowhere > 0
-    ? { step: 'content', state: 'warning', code: 'incomplete', text }
-    : { step: 'content', state: 'good', code: 'complete', text }
+  return nowhere > 0 ? stepOf('warning', 'incomplete', text) : stepOf('good', 'complete', text)
 }
 
 /** Describes the running or failed pre-pulls of the image. */
@@ -215,42 +213,25 @@ function orderedSteps(
   digest: string | null,
   fetching: SpreadsView['fetching'],
 ): Step[] {
+  const stepOf = stepsOf('content')
   const name = reference && formatReference({ ...reference, digest: undefined })
   return fetching.flatMap(({ by, images }): Step[] => {
     const image = images.find((one) => one.name === name || (digest !== null && one.digest === digest))
     if (image === undefined || image.state === 'done') return []
     const { state, bytes, sizeBytes = 0, reason } = image
     if (state === 'failed')
-      return [
-        {
-          step: 'content',
-          state: 'warning',
-          code: 'pre-pull-failed',
-          text: `the pre-pull ordered by ${by} failed: ${reason}`,
-        },
-      ]
+      return [stepOf('warning', 'pre-pull-failed', `the pre-pull ordered by ${by} failed: ${reason}`)]
     const share = sizeBytes === 0 ? '' : `: ${Math.floor((100 * bytes) / sizeBytes)}% complete`
-    return [
-      {
-        step: 'content',
-        state: 'good',
-        code: 'pre-pull-running',
-        text: `a pre-pull ordered by ${by} is running${share}`,
-      },
-    ]
+    return [stepOf('good', 'pre-pull-running', `a pre-pull ordered by ${by} is running${share}`)]
   })
 }
 
 /** Explains the ranking of holders (see lib/mirror/routing/ranking). */
 function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step {
+  const stepOf = stepsOf('order')
   const { catalog, membership, quarantine } = network
   if (catalog.hasLocal(registry, digest)) {
-    return {
-      step: 'order',
-      state: 'good',
-      code: 'local',
-      text: 'this node serves it from its own store',
-    }
+    return stepOf('good', 'local', 'this node serves it from its own store')
   }
   const holders = catalog
     .findHolders(registry, digest, maxHolders)
@@ -285,7 +266,7 @@ function orderStep(registry: string, digest: Digest, network: PeerNetwork): Step
     return cause === 'slower-than-registry' || cause === 'unresponsive'
   }
   const code = usable.every(isOutranked) ? 'holders-avoided' : 'peer'
-  return { step: 'order', state, code, text: [text, ...avoided.slice(0, 3)].join('; ') }
+  return stepOf(state, code, [text, ...avoided.slice(0, 3)].join('; '))
 }
 
 function whyFirst({ record }: Member, usable: readonly Member[], self: Member): string {

@@ -40,11 +40,8 @@ export function listViews(
     },
     listRegistries(query) {
       const all: readonly RegistrySummary[] = sources()?.catalog.summaries() ?? []
-      return pageOf(
-        search(all, query.search, ({ registry }) => [registry]),
-        query,
-        (summary) => summary,
-      )
+      const found = search(all, query.search, ({ registry }) => [registry])
+      return pageOf(found, query, (summary) => summary)
     },
   }
 }

@@ -11,7 +11,7 @@ import { unknownHostsProblem } from '../../base/config/hosts/upstream-hosts.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { CheckLine } from '../../base/core/check-line.ts'
 import type { ImportView } from '../../base/core/ops-view.ts'
-import { formatEndpoint, type Member } from '../../base/core/peer.ts'
+import { formatEndpoint } from '../../base/core/peer.ts'
 import { type Problem, problem, problemsOf } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
@@ -134,7 +134,8 @@ function networkProblems(
     )
   }
   problems.push(...contacts)
-  for (const [name, count] of countNames(members)) {
+  const live = members.filter(({ state }) => state === 'alive' || state === 'suspect')
+  for (const [name, { length: count }] of Map.groupBy(live, ({ record }) => record.name)) {
     if (count > 1) add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}`)
   }
   if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
@@ -174,13 +175,4 @@ export function contactsOf(sources: StatusSources): Problem[] {
 function waitingLine(file: string, waiting: readonly { name: string; reason: string }[]): string {
   const names = waiting.map(({ name }) => name)
   return `${file} waits for ${someOf(names, 3)}: ${waiting[0]?.reason}; pull it on any node, or import an archive of it`
-}
-
-function countNames(members: readonly Member[]): Map<string, number> {
-  const counts = new Map<string, number>()
-  for (const { record, state } of members) {
-    if (state !== 'alive' && state !== 'suspect') continue
-    counts.set(record.name, (counts.get(record.name) ?? 0) + 1)
-  }
-  return counts
 }

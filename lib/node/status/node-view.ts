@@ -134,15 +134,6 @@ function namesOf(peers: readonly PeerId[], membership: MembershipService): strin
   return peers.map((peerId) => membership.get(peerId)?.record.name ?? peerId).sort(compare)
 }
 
-function completeHolderNames(
-  registry: string,
-  target: Digest,
-  { catalog, membership }: ViewSources,
-): string[] | null {
-  const peers = catalog.completeHolders(registry, target)
-  return peers === undefined ? null : namesOf(peers, membership)
-}
-
 /** Whether any live node, including this one, holds the image with this full reference. */
 export function isOffered(name: string, { catalog, tags }: Pick<PeerNetwork, 'catalog' | 'tags'>): boolean {
   const reference = tryParseReference(name)
@@ -245,7 +236,8 @@ function unresolved(
 
 function whereDigest(query: string, registry: string, digest: Digest, sources: ViewSources): WhereView {
   const holders = holdersOf(registry, digest, sources)
-  const whole = completeHolderNames(registry, digest, sources)
+  const complete = sources.catalog.completeHolders(registry, digest)
+  const whole = complete === undefined ? null : namesOf(complete, sources.membership)
   return { query, digest, ...verdictOf(holders, digest, [registry], sources), holders, whole, disputed: [] }
 }
 

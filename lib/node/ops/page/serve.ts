@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import type { FastifyInstance } from 'fastify'
+import type { FastifyInstance, FastifyReply } from 'fastify'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import { packageFileUrl } from '../../../base/system/program-files.ts'
 
@@ -25,7 +25,7 @@ export const pageHeaders: Readonly<Record<string, string>> = {
 
 /** Serves the dashboard at `/` and its assets under `/page/`. Files are read per request to save memory. */
 export function addPage(app: FastifyInstance): void {
-  const file = async (name: string) => {
+  const send = async (reply: FastifyReply, name: string) => {
     const type = /^[a-z][a-z-]*\.(html|css|js|svg)$/.exec(name)?.[1]
     const missing = new StarlingError('NOT_FOUND', `dashboard file not found: ${name.slice(0, 100)}`)
     if (type === undefined) throw missing
@@ -34,14 +34,8 @@ export function addPage(app: FastifyInstance): void {
         throw systemErrorCode(error) === 'ENOENT' ? missing : error
       },
     )
-    return { bytes, headers: { ...pageHeaders, 'content-type': types[type] } }
+    return reply.headers({ ...pageHeaders, 'content-type': types[type] }).send(bytes)
   }
-  app.get('/', async (_request, reply) => {
-    const { bytes, headers } = await file('index.html')
-    return reply.headers(headers).send(bytes)
-  })
-  app.get('/page/:name', async (request, reply) => {
-    const { bytes, headers } = await file((request.params as { name: string }).name)
-    return reply.headers(headers).send(bytes)
-  })
+  app.get('/', (_request, reply) => send(reply, 'index.html'))
+  app.get('/page/:name', (request, reply) => send(reply, (request.params as { name: string }).name))
 }
