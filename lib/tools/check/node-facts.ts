@@ -1,16 +1,10 @@
+import type { OpsClient } from '../../adapters/ops-client/client.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import type {
-  ImageView,
-  ListQuery,
-  Page,
-  PeersQuery,
-  PeerView,
-  StatusView,
-} from '../../base/core/ops-view.ts'
+import type { PeerView, StatusView } from '../../base/core/ops-view.ts'
 import { type Endpoint, formatEndpoint, parseHostPort } from '../../base/core/peer.ts'
 import {
   bindError,
@@ -22,12 +16,7 @@ import {
 import type { PeerFacts, PortFacts, UdpFacts } from './verdicts.ts'
 
 /** The ops API calls that the check uses. */
-export interface NodeQuestions {
-  status(): Promise<StatusView>
-  listPeers(query: PeersQuery): Promise<Page<PeerView>>
-  listImages(query: ListQuery): Promise<Page<ImageView>>
-  metrics(): Promise<string>
-}
+export type NodeQuestions = Pick<OpsClient, 'status' | 'listPeers' | 'listImages' | 'metrics'>
 
 /** The running node's responses. */
 export interface NodeAnswers {

@@ -102,10 +102,7 @@ export async function completeLine(program: Command, line: string, live: LiveNam
       return option === undefined ? nothing : ofOption(option, value ?? '', `${flag}=`)
     }
     const offered = options.filter(({ long }) => long?.startsWith(current) === true && !given.has(long))
-    const candidates = offered.map(({ long = '', description }) => ({
-      word: long ?? '',
-      meaning: description,
-    }))
+    const candidates = offered.map(({ long = '', description }) => ({ word: long, meaning: description }))
     return { candidates, files: false }
   }
   const inner = position === 0 ? command.createHelp().visibleCommands(command) : []

@@ -16,6 +16,7 @@ import { possiblyPrivate } from '../../images/export/private-images.ts'
 import { saveArchive } from '../../images/export/save-archive.ts'
 import type { CliContext } from './context.ts'
 import { imagesInUse, listedImages } from './export-selection.ts'
+import { interruptible } from './interrupt.ts'
 import { formatTable, shortDigest, warnOnce } from './output.ts'
 import { showWaiting } from './progress.ts'
 
@@ -69,14 +70,8 @@ export async function exportImages(
     await pipeline(archive, process.stdout, { end: false })
     return await attached?.acknowledged()
   }
-  const controller = new AbortController()
-  const interrupt = () => controller.abort(new StarlingError('USAGE', 'the export was interrupted'))
-  process.once('SIGINT', interrupt).once('SIGTERM', interrupt)
-  try {
-    await showWaiting('exporting', saveArchive(output, archive, controller.signal))
-  } finally {
-    process.off('SIGINT', interrupt).off('SIGTERM', interrupt)
-  }
+  const reason = new StarlingError('USAGE', 'the export was interrupted')
+  await interruptible(reason, (signal) => showWaiting('exporting', saveArchive(output, archive, signal)))
   context.write(`Saved ${output}\n`)
 }
 

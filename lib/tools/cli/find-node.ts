@@ -5,8 +5,8 @@ import { createOpsClient, type OpsClient } from '../../adapters/ops-client/clien
 import { defaultConfigFile } from './context.ts'
 
 export interface NodeOptions {
-  readonly socket?: string
-  readonly config?: string
+  readonly socket?: string | undefined
+  readonly config?: string | undefined
 }
 
 export const defaultSocket = '/run/starling/ops.sock'

@@ -4,7 +4,7 @@ import { formatTable, type OutputFormat, print, shortDigest } from './output.ts'
 import { showWaiting } from './progress.ts'
 
 export interface StoreImagesOptions {
-  readonly config?: string
+  readonly config?: string | undefined
   readonly output: OutputFormat
   readonly pinned?: boolean
   readonly missing?: boolean

@@ -136,13 +136,10 @@ async function discardAbandoned(tools: ClusterTools, name: string): Promise<void
 }
 
 /** The digests of the programs that `helm rollback` could need. */
-export async function programsInHistory(
-  tools: ClusterTools,
-  release: HelmRelease | undefined,
-): Promise<string[]> {
+export async function programsInHistory(tools: ClusterTools, { name }: HelmRelease): Promise<string[]> {
   const digests: string[] = []
-  for (const { revision } of await historyOf(tools, nameOf(release))) {
-    const { program } = await valuesOf(tools, nameOf(release), `--revision=${revision}`)
+  for (const { revision } of await historyOf(tools, name)) {
+    const { program } = await valuesOf(tools, name, `--revision=${revision}`)
     if (program?.digest !== undefined) digests.push(program.digest)
   }
   return digests

@@ -7,7 +7,7 @@ import type { LoadedConfig } from '../../../base/config/config-file.ts'
 import { shownYaml } from '../../../base/config/effective-document.ts'
 import type { RegistriesPlan } from '../../../base/config/registries-file.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
-import { systemErrorCode } from '../../../base/core/errors.ts'
+import { ignoreMissing } from '../../../base/core/errors.ts'
 import type { Page } from '../../../base/core/ops-view.ts'
 import { withoutPassword } from '../../../base/core/secret-text.ts'
 import { checkNode } from '../../check/check.ts'
@@ -101,10 +101,7 @@ function redactRegistries({ file, entries, hosts, warnings }: RegistriesPlan): o
 
 async function hostsFiles(certsDir: string): Promise<BundleFile[]> {
   const files: BundleFile[] = []
-  const folders = await readdir(certsDir).catch((error: unknown) => {
-    if (systemErrorCode(error) === 'ENOENT') return []
-    throw error
-  })
+  const folders = (await readdir(certsDir).catch(ignoreMissing)) ?? []
   for (const folder of folders.toSorted().slice(0, maxHostsFiles)) {
     const path = join(certsDir, folder, 'hosts.toml')
     const found = await stat(path).catch(() => undefined)

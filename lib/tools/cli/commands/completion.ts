@@ -103,11 +103,7 @@ function candidateLine({ word, meaning = '' }: CompletionWord): string {
 /** Queries the node selected by `--socket` or `--config`. Returns no names on an error or timeout. */
 const liveNames: LiveNames = async (kind, options, search) => {
   try {
-    const [socket, config] = [options.get('--socket'), options.get('--config')]
-    const chosen = {
-      ...(socket === undefined ? {} : { socket }),
-      ...(config === undefined ? {} : { config }),
-    }
+    const chosen = { socket: options.get('--socket'), config: options.get('--config') }
     const node = await findNode(chosen, requestTimeoutMs)
     const query = { limit: maxNames, search }
     if (kind === 'images') return (await node.listImages(query)).items.map(({ reference }) => reference)

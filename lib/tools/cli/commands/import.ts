@@ -6,6 +6,7 @@ import type { NodeConfig } from '../../../base/core/config.ts'
 import { describeError, StarlingError } from '../../../base/core/errors.ts'
 import type { ImportFileJob } from '../../../images/import/import-file.ts'
 import { type CliContext, defaultConfigFile, examples, exitCodes } from '../context.ts'
+import { interruptible } from '../interrupt.ts'
 import { formatTable, type OutputFormat, outputOption, print, printable } from '../output.ts'
 import { createProgressLine } from '../progress.ts'
 
@@ -121,16 +122,11 @@ async function importOne(
   }
   const { importLocally } = await import('../../../images/import/import-locally.ts')
   const source = file === '-' && { path: standardInput, stream: process.stdin }
-  const controller = new AbortController()
-  const interrupt = () =>
-    controller.abort(new Interrupted('USAGE', 'the import was interrupted, and its data was discarded'))
-  process.once('SIGINT', interrupt).once('SIGTERM', interrupt)
-  try {
-    const result = await importLocally({ ...job, ...source, signal: controller.signal }, config, onProgress)
-    return { file, ...result, waiting: [] }
-  } finally {
-    process.off('SIGINT', interrupt).off('SIGTERM', interrupt)
-  }
+  const reason = new Interrupted('USAGE', 'the import was interrupted, and its data was discarded')
+  const result = await interruptible(reason, (signal) =>
+    importLocally({ ...job, ...source, signal }, config, onProgress),
+  )
+  return { file, ...result, waiting: [] }
 }
 
 function reportSkipped({ file, unnamed, waiting }: Imported, context: CliContext): void {

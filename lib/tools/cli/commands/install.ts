@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import type { FileState } from '../../host-installer/machine.ts'
@@ -165,7 +166,8 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
       await waitUntilReady(config.ops.socket, startedMs)
     }
   }
-  await summarise(context, role, config, dataDir)
+  await summarise(context, config)
+  if (role.role === 'server') await printJoinCommand(context, config, dataDir)
 }
 
 /** The TCP ports that a node listens on. */
@@ -205,7 +207,6 @@ async function orWarn(context: CliContext, work: Promise<unknown>): Promise<void
 }
 
 async function runsOtherVersion(socket: string): Promise<boolean> {
-  const { createOpsClient } = await import('../../../adapters/ops-client/client.ts')
   const { version } = await import('../../../base/system/version.ts')
   const status = await createOpsClient(socket)
     .status()
@@ -214,7 +215,6 @@ async function runsOtherVersion(socket: string): Promise<boolean> {
 }
 
 async function waitUntilReady(socket: string, startedMs: number): Promise<void> {
-  const { createOpsClient } = await import('../../../adapters/ops-client/client.ts')
   const { readFatalReason } = await import('../../host-installer/machine.ts')
   const { setTimeout: pause } = await import('node:timers/promises')
   const fail = (why: string) =>
@@ -238,19 +238,12 @@ async function waitUntilReady(socket: string, startedMs: number): Promise<void> 
   throw fail(`${why} (timed out after ${readyWithinMs / 1000} s)`)
 }
 
-async function summarise(
-  context: CliContext,
-  { role }: InstallRole,
-  config: NodeConfig,
-  dataDir: string,
-): Promise<void> {
-  const { createOpsClient } = await import('../../../adapters/ops-client/client.ts')
+async function summarise(context: CliContext, config: NodeConfig): Promise<void> {
   const { members, problems } = await createOpsClient(config.ops.socket).status()
   context.write(
     `\n${config.node.name} is ready; ${members.alive} ${members.alive === 1 ? 'node is' : 'nodes are'} alive.\n`,
   )
   for (const problem of problems) context.write(`  ! ${problem}\n`)
-  if (role === 'server') await printJoinCommand(context, config, dataDir)
 }
 
 /** Prints the command that joins another host to this server. */

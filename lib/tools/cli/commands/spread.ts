@@ -6,32 +6,27 @@ import { StarlingError } from '../../../base/core/errors.ts'
 import { maxPinMs, type SpreadRequest, type SpreadView } from '../../../base/core/spread.ts'
 import type { AttachedFile } from '../../../images/spread/manifest-files.ts'
 import { type CliContext, examples, exitCodes } from '../context.ts'
-import { addNodeOptions, findSocket, type NodeOptions } from '../find-node.ts'
+import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
 import { append, parseDuration } from '../option-values.ts'
-import { type OutputFormat, outputOption, print } from '../output.ts'
+import { outputOption, print } from '../output.ts'
+import type { AsPodsOptions } from '../spread-pods.ts'
 import { createSpreadProgress, spreadText } from '../spread-text.ts'
 
 const pollMs = 500
 /** Starting an order may read the CA's keys, and stopping it notifies every node. */
 export const spreadAnswerMs = 30_000
 
-interface Options extends NodeOptions {
+interface Options extends NodeOptions, AsPodsOptions {
   readonly filename?: readonly string[]
   readonly attached?: readonly AttachedFile[]
   readonly recursive?: boolean
   readonly dryRun?: boolean
-  readonly asPods?: boolean
-  readonly helperImage?: string
-  readonly zone?: readonly string[]
-  readonly node?: readonly string[]
-  readonly copies?: number
   readonly atOnce?: number
   readonly rate?: number
   readonly pin?: number
   readonly maxDisk?: number
   readonly private?: boolean
   readonly authority?: string
-  readonly output: OutputFormat
 }
 
 function pinDuration(text: string): number {
@@ -132,8 +127,7 @@ async function spread(references: readonly string[], options: Options, context: 
     })
   }
   if (options.dryRun === true) return
-  const { createOpsClient } = await import('../../../adapters/ops-client/client.ts')
-  const node = createOpsClient(await findSocket(options), spreadAnswerMs)
+  const node = await findNode(options, spreadAnswerMs)
   const { copies, atOnce, rate: bytesPerSecond, pin: pinMs, maxDisk: maxDiskPercent, authority } = options
   const request: SpreadRequest = {
     images,
@@ -159,9 +153,7 @@ export async function runOrder(
   context: CliContext,
 ): Promise<SpreadView> {
   const stopping = new AbortController()
-  let signalled: 'SIGINT' | 'SIGTERM' | undefined
   const onSignal = (signal: 'SIGINT' | 'SIGTERM') => {
-    signalled = signal
     context.setExitCode(128 + constants.signals[signal])
     stopping.abort()
   }
@@ -172,7 +164,7 @@ export async function runOrder(
     while (view.state === 'running') {
       progress.show(view)
       await delay(pollMs, undefined, { signal: stopping.signal }).catch(() => {})
-      const action = signalled === undefined ? 'spread-show' : 'spread-stop'
+      const action = stopping.signal.aborted ? 'spread-stop' : 'spread-show'
       view = await node.admin<SpreadView>(action, { id: view.id })
     }
     progress.end(view)

@@ -117,8 +117,8 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
     ['version', status.version],
     ['uptime', `${formatAge(status.uptimeMs)}, since ${status.startedAt}`],
     ['sharing', `${status.sharing.active ? 'yes' : 'no'}: ${status.sharing.reason}`],
-    ...tagFacts(status.resolveTags),
-    ...privateFacts(status.private),
+    ['tags', tagLines(status.resolveTags)],
+    ['private', privateLines(status.private)],
     ['registry', status.registryListen.length > 0 ? status.registryListen.join(', ') : 'not listening'],
     [
       'p2p',
@@ -131,7 +131,7 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
     ['flights', flightsText(status.flights ?? [])],
     ['members', `${memberText}; ${status.connections} connected`],
     ...clusterFacts(status.cluster),
-    ...keepFacts(status.keep),
+    ['keep', status.keep === undefined ? [] : keepText(status.keep)],
     ['prefetches', prefetchLines(status.prefetches)],
     ['in an outage', outageLines(status.outage)],
     ['certificates', status.certificates.map(({ name, notAfter }) => `${name} until ${notAfter}`)],
@@ -170,22 +170,21 @@ const tagLabels = {
   fresh: 'resolved by the registry, or by the cluster while the registry is unreachable',
 }
 
-function tagFacts(rules: StatusView['resolveTags'] = {}): readonly (readonly [string, readonly string[]])[] {
+function tagLines(rules: StatusView['resolveTags'] = {}): string[] {
   const rest = Object.keys(rules).length > 1 ? 'all others' : 'all registries'
-  const lines = Object.entries(rules).map(
+  return Object.entries(rules).map(
     ([registry, rule]) => `${registry === '*' ? rest : registry}: ${tagLabels[`${rule}`]}`,
   )
-  return lines.length === 0 ? [] : [['tags', lines]]
 }
 
-function privateFacts(rule: StatusView['private']): readonly (readonly [string, readonly string[]])[] {
+function privateLines(rule: StatusView['private']): string[] {
   if (rule === undefined) return []
   const { images, mode, open } = rule
   const detected = mode === 'credentials' ? 'images that needed credentials' : 'images not known to be public'
   const what = images === 'auto' ? detected : listSome(images)
   const airGapped =
     open.length === 0 ? [] : [`${listSome(open)} counts as air-gapped: any pod can pull its imported images`]
-  return [['private', [`${what}: the registry authorizes each pull`, ...airGapped]]]
+  return [`${what}: the registry authorizes each pull`, ...airGapped]
 }
 
 function clusterFacts(cluster: ClusterStatusView | undefined): readonly (readonly [string, string])[] {
@@ -200,16 +199,14 @@ function clusterFacts(cluster: ClusterStatusView | undefined): readonly (readonl
   ]
 }
 
-function keepFacts(keep: KeepView | undefined): readonly (readonly [string, string])[] {
-  if (keep === undefined) return []
-  const { by, short, copies, usedBytes = 0, budgetBytes = 0 } = keep
+function keepText({ by, short, copies, usedBytes = 0, budgetBytes = 0 }: KeepView): string {
   if (copies !== undefined) {
     const usage = `${counted(copies, 'image')} in ${formatSize(usedBytes)} of ${formatSize(budgetBytes)}`
-    return [['keep', short ? `${usage}; ${counted(short, 'under-replicated image')}` : usage]]
+    return short ? `${usage}; ${counted(short, 'under-replicated image')}` : usage
   }
-  if (by === null) return [['keep', 'no server is available to manage replication']]
+  if (by === null) return 'no server is available to manage replication'
   const what = short === undefined ? 'see its status for details' : counted(short, 'under-replicated image')
-  return [['keep', `replication managed by ${by}: ${what}`]]
+  return `replication managed by ${by}: ${what}`
 }
 
 function prefetchLines(prefetches: StatusView['prefetches']): readonly string[] {

@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { StarlingError } from '../../../base/core/errors.ts'
 import type { InitTrustResult } from '../../../cluster/trust/init.ts'
 import { type CliContext, examples } from '../context.ts'
+import { append } from '../option-values.ts'
 import { formatTable, type OutputFormat, outputOption, print } from '../output.ts'
 import { addRotationCommands } from './rotation.ts'
 import { addTrustRenewCommand } from './trust-renew.ts'
@@ -49,7 +50,7 @@ export function addTrustCommands(program: Command, context: CliContext): void {
     .requiredOption(
       '--node <name[=address,…]>',
       'node name with its IP addresses and DNS names (repeatable)',
-      (text: string, before: string[] | undefined) => [...(before ?? []), text],
+      append,
     )
     .option('--days <days>', 'validity of the node certificates', parseDays, 365)
     .addOption(outputOption())
