@@ -20,6 +20,11 @@ export function blobPath(contentPath: string, digest: Digest): string {
   return join(blobsFolder(contentPath), digestHex(digest))
 }
 
+/** Whether a path opened with `openFlags` has no file. A symbolic link (ELOOP) counts as none. */
+export function isAbsent(error: unknown): boolean {
+  return ['ENOENT', 'ENOTDIR', 'ELOOP'].includes(systemErrorCode(error) ?? '')
+}
+
 /** Returns the reason why the content directory is unreadable, or undefined if it is readable. */
 export async function folderProblem(contentPath: string): Promise<string | undefined> {
   const blobs = blobsFolder(contentPath)

@@ -4,15 +4,12 @@
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ContentStore } from '../../base/core/content-store.ts'
 import { keptNamespace } from '../../base/core/kept-image.ts'
-import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import type { OfferFilter } from '../../base/core/reference.ts'
+import type { FollowedStoreOptions } from './followed-store.ts'
 
-export interface StoreOptions {
+export interface StoreOptions extends FollowedStoreOptions {
   readonly config: NodeConfig
   readonly filter: OfferFilter
-  readonly clock: Clock
-  readonly log: Logger
-  readonly metrics: Metrics
 }
 
 /** Loads only the configured adapter, because gRPC alone costs 19 MiB of memory. */

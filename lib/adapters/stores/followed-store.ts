@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { backoffMs } from '../../base/core/backoff.ts'
+import { type Backoff, backoffMs } from '../../base/core/backoff.ts'
 import type { BlobReader, StoreChange, StoreStatus } from '../../base/core/content-store.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
@@ -21,20 +21,16 @@ type Listener = (change: StoreChange) => void | Promise<void>
 export abstract class FollowedStore {
   protected readonly view = new StoreView()
   readonly #options: FollowedStoreOptions
-  readonly #retries: { readonly firstRetryMs: number; readonly maxRetryMs: number }
+  readonly #backoff: Backoff
   readonly #readers = new Set<BlobReader>()
   readonly #stopping = new AbortController()
   #listener: Listener = () => {}
   #running: Promise<void> | undefined
   #status: StoreStatus
 
-  constructor(
-    kind: StoreStatus['kind'],
-    options: FollowedStoreOptions,
-    retries: { readonly firstRetryMs: number; readonly maxRetryMs: number },
-  ) {
+  constructor(kind: StoreStatus['kind'], options: FollowedStoreOptions, backoff: Backoff) {
     this.#options = options
-    this.#retries = retries
+    this.#backoff = backoff
     const sinceMs = options.clock.wallMs()
     this.#status = { kind, state: 'waiting', version: undefined, problem: undefined, sinceMs }
   }
@@ -103,7 +99,6 @@ export abstract class FollowedStore {
 
   async #run(): Promise<void> {
     const { signal } = this.#stopping
-    const backoff = { firstMs: this.#retries.firstRetryMs, maxMs: this.#retries.maxRetryMs }
     let failures = 0
     while (!signal.aborted) {
       try {
@@ -115,7 +110,7 @@ export abstract class FollowedStore {
         this.setStatus('waiting', undefined, describeError(error))
         await this.onUnavailable(wasConnected)
       }
-      await delay(backoffMs(failures++, backoff), undefined, { signal }).catch(() => {})
+      await delay(backoffMs(failures++, this.#backoff), undefined, { signal }).catch(() => {})
     }
   }
 }

@@ -372,9 +372,7 @@ export class RegistryClient implements Disposable {
   ): Promise<HostResponse[]> {
     return tryInOrder(hosts ?? (await this.hostsOf(registry)) ?? [], async (host) => {
       const response = image && (await requestManifest(this.#session, host, image))
-      return response && (response.status === 200 || isRefusal(response))
-        ? response
-        : requestRoot(this.#session, host)
+      return response && isServedOrRefused(response) ? response : requestRoot(this.#session, host)
     })
   }
 

@@ -58,10 +58,12 @@ export const isPinnedByOthers = (labels: Labels): boolean =>
 /** A registry's name as source labels have it. */
 export const withoutPort = (registry: string): string => registry.replace(/:\d+$/, '')
 
+export const sourcePrefix = 'containerd.io/distribution.source.'
+
 /** The key of containerd's distribution source label, which omits the registry's port. */
 export function sourceLabel(reference: Reference): readonly [key: string, repository: string] {
   const host = withoutPort(reference.registry)
-  return [`containerd.io/distribution.source.${host}`, reference.repository]
+  return [sourcePrefix + host, reference.repository]
 }
 
 /** The limit for a label's key and value together. A longer label fails containerd's entire write. */

@@ -1,16 +1,15 @@
 import { createHash, randomBytes } from 'node:crypto'
-import type { ClientDuplexStream } from '@grpc/grpc-js'
 import type { Digest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import type { Labels, StoredBlob } from '../../../base/core/image-writer.ts'
 import { TimeoutError, within } from '../../../base/system/within.ts'
-import { type ContainerdClient, isAlreadyStored, toUnavailable } from './client.ts'
+import { type ContainerdClient, ignoring, isAlreadyStored, toUnavailable } from './client.ts'
 import type { WriteMessage } from './protocol.ts'
 
 const stepBytes = 2 ** 17
 const stepTimeoutMs = 60_000
 
-type WriteStream = ClientDuplexStream<WriteMessage, { offset: number; digest: string }>
+type WriteStream = ReturnType<ContainerdClient['write']>
 
 /**
  * Streams a blob into containerd. It reads the next chunk while containerd writes the previous one.
@@ -60,11 +59,8 @@ export async function writeBlob(
     // Committing an existing blob does not add it to the lease, so protect it from garbage collection explicitly.
     const resource = { id: digest, type: 'content' } as const
     await client.change('leaseAdd', { id: place.lease, resource }, place.namespace)
-    try {
-      await step(stream, answers, { action: 2, ref, offset, total: offset, expected: digest, labels })
-    } catch (error) {
-      if (!(error instanceof StarlingError && isAlreadyStored(error.cause))) throw error
-    }
+    const commit = { action: 2, ref, offset, total: offset, expected: digest, labels } as const
+    await step(stream, answers, commit).catch(ignoring(isAlreadyStored))
     return { digest, sizeBytes: offset }
   } finally {
     stream.end()

@@ -1,6 +1,11 @@
 import { randomBytes } from 'node:crypto'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
-import { expiring, mergeImportLabels, mergeSourceLabel } from '../../../base/core/image-labels.ts'
+import {
+  expiring,
+  mergeImportLabels,
+  mergeSourceLabel,
+  sourcePrefix,
+} from '../../../base/core/image-labels.ts'
 import type {
   ImageWriter,
   ImportTransaction,
@@ -15,7 +20,6 @@ import { probeSocket } from './probe.ts'
 import { createLease, createName, deleteLease, deleteName, labelName, maskOf } from './records.ts'
 
 const leaseLabel = 'starling.io/import'
-const sourcePrefix = 'containerd.io/distribution.source.'
 
 /**
  * Writes images through containerd's API. A lease protects each import from garbage collection, and `begin` deletes the

@@ -1,12 +1,11 @@
-import { constants, type Stats } from 'node:fs'
+import { constants } from 'node:fs'
 import { type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { forEachBounded } from '../../../base/core/bounded.ts'
 import type { GrowingBlob, ListedDownload } from '../../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
-import { systemErrorCode } from '../../../base/core/errors.ts'
 import { createLru } from '../../../base/core/lru.ts'
-import { blobPath, openFlags } from '../content-folder.ts'
+import { blobPath, isAbsent, openFlags } from '../content-folder.ts'
 import { watchIngest } from './ingest-watch.ts'
 
 /** Maximum number of concurrent downloads to inspect. Each pull has about three. */
@@ -85,13 +84,8 @@ export class IngestFolder {
   }
 
   async #list(): Promise<string[]> {
-    try {
-      const names = await readdir(join(this.#contentPath, 'ingest'))
-      return names.filter((name) => /^[0-9a-f]{64}$/.test(name)).slice(0, maxIngests)
-    } catch (error) {
-      if (isAbsent(error)) return []
-      throw error
-    }
+    const names = (await readdir(join(this.#contentPath, 'ingest')).catch(ignoreAbsent)) ?? []
+    return names.filter((name) => /^[0-9a-f]{64}$/.test(name)).slice(0, maxIngests)
   }
 
   /** Returns an ingest's digest. Concurrent callers share one read, because containerd requests several layers concurrently. */
@@ -114,16 +108,11 @@ export class IngestFolder {
 
   /** Reads an ingest's metadata file. Returns undefined if it is missing, empty or oversized. */
   async #text(id: string, name: string): Promise<string | undefined> {
-    try {
-      const text = await readFile(join(this.#contentPath, 'ingest', id, name), {
-        encoding: 'utf8',
-        flag: constants.O_RDONLY | constants.O_NOFOLLOW,
-      })
-      return text === '' || text.length > maxTextSizeBytes ? undefined : text
-    } catch (error) {
-      if (isAbsent(error)) return undefined
-      throw error
-    }
+    const text = await readFile(join(this.#contentPath, 'ingest', id, name), {
+      encoding: 'utf8',
+      flag: constants.O_RDONLY | constants.O_NOFOLLOW,
+    }).catch(ignoreAbsent)
+    return !text || text.length > maxTextSizeBytes ? undefined : text
   }
 
   async #sizeOf(id: string): Promise<number | undefined> {
@@ -259,8 +248,7 @@ async function openIfExists(path: string): Promise<FileHandle | undefined> {
     return undefined
   } catch (error) {
     await file?.close()
-    if (isAbsent(error)) return undefined
-    throw error
+    return ignoreAbsent(error)
   }
 }
 
@@ -272,16 +260,8 @@ async function attemptOf(dataPath: string): Promise<number | undefined> {
   return (await statOf(join(dirname(dataPath), 'updatedat')))?.mtimeMs
 }
 
-async function statOf(path: string): Promise<Stats | undefined> {
-  try {
-    return await stat(path)
-  } catch (error) {
-    if (isAbsent(error)) return undefined
-    throw error
-  }
-}
+const statOf = (path: string) => stat(path).catch(ignoreAbsent)
 
-function isAbsent(error: unknown): boolean {
-  const code = systemErrorCode(error)
-  return code === 'ENOENT' || code === 'ENOTDIR' || code === 'ELOOP'
+function ignoreAbsent(error: unknown): undefined {
+  if (!isAbsent(error)) throw error
 }

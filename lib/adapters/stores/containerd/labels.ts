@@ -1,13 +1,12 @@
 import { LRUCache } from 'lru-cache'
 import type { StoreBlob, StoreImage } from '../../../base/core/content-store.ts'
-import { imageLabels, isFromArchive } from '../../../base/core/image-labels.ts'
+import { imageLabels, isFromArchive, sourcePrefix } from '../../../base/core/image-labels.ts'
 import { importEndedLabel } from '../../../base/core/import-record.ts'
 import { canonicalRegistry, isRegistryHost, type OfferFilter } from '../../../base/core/reference.ts'
 import { dockerNamespace } from '../../../base/core/store-view.ts'
 import { nameAnnotations } from '../oci-layout/layout.ts'
 import type { ImageMessage } from './protocol.ts'
 
-const sourcePrefix = 'containerd.io/distribution.source.'
 const maxSources = 64
 /** Size of the cache that lets the blobs of an image share one repository array. */
 const maxLists = 1_024

@@ -4,8 +4,7 @@ import { isIndexMediaType, type TreeNode } from '../../../base/core/image-tree.t
 import { parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
 import { matchesDigest, readSmallFile } from '../content-folder.ts'
-import type { ContainerdClient } from './client.ts'
-import { isNotFound, toUnavailable } from './client.ts'
+import { type ContainerdClient, isNotFound, toUnavailable } from './client.ts'
 import { fileDigestOf, type SessionContext } from './context.ts'
 
 /**

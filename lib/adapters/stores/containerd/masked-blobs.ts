@@ -4,16 +4,15 @@
  */
 import { randomUUID } from 'node:crypto'
 import type { MaskTable } from '../../../base/core/content-store.ts'
-import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
+import { type Digest, digestHex, digestSizeBytes, isDigest } from '../../../base/core/digest.ts'
 import { keptNamespace } from '../../../base/core/kept-image.ts'
 import type { ContainerdClient, ContentInfo } from './client.ts'
 
 export const maskLabel = 'starling.io/kept-digest'
 export const maskBytes = 32
 
-const digestBytes = 32
 /** The real digest, followed by the stored one. */
-const slotBytes = 2 * digestBytes
+const slotBytes = 2 * digestSizeBytes
 /** The limit of a listing. Memory is allocated only for the slots in use. */
 const maxSlots = 500_000
 
@@ -50,9 +49,9 @@ export function storedDigest(table: MaskTable | undefined, digest: Digest): Dige
   const key = Buffer.from(digestHex(digest), 'hex')
   const at = slots.indexOf(key)
   if (at % slotBytes !== 0) return undefined
-  const stored = slots.toString('hex', at + digestBytes, at + slotBytes)
+  const stored = slots.toString('hex', at + digestSizeBytes, at + slotBytes)
   // The main thread may have reused the slot meanwhile.
-  return key.equals(slots.subarray(at, at + digestBytes)) ? (`sha256:${stored}` as Digest) : undefined
+  return key.equals(slots.subarray(at, at + digestSizeBytes)) ? (`sha256:${stored}` as Digest) : undefined
 }
 
 /** The masked blobs that the store has seen. The threads that serve blobs share its table, so they need no call to containerd. */
@@ -82,7 +81,7 @@ export class MaskedBlobs {
     if (at === slots.byteLength) slots.grow(at + slotBytes)
     const slot = Buffer.from(slots, at, slotBytes)
     // A reader that finds the key must find its value.
-    slot.write(digestHex(storedAs), digestBytes, 'hex')
+    slot.write(digestHex(storedAs), digestSizeBytes, 'hex')
     slot.write(digestHex(digest), 0, 'hex')
     this.#byReal.set(digest, { storedAs, at })
     this.#byStored.set(storedAs, digest)

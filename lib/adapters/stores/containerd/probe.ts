@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { lstat, readFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { dirname } from 'node:path'
@@ -54,18 +55,11 @@ export async function probeVersion(client: ContainerdClient, socket: string): Pr
   return version.slice(0, 64)
 }
 
-function dial(socket: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const connection = connect(socket)
-    connection.setTimeout(5000, () =>
-      connection.destroy(new StarlingError('STORE_UNAVAILABLE', `timed out connecting to ${socket}`)),
-    )
-    connection.on('connect', () => {
-      connection.destroy()
-      resolve()
-    })
-    connection.on('error', reject)
-  })
+async function dial(socket: string): Promise<void> {
+  const connection = connect(socket)
+  connection.setTimeout(5000, () => connection.destroy(unavailable(`timed out connecting to ${socket}`)))
+  await once(connection, 'connect')
+  connection.destroy()
 }
 
 function unavailable(message: string, hint?: string, cause?: unknown): StarlingError {

@@ -1,16 +1,17 @@
 import type { MethodDefinition } from '@grpc/grpc-js'
 import protobuf, { type Type } from 'protobufjs/light.js'
+import type { Labels } from '../../../base/core/image-writer.ts'
 import { protos } from './protos.precomputed.ts'
 
 /** In all decoded API messages, unset fields have their protobuf default value. */
 export interface ImageMessage {
   readonly name: string
-  readonly labels: Readonly<Record<string, string>>
+  readonly labels: Labels
   readonly target: {
     readonly mediaType: string
     readonly digest: string
     readonly size: number
-    readonly annotations?: Readonly<Record<string, string>>
+    readonly annotations?: Labels
   } | null
   /** Containerd sets it with every write. */
   readonly updatedAt?: { readonly seconds: number; readonly nanos: number } | null
@@ -19,7 +20,7 @@ export interface ImageMessage {
 export interface ContentInfoMessage {
   readonly digest: string
   readonly size: number
-  readonly labels: Readonly<Record<string, string>>
+  readonly labels: Labels
 }
 
 /** A message of the content write stream. `action` is 0 for STAT, 1 for WRITE and 2 for COMMIT. */
@@ -30,7 +31,7 @@ export interface WriteMessage {
   readonly expected?: string
   readonly offset?: number
   readonly data?: Uint8Array
-  readonly labels?: Readonly<Record<string, string>>
+  readonly labels?: Labels
 }
 
 interface Masked {
@@ -46,7 +47,7 @@ export interface EnvelopeMessage {
 export interface PluginMessage {
   readonly type: string
   readonly id: string
-  readonly exports: Readonly<Record<string, string>>
+  readonly exports: Labels
   /** The error that prevented the plugin from loading. */
   readonly initErr: { readonly message: string } | null
 }
@@ -65,7 +66,7 @@ export interface CriContainerMessage {
   readonly state: number
   /** In Unix nanoseconds. */
   readonly createdAt: number
-  readonly labels: Readonly<Record<string, string>>
+  readonly labels: Labels
   readonly podSandboxId: string
   readonly metadata: { readonly name: string; readonly attempt: number } | null
   readonly image: { readonly image: string; readonly userSpecifiedImage: string } | null
@@ -79,59 +80,19 @@ export interface CriImageMessage {
 
 export type Method<Request extends object, Response extends object> = MethodDefinition<Request, Response>
 
-/** The containerd API methods that Starling uses. */
-export interface Protocol {
-  readonly version: Method<object, { version: string; revision: string }>
-  readonly server: Method<object, { pid: number; pidns: number }>
-  readonly plugins: Method<{ filters: readonly string[] }, { plugins: readonly PluginMessage[] }>
-  readonly namespaces: Method<object, { namespaces: readonly { name: string }[] }>
-  readonly namespaceDelete: Method<{ name: string }, object>
-  readonly containerList: Method<{ filters: readonly string[] }, { container: ContainerMessage | null }>
-  readonly imageGet: Method<{ name: string }, { image: ImageMessage | null }>
-  readonly imageList: Method<{ filters?: readonly string[] }, { images: readonly ImageMessage[] }>
-  readonly imageCreate: Method<{ image: ImageMessage }, object>
-  readonly imageUpdate: Method<{ image: ImageMessage } & Masked, object>
-  readonly imageDelete: Method<{ name: string }, object>
-  readonly contentUpdate: Method<
-    { info: { digest: string; labels: Readonly<Record<string, string>> } } & Masked,
-    object
-  >
-  readonly contentWrite: Method<WriteMessage, { offset: number; digest: string }>
-  readonly contentAbort: Method<{ ref: string }, object>
-  readonly leaseCreate: Method<{ id: string; labels: Readonly<Record<string, string>> }, object>
-  readonly leaseDelete: Method<{ id: string; sync: boolean }, object>
-  readonly leaseAdd: Method<
-    { id: string; resource: { id: string; type: 'content' | `snapshots/${string}` } },
-    object
-  >
-  readonly leaseDrop: Protocol['leaseAdd']
-  readonly contentDelete: Method<{ digest: string }, object>
-  readonly leaseList: Method<{ filters: readonly string[] }, { leases: readonly { id: string }[] }>
-  readonly contentInfo: Method<{ digest: string }, { info: ContentInfoMessage | null }>
-  readonly contentList: Method<object, { info: readonly ContentInfoMessage[] }>
-  readonly contentRead: Method<
-    { digest: string; offset: number; size: number },
-    { offset: number; data: Uint8Array }
-  >
-  /** CRI's PullImage, which always uses the `k8s.io` namespace. */
-  readonly criPull: Method<{ image: { image: string } }, { imageRef: string }>
-  readonly criImage: Method<{ image: { image: string } }, { image: CriImageMessage | null }>
-  readonly criContainers: Method<
-    { filter: { labelSelector: Readonly<Record<string, string>> } },
-    { containers: readonly CriContainerMessage[] }
-  >
-  readonly criContainer: Method<
-    { containerId: string },
-    { status: { mounts: readonly { image: { image: string } | null }[] } | null }
-  >
-  readonly criSandbox: Method<{ podSandboxId: string; verbose: true }, { info: { info?: string } }>
-  readonly transfer: Method<Record<'source' | 'destination', { typeUrl: string; value: object }>, object>
-  readonly subscribe: Method<{ filters: readonly string[] }, EnvelopeMessage>
-  /** Decodes an event payload. Returns undefined for topics that Starling ignores. */
-  decodeEvent(topic: string, payload: Uint8Array): { name?: string; digest?: string } | undefined
+interface LeaseResource {
+  readonly id: string
+  readonly resource: { readonly id: string; readonly type: 'content' | `snapshots/${string}` }
 }
 
-const eventTypes: Readonly<Record<string, string>> = {
+interface Filtered {
+  readonly filters?: readonly string[]
+}
+
+/** The containerd API methods that Starling uses. */
+export type Protocol = Readonly<ReturnType<typeof createProtocol>>
+
+const eventTypes: Labels = {
   '/images/create': 'containerd.services.images.v1.ImageCreate',
   '/images/update': 'containerd.services.images.v1.ImageUpdate',
   '/images/delete': 'containerd.services.images.v1.ImageDelete',
@@ -149,39 +110,66 @@ export function loadProtocol(): Protocol {
   return loaded
 }
 
-function createProtocol(): Protocol {
+function createProtocol() {
+  const api = (service: string) => `containerd.services.${service.toLowerCase()}.v1.${service}`
   return {
-    version: methodOf('containerd.services.version.v1.Version', 'Version'),
-    server: methodOf('containerd.services.introspection.v1.Introspection', 'Server'),
-    plugins: methodOf('containerd.services.introspection.v1.Introspection', 'Plugins'),
-    namespaces: methodOf('containerd.services.namespaces.v1.Namespaces', 'List'),
-    namespaceDelete: methodOf('containerd.services.namespaces.v1.Namespaces', 'Delete'),
-    containerList: methodOf('containerd.services.containers.v1.Containers', 'ListStream'),
-    imageGet: methodOf('containerd.services.images.v1.Images', 'Get'),
-    imageList: methodOf('containerd.services.images.v1.Images', 'List'),
-    imageCreate: methodOf('containerd.services.images.v1.Images', 'Create'),
-    imageUpdate: methodOf('containerd.services.images.v1.Images', 'Update'),
-    imageDelete: methodOf('containerd.services.images.v1.Images', 'Delete'),
-    contentUpdate: methodOf('containerd.services.content.v1.Content', 'Update'),
-    contentWrite: methodOf('containerd.services.content.v1.Content', 'Write'),
-    contentAbort: methodOf('containerd.services.content.v1.Content', 'Abort'),
-    leaseCreate: methodOf('containerd.services.leases.v1.Leases', 'Create'),
-    leaseDelete: methodOf('containerd.services.leases.v1.Leases', 'Delete'),
-    leaseAdd: methodOf('containerd.services.leases.v1.Leases', 'AddResource'),
-    leaseDrop: methodOf('containerd.services.leases.v1.Leases', 'DeleteResource'),
-    contentDelete: methodOf('containerd.services.content.v1.Content', 'Delete'),
-    leaseList: methodOf('containerd.services.leases.v1.Leases', 'List'),
-    contentInfo: methodOf('containerd.services.content.v1.Content', 'Info'),
-    contentList: methodOf('containerd.services.content.v1.Content', 'List'),
-    contentRead: methodOf('containerd.services.content.v1.Content', 'Read'),
-    criPull: methodOf('runtime.v1.ImageService', 'PullImage'),
-    criImage: methodOf('runtime.v1.ImageService', 'ImageStatus'),
-    criContainers: methodOf('runtime.v1.RuntimeService', 'ListContainers'),
-    criContainer: methodOf('runtime.v1.RuntimeService', 'ContainerStatus'),
-    criSandbox: methodOf('runtime.v1.RuntimeService', 'PodSandboxStatus'),
-    transfer: methodOf('containerd.services.transfer.v1.Transfer', 'Transfer'),
-    subscribe: methodOf('containerd.services.events.v1.Events', 'Subscribe'),
-    decodeEvent(topic, payload) {
+    version: methodOf<object, { version: string; revision: string }>(api('Version'), 'Version'),
+    server: methodOf<object, { pid: number; pidns: number }>(api('Introspection'), 'Server'),
+    plugins: methodOf<Filtered, { plugins: readonly PluginMessage[] }>(api('Introspection'), 'Plugins'),
+    namespaces: methodOf<object, { namespaces: readonly { name: string }[] }>(api('Namespaces'), 'List'),
+    namespaceDelete: methodOf<{ name: string }>(api('Namespaces'), 'Delete'),
+    containerList: methodOf<Filtered, { container: ContainerMessage | null }>(
+      api('Containers'),
+      'ListStream',
+    ),
+    imageGet: methodOf<{ name: string }, { image: ImageMessage | null }>(api('Images'), 'Get'),
+    imageList: methodOf<Filtered, { images: readonly ImageMessage[] }>(api('Images'), 'List'),
+    imageCreate: methodOf<{ image: ImageMessage }>(api('Images'), 'Create'),
+    imageUpdate: methodOf<{ image: ImageMessage } & Masked>(api('Images'), 'Update'),
+    imageDelete: methodOf<{ name: string }>(api('Images'), 'Delete'),
+    contentUpdate: methodOf<{ info: { digest: string; labels: Labels } } & Masked>(api('Content'), 'Update'),
+    contentWrite: methodOf<WriteMessage, { offset: number; digest: string }>(api('Content'), 'Write'),
+    contentAbort: methodOf<{ ref: string }>(api('Content'), 'Abort'),
+    leaseCreate: methodOf<{ id: string; labels: Labels }>(api('Leases'), 'Create'),
+    leaseDelete: methodOf<{ id: string; sync: boolean }>(api('Leases'), 'Delete'),
+    leaseAdd: methodOf<LeaseResource>(api('Leases'), 'AddResource'),
+    leaseDrop: methodOf<LeaseResource>(api('Leases'), 'DeleteResource'),
+    contentDelete: methodOf<{ digest: string }>(api('Content'), 'Delete'),
+    leaseList: methodOf<Filtered, { leases: readonly { id: string }[] }>(api('Leases'), 'List'),
+    contentInfo: methodOf<{ digest: string }, { info: ContentInfoMessage | null }>(api('Content'), 'Info'),
+    contentList: methodOf<object, { info: readonly ContentInfoMessage[] }>(api('Content'), 'List'),
+    contentRead: methodOf<
+      { digest: string; offset: number; size: number },
+      { offset: number; data: Uint8Array }
+    >(api('Content'), 'Read'),
+    /** CRI's PullImage, which always uses the `k8s.io` namespace. */
+    criPull: methodOf<{ image: { image: string } }, { imageRef: string }>(
+      'runtime.v1.ImageService',
+      'PullImage',
+    ),
+    criImage: methodOf<{ image: { image: string } }, { image: CriImageMessage | null }>(
+      'runtime.v1.ImageService',
+      'ImageStatus',
+    ),
+    criContainers: methodOf<
+      { filter: { labelSelector: Labels } },
+      { containers: readonly CriContainerMessage[] }
+    >('runtime.v1.RuntimeService', 'ListContainers'),
+    criContainer: methodOf<
+      { containerId: string },
+      { status: { mounts: readonly { image: { image: string } | null }[] } | null }
+    >('runtime.v1.RuntimeService', 'ContainerStatus'),
+    criSandbox: methodOf<{ podSandboxId: string; verbose: true }, { info: { info?: string } }>(
+      'runtime.v1.RuntimeService',
+      'PodSandboxStatus',
+    ),
+    transfer: methodOf<Record<'source' | 'destination', { typeUrl: string; value: object }>>(
+      api('Transfer'),
+      'Transfer',
+    ),
+    subscribe: methodOf<Filtered, EnvelopeMessage>(api('Events'), 'Subscribe'),
+    /** Decodes an event payload. Returns undefined for topics that Starling ignores. */
+    decodeEvent(topic: string, payload: Uint8Array): { name?: string; digest?: string } | undefined {
       const typeName = Object.hasOwn(eventTypes, topic) ? eventTypes[topic] : undefined
       if (typeName === undefined) return undefined
       return decode(root.lookupType(typeName), payload)
@@ -190,7 +178,7 @@ function createProtocol(): Protocol {
 }
 
 /** @throws Error if the `.proto` files lack the method */
-export function methodOf<Request extends object, Response extends object>(
+export function methodOf<Request extends object, Response extends object = object>(
   service: string,
   name: string,
 ): Method<Request, Response> {

@@ -75,7 +75,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
 
   constructor(options: ContainerdStoreOptions) {
     const timing = { ...defaultTiming, ...options.timing }
-    super('containerd', options, timing)
+    super('containerd', options, { firstMs: timing.firstRetryMs, maxMs: timing.maxRetryMs })
     this.#options = options
     this.#timing = timing
     this.#contentPath = options.contentPath

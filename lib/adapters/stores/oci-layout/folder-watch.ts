@@ -86,10 +86,6 @@ export class LayoutFolderWatch {
 
 /** Returns undefined if the path is not an accessible directory. */
 async function inodeOf(path: string): Promise<number | undefined> {
-  try {
-    const stats = await stat(path)
-    return stats.isDirectory() ? stats.ino : undefined
-  } catch {
-    return undefined
-  }
+  const stats = await stat(path).catch(() => undefined)
+  return stats?.isDirectory() ? stats.ino : undefined
 }

@@ -6,6 +6,7 @@ import { isDigest } from '../../../base/core/digest.ts'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import { imageLabels, isFromArchive } from '../../../base/core/image-labels.ts'
 import type { Labels } from '../../../base/core/image-writer.ts'
+import { isObject } from '../../../base/core/is-object.ts'
 import { keptCopyOf } from '../../../base/core/kept-image.ts'
 import { tryParseReference } from '../../../base/core/reference.ts'
 import { keptStoreImage, layoutNamespace } from '../../../base/core/store-view.ts'
@@ -86,11 +87,10 @@ function imageOf(entry: unknown): StoreImage | undefined {
 
 /** Returns the full image name from an entry's annotations, or undefined if it has no valid one. */
 export function nameOf(annotations: unknown): string | undefined {
-  if (typeof annotations !== 'object' || annotations === null) return undefined
-  const values = annotations as Readonly<Record<string, unknown>>
-  const full = values[nameAnnotations.containerd]
+  if (!isObject(annotations)) return undefined
+  const full = annotations[nameAnnotations.containerd]
   if (typeof full === 'string') return tryParseReference(full) === undefined ? undefined : full
-  const name = values[nameAnnotations.oci]
+  const name = annotations[nameAnnotations.oci]
   if (typeof name !== 'string') return undefined
   const host = name.slice(0, Math.max(0, name.indexOf('/')))
   const hasHost = host === 'localhost' || /[.:]/.test(host)

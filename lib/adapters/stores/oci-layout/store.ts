@@ -21,7 +21,7 @@ class OciLayoutStore extends FollowedStore implements ContentStore {
   #layout: LayoutWatch | undefined
 
   constructor(options: OciLayoutStoreOptions) {
-    super('oci-layout', options, { firstRetryMs: 100, maxRetryMs: 5000 })
+    super('oci-layout', options, { firstMs: 100, maxMs: 5000 })
     this.#options = options
   }
 
