@@ -1,4 +1,4 @@
-import { h, unbroken } from './dom.js'
+import { h, titledTable, unbroken } from './dom.js'
 import { counted, shortDigests, sizeText, someOf, timeText } from './words.js'
 
 /** @import { WhereView } from '../../../base/core/ops-view.ts' */
@@ -58,7 +58,6 @@ function step({ step: name, state, text }) {
 /** @param {ExplainView} explained */
 function contentTable({ content }) {
   if (content.length === 0) return null
-  const head = ['Blob', 'Size', 'Nodes'].map((title) => h('th', { scope: 'col' }, title))
   const rows = content.slice(0, maxLayers).map(({ digest, kind, sizeBytes, here, holders, holdersCount }) => {
     const names = [...(here ? ['this node'] : []), ...holders]
     return h(
@@ -79,7 +78,7 @@ function contentTable({ content }) {
     'details',
     { 'data-key': 'content' },
     h('summary', {}, `${counted(content.length, 'blob')} in this image`),
-    h('table', {}, h('thead', {}, h('tr', {}, head)), h('tbody', {}, rows)),
+    titledTable('table', ['Blob', 'Size', 'Nodes'], rows),
   )
 }
 

@@ -126,3 +126,13 @@ export function byId(id) {
   if (element === null) throw new Error(`the page has no element with ID ${id}`)
   return element
 }
+
+/**
+ * @param {string} name `table`, followed by dot-separated classes
+ * @param {readonly string[]} titles of the columns
+ * @param {readonly Child[]} rows
+ */
+export function titledTable(name, titles, rows) {
+  const head = titles.map((title) => h('th', { scope: 'col' }, title))
+  return h(name, {}, h('thead', {}, h('tr', {}, head)), h('tbody', {}, rows))
+}

@@ -1,4 +1,4 @@
-import { h, unbroken } from './dom.js'
+import { h, titledTable, unbroken } from './dom.js'
 import { counted, shortDigests, someOf, withoutDomain } from './words.js'
 
 /** @import { ImageView } from '../../../base/core/ops-view.ts' */
@@ -56,19 +56,10 @@ export function imageTable(images, { word, node }, { registries, domain }) {
   if (found.length === 0) {
     return [h('p.empty', {}, 'No matching images.')]
   }
-  const head = ['Image', 'Copies', 'Nodes'].map((title) => h('th', { scope: 'col' }, title))
+  const rows = found.slice(0, maxRows).map((image) => row(image, domain))
   const more = found.length - maxRows
   return [
-    h(
-      'table.images',
-      {},
-      h('thead', {}, h('tr', {}, head)),
-      h(
-        'tbody',
-        {},
-        found.slice(0, maxRows).map((image) => row(image, domain)),
-      ),
-    ),
+    titledTable('table.images', ['Image', 'Copies', 'Nodes'], rows),
     more > 0
       ? h('p.quiet', {}, `and ${counted(more, 'more image')}. Search by name to narrow the list.`)
       : null,

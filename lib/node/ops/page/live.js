@@ -92,13 +92,7 @@ export function follow(show, lost) {
     const quick = Promise.all([getJson('status'), getIfSupported('pulls'), getIfSupported('spread')])
     if (seen !== undefined && Date.now() - listsMs < (hasUpdates ? afterEventMs : slowMs)) {
       const [status, pulls, spread] = await quick
-      return {
-        ...seen,
-        events,
-        status: /** @type {StatusView} */ (status),
-        pulls: /** @type {PullsView | null} */ (pulls),
-        spread: /** @type {SpreadsView | null} */ (spread),
-      }
+      return /** @type {Seen} */ ({ ...seen, events, status, pulls, spread })
     }
     listsMs = Date.now()
     hasUpdates = false

@@ -1,4 +1,4 @@
-import { h, s } from './dom.js'
+import { h, s, titledTable } from './dom.js'
 import { percent, sizeText, timeText } from './words.js'
 
 /** @import { ClusterHealthView, HistoryView, TrafficView } from '../../../base/core/activity-view.ts' */
@@ -14,6 +14,13 @@ const maxColumns = 72
 
 /** @param {Omit<TrafficView, 'given'>} traffic */
 const sum = ({ here, neighbours, upstream }) => here + neighbours + upstream
+
+/** @param {readonly Omit<TrafficView, 'given'>[]} parts */
+function totalOf(parts) {
+  const total = { here: 0, neighbours: 0, upstream: 0 }
+  for (const part of parts) for (const [source] of sources) total[source] += part[source]
+  return total
+}
 
 /**
  * Renders the cluster's traffic totals as a stacked bar.
@@ -60,12 +67,7 @@ function columnsOf({ slots, stepMs }) {
   const columns = []
   for (let end = slots.length; end > 0; end -= size) {
     const part = slots.slice(Math.max(0, end - size), end)
-    const total = { at: part[0]?.at ?? '', here: 0, neighbours: 0, upstream: 0, misses: 0 }
-    for (const slot of part) {
-      for (const name of /** @type {const} */ (['here', 'neighbours', 'upstream', 'misses']))
-        total[name] += slot[name]
-    }
-    columns.unshift(total)
+    columns.unshift({ at: part[0]?.at ?? '', ...totalOf(part) })
   }
   return { columns, columnMs: size * stepMs }
 }
@@ -98,8 +100,7 @@ export function trafficChart(history, name) {
         return s(`rect.${source}`, place, s('title', {}, title))
       })
   })
-  const total = { here: 0, neighbours: 0, upstream: 0 }
-  for (const column of columns) for (const [source] of sources) total[source] += column[source]
+  const total = totalOf(columns)
   const summary = sources.map(([source, words]) => `${sizeText(total[source])} ${words}`).join(', ')
   const startMs = Date.parse(columns.at(-1)?.at ?? '') - (count - 1) * columnMs
   return [
@@ -136,6 +137,5 @@ function table(columns) {
         sources.map(([source]) => h('td.number', {}, sizeText(column[source]))),
       ),
     )
-  const head = ['time', ...sources.map(([, words]) => words)].map((words) => h('th', { scope: 'col' }, words))
-  return h('table', {}, h('thead', {}, h('tr', {}, head)), h('tbody', {}, rows))
+  return titledTable('table', ['time', ...sources.map(([, words]) => words)], rows)
 }
