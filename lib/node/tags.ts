@@ -1,7 +1,7 @@
 import { type TagCheckOptions, tagCheckMs } from '../adapters/upstream/tag-check.ts'
 import { maxWildcardCopies } from '../base/config/hosts/wildcard-copies.ts'
 import { offerFilter } from '../base/config/tag-policy.ts'
-import type { TagName } from '../base/core/cluster.ts'
+import { isInCluster, type TagName } from '../base/core/cluster.ts'
 import type { Digest } from '../base/core/digest.ts'
 import type { BlobName } from '../base/core/lookup.ts'
 import { memberFeatures } from '../base/core/peer.ts'
@@ -72,8 +72,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   /** A manifest needs GET, because Docker Hub's quota spares HEAD. A slow registry counts as available. */
   async function isUnavailable(part: RequestedPart): Promise<boolean> {
     const { registry, repository, digest } = part
-    if (catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0)
-      return false
+    if (isInCluster(catalog, registry, digest)) return false
     const request = part.isManifest
       ? client
           .requestManifest(registry, { repository, reference: digest, method: 'GET' })

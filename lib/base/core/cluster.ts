@@ -281,3 +281,12 @@ export interface PeerConnector {
   connections(): readonly ClusterConnection[]
   onConnection(listener: (peerId: PeerId, state: 'open' | 'closed') => void): () => void
 }
+
+/** Whether this node or a peer holds the blob. */
+export function isInCluster(
+  catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>,
+  registry: string,
+  digest: Digest,
+): boolean {
+  return catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
+}

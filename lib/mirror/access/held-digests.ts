@@ -1,4 +1,4 @@
-import { type CatalogService, digestsOf } from '../../base/core/cluster.ts'
+import { type CatalogService, digestsOf, isInCluster } from '../../base/core/cluster.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import type { ManifestName } from './verdict.ts'
 
@@ -8,7 +8,5 @@ export function heldDigests(
   { registry, repository, reference, builds }: ManifestName,
 ): readonly Digest[] {
   if (!isDigest(reference)) return builds ?? digestsOf(catalog.findTag(registry, repository, reference))
-  const isHeld =
-    catalog.hasLocal(registry, reference) || catalog.findHolders(registry, reference, 1).holders > 0
-  return isHeld ? [reference] : []
+  return isInCluster(catalog, registry, reference) ? [reference] : []
 }

@@ -1,4 +1,4 @@
-import type { CatalogService } from '../../base/core/cluster.ts'
+import { type CatalogService, isInCluster } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 
@@ -32,8 +32,8 @@ export function registryOfDigest(
     const owners = ancestors.flatMap((ancestor) => catalog.localRepositories(registry, ancestor))
     return owners.length > 0 && [asked, ...originalsOf(registry, asked)].some((name) => owners.includes(name))
   })
-  const held = [...new Set([...pulledHere, ...registries])].filter(
-    (registry) => catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0,
+  const held = [...new Set([...pulledHere, ...registries])].filter((registry) =>
+    isInCluster(catalog, registry, digest),
   )
   // In a registry with private images, the holder may have the digest only under another, private repository.
   const isPublic = (registry: string) => !access.isPrivate(registry, asked)

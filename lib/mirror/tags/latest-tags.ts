@@ -1,4 +1,5 @@
 import type { CatalogService } from '../../base/core/cluster.ts'
+import { lookupOf } from './machine-tags.ts'
 
 /**
  * Returns a catalog that also resolves `latest` for the given registries. Every node already lists that name, whatever its version and
@@ -16,10 +17,8 @@ export function withLatestTags(
       const sides = [...byDigest]
         .map(([digest, all]) => ({ digest, holders: new Set(all.flatMap(({ holders }) => holders)).size }))
         .sort((a, b) => b.holders - a.holders)
-      const [first] = sides
       // A node without peers announces no listings.
-      if (first === undefined) return catalog.findLatest(registry, repository)
-      return sides.length === 1 ? { state: 'agreed', ...first } : { state: 'disputed', sides }
+      return sides.length === 0 ? catalog.findLatest(registry, repository) : lookupOf(sides)
     },
   }
 }

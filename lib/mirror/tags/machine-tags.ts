@@ -1,6 +1,12 @@
 import { LRUCache } from 'lru-cache'
 import { parseDescriptor, parseEntries, parseJson } from '../../base/archive/documents.ts'
-import type { CatalogService, MembershipService, TagLookup, TagName } from '../../base/core/cluster.ts'
+import {
+  type CatalogService,
+  isInCluster,
+  type MembershipService,
+  type TagLookup,
+  type TagName,
+} from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import { bestFor, formatPlatform, type Platform, readPlatform } from '../../base/core/platform.ts'
@@ -200,8 +206,7 @@ export class MachineTags {
     const { catalog, machine } = this.#options
     const { platform = machine, majority = false, rank, isOwn, isOpen } = options
     if (found.state === 'unknown') return found
-    const isHeld = (digest: Digest) =>
-      catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
+    const isHeld = (digest: Digest) => isInCluster(catalog, registry, digest)
     const isComplete = ({ manifest }: Side) =>
       isHeld(manifest) && this.#blobs.get(manifest)?.every(isHeld) === true
     const sides = this.#sidesFor(found, platform)
@@ -261,9 +266,7 @@ export class MachineTags {
       const config = parseDescriptor(document.config)
       const configBlob =
         config && (await read({ registry, repository, digest: config.digest, kind: 'blobs' }))
-      const isInCluster = (of: Digest) =>
-        catalog.hasLocal(registry, of) || catalog.findHolders(registry, of, 1).holders > 0
-      if (config !== undefined && configBlob === undefined && isInCluster(config.digest)) return undefined
+      if (config && !configBlob && isInCluster(catalog, registry, config.digest)) return undefined
       return [{ digest, platform: configBlob && configPlatform(configBlob) }]
     }
     const images: MachineImage[] = []
@@ -296,7 +299,7 @@ function sidesOf(found: TagLookup): readonly { readonly digest: Digest; readonly
   return found.state === 'agreed' ? [found] : found.sides.slice(0, maxSides)
 }
 
-function lookupOf(images: readonly Omit<Side, 'manifest'>[]): TagLookup {
+export function lookupOf(images: readonly Omit<Side, 'manifest'>[]): TagLookup {
   if (images.length === 0) return { state: 'unknown' }
   const sides = images.map(({ digest, holders }) => ({ digest, holders }))
   const [only, ...more] = sides

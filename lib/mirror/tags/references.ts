@@ -123,13 +123,19 @@ export function createReferences(options: ReferencesOptions) {
     { target, entry }: LookupQuery,
   ): Promise<{ digest?: Digest; advice?: string | undefined }> {
     const { namespaces } = options.tags
-    const [repository, other] = originalsOf(registry, target.repository)
-    if (!namespaces || entry === undefined || repository === undefined || other !== undefined) return {}
+    const repository = soleOriginal(registry, target.repository)
+    if (!namespaces || entry === undefined || repository === undefined) return {}
     const tag = target.kind === 'tag' ? target.tag : undefined
     if (filter.excludes(registry, repository, tag) || isBypassed(registry, target.repository, tag)) return {}
     const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
     const decision = await namespaces.authorize(name, entry)
     return decision.state === 'served' ? decision : { advice: adviceOn(name, decision) }
+  }
+
+  /** Undefined if the rewritten name stands for no repository, or for several. */
+  function soleOriginal(registry: string, asked: string): string | undefined {
+    const originals = originalsOf(registry, asked)
+    return originals.length === 1 ? originals[0] : undefined
   }
 
   function isBypassed(registry: string, asked: string, tag: string | undefined): boolean {
@@ -144,8 +150,8 @@ export function createReferences(options: ReferencesOptions) {
     const { target, fromPeer, exact } = query
     if (target.kind !== 'tag' || fromPeer || exact) return undefined
     if (options.tagRules(registry).resolve !== 'current') return undefined
-    const [repository, ...others] = originalsOf(registry, target.repository)
-    if (repository === undefined || others.length > 0) return undefined
+    const repository = soleOriginal(registry, target.repository)
+    if (repository === undefined) return undefined
     const name = { registry, repository, tag: target.tag }
     return { name, ...resolver.begin(name, query) }
   }
@@ -176,8 +182,8 @@ export function createReferences(options: ReferencesOptions) {
   /** With `resolveTags: fresh`, the cluster resolves a tag only if the registry cannot. */
   async function registryDecidesFreshTag(registry: string, asked: string, tag: string): Promise<boolean> {
     if (options.tagRules(registry).resolve !== 'fresh') return false
-    const [repository, ...others] = originalsOf(registry, asked)
-    if (repository === undefined || others.length > 0) return true
+    const repository = soleOriginal(registry, asked)
+    if (repository === undefined) return true
     // Other rules decline such a tag in an outage too, so a request would only delay the pull.
     if (access.isListed({ registry, repository }) || !filter.offers(registry, repository, tag)) return false
     return options.upstream.decidesTag(registry, repository, tag)
@@ -260,8 +266,8 @@ export function createReferences(options: ReferencesOptions) {
   /** Whether the blob may belong to an excluded image. An ambiguous repository counts as excluded. */
   function isExcluded(registry: string, asked: string): boolean {
     if (!filter.excludesAny) return false
-    const [repository, ...others] = originalsOf(registry, asked)
-    return repository === undefined || others.length > 0 || pulls.has(registry, repository)
+    const repository = soleOriginal(registry, asked)
+    return repository === undefined || pulls.has(registry, repository)
   }
 
   return { begin, isExcluded }

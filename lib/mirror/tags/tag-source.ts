@@ -7,6 +7,7 @@ import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { addedBy } from '../../base/core/store-view.ts'
 import { within } from '../../base/system/within.ts'
 import type { MachineTags } from './machine-tags.ts'
 
@@ -43,7 +44,7 @@ interface Attempt {
   /** The parts that the mirror did not serve, and that have not reached the store since. */
   readonly unserved: Set<Digest>
   /** When the tag was delegated to the registry. Cleared by a request by digest, which shows that the tag was resolved. */
-  delegatedMs: number | undefined
+  delegatedMs?: number | undefined
 }
 
 /**
@@ -118,27 +119,17 @@ export class TagSource {
   }
 
   storeChanged(change: StoreChange): void {
-    const blobs = 'blobs' in change ? change.blobs : 'blob' in change ? [change.blob] : []
+    const { blobs } = addedBy(change)
     for (const { unserved } of this.#attempts.values())
       if (unserved.size > 0) for (const { digest } of blobs) unserved.delete(digest)
   }
 
   #attemptOf(name: string, { registry, repository, digest }: KnownTag, parts: readonly Digest[]): Attempt {
     const known = this.#attempts.get(name)
-    if (known?.digest === digest) {
-      known.parts = new Set(parts)
-      // Each retry renews the entry, so that it cannot expire during the kubelet's backoff.
-      this.#attempts.set(name, known)
-      return known
-    }
-    const attempt = {
-      registry,
-      repository,
-      digest,
-      parts: new Set(parts),
-      unserved: new Set<Digest>(),
-      delegatedMs: undefined,
-    }
+    const fresh = { registry, repository, digest, parts: new Set(parts), unserved: new Set<Digest>() }
+    const attempt = known?.digest === digest ? known : fresh
+    attempt.parts = fresh.parts
+    // Each retry renews the entry, so that it cannot expire during the kubelet's backoff.
     this.#attempts.set(name, attempt)
     return attempt
   }

@@ -4,12 +4,11 @@ import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
+import { nameOf } from './tag-pulls.ts'
 import type { RecordedTag } from './tag-resolver.ts'
 
 const maxTags = 256
 const reportMs = 86_400_000
-
-const textOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
 
 /** The tags that the cluster has served in the past day, although their registry is up and has deleted or closed them. */
 export class WithdrawnTags {
@@ -25,9 +24,9 @@ export class WithdrawnTags {
   /** @param wasPublic the registry has served the chosen build without credentials, so a refusal is news */
   decided(name: TagName, { basis, build, check }: RecordedTag, wasPublic: boolean): void {
     const isWithdrawn = check?.state === 'missing' || (check?.state === 'refused' && wasPublic)
-    if (check?.state === 'served') this.#served.delete(textOf(name))
+    if (check?.state === 'served') this.#served.delete(nameOf(name))
     else if (isWithdrawn && basis === 'unchecked' && build?.digest !== undefined)
-      this.#served.set(textOf(name), { name, atMs: this.#clock.monotonicMs() })
+      this.#served.set(nameOf(name), { name, atMs: this.#clock.monotonicMs() })
   }
 
   problems(): Problem[] {

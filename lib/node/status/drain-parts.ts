@@ -1,6 +1,6 @@
 import { walkManifests } from '../../base/archive/image-parts.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
-import type { CatalogService, CatalogTag } from '../../base/core/cluster.ts'
+import { type CatalogService, type CatalogTag, isInCluster } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { ManifestReader } from '../../mirror/wiring/manifest-reader.ts'
@@ -34,8 +34,7 @@ export async function partialLosses(
   async function affected({ registry, repository, digest: root }: CatalogTag): Promise<Digest[]> {
     const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
     const isGone = (part: Digest) => isDown && isSole(part)
-    const isHeld = (part: Digest) =>
-      isSole(part) || catalog.hasLocal(registry, part) || catalog.findHolders(registry, part, 1).holders > 0
+    const isHeld = (part: Digest) => isSole(part) || isInCluster(catalog, registry, part)
     const walk = walkManifests(
       root,
       async (digest) =>

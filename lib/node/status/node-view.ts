@@ -1,6 +1,7 @@
 import {
   type CatalogService,
   type CatalogTag,
+  isInCluster,
   isMirrored,
   type MembershipService,
   type MirrorSet,
@@ -141,7 +142,7 @@ export function isOffered(name: string, { catalog, tags }: Pick<PeerNetwork, 'ca
   const { registry, repository, tag = 'latest' } = reference
   const digest = reference.digest ?? tags.builds.known({ registry, repository, tag }).digest
   if (digest === undefined) return false
-  return catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
+  return isInCluster(catalog, registry, digest)
 }
 
 /** Lists the holders of a digest or image, and where a pull on this node would get it. */

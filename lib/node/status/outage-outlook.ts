@@ -1,6 +1,7 @@
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
+import { isInCluster } from '../../base/core/cluster.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
@@ -163,8 +164,7 @@ function isHeld(
   { registry, repository, reference, digest }: HeldImage,
   catalog: PeerNetwork['catalog'],
 ): boolean {
-  if (isDigest(reference) || reference === 'latest')
-    return catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
+  if (isDigest(reference) || reference === 'latest') return isInCluster(catalog, registry, digest)
   return catalog.findTag(registry, repository, reference).state !== 'unknown'
 }
 
