@@ -1,5 +1,6 @@
-import { type Digest, isDigest } from '../core/digest.ts'
-import type { ImageTarget } from '../core/image-writer.ts'
+import { isDigest } from '../core/digest.ts'
+import type { ImageTarget, StoredBlob } from '../core/image-writer.ts'
+import { isObject } from '../core/is-object.ts'
 import { isManifestMediaType, mediaTypes } from '../core/media-types.ts'
 import { type Platform, readPlatform } from '../core/platform.ts'
 import { formatReference, tryParseReference } from '../core/reference.ts'
@@ -29,6 +30,13 @@ export function parseJson(bytes: Uint8Array): unknown {
   } catch {
     return undefined
   }
+}
+
+export const encodeJson = (value: unknown) => Buffer.from(JSON.stringify(value))
+
+/** The order of the fields is part of a document's digest. */
+export function formatDescriptor({ mediaType, digest, sizeBytes }: ImageTarget) {
+  return { mediaType, digest, size: sizeBytes }
 }
 
 export function parseDescriptor(value: unknown): Descriptor | undefined {
@@ -94,23 +102,13 @@ export function dockerLayerType(head: Uint8Array): string {
 /**
  * Builds the manifest of a docker-archive image. The bytes match those of containerd's importer, so the digests agree.
  */
-export function dockerManifest(
-  config: { digest: Digest; sizeBytes: number },
-  layers: readonly ImageTarget[],
-): Uint8Array {
-  const descriptor = ({ mediaType, digest, sizeBytes }: ImageTarget) => ({
-    mediaType,
-    digest,
-    size: sizeBytes,
+export function dockerManifest(config: StoredBlob, layers: readonly ImageTarget[]): Uint8Array {
+  return encodeJson({
+    schemaVersion: 2,
+    mediaType: mediaTypes.dockerManifest,
+    config: formatDescriptor({ ...config, mediaType: 'application/vnd.docker.container.image.v1+json' }),
+    layers: layers.map(formatDescriptor),
   })
-  return Buffer.from(
-    JSON.stringify({
-      schemaVersion: 2,
-      mediaType: mediaTypes.dockerManifest,
-      config: descriptor({ ...config, mediaType: 'application/vnd.docker.container.image.v1+json' }),
-      layers: layers.map(descriptor),
-    }),
-  )
 }
 
 /**
@@ -128,10 +126,7 @@ export function fullName(text: string): string | undefined {
  * Buildah, Podman and Skopeo store the name there as the user typed it, such as `app:v1`.
  */
 export function annotatedName(value: unknown): string | undefined {
-  const annotations = ((value as { annotations?: unknown } | null)?.annotations ?? {}) as Record<
-    string,
-    unknown
-  >
+  const annotations = isObject(value) && isObject(value.annotations) ? value.annotations : {}
   const full = annotations['io.containerd.image.name']
   if (typeof full === 'string') return fullName(full)
   const name = annotations['org.opencontainers.image.ref.name']

@@ -1,6 +1,7 @@
 import type { ImageTarget } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
 import { bestFor, formatPlatform, type Platform } from '../core/platform.ts'
+import { encodeJson, formatDescriptor } from './documents.ts'
 import type { PlatformImage } from './image-content.ts'
 
 /** The content of one image name in one archive. */
@@ -41,16 +42,12 @@ function keyOf(platform: Platform): string {
 function indexOf(
   images: readonly { readonly manifest: ImageTarget; readonly platform: Platform }[],
 ): Uint8Array {
-  return Buffer.from(
-    JSON.stringify({
-      schemaVersion: 2,
-      mediaType: mediaTypes.ociIndex,
-      manifests: images.map(({ manifest, platform: { os, architecture, variant, osVersion } }) => ({
-        mediaType: manifest.mediaType,
-        digest: manifest.digest,
-        size: manifest.sizeBytes,
-        platform: { architecture, os, 'os.version': osVersion, variant },
-      })),
-    }),
-  )
+  return encodeJson({
+    schemaVersion: 2,
+    mediaType: mediaTypes.ociIndex,
+    manifests: images.map(({ manifest, platform: { os, architecture, variant, osVersion } }) => ({
+      ...formatDescriptor(manifest),
+      platform: { architecture, os, 'os.version': osVersion, variant },
+    })),
+  })
 }

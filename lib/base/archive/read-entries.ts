@@ -3,7 +3,7 @@ import type { ImportTransaction, StoredBlob } from '../core/image-writer.ts'
 import { maxManifestSizeBytes } from '../core/media-types.ts'
 import { invalidArchive, quoteName } from './archive-error.ts'
 import type { ArchiveSource } from './archive-file.ts'
-import { type TarEntry, tarEntries } from './tar-entries.ts'
+import { type TarFile, tarEntries } from './tar-entries.ts'
 
 export interface ArchiveBlob extends StoredBlob {
   /** The leading bytes, used to detect the compression of a layer. */
@@ -34,7 +34,7 @@ const maxLinkDepth = 8
 export async function readEntries(
   file: ArchiveSource,
   transaction: ImportTransaction,
-  onDocument: (name: string, bytes: Uint8Array) => void = () => {},
+  onDocument: (name: string, bytes: Uint8Array) => void,
   signal?: AbortSignal,
 ): Promise<ArchiveEntries> {
   const blobs = new Map<string, ArchiveBlob>()
@@ -72,10 +72,7 @@ export function findBlob(entries: ArchiveEntries, name: string): ArchiveBlob | u
   return undefined
 }
 
-async function readDocument(
-  file: ArchiveSource,
-  entry: Extract<TarEntry, { type: 'file' }>,
-): Promise<Uint8Array> {
+async function readDocument(file: ArchiveSource, entry: TarFile): Promise<Uint8Array> {
   if (entry.sizeBytes > maxManifestSizeBytes) {
     throw invalidArchive(
       file.path,
@@ -83,9 +80,7 @@ async function readDocument(
       `${entry.name} is larger than ${maxManifestSizeBytes} bytes, at byte ${entry.offset} of the tar`,
     )
   }
-  const pieces: Uint8Array[] = []
-  for await (const piece of entry.bytes) pieces.push(piece)
-  return Buffer.concat(pieces)
+  return Buffer.concat(await Array.fromAsync(entry.bytes))
 }
 
 /** Extracts the digest from an entry name of the form `blobs/sha256/HEX`. */
@@ -96,7 +91,7 @@ function digestOf(name: string): Digest | undefined {
 
 async function storeBlob(
   file: ArchiveSource,
-  entry: Extract<TarEntry, { type: 'file' }>,
+  entry: TarFile,
   transaction: ImportTransaction,
   signal: AbortSignal | undefined,
 ): Promise<ArchiveBlob> {

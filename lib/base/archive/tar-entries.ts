@@ -10,16 +10,18 @@ import { unpackArchive } from './unpack.ts'
 /** Limits the memory that a malicious archive can consume. Real archives have far fewer entries. */
 const maxEntries = 50_000
 
+export interface TarFile {
+  readonly type: 'file'
+  readonly name: string
+  readonly sizeBytes: number
+  /** Byte offset of the entry's data in the decompressed tar. */
+  readonly offset: number
+  /** Must be fully consumed before the next entry is requested. */
+  readonly bytes: AsyncIterable<Uint8Array>
+}
+
 export type TarEntry =
-  | {
-      readonly type: 'file'
-      readonly name: string
-      readonly sizeBytes: number
-      /** Byte offset of the entry's data in the decompressed tar. */
-      readonly offset: number
-      /** Must be fully consumed before the next entry is requested. */
-      readonly bytes: AsyncIterable<Uint8Array>
-    }
+  | TarFile
   | { readonly type: 'link'; readonly name: string; readonly target: string; readonly offset: number }
 
 /**

@@ -2,6 +2,7 @@ import { pack } from 'tar-stream'
 import { digestHex } from '../core/digest.ts'
 import type { ImageTarget } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
+import { encodeJson, formatDescriptor } from './documents.ts'
 
 /** One platform of an image. */
 export interface ArchiveImage {
@@ -58,7 +59,7 @@ export async function* writeArchive(images: readonly ArchiveImage[]): AsyncGener
       }
     }
     for (const [name, document] of Object.entries(documentsOf(images))) {
-      const bytes = Buffer.from(JSON.stringify(document))
+      const bytes = encodeJson(document)
       await add(name, bytes.length, [bytes])
     }
     archive.finalize()
@@ -77,9 +78,7 @@ function documentsOf(images: readonly ArchiveImage[]) {
       mediaType: mediaTypes.ociIndex,
       manifests: images.flatMap((image) =>
         namesOf(image).map((name) => ({
-          mediaType: image.root.mediaType,
-          digest: image.root.digest,
-          size: image.root.sizeBytes,
+          ...formatDescriptor(image.root),
           annotations: { 'io.containerd.image.name': name, 'org.opencontainers.image.ref.name': name },
         })),
       ),

@@ -1,7 +1,6 @@
 // Connects the writing and the verification of kept copies with the store, the catalog and the registries.
 
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
-import type { NodeConfig } from '../../base/core/config.ts'
 import type { KeptImage } from '../../base/core/kept-image.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
 import { byDigest } from '../../mirror/access/verdict.ts'
@@ -12,8 +11,7 @@ import { CopyWriter, type CopyWriterOptions } from './copy-writer.ts'
 import type { KeepCluster } from './plan/cluster.ts'
 
 export interface KeepStoreOptions
-  extends Pick<CopyWriterOptions, 'local' | 'priority' | 'isPulled' | 'isPrefetching'> {
-  readonly config: () => NodeConfig
+  extends Pick<CopyWriterOptions, 'config' | 'local' | 'priority' | 'isPulled' | 'isPrefetching'> {
   readonly network: () => PeerNetwork | undefined
   readonly cluster: () => KeepCluster | undefined
   readonly registryClient: RegistryClient

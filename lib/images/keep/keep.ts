@@ -1,13 +1,12 @@
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
-import { parseJson } from '../../base/archive/documents.ts'
+import { encodeJson, parseJson } from '../../base/archive/documents.ts'
 import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { DiskUsage } from '../../base/core/disk-space.ts'
-import type { KeptImage, UseReport } from '../../base/core/kept-image.ts'
-import { keptName, manifestOf } from '../../base/core/kept-image.ts'
+import { type KeptImage, keptName, manifestOf, type UseReport } from '../../base/core/kept-image.ts'
 import type { RequestReport } from '../../base/core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { AdminActions } from '../../base/core/ops-view.ts'
@@ -52,8 +51,6 @@ const rulesIntervalMs = 5000
 const maxListingIntervalMs = 600_000
 /** The peer reads the image's manifests before it responds. */
 const rpcOptions = { timeoutMs: 15_000, maxAnswerSizeBytes: 2 ** 18 }
-
-const encode = (value: unknown) => Buffer.from(JSON.stringify(value))
 
 export interface KeptImagesOptions {
   readonly settings: Subscribable<NodeSettings>
@@ -140,7 +137,7 @@ function keepOnNetwork(
     message: unknown,
     timeoutMs = rpcOptions.timeoutMs,
   ): Promise<unknown> {
-    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encode(message), {
+    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encodeJson(message), {
       ...rpcOptions,
       timeoutMs,
     })
@@ -234,9 +231,9 @@ function keepOnNetwork(
     const value = parseJson(frame)
     const [message, removed] = [parseRequest(value), parseForget(value)]
     if (removed !== undefined) await losses.forget(removed)
-    if (message?.type === 'rules') return yield encode(config().keep ?? {})
+    if (message?.type === 'rules') return yield encodeJson(config().keep ?? {})
     if (message?.isPulling && message.type !== 'update') priority.sourceIsPulling()
-    yield encode({
+    yield encodeJson({
       response: message && mayTake(message, sender) ? await reconciler.receive(message, sender) : 'declined',
     })
   })

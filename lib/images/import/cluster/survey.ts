@@ -1,6 +1,6 @@
 // Before an import, one node requests the platform, disk usage and entries of the others. No node merges the entries of a response.
 
-import { parseJson } from '../../../base/archive/documents.ts'
+import { encodeJson, parseJson } from '../../../base/archive/documents.ts'
 import { parseEntryList } from '../../../base/archive/import-entries.ts'
 import { forEachBounded } from '../../../base/core/bounded.ts'
 import { isObject } from '../../../base/core/is-object.ts'
@@ -16,7 +16,6 @@ const maxRevision = 2 ** 47
 
 export type SurveyResponse = Omit<SurveyedNode, keyof ImportNode>
 
-const encode = (value: unknown) => Buffer.from(JSON.stringify(value))
 export const textsIn = (value: unknown): string[] => [value].flat().filter((one) => typeof one === 'string')
 
 export function serveSurveys(
@@ -24,7 +23,7 @@ export function serveSurveys(
   describe: (names: readonly string[]) => Promise<SurveyResponse>,
 ): void {
   rpc.handle(rpcProtocols.imports, async function* (_, frame) {
-    yield encode(await describe(textsIn(parseJson(frame))))
+    yield encodeJson(await describe(textsIn(parseJson(frame))))
   })
 }
 
@@ -38,7 +37,9 @@ export async function surveyPeers(
   const untilMs = performance.now() + deadlineMs
   await forEachBounded(peers, concurrency, async ({ peerId, name, zone, createdMs }) => {
     if (performance.now() > untilMs) return
-    const [frame] = await rpc.request(peerId, rpcProtocols.imports, encode(names), rpcOptions).catch(() => [])
+    const [frame] = await rpc
+      .request(peerId, rpcProtocols.imports, encodeJson(names), rpcOptions)
+      .catch(() => [])
     const response = frame && parseSurvey(parseJson(frame))
     if (response !== undefined) nodes.push({ name, zone, createdMs, ...response })
   })
