@@ -5,6 +5,7 @@ import { isImageList, parseImageList } from '../../base/config/image-list.ts'
 import { readYamlStream } from '../../base/config/yaml-stream.ts'
 import { readAtMost } from '../../base/core/bounded.ts'
 import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { isObject } from '../../base/core/is-object.ts'
 import { decodeText } from '../../base/system/decode-text.ts'
 
 /** For all inputs together. Large charts render a few MiB, mostly schemas of custom resources. */
@@ -88,9 +89,8 @@ export function parseManifests(content: string | Uint8Array, file: string): Mani
 
 function listItems(value: unknown): ManifestDocument['value'][] {
   if (Array.isArray(value)) return value.flatMap(listItems)
-  if (typeof value !== 'object' || value === null) return []
-  if ('items' in value && Array.isArray(value.items)) return listItems(value.items)
-  return [value as ManifestDocument['value']]
+  if (!isObject(value)) return []
+  return Array.isArray(value.items) ? listItems(value.items) : [value]
 }
 
 async function expandInput(input: string, recursive: boolean): Promise<string[]> {

@@ -3,7 +3,7 @@ import type { KeyPair } from '../../base/core/credentials.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import { parseReference } from '../../base/core/reference.ts'
+import { tryParseReference } from '../../base/core/reference.ts'
 import { maxPinMs, type SpreadItem, type SpreadOrder } from '../../base/core/spread.ts'
 import { readCertificates } from '../../cluster/trust/certificate-chain.ts'
 
@@ -84,10 +84,8 @@ function isItem(value: unknown): value is SpreadItem {
   const { name, digest, named } = (value ?? {}) as Partial<SpreadItem>
   if (typeof name !== 'string' || typeof named !== 'boolean') return false
   if (digest !== undefined && !(typeof digest === 'string' && isDigest(digest))) return false
-  try {
-    const { tag, digest: written } = parseReference(name)
-    return tag === undefined ? written !== undefined && written === digest : written === undefined
-  } catch {
-    return false
-  }
+  const reference = tryParseReference(name)
+  if (reference === undefined) return false
+  const { tag, digest: written } = reference
+  return tag === undefined ? written !== undefined && written === digest : written === undefined
 }

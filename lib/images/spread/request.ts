@@ -10,23 +10,10 @@ const defaultConcurrency = 64
 const maxNames = 10_000
 
 /** A validated request, with defaults applied and references parsed. */
-export interface ParsedRequest {
-  /** Keyed by `SpreadItem.name`. */
-  readonly images: ReadonlyMap<string, Reference>
-  readonly nodes: readonly string[] | undefined
-  readonly zones: readonly string[] | undefined
-  readonly except: readonly string[]
-  readonly copies: number | undefined
-  readonly atOnce: number
-  readonly bytesPerSecond: number | undefined
-  readonly pinMs: number
-  readonly maxDiskPercent: number
-  readonly private: boolean
-  readonly authority: string | undefined
-}
+export type ParsedRequest = Readonly<ReturnType<typeof readRequest>>
 
 /** @throws StarlingError USAGE, REFERENCE_INVALID */
-export function readRequest(body: unknown, defaultMaxDiskPercent = diskLimits().admit): ParsedRequest {
+export function readRequest(body: unknown, defaultMaxDiskPercent = diskLimits().admit) {
   const given = (body ?? {}) as { readonly [K in keyof SpreadRequest]: unknown }
   const named = (texts(given.images, 'images') ?? []).map(parseReference)
   if (named.length === 0) throw new StarlingError('USAGE', 'no image specified')
@@ -43,6 +30,7 @@ export function readRequest(body: unknown, defaultMaxDiskPercent = diskLimits().
     throw new StarlingError('USAGE', `the order has ${images.size} images, but the limit is ${maxItems}`)
   }
   return {
+    /** Keyed by `SpreadItem.name`. */
     images,
     nodes: texts(given.nodes, 'nodes'),
     zones: texts(given.zones, 'zones'),

@@ -13,7 +13,7 @@ import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Service } from '../../base/core/ports.ts'
 import type { Reference } from '../../base/core/reference.ts'
-import type { SpreadReport, SpreadRequest, SpreadsView, SpreadView } from '../../base/core/spread.ts'
+import type { SpreadReport, SpreadsView, SpreadView } from '../../base/core/spread.ts'
 import { orderAcrossZones } from '../copies/plan/zone-order.ts'
 import { readOrder } from './order.ts'
 import type { SpreadMember } from './plan/scheduler.ts'
@@ -25,7 +25,6 @@ const timeoutMs = 5_000
 const maxAnswerSizeBytes = 2 ** 20
 /** Number of orders retained so that clients can still read their results. */
 const maxKept = 16
-const watchMs = 5_000
 
 export interface SpreadNetwork {
   readonly membership: Pick<MembershipService, 'self' | 'members'>
@@ -51,11 +50,6 @@ export interface SpreadOptions extends SpreadWorkerOptions {
 export interface SpreadService extends Service {
   readonly admin: AdminActions
   view(): SpreadsView
-  /**
-   * Starts an order and waits for its result. The signal cancels it on all nodes.
-   * @throws StarlingError as `spread-start`
-   */
-  order(request: SpreadRequest, signal: AbortSignal): Promise<SpreadView>
   /** Attaches the service to a peer network, replacing the previous one. */
   use(network: SpreadNetwork): void
 }
@@ -190,17 +184,6 @@ export function createSpreadService(options: SpreadOptions): SpreadService {
         await done
         return run.view()
       },
-    },
-    async order(request, signal) {
-      const { run, done } = find(await start(request))
-      const watching = setInterval(() => run.watch(), watchMs)
-      const stop = () => run.stop()
-      signal.addEventListener('abort', stop)
-      if (signal.aborted) stop()
-      await done
-      signal.removeEventListener('abort', stop)
-      clearInterval(watching)
-      return run.view()
     },
     view: () => ({ given: [...runs.values()].map(({ run }) => run.view()), fetching: worker.view() }),
     use(next) {

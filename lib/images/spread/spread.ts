@@ -8,14 +8,13 @@ import {
 } from '../../base/archive/image-parts.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
-import { type CatalogService, isMirrored } from '../../base/core/cluster.ts'
+import { isMirrored } from '../../base/core/cluster.ts'
 import type { BlobReader, ContentStore } from '../../base/core/content-store.ts'
-import type { Credentials, KeyPair } from '../../base/core/credentials.ts'
+import type { KeyPair } from '../../base/core/credentials.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { diskLimitsOf } from '../../base/core/disk-space.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import type { PeerId } from '../../base/core/peer-id.ts'
-import type { Clock, Logger, Metrics, Subscribable } from '../../base/core/ports.ts'
+import type { Subscribable } from '../../base/core/ports.ts'
 import type { Reference } from '../../base/core/reference.ts'
 import type { ImagePuller } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
@@ -25,21 +24,19 @@ import type { NewEvent } from '../../mirror/activity/event-log.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
-import { createSpreadService, type SpreadService } from './service.ts'
+import { createSpreadService, type SpreadOptions, type SpreadService } from './service.ts'
 import type { SpreadUpstream } from './upstream.ts'
 import type { Measured } from './worker.ts'
 
 const maxHolders = 1000
 
-export interface NodeSpreadOptions {
+export interface NodeSpreadOptions
+  extends Pick<SpreadOptions, 'credentials' | 'importedDigest' | 'clock' | 'log' | 'metrics'> {
   readonly settings: Subscribable<NodeSettings>
-  readonly credentials: Credentials
   readonly network: () => PeerNetwork | undefined
   readonly transfers: Transfers
   readonly upstream: Pick<SpreadUpstream, 'isReachable'>
   readonly registryClient: Pick<RegistryClient, 'requestManifest'>
-  /** The digest to which an import points a name on this node. */
-  readonly importedDigest: (name: string) => Digest | undefined
   /** Writes images from peers to the store, without CRI. */
   readonly peerPuller: () => ImagePuller
   readonly emit: (event: NewEvent) => void
@@ -47,9 +44,6 @@ export interface NodeSpreadOptions {
   readonly limitDownloads: (bytesPerSecond: number | undefined) => void
   /** Defined only on servers. */
   readonly serverCa: (() => KeyPair) | undefined
-  readonly clock: Clock
-  readonly log: Logger
-  readonly metrics: Metrics
 }
 
 /** Connects the pre-pull service to this node's store, mirror and keys. */
@@ -70,9 +64,12 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
       const { registry, repository, tag = 'latest' } = reference
       const found = reference.digest === undefined ? catalog?.findTag(registry, repository, tag) : undefined
       const digest = reference.digest ?? (found?.state === 'agreed' ? found.digest : undefined)
-      return catalog === undefined || digest === undefined ? [] : holdersOf(catalog, registry, digest)
+      if (catalog === undefined || digest === undefined) return []
+      return (
+        catalog.completeHolders(registry, digest) ?? catalog.findHolders(registry, digest, maxHolders).peers
+      )
     },
-    isPrivate: (reference) => privateImages(settings.current())(reference),
+    isPrivate: (reference) => isPrivate(settings.current(), reference),
     upstream: createSpreadUpstream(options),
     importedDigest: options.importedDigest,
     limit: options.limitDownloads,
@@ -133,7 +130,7 @@ function createSpreadUpstream({
       return (
         state !== 'unknown' &&
         resolveTagsOf(current.config, registry) !== false &&
-        !privateImages(current)(reference)
+        !isPrivate(current, reference)
       )
     },
     bypassMirror(reference) {
@@ -151,23 +148,11 @@ function createSpreadUpstream({
   }
 }
 
-/** The live nodes that hold the complete image, according to the local catalog. */
-function holdersOf(
-  catalog: Pick<CatalogService, 'completeHolders' | 'findHolders'>,
-  registry: string,
-  digest: Digest,
-): readonly PeerId[] {
-  return catalog.completeHolders(registry, digest) ?? catalog.findHolders(registry, digest, maxHolders).peers
-}
-
-/** Returns a predicate for the images that require `--private`. */
-function privateImages({ config }: NodeSettings): (reference: Reference) => boolean {
-  const filter = offerFilter(config)
-  return ({ registry, repository, tag }) => {
-    // Without a list, the registry decides. An order has no more access than a pod without a pull secret.
-    const isNamed = isListedPrivate(config, { registry, repository })
-    return isNamed || filter.excludes(registry, repository, tag)
-  }
+/** Whether an image requires `--private`. */
+function isPrivate({ config }: NodeSettings, { registry, repository, tag }: Reference): boolean {
+  // Without a list, the registry decides. An order has no more access than a pod without a pull secret.
+  const isNamed = isListedPrivate(config, { registry, repository })
+  return isNamed || offerFilter(config).excludes(registry, repository, tag)
 }
 
 /** Pulls through CRI if it is available. Otherwise Starling writes to the store itself. */

@@ -94,8 +94,7 @@ export class SpreadScheduler {
     const forOthers = this.#itemsFor(undefined)
     const assignments = new Map<PeerId, readonly SpreadItem[]>()
     for (const [peerId, node] of this.#nodes) {
-      if (node.hasStarted && node.member.isReachable && node.refusal === undefined)
-        assignments.set(peerId, leads.has(peerId) ? this.#itemsFor(peerId) : forOthers)
+      if (isWorking(node)) assignments.set(peerId, leads.has(peerId) ? this.#itemsFor(peerId) : forOthers)
     }
     return assignments
   }
@@ -147,14 +146,12 @@ export class SpreadScheduler {
     return {
       state: this.state(),
       images: [...this.#images.values()].map(
-        ({ name, digest = null, isConfirmed, reason = null, warning }) => {
-          return {
-            name,
-            digest,
-            reason: isConfirmed ? null : reason,
-            ...(warning !== undefined && { warning }),
-          }
-        },
+        ({ name, digest = null, isConfirmed, reason = null, warning }) => ({
+          name,
+          digest,
+          reason: isConfirmed ? null : reason,
+          ...(warning !== undefined && { warning }),
+        }),
       ),
       // With `copies`, omit the nodes that were not needed.
       nodes: this.#options.copies === undefined ? nodes : nodes.filter(({ state }) => state !== 'waiting'),
@@ -192,16 +189,10 @@ export class SpreadScheduler {
 
   /** Replaces a missing, failed or unreachable lead with a node that has not tried yet. */
   #assignLead(image: ImageState): void {
-    const isEligible = (peerId: PeerId, { hasStarted, member, refusal }: NodeState) =>
-      hasStarted && member.isReachable && refusal === undefined && !image.failed.has(peerId)
+    const isEligible = (node: NodeState) => isWorking(node) && !image.failed.has(node.member.peerId)
     const lead = image.lead === undefined ? undefined : this.#nodes.get(image.lead)
-    if (lead !== undefined && isEligible(lead.member.peerId, lead)) return
-    image.lead = undefined
-    for (const [peerId, node] of this.#nodes) {
-      if (!isEligible(peerId, node)) continue
-      image.lead = peerId
-      break
-    }
+    if (lead !== undefined && isEligible(lead)) return
+    image.lead = this.#nodes.values().find(isEligible)?.member.peerId
     this.#version += 1
   }
 
@@ -277,6 +268,10 @@ export class SpreadScheduler {
   }
 }
 
+function isWorking({ hasStarted, member, refusal }: NodeState): boolean {
+  return hasStarted && member.isReachable && refusal === undefined
+}
+
 function lacksLayers({ reports }: NodeState): boolean {
   return reports.values().some(({ state, bytes, sizeBytes = 0 }) => state === 'done' && bytes < sizeBytes)
 }
@@ -287,12 +282,11 @@ function newImage({ name, digest }: WantedImage): ImageState {
 }
 
 function newNode(member: SpreadMember): NodeState {
-  const reports = new Map<string, SpreadReport>()
   return {
     member,
     hasStarted: false,
     refusal: undefined,
-    reports,
+    reports: new Map(),
     bytes: 0,
     bytesAtMs: 0,
     bytesPerSecond: 0,
