@@ -4,7 +4,6 @@ import { isNotCreatedYet } from '../../adapters/stores/content-folder.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { BlobSource } from '../../base/core/content-store.ts'
 import type { DiskUsage } from '../../base/core/disk-space.ts'
-import type { Service } from '../../base/core/ports.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
 import { formatSize } from '../../base/core/units.ts'
 import { Poll } from '../../base/system/poll.ts'
@@ -30,13 +29,13 @@ export interface DiskSpace extends WatchedDisk {
   readonly device: number
 }
 
-/** Polls the free space of the content and data directories. */
-export interface DiskWatch extends Service {
-  diskSpaces(): readonly DiskSpace[]
-}
+export type DiskWatch = ReturnType<typeof createDiskWatch>
 
-/** @param disks called for each poll, because the store can change */
-export function createDiskWatch(disks: () => readonly WatchedDisk[]): DiskWatch {
+/**
+ * Polls the free space of the content and data directories.
+ * @param disks called for each poll, because the store can change
+ */
+export function createDiskWatch(disks: () => readonly WatchedDisk[]) {
   let diskSpaces: readonly DiskSpace[] = []
   const poll = new Poll(intervalMs, async () => {
     const found = await Promise.all(disks().map(diskSpaceOf))

@@ -41,6 +41,6 @@ export async function lockImports(
     }
     if (!notified) options.onWait?.()
     notified = true
-    await delay(retryMs, undefined, options.signal === undefined ? {} : { signal: options.signal })
+    await delay(retryMs, undefined, { signal: options.signal })
   }
 }

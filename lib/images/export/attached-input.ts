@@ -7,15 +7,11 @@ import { within } from '../../base/system/within.ts'
 /** The connections buffer some tens of megabytes, which a link of 1 Mbit/s delivers in this time. */
 const acknowledgementTimeoutMs = 600_000
 
-/** The plugin's input: a list of images, and then one byte as the acknowledgement. */
-export interface AttachedInput extends Disposable {
-  readonly list: AsyncIterable<Uint8Array>
-  /** Call it after reading the list. Also resolves if the input ends or fails, or after a timeout. */
-  acknowledged(): Promise<void>
-}
-
-/** Disposal closes the input, which would otherwise keep the process running. */
-export function attachedInput(input: Readable, listBytes: number): AttachedInput {
+/**
+ * The plugin's input: a list of images, and then one byte as the acknowledgement.
+ * Disposal closes the input, which would otherwise keep the process running.
+ */
+export function attachedInput(input: Readable, listBytes: number) {
   const chunks: AsyncIterator<Uint8Array> = input[Symbol.asyncIterator]()
   async function* readList() {
     for (let leftBytes = listBytes; leftBytes > 0; ) {
@@ -27,6 +23,7 @@ export function attachedInput(input: Readable, listBytes: number): AttachedInput
   }
   return {
     list: readList(),
+    /** Call it after reading the list. Also resolves if the input ends or fails, or after a timeout. */
     async acknowledged() {
       await within(acknowledgementTimeoutMs, chunks.next()).catch(() => {})
     },

@@ -18,6 +18,7 @@ import { FolderLister, type SkippedFile } from './list-folder.ts'
 import {
   configNames,
   type FolderFile,
+  isUnchanged,
   knownContents,
   listsToRetry,
   orphanedNames,
@@ -66,7 +67,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   const log = options.log.child({ part: 'import' })
   const stateFile = join(importDir(config.dataDir), 'state.json')
   const stopping = new AbortController()
-  const state = new Map<string, FileRecord>()
+  let state = new Map<string, FileRecord>()
   /** Monotonic time of the last import attempt, by file name. */
   const triedMs = new Map<string, number>()
   const lister = new FolderLister()
@@ -76,7 +77,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
   /** In a newly configured store, even the images that are present are not pinned, so every file is processed again. */
   let isStoreReplaced = false
   /** Names of imported images that the store lacks. */
-  const missing = new Set<string>()
+  let missing = new Set<string>()
   let comparedMs = Number.NEGATIVE_INFINITY
   let current: ImportView['current']
   let problem: string | undefined
@@ -119,8 +120,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
     const lost = [...found].filter((name) => !missing.has(name))
     if (lost.length > 0)
       log.warn({ images: lost.slice(0, maxLoggedWaiting) }, 'imported images are missing from the store')
-    missing.clear()
-    for (const name of found) missing.add(name)
+    missing = new Set(found)
     return true
   }
 
@@ -224,8 +224,7 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       await release(records)
       await writeState(stateFile, state)
     } catch (error) {
-      state.clear()
-      for (const [name, record] of before) state.set(name, record)
+      state = before
       throw error
     }
     log.info({ files: names }, 'import files were removed; their images are kept but unpinned')
@@ -302,10 +301,6 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       leftAlone: leftAlone.slice(0, maxShownSkipped),
     }),
   }
-}
-
-function isUnchanged({ sizeBytes, mtimeMs }: FolderFile, before: FileRecord | undefined): boolean {
-  return before?.sizeBytes === sizeBytes && before.mtimeMs === mtimeMs
 }
 
 /** Returns undefined if the configuration provides no usable local mirror. */

@@ -1,18 +1,12 @@
 import type { ImportedArchive, ImportOptions, ImportProgress } from '../../base/archive/import-archive.ts'
-import { type NamedDigest, type OtherArchives, planImages, targetOf } from '../../base/archive/plan-images.ts'
+import { type NamedDigest, planImages, targetOf } from '../../base/archive/plan-images.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import type { Platform } from '../../base/core/platform.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { inTransaction, withWriter } from '../copies/writer.ts'
 
-export interface ImportFileJob {
-  readonly path: string
+export interface ImportFileJob extends Pick<ImportOptions, 'path' | 'platform' | 'name' | 'others'> {
   readonly store: NodeConfig['store']
-  readonly platform: Platform | 'all'
-  /** The full name to assign if the archive holds a single unnamed image. */
-  readonly name?: string | undefined
-  readonly others?: OtherArchives | undefined
 }
 
 /**

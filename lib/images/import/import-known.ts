@@ -3,7 +3,7 @@ import type { ImportProgress } from '../../base/archive/import-archive.ts'
 import type { NamedDigest } from '../../base/archive/plan-images.ts'
 import { describeError, type ErrorCode, StarlingError } from '../../base/core/errors.ts'
 import { type ImportFileJob, importFile, nameStored } from './import-file.ts'
-import { type ImportListJob, importList } from './import-list.ts'
+import { type ImportedList, type ImportListJob, importList } from './import-list.ts'
 import { isReferenceList, rejectEscapingLink } from './reference-list.ts'
 
 /** A job for one archive or reference list in the images directory. */
@@ -20,13 +20,7 @@ export interface KnownContent {
 }
 
 export type FileOutcome =
-  | {
-      readonly type: 'imported'
-      readonly images: readonly NamedDigest[]
-      /** Listed references that no node has yet. */
-      readonly waiting: readonly { readonly name: string; readonly reason: string }[]
-      readonly sha256: string
-    }
+  | ({ readonly type: 'imported'; readonly sha256: string } & ImportedList)
   /** The same content was imported before, and its images are still in the store. */
   | { readonly type: 'unchanged'; readonly sha256: string }
   /** `sha256` is undefined if the file is unreadable or too large to hash. */

@@ -1,6 +1,5 @@
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
-import { type NamedDigest, type OtherArchives, planImages, targetOf } from '../../base/archive/plan-images.ts'
-import type { NodeConfig } from '../../base/core/config.ts'
+import { type NamedDigest, planImages, targetOf } from '../../base/archive/plan-images.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { ImageTarget, ImageWriter, Labels } from '../../base/core/image-writer.ts'
@@ -10,11 +9,10 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { type MirrorAddress, MirrorClient } from '../copies/mirror-client.ts'
 import { openWriter } from '../copies/writer.ts'
 import { pullImage } from '../pull/pull-image.ts'
+import type { ImportFileJob } from './import-file.ts'
 import { readReferenceList } from './reference-list.ts'
 
-export interface ImportListJob {
-  readonly path: string
-  readonly store: NodeConfig['store']
+export interface ImportListJob extends Omit<ImportFileJob, 'name'> {
   /** For images that must be pulled, `all` means the host's platform. */
   readonly platform: Platform | 'all'
   /** Undefined if this node runs no mirror. */
@@ -23,7 +21,6 @@ export interface ImportListJob {
   readonly done: readonly NamedDigest[]
   /** Image labels to set instead of those of an import. */
   readonly labels?: Labels
-  readonly others?: OtherArchives | undefined
 }
 
 export interface ImportedList {

@@ -1,6 +1,6 @@
-import { constants } from 'node:fs'
-import { lstat, mkdir, open, readdir, stat } from 'node:fs/promises'
+import { lstat, mkdir, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { ArchiveFile } from '../../base/archive/archive-file.ts'
 import { compressionOf, compressionOfName, headBytes } from '../../base/archive/compression.ts'
 import { systemErrorCode } from '../../base/core/errors.ts'
 import { FileChanges } from '../../base/system/file-changes.ts'
@@ -99,11 +99,8 @@ export class FolderLister {
 /** Returns the first bytes of a file, or an empty array if it is unreadable. */
 async function readHead(path: string): Promise<Uint8Array> {
   try {
-    // Without O_NONBLOCK the open of a named pipe would wait for a writer.
-    await using handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)
-    const head = new Uint8Array(headBytes)
-    const { bytesRead } = await handle.read(head, 0, headBytes, 0)
-    return head.subarray(0, bytesRead)
+    await using file = await ArchiveFile.open(path)
+    return await file.peek(headBytes)
   } catch {
     return new Uint8Array(0)
   }

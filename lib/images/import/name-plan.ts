@@ -39,7 +39,7 @@ export interface RemovalOptions {
   readonly keepsImage?: boolean | undefined
 }
 
-const nameHash = (name: string) => hash('sha256', name).slice(0, 12)
+export const nameHash = (name: string) => hash('sha256', name).slice(0, 12)
 /** The temporary tag under which one run of the plugin stores an image. */
 export const stagedTag = (name: string, id: string) => `${stagedTagPrefix}${id}-${nameHash(name)}`
 

@@ -21,13 +21,16 @@ export interface FolderPlan {
 
 const settleMs = 1000
 
+export function isUnchanged({ sizeBytes, mtimeMs }: FolderFile, before: FileRecord | undefined): boolean {
+  return before?.sizeBytes === sizeBytes && before.mtimeMs === mtimeMs
+}
+
 /** Compares the directory listing with the recorded state. */
 export function planFolder(files: readonly FolderFile[], state: FolderState, nowMs: number): FolderPlan {
   const due: FolderFile[] = []
   let unsettled = false
   for (const file of files) {
-    const known = state.get(file.name)
-    if (known?.sizeBytes === file.sizeBytes && known.mtimeMs === file.mtimeMs) continue
+    if (isUnchanged(file, state.get(file.name))) continue
     const ageMs = nowMs - file.mtimeMs
     // An mtime in the future must not postpone the import.
     if (ageMs >= 0 && ageMs < settleMs) unsettled = true
@@ -146,11 +149,11 @@ export function unpinning(
   return hasForeignPin ? { [imageLabels.ownPin]: undefined } : unpinned
 }
 
-function imageId(image: FileRecord['images'][number]): string {
+function imageId(image: NamedDigest): string {
   return `${image.name} ${image.digest}`
 }
 
-function namesOf({ name, digest }: FileRecord['images'][number]): string[] {
+function namesOf({ name, digest }: NamedDigest): string[] {
   const at = name.lastIndexOf('@')
   const path = at === -1 ? name : name.slice(0, at)
   const colon = path.lastIndexOf(':')

@@ -53,8 +53,6 @@ export async function pinWarning(store: NodeConfig['store']): Promise<string | u
   if (store.type !== 'containerd') return undefined
   const { ContainerdClient } = await import('../../adapters/stores/containerd/client.ts')
   const { pinProblem } = await import('../../adapters/stores/containerd/pins.ts')
-  const client = new ContainerdClient(store.socket)
-  const version = await client.version().catch(() => '')
-  client.close()
-  return pinProblem(version)
+  using client = new ContainerdClient(store.socket)
+  return pinProblem(await client.version().catch(() => ''))
 }

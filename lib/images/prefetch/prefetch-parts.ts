@@ -39,15 +39,10 @@ export interface NodePrefetchOptions extends Pick<PrefetchServiceOptions, 'uses'
   readonly log: Logger
 }
 
-export interface RunningPrefetch {
-  readonly service: PrefetchService
-  /** Subscribes to the current peer network, if it is a new one. */
-  follow(): void
-  stop(releases: boolean): Promise<void>
-}
+export type RunningPrefetch = ReturnType<typeof startPrefetch>
 
 /** @throws StarlingError USAGE outside a pod */
-export function startPrefetch(socket: string, options: NodePrefetchOptions): RunningPrefetch {
+export function startPrefetch(socket: string, options: NodePrefetchOptions) {
   const { settings, network, clock } = options
   const config = () => settings.current().config
   const api = createPodClient(process.env)
@@ -110,6 +105,7 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
     isPulling: () => options.priority.hasOwnPull(),
   })
 
+  /** Subscribes to the current peer network, if it is a new one. */
   function follow(current = network()): void {
     if (followed !== undefined && followed.network === current) return
     for (const end of followed?.ends ?? []) end()
@@ -126,7 +122,7 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions): Run
   return {
     service,
     follow,
-    stop(releases) {
+    stop(releases: boolean) {
       stopped.abort()
       for (const end of followed?.ends ?? []) end()
       return service.stop(releases)

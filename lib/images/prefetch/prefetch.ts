@@ -76,8 +76,8 @@ export class NodePrefetch implements Service {
     this.#change(async () => {
       const { ContainerdClient } = await import('../../adapters/stores/containerd/client.ts')
       const { releasePrefetches } = await import('../../adapters/stores/containerd/prefetch-leases.ts')
-      const client = new ContainerdClient(socket)
-      await releasePrefetches(client).finally(() => client.close())
+      using client = new ContainerdClient(socket)
+      await releasePrefetches(client)
     })
   }
 

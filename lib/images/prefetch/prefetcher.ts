@@ -145,12 +145,11 @@ export class Prefetcher {
   #change(work: (client: ContainerdClient) => Promise<void>): Promise<void> {
     return this.#changes.run(async () => {
       if (this.#isStopped) return
-      const client = new ContainerdClient(this.#options.socket)
+      using client = new ContainerdClient(this.#options.socket)
       await work(client).catch((error) =>
         // The store reports an outage of containerd.
         this.#options.log.debug({ error: describeError(error) }, 'cannot update the prefetches'),
       )
-      client.close()
     })
   }
 

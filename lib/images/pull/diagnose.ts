@@ -7,11 +7,11 @@ import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { formatReference, type Reference } from '../../base/core/reference.ts'
 import { type MirrorAddress, MirrorClient } from '../copies/mirror-client.ts'
 import { hostsOrder } from './hosts-order.ts'
-import { type Piece, type PieceKind, pullImage } from './pull-image.ts'
+import { type Piece, pullImage } from './pull-image.ts'
 
 /** One manifest or blob of a pull. */
 export interface PulledPiece {
-  readonly kind: PieceKind
+  readonly kind: Piece['kind']
   readonly digest: string
   readonly sizeBytes: number
   readonly durationMs: number

@@ -19,10 +19,8 @@ import { unavailable } from '../copies/download.ts'
 import type { MirrorClient } from '../copies/mirror-client.ts'
 import { peerContent } from '../copies/peer-content.ts'
 
-export type PieceKind = ImagePart['kind']
-
 export interface Piece {
-  readonly kind: PieceKind
+  readonly kind: ImagePart['kind']
   readonly target: ImageTarget
 }
 

@@ -1,6 +1,5 @@
 // Reads and changes the names of imports in a store. Every change needs the import lock.
 
-import { hash } from 'node:crypto'
 import { imageContent } from '../../../base/archive/image-content.ts'
 import {
   type Build,
@@ -26,7 +25,7 @@ import { formatReference, parseReference } from '../../../base/core/reference.ts
 import { inTransaction } from '../../copies/writer.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { platformFor } from '../desired/space.ts'
-import { recordOf } from '../name-plan.ts'
+import { nameHash, recordOf } from '../name-plan.ts'
 import { unpinning } from '../plan.ts'
 import { relatedNames, releaseReplaced } from '../stored-names.ts'
 import { sizeOfContent } from './stage.ts'
@@ -154,7 +153,7 @@ export async function detachBuild(writer: ImageWriter, build: Build, host: Platf
 function pinNames({ name, digest, via }: Build): string[] {
   const reference = parseReference(name)
   const own = formatReference({ ...reference, tag: reference.tag ?? 'starling-pinned', digest })
-  return via === undefined ? [own] : [own, `${via}:${hash('sha256', name).slice(0, 12)}@${digest}`]
+  return via === undefined ? [own] : [own, `${via}:${nameHash(name)}@${digest}`]
 }
 
 function pinsOf(build: Build, target: ImageTarget): NewImage[] {

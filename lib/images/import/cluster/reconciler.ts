@@ -8,6 +8,7 @@ import {
   mergeEntries,
   type Removal,
 } from '../../../base/archive/import-entries.ts'
+import { backoffMs } from '../../../base/core/backoff.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { describeError } from '../../../base/core/errors.ts'
@@ -26,7 +27,7 @@ import {
 } from '../desired/reconcile.ts'
 import { BuildBlobs, type ManifestSource } from './build-blobs.ts'
 
-const retryMs = { first: 10_000, max: 300_000 } as const
+const backoff = { firstMs: 10_000, maxMs: 300_000 }
 const maxProblems = 20
 
 /** The state that a node persists. */
@@ -86,7 +87,7 @@ export class ImportReconciler {
   readonly #blobs: BuildBlobs
   #inspecting: Promise<void> | undefined
   readonly #roles = new Map<string, CopyRole>()
-  readonly #failures = new Map<string, { message: string; waitMs: number; untilMs: number }>()
+  readonly #failures = new Map<string, { message: string; count: number; untilMs: number }>()
   #plan: Plan = { changes: [], inspect: [], marks: [], states: [], since: new Map() }
   #local: LocalImports = { tags: new Map(), pins: [], legacy: new Map() }
   #isListed = false
@@ -255,7 +256,7 @@ export class ImportReconciler {
       if (this.#roles.get(keyOf(build)) === fulfilled) this.#roles.delete(keyOf(build))
     }
     for (const [id, { untilMs }] of this.#failures)
-      if (nowMs > untilMs + retryMs.max) this.#failures.delete(id)
+      if (nowMs > untilMs + backoff.maxMs) this.#failures.delete(id)
     const change = this.#plan.changes.find((one) => !isPaused(one))
     if (change === undefined || this.#running !== undefined) return
     const running: Running = { change, controller: new AbortController() }
@@ -301,8 +302,9 @@ export class ImportReconciler {
     } catch (error) {
       if (!controller.signal.aborted) {
         const message = describeError(error)
-        const waitMs = Math.min(retryMs.max, 2 * (this.#failures.get(id)?.waitMs ?? 0) || retryMs.first)
-        this.#failures.set(id, { message, waitMs, untilMs: clock.monotonicMs() + waitMs })
+        const count = this.#failures.get(id)?.count ?? 0
+        const untilMs = clock.monotonicMs() + backoffMs(count, backoff)
+        this.#failures.set(id, { message, count: count + 1, untilMs })
         if (change.type === 'pin') this.#roles.delete(keyOf(change.build))
         log.warn({ ...fields, error: message }, 'cannot apply an import to the store')
       }
