@@ -186,6 +186,19 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
         assert.ok(text?.includes(new URL(cache.url).host), text)
       })
 
+    for (const kind of ['public', 'private'] as const)
+      it(`a registry that is slow after its recovery decides on a ${kind} image`, async (t) => {
+        const { host, gets } = await setUp(t, kind)
+        await host.drop()
+        await gets(/^old/, 29)
+        await elapse(30_000, 'the rest of the outage, in which the first probes end')
+        host.intercept = async ({ url }) =>
+          void (url?.includes('/manifests/') && (await elapse(2_500, 'latency')))
+        await host.restore()
+        await elapse(10_000, 'the time since the recovery')
+        await gets(/^new/, 29)
+      })
+
     it('a slow cache before a firewall', async (t) => {
       const { cache, host, gets } = await setUp(t, 'public', { hasCache: true })
       cache.intercept = async ({ url }) =>

@@ -25,7 +25,7 @@ const maxCachedTokens = 256
 const tokenLifetimeMs = 60_000
 const maxTokenResponseSizeBytes = 64 * 2 ** 10
 
-export interface AnonymousRequest {
+export interface AnonymousRequest extends Pick<HttpRequest, 'onConnect'> {
   /** The repository's name at this host. Undefined for a request outside any repository, which fetches no token. */
   readonly repository?: string | undefined
   readonly method: 'GET' | 'HEAD'
@@ -75,7 +75,7 @@ export class AnonymousSession {
    */
   async request(host: UpstreamHost, url: URL, request: AnonymousRequest): Promise<AnonymousResponse> {
     const { repository, method, headers } = request
-    const sender = await this.#senderFor(host, request.stepTimeoutMs)
+    const sender = await this.#senderFor(host, request)
     const send: Send = async (...sent) => {
       const response = await sender(...sent)
       if (outcomeOf(response) !== 'outage') this.#reached.set(host.url, true)
@@ -131,7 +131,7 @@ export class AnonymousSession {
     this.#connections.close()
   }
 
-  async #senderFor(host: UpstreamHost, stepTimeoutMs: number): Promise<Send> {
+  async #senderFor(host: UpstreamHost, { stepTimeoutMs, onConnect }: AnonymousRequest): Promise<Send> {
     const ca = await Promise.all((host.ca ?? []).map((file) => readHostCa(file)))
     const unreadable = host.ca?.filter((_, index) => ca[index] === '') ?? []
     const sendWith = (
@@ -139,7 +139,8 @@ export class AnonymousSession {
       ...[url, method, headers, maxBodySizeBytes, consume]: Parameters<Send>
     ) => {
       const tls = { ...trust, rejectUnauthorized: host.skipVerify !== true }
-      return this.#connections.send(url, { method, headers, stepTimeoutMs, tls, maxBodySizeBytes, consume })
+      const request = { method, headers, stepTimeoutMs, tls, maxBodySizeBytes, consume, onConnect }
+      return this.#connections.send(url, request)
     }
     // `ca` replaces the other CAs, and parsing both sets for every connection would block the event loop.
     const send: Send = (...request) =>

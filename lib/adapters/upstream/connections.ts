@@ -66,6 +66,8 @@ export interface HttpRequest {
   readonly stepTimeoutMs: number
   readonly maxBodySizeBytes: number
   readonly consume?: BodyConsumer | undefined
+  /** Called when the host has accepted a new connection. */
+  readonly onConnect?: (() => void) | undefined
 }
 
 export interface HttpResponse {
@@ -147,6 +149,7 @@ async function complete(outgoing: ClientRequest, request: HttpRequest): Promise<
   }
   const expire = () => reject(isConnected ? new TimeoutError() : new ConnectTimeoutError())
   const connected = () => {
+    if (!isConnected && !outgoing.reusedSocket) request.onConnect?.()
     isConnected = true
     nextStep()
   }

@@ -22,6 +22,8 @@ export interface EndpointState {
   /** The challenges, redirects and tokens that precede the stall. Receiving them again shows no recovery. */
   readonly steps: number
   readonly probedMs: number
+  /** Whether it has accepted Starling's last new connection. Undefined until one has been tried. */
+  readonly canConnect?: boolean
   /** Set if the evidence comes from the second entry instead of probes. */
   readonly failedPull?: { readonly atMs: number; readonly expiresMs: number }
 }
@@ -31,6 +33,7 @@ export type EndpointEvent =
   | { readonly type: 'pull'; readonly steps: number }
   /** `step` counts the responses to one request, and is infinite for its last. */
   | { readonly type: 'response'; readonly step: number }
+  | { readonly type: 'connection'; readonly canConnect: boolean }
   /** Containerd has returned to the second entry. `isWatched`: Starling's own requests would notice a recovery. */
   | {
       readonly type: 'pull-failed'
@@ -62,6 +65,12 @@ export function nextState(
       if (event.step === Infinity || state.failedPull) return { state: undefined }
       // The request may stall again at its next step.
       return { state: { ...state, sinceMs: nowMs, steps: event.step } }
+    case 'connection': {
+      const { canConnect } = event
+      if (!canConnect || state?.canConnect !== false) return { state: state && { ...state, canConnect } }
+      // The network has recovered, and a response may take longer than a later pull would wait.
+      return { state: state.failedPull ? undefined : { ...state, canConnect, sinceMs: nowMs } }
+    }
     case 'cannot-probe':
       return { state: state?.failedPull && state }
     case 'pull-failed': {

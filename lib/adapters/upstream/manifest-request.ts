@@ -14,7 +14,8 @@ const accept = Object.values(mediaTypes)
   .filter((type) => type !== mediaTypes.octetStream)
   .join(', ')
 
-export interface ManifestRequest extends Pick<AnonymousRequest, 'needsNewToken' | 'onResponse'> {
+export interface ManifestRequest
+  extends Pick<AnonymousRequest, 'needsNewToken' | 'onResponse' | 'onConnect'> {
   readonly repository: string
   /** A tag or a digest. */
   readonly reference: string

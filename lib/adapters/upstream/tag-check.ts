@@ -150,7 +150,7 @@ export class TagChecks {
     const stall = setTimeout(update, headStartMs, { isStalled: true })
     const responded = (step: number, status: number | string) =>
       this.endpoints.report(endpoint, { type: 'response', step }, outcomeOfStatus(status))
-    void this.#request(name, host, {
+    void this.#request(name, host, endpoint, {
       stopsAtLogin: options.stopsAtLogin && state === 'responsive',
       onResponse(status) {
         stall.refresh()
@@ -171,36 +171,55 @@ export class TagChecks {
     hostCount: number,
     { pull }: TagCheckOptions,
   ): ProbedEndpoint {
-    const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
+    const probe: ProbedEndpoint['probe'] = async ({ failedPull, canConnect, sinceMs, probedMs }, signal) => {
       const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
       if (host === undefined) return 'failed'
+      // The pull's own request may have stalled on an old connection.
+      if (canConnect === undefined && probedMs > sinceMs)
+        void this.#request(name, host, endpoint, { stopsAtLogin: true })
       const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'
       // Starling's own request stands in only to notice a recovery, or if containerd never returns to the mirror.
       if (outcome !== 'unknown' || signal.aborted || (pull?.hasSecondEntry && !failedPull)) return outcome
       const startedMs = performance.now()
-      const response = await this.#request(name, host, {})
+      const response = await this.#request(name, host, endpoint, {})
       if (hasResponse({ response })) return outcomeOfStatus(response.status)
       return failedPull && !this.#session.hasReached(host)
         ? outcome
         : failureOutcome(performance.now() - startedMs)
     }
-    return { registry: name.registry, url, hostCount, probe }
+    const endpoint = { registry: name.registry, url, hostCount, probe }
+    return endpoint
   }
 
   /** Waits as long as containerd would. Never rejects. */
   async #request(
     { repository, tag }: TagName,
     host: UpstreamHost,
+    endpoint: ProbedEndpoint,
     more: Partial<ManifestRequest>,
   ): Promise<HostResponse> {
     // Containerd requests a new token for each pull, so it fails with the token server.
     const request = { repository, reference: tag, needsNewToken: true, isPatient: true, readsPages: true }
+    // Only the first connection is the endpoint's. A later one may lead to its token service.
+    let isFirst = true
+    const connected = (canConnect: boolean) => {
+      if (isFirst) this.endpoints.report(endpoint, { type: 'connection', canConnect }, 'responded')
+      isFirst = false
+    }
+    const events = {
+      onConnect: () => connected(true),
+      onResponse(status: number) {
+        connected(true)
+        more.onResponse?.(status)
+      },
+    }
     this.#running += 1
-    const response = await requestManifest(this.#session, host, { ...request, ...more })
+    const response = await requestManifest(this.#session, host, { ...request, ...more, ...events })
       .then((first) => (first.failure === 'tls' ? this.#behindCertificate(first) : first))
       // A CA file that only containerd can read, for example.
       .catch((error: Error) => ({ host, status: 'error', failure: 'tls', problem: error.message }) as const)
     this.#running -= 1
+    if (response.failure === 'unreachable') connected(false)
     return response
   }
 

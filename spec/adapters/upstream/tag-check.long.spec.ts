@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
 import { silenceTiming } from '../../../lib/adapters/upstream/endpoint-state.ts'
@@ -41,12 +41,14 @@ const hangs: Respond = () => {}
 async function setUp(t: TestContext, responders: readonly Respond[], more: Partial<UpstreamHost> = {}) {
   const requests: string[] = []
   const hosts: UpstreamHost[] = []
+  const servers: Server[] = []
   for (const [index, respond] of responders.entries()) {
     const server = createServer((request, response) => {
       requests.push(`${index} ${request.method} ${request.url}`)
       respond(response, request)
     })
     await once(server.listen(0, '127.0.0.1'), 'listening')
+    servers.push(server)
     t.after(() => server.close().closeAllConnections())
     hosts.push({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v2`, ...more })
   }
@@ -64,6 +66,7 @@ async function setUp(t: TestContext, responders: readonly Respond[], more: Parti
   })
   t.after(() => client[Symbol.dispose]())
   return {
+    servers,
     requests,
     containerd,
     probes,
@@ -180,6 +183,33 @@ describe('with an unresponsive host', { concurrency: true }, () => {
     assert.equal(client.silentEndpoints().length, 1)
     held[0]?.writeHead(401).end()
     await eventually(() => client.silentEndpoints().length === 0)
+  })
+
+  for (const options of [forPull, upToLogin])
+    it(`a host that accepts connections again may respond slowly: ${Object.keys(options)}`, async (t) => {
+      const held: ServerResponse[] = []
+      const { check, client, servers } = await setUp(t, [(response) => held.push(response)])
+      const [server] = servers as [Server]
+      const { port } = server.address() as AddressInfo
+      server.close()
+      assert.partialDeepStrictEqual(await check(options), silent)
+      await once(server.listen(port, '127.0.0.1'), 'listening')
+      const checking = check(options)
+      await eventually(() => held.length > 0 && client.silentEndpoints().length === 0)
+      for (const response of held) response.writeHead(401).end()
+      assert.equal((await checking).state, 'refused')
+    })
+
+  it('a new connection is no recovery of a host that has always accepted them', async (t) => {
+    let respond = serves
+    const { check, client, requests } = await setUp(t, [(...request) => respond(...request)])
+    await check()
+    respond = hangs
+    await check()
+    const [before, checking] = [requests.length, check()]
+    await eventually(() => requests.length > before)
+    assert.equal(client.silentEndpoints().length, 1)
+    assert.partialDeepStrictEqual(await checking, silent)
   })
 
   it('a challenge ends the silence only if it is new', async (t) => {
