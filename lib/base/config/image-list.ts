@@ -37,7 +37,9 @@ function fieldsOf(line: string): string[] {
 /** Of a field that is commented out, grep's file name and line number would remain, so they are dropped too. */
 function linesWithoutComments(text: string): string[] {
   return text.split('\n').map((line) => {
-    const content = (line.split('#', 1)[0] ?? '').trimEnd()
+    // A file name may contain `#`.
+    const start = line.indexOf('#', /^[^\s:#][^\s:]*:(?=.*image:)/i.exec(line)?.[0].length)
+    const content = (start < 0 ? line : line.slice(0, start)).trimEnd()
     const isPrefix = content.endsWith(':') && !/image:/i.test(content) && /image:/i.test(line)
     return isPrefix ? '' : content
   })

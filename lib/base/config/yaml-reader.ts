@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { type Alias, isAlias, isMap, isNode, isScalar, isSeq, type Node, type Pair, type Scalar } from 'yaml'
 import type { ErrorReason } from '../core/error-reason.ts'
 import { isObject } from '../core/is-object.ts'
@@ -125,7 +126,7 @@ export class YamlReader {
       // K3s merges a repeated section, and uses the last of any other repeated key.
       const isJoined = depth === 0 && isObject(before) && isObject(next)
       // Many charts render a label twice with the same value, which loses nothing.
-      if (own.has(name) && !(this.#options.isManifest && before === next)) {
+      if (own.has(name) && !(this.#options.isManifest && isDeepStrictEqual(before, next))) {
         // The key is not shown if it could be a misplaced password.
         const shown = pointer.startsWith('/configs') ? 'a key' : `the key ${JSON.stringify(name)}`
         const message = `${shown} appears twice`

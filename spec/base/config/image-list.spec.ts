@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { it } from 'node:test'
+import { parseImageList } from '../../../lib/base/config/image-list.ts'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
 import { parseReferenceList } from '../../../lib/images/import/reference-list.ts'
 import { parseManifests } from '../../../lib/images/spread/manifest-files.ts'
@@ -119,5 +120,12 @@ it('reads an image after arbitrary text, or names a line', () => {
       }
     }),
     { numRuns: 1000 },
+  )
+})
+
+it("takes no `#` in grep's file name for a comment", () => {
+  assert.deepEqual(
+    parseImageList('c#/a.yaml:  image: a/b:1 # new\nc#/a.yaml:# image: a/b:0', 'list', 'USAGE'),
+    [{ image: 'a/b:1', line: 1 }],
   )
 })
