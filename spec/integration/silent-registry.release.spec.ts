@@ -199,6 +199,28 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
         await gets(/^new/, 29)
       })
 
+    for (const kind of ['public', 'private'] as const)
+      it(`a gateway that times out, and then recovers slowly, with a ${kind} image`, async (t) => {
+        const { host, gets, waitsOnce } = await setUp(t, kind)
+        host.intercept = () => elapse(10_000, "the gateway's timeout").then(() => 504)
+        await waitsOnce()
+        host.intercept = async () => void (await elapse(2_500, 'latency'))
+        await elapse(10_000, 'the time since the recovery')
+        await gets(kind === 'public' ? /^new/ : /^Error/, 90, {
+          secret: { ...pullSecret, password: 'revoked' },
+        })
+      })
+
+    it('a link that recovers between two probes, and then fails briefly', async (t) => {
+      const { host, gets } = await setUp(t, 'public')
+      await host.drop()
+      await Promise.all([gets(/^old/, 29), elapse(50_000, 'the outage')])
+      await host.restore()
+      await elapse(20_000, 'the time since the recovery')
+      await host.drop()
+      await Promise.all([gets(/^new/, 13), elapse(3_000, 'the interruption').then(host.restore)])
+    })
+
     it('a slow cache before a firewall', async (t) => {
       const { cache, host, gets } = await setUp(t, 'public', { hasCache: true })
       cache.intercept = async ({ url }) =>

@@ -22,6 +22,10 @@ export interface EndpointState {
   /** The challenges, redirects and tokens that precede the stall. Receiving them again shows no recovery. */
   readonly steps: number
   readonly probedMs: number
+  /** The start of the last pull. The node is idle `idleIntervalMs` later. */
+  readonly pulledMs: number
+  /** The start of Starling's last own request, which can only end the silence. */
+  readonly requestedMs: number
   /** Whether it has accepted Starling's last new connection. Undefined until one has been tried. */
   readonly canConnect?: boolean
   /** Set if the evidence comes from the second entry instead of probes. */
@@ -46,6 +50,7 @@ export type EndpointEvent =
 export interface Transition {
   readonly state: EndpointState | undefined
   readonly startsProbe?: true
+  readonly startsRequest?: true
 }
 
 export function nextState(
@@ -56,10 +61,13 @@ export function nextState(
 ): Transition {
   const probing = (from: Omit<EndpointState, 'probedMs'>) =>
     ({ state: { ...from, probedMs: nowMs }, startsProbe: true }) as const
+  const pulled = { pulledMs: nowMs, requestedMs: nowMs }
   switch (event.type) {
     case 'pull':
-      if (state === undefined) return probing({ sinceMs: nowMs, steps: event.steps })
-      return nowMs - state.probedMs < timing.briefMs ? { state } : probing(state)
+      if (state === undefined) return probing({ sinceMs: nowMs, steps: event.steps, ...pulled })
+      return nowMs - state.probedMs < timing.briefMs
+        ? { state: { ...state, ...pulled } }
+        : probing({ ...state, ...pulled })
     case 'response':
       if (state === undefined || event.step <= state.steps) return { state }
       if (event.step === Infinity || state.failedPull) return { state: undefined }
@@ -79,15 +87,30 @@ export function nextState(
       if (nowMs - startedMs < timing.briefMs) return { state: undefined }
       const sinceMs = state && !hasExpired(state, startedMs) ? Math.min(state.sinceMs, startedMs) : startedMs
       const expiresMs = isWatched ? Infinity : nowMs + timing.unwatchedMs
-      return { state: { sinceMs, steps, probedMs: nowMs, failedPull: { atMs: nowMs, expiresMs } } }
+      return { state: { sinceMs, steps, probedMs: nowMs, failedPull: { atMs: nowMs, expiresMs }, ...pulled } }
     }
-    case 'tick':
-      if (state === undefined || nowMs < nextTickMs(state, timing)) return { state }
-      return hasExpired(state, nowMs) ? { state: undefined } : probing(state)
+    case 'tick': {
+      if (state === undefined) return { state }
+      const next =
+        nowMs < nextRequestMs(state, timing)
+          ? { state }
+          : ({ state: { ...state, requestedMs: nowMs }, startsRequest: true } as const)
+      if (nowMs < nextProbeMs(state, timing)) return next
+      return hasExpired(state, nowMs) ? { state: undefined } : { ...next, ...probing(next.state) }
+    }
   }
 }
 
-export function nextTickMs({ sinceMs, probedMs, failedPull }: EndpointState, timing: SilenceTiming): number {
+export const nextTickMs = (state: EndpointState, timing: SilenceTiming): number =>
+  Math.min(nextProbeMs(state, timing), nextRequestMs(state, timing))
+
+/** A later pull waits too briefly for a slow registry, so a node that is pulling looks for the recovery in between. */
+function nextRequestMs({ pulledMs, requestedMs }: EndpointState, timing: SilenceTiming): number {
+  const soonMs = requestedMs + timing.probeIntervalMs
+  return soonMs < pulledMs + timing.idleIntervalMs ? soonMs : Infinity
+}
+
+function nextProbeMs({ sinceMs, probedMs, failedPull }: EndpointState, timing: SilenceTiming): number {
   const soonMs = probedMs + timing.probeIntervalMs
   return !failedPull && soonMs < sinceMs + timing.silentAfterMs ? soonMs : probedMs + timing.idleIntervalMs
 }

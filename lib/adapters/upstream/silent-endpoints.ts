@@ -20,6 +20,8 @@ export interface ProbedEndpoint {
   readonly hostCount: number
   /** Limits its own duration, and never rejects. */
   probe(state: EndpointState, signal: AbortSignal): Promise<ProbeOutcome>
+  /** Sends Starling's own request, and reports its responses. Never rejects. */
+  request(): Promise<void>
 }
 
 /** Each of them ends a wait, except `timeout`. */
@@ -29,6 +31,7 @@ interface Tracked {
   endpoint: ProbedEndpoint
   state: EndpointState
   timer?: NodeJS.Timeout
+  isRequesting?: boolean
   readonly probes: AbortController
   readonly waiting: Map<
     (finding: Finding) => void,
@@ -87,7 +90,7 @@ export class SilentEndpoints implements Disposable {
     const [key, nowMs] = [keyOf(endpoint), this.#clock.monotonicMs()]
     const known = this.#tracked.get(key)
     if (known === undefined && (this.#isDisposed || this.#tracked.size >= maxEndpoints)) return undefined
-    const { state, startsProbe } = nextState(known?.state, event, nowMs, this.#timing)
+    const { state, startsProbe, startsRequest } = nextState(known?.state, event, nowMs, this.#timing)
     if (state === undefined) return void (known && this.#end(known, finding))
     const tracked: Tracked = known ?? { endpoint, state, probes: new AbortController(), waiting: new Map() }
     this.#tracked.set(key, tracked)
@@ -99,6 +102,7 @@ export class SilentEndpoints implements Disposable {
     // The count has begun again too late for these pulls, because containerd would stop waiting for the mirror.
     release(tracked, finding, state.sinceMs - this.#timing.briefMs)
     if (startsProbe) void this.#probe(tracked)
+    if (startsRequest) void request(tracked)
     return tracked
   }
 
@@ -126,6 +130,14 @@ export class SilentEndpoints implements Disposable {
     tracked.probes.abort()
     release(tracked, finding, Infinity)
   }
+}
+
+/** Requests overlap only at a host that accepts them, because each stalled DNS lookup occupies a thread. */
+async function request(tracked: Tracked): Promise<void> {
+  if (tracked.isRequesting && !tracked.state.canConnect) return
+  tracked.isRequesting = true
+  await tracked.endpoint.request()
+  tracked.isRequesting = false
 }
 
 function release({ waiting }: Tracked, finding: Finding, startedBeforeMs: number): void {

@@ -148,19 +148,16 @@ export class TagChecks {
       changed()
     }
     const stall = setTimeout(update, headStartMs, { isStalled: true })
-    const responded = (step: number, status: number | string) =>
-      this.endpoints.report(endpoint, { type: 'response', step }, outcomeOfStatus(status))
     void this.#request(name, host, endpoint, {
       stopsAtLogin: options.stopsAtLogin && state === 'responsive',
-      onResponse(status) {
+      onResponse() {
         stall.refresh()
         update({ steps: attempt.steps + 1, isStalled: false, hasRoute: true })
-        responded(attempt.steps, status)
       },
-    }).then((response) => {
-      clearTimeout(stall)
-      update({ response })
-      if (hasResponse(attempt)) responded(Infinity, response.status)
+      onEnd(response) {
+        clearTimeout(stall)
+        update({ response })
+      },
     })
     return attempt
   }
@@ -171,12 +168,14 @@ export class TagChecks {
     hostCount: number,
     { pull }: TagCheckOptions,
   ): ProbedEndpoint {
-    const probe: ProbedEndpoint['probe'] = async ({ failedPull, canConnect, sinceMs, probedMs }, signal) => {
-      const host = (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
+    const findHost = async () => (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
+    const request = async () => {
+      const host = await findHost()
+      if (host !== undefined) await this.#request(name, host, endpoint, {})
+    }
+    const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
+      const host = await findHost()
       if (host === undefined) return 'failed'
-      // The pull's own request may have stalled on an old connection.
-      if (canConnect === undefined && probedMs > sinceMs)
-        void this.#request(name, host, endpoint, { stopsAtLogin: true })
       const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'
       // Starling's own request stands in only to notice a recovery, or if containerd never returns to the mirror.
       if (outcome !== 'unknown' || signal.aborted || (pull?.hasSecondEntry && !failedPull)) return outcome
@@ -187,16 +186,16 @@ export class TagChecks {
         ? outcome
         : failureOutcome(performance.now() - startedMs)
     }
-    const endpoint = { registry: name.registry, url, hostCount, probe }
+    const endpoint = { registry: name.registry, url, hostCount, probe, request }
     return endpoint
   }
 
-  /** Waits as long as containerd would. Never rejects. */
+  /** Waits as long as containerd would, and reports the endpoint's progress. Never rejects. */
   async #request(
     { repository, tag }: TagName,
     host: UpstreamHost,
     endpoint: ProbedEndpoint,
-    more: Partial<ManifestRequest>,
+    more: Partial<ManifestRequest> & { onEnd?(response: HostResponse): void },
   ): Promise<HostResponse> {
     // Containerd requests a new token for each pull, so it fails with the token server.
     const request = { repository, reference: tag, needsNewToken: true, isPatient: true, readsPages: true }
@@ -206,11 +205,21 @@ export class TagChecks {
       if (isFirst) this.endpoints.report(endpoint, { type: 'connection', canConnect }, 'responded')
       isFirst = false
     }
+    const responded = (step: number, status: number | string) =>
+      this.endpoints.report(endpoint, { type: 'response', step }, outcomeOfStatus(status))
+    let [steps, sentMs, isTimeout] = [0, performance.now(), false]
     const events = {
-      onConnect: () => connected(true),
+      onConnect() {
+        sentMs = performance.now()
+        connected(true)
+      },
       onResponse(status: number) {
         connected(true)
+        isTimeout = status >= 500 && failureOutcome(performance.now() - sentMs) === 'timeout'
+        sentMs = performance.now()
+        if (isTimeout) return
         more.onResponse?.(status)
+        responded(++steps, status)
       },
     }
     this.#running += 1
@@ -220,7 +229,10 @@ export class TagChecks {
       .catch((error: Error) => ({ host, status: 'error', failure: 'tls', problem: error.message }) as const)
     this.#running -= 1
     if (response.failure === 'unreachable') connected(false)
-    return response
+    const result = { isTimeout: isTimeout && Number(response.status) >= 500, ...response }
+    more.onEnd?.(result)
+    if (hasResponse({ response: result })) responded(Infinity, result.status)
+    return result
   }
 
   /** An ingress without a route or a backend also presents a certificate that fails. */

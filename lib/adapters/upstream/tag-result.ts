@@ -62,7 +62,7 @@ export interface Attempt {
 }
 
 export const hasResponse = ({ response }: Pick<Attempt, 'response'>): boolean =>
-  typeof response?.status === 'number' || response?.failure === 'tls'
+  (typeof response?.status === 'number' && !response.isTimeout) || response?.failure === 'tls'
 
 const isUnresponsive = ({ response }: Attempt) => response === undefined || response.status === 'timeout'
 /** Starling's own request does not show what containerd would get. */
@@ -113,8 +113,12 @@ export function pullResult(
         `${registry} responds slowly or only to containerd`,
     )
   if (mayWork.length > 0) return own
-  // After one timeout, containerd would pass on to the host that serves the tag.
-  if (open.some(({ finding }) => finding === undefined || (finding === 'timeout' && !isServed)))
+  // After one timeout, containerd would pass on to the host that serves the tag. Its retries of a quick 5xx can look like a timeout too.
+  if (
+    open.some(
+      (one) => one.finding === undefined || (one.finding === 'timeout' && !isServed && !hasResponse(one)),
+    )
+  )
     return undefined
   return !isServed && open.some(({ finding }) => finding === 'silent') ? silent(registry) : own
 }

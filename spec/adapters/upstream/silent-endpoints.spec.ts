@@ -23,11 +23,13 @@ async function play(phases: readonly Phase[], probeSeconds: number) {
   const now = () => Date.now() / 1000
   const up: boolean[] = []
   const probes: number[] = []
+  const requests: number[] = []
   const pulls: { from: number; to?: number; finding?: Finding }[] = []
   const endpoint: ProbedEndpoint = {
     registry: 'r.test',
     url: 'https://r.test/v2',
     hostCount: 1,
+    request: async () => void requests.push(now()),
     probe() {
       probes.push(now())
       const { promise, resolve } = Promise.withResolvers<'responded' | 'timeout'>()
@@ -50,7 +52,7 @@ async function play(phases: readonly Phase[], probeSeconds: number) {
       }
       await new Promise(setImmediate)
     }
-  return { up, probes, pulls, last: endpoints.stateOf(endpoint) }
+  return { up, probes, requests, pulls, last: endpoints.stateOf(endpoint) }
 }
 
 it('keeps its promises in any sequence of outages and pulls', async () => {
@@ -60,7 +62,7 @@ it('keeps its promises in any sequence of outages and pulls', async () => {
     pulls: fc.constantFrom(0, 1, 20),
   })
   const holds = async (phases: Phase[], probeSeconds: number) => {
-    const { up, probes, pulls, last } = await play(phases, probeSeconds)
+    const { up, probes, requests, pulls, last } = await play(phases, probeSeconds)
     const was = (isUp: boolean, from: number, to: number) =>
       from >= 0 && !up.slice(from, to + 1).includes(!isUp)
     for (const { from, to = Infinity, finding } of pulls) {
@@ -83,6 +85,13 @@ it('keeps its promises in any sequence of outages and pulls', async () => {
           'an idle node probes only a silent endpoint, once a minute',
         )
     }
+    for (const [index, at] of requests.entries()) {
+      assert.ok(at - (requests[index - 1] ?? -Infinity) >= 5, "Starling's own requests are paced")
+      assert.ok(
+        pulls.some(({ from }) => from < at && at < from + 60),
+        'an idle node sends none',
+      )
+    }
     assert.equal(last, 'responsive')
   }
   await fc.assert(fc.asyncProperty(fc.array(phase, { maxLength: 12 }), fc.constantFrom(3, 20, 29), holds), {
@@ -97,7 +106,13 @@ for (const [challengeSecond, expected] of [
   it(`counts again from a challenge after ${challengeSecond} s, and holds no pull for 30 s`, async (t) => {
     t.mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     using endpoints = new SilentEndpoints({ monotonicMs: Date.now, wallMs: Date.now })
-    const endpoint = { registry: 'r.test', url: '', hostCount: 1, probe: () => new Promise<never>(() => {}) }
+    const endpoint = {
+      registry: 'r.test',
+      url: '',
+      hostCount: 1,
+      async request() {},
+      probe: () => new Promise<never>(() => {}),
+    }
     const found: unknown[] = []
     endpoints.watch(endpoint, 0, (finding) => found.push(finding, Date.now() / 1000))
     for (let second = 1; second < 40; second++) {

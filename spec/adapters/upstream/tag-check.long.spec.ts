@@ -133,6 +133,7 @@ const challenges: Respond = (response, { headers }) =>
   response.writeHead(401, { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` }).end()
 const hangsAtLogin: Respond = (response, request) =>
   request.url?.startsWith('/token') || challenges(response, request)
+const timesOut: Respond = (...request) => setTimeout(status(504), 2_500, ...request)
 const slowCache: Respond = (response, request) =>
   setTimeout(request.url?.endsWith('/main') ? serves : status(404), 1_500, response, request)
 
@@ -141,6 +142,9 @@ describe('with an unresponsive host', { concurrency: true }, () => {
     ['it is silent for containerd too', [hangs], [], 'silent'],
     ["containerd's requests time out", [hangs], ['timeout'], 'silent'],
     ['its token service is silent', [hangsAtLogin], [], 'silent'],
+    ['its gateway reports a timeout', [timesOut], ['timeout'], 'silent'],
+    ['its gateway reports a timeout only to Starling', [timesOut], ['responded'], 'undecided'],
+    ['its gateway reports a timeout, and the next host serves the tag', [timesOut, serves], [], 'served'],
     ['only containerd reaches it', [hangs], ['responded'], 'undecided'],
     ['it fails quickly for containerd', [hangs], ['failed'], 'down'],
     ['it fails quickly only for Starling', [closes], [], 'silent'],
@@ -210,6 +214,14 @@ describe('with an unresponsive host', { concurrency: true }, () => {
     await eventually(() => requests.length > before)
     assert.equal(client.silentEndpoints().length, 1)
     assert.partialDeepStrictEqual(await checking, silent)
+  })
+
+  it('a recovery between two pulls is noticed without a probe', async (t) => {
+    let respond = hangs
+    const { check, client } = await setUp(t, [(...request) => respond(...request)])
+    assert.partialDeepStrictEqual(await check(upToLogin), silent)
+    respond = status(401)
+    await eventually(() => client.silentEndpoints().length === 0)
   })
 
   it('a challenge ends the silence only if it is new', async (t) => {

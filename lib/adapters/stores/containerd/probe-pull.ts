@@ -30,7 +30,7 @@ export async function probePull(
 export function outcomeOfError(text: string, registry: string, durationMs: number): ProbeOutcome {
   // A request to the name itself shows that containerd has not read the probe's hosts.toml.
   if (!text.includes(registry) || text.includes(`//${registry}/`)) return 'unknown'
-  if (/ status.*: (?:429|5\d\d)\b|connect: connection refused|tls: |x509: /.test(text)) return 'failed'
-  // Go's HTTP client reports each request without a response in this form.
-  return /\b(?:Head|Get|Post) "http/.test(text) ? failureOutcome(durationMs) : 'responded'
+  if (/ status.*: 429\b|connect: connection refused|tls: |x509: /.test(text)) return 'failed'
+  // Go's HTTP client reports each request without a response in the first form.
+  return /\b(?:Head|Get|Post) "http| status.*: 5\d\d\b/.test(text) ? failureOutcome(durationMs) : 'responded'
 }
