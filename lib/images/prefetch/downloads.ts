@@ -1,6 +1,5 @@
 // Brings the layers of one prefetch at a time from peers into containerd's content store.
 
-import { tolerateGarbage } from '../../base/system/memory/heap-growth.ts'
 import { stat } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { writeBlob } from '../../adapters/stores/containerd/blob-write.ts'
@@ -17,6 +16,7 @@ import { createLru } from '../../base/core/lru.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { createSpool, type Spool, SpoolState } from '../../base/core/spool.ts'
+import { tolerateGarbage } from '../../base/system/memory/heap-growth.ts'
 import type { BackgroundReader } from '../copies/background.ts'
 import type { DownloadPace } from '../copies/download.ts'
 import { pauseWhile } from '../copies/pull-priority.ts'
