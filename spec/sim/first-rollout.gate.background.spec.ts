@@ -66,3 +66,16 @@ for (const holders of [[], [0]]) {
       return verdictOf(await cluster.start(layers).finish(), limits)
     }))
 }
+
+for (const sizesMib of [[64], [40, 40, 40]]) {
+  test(`a trial keeps its followers in a site without a zone label (${sizesMib.join(', ')} MiB)`, () =>
+    assertSweep(consecutiveSeeds(1), async (seed) => {
+      const layers = layersOf(`${seed}`, ...sizesMib)
+      const links = { zones: [0, 1, 1], zoneMbit: 40, nodeMbit: 1000, registryMbit: 1000 }
+      // The nodes start apart, so that one is the other's parent for all layers.
+      const cluster = newCluster(3, { ...links, seed, hasZoneLabels: false, spreadMs: 1000 })
+      const outcome = await cluster.hold([0], layers).start(layers).finish()
+      assert.ok(outcome.registryCopies > 0, `seed ${seed} has no trial`)
+      return verdictOf(outcome, { zoneCopies: 1.05, seconds: (1.1 * sizeOf(layers)) / (40 * mbit) })
+    }))
+}

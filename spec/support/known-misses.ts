@@ -39,7 +39,7 @@ export const knownSweepMisses: readonly KnownSweepMiss[] = [
     test: `${shortRollouts} > with a fault are rarely over 10 s late`,
     figure: 'late',
     limit: 10,
-    ceilings: { 28: 17.2, 31: 19.7 },
+    ceilings: { 31: 19.7 },
   },
   {
     part: 'sim/sources',
@@ -95,7 +95,7 @@ export const knownSweepMisses: readonly KnownSweepMiss[] = [
     test: `${shortRollouts} > without a fault rarely miss their limits`,
     figure: 'seconds',
     limit: 39.5,
-    ceilings: { 16: 53.8, '16/2': 51.3, 37: 53.7, '37/2': 53.8 },
+    ceilings: { 16: 53.8, '16/2': 37, 37: 53.7, '37/2': 53.8 },
   },
   {
     part: 'sim/sources',

@@ -110,10 +110,10 @@ export class TrialPlanner {
     const { sources } = this.#options
     const { digest, isCheap, substitutes } = blob
     const { overheadMs } = this.#timing(pull)
-    // Followers cannot come back to a trial, so they keep a large one that beats their source by any margin.
-    const nearRate = isCheap ? undefined : suspect.uploadRate
-    // Returning to another zone costs a second copy, so followers do that only if the trial is far slower.
-    const keptRate = suspect.isFar ? suspect.bytesPerSecond / (sourcePolicy.margin * downloadSlots) : nearRate
+    // Followers that return to the suspect bring a second copy of the blob, and one slow link may carry both, also within a zone.
+    // Unless that copy is small and stays in the zone, they return only if the trial is far slower.
+    const keptRate =
+      isCheap && !suspect.isFar ? undefined : suspect.bytesPerSecond / (sourcePolicy.margin * downloadSlots)
     return {
       pull,
       blob,

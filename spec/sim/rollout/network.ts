@@ -16,6 +16,8 @@ export interface Network {
   readonly seed: number
   /** The zone of each node. */
   readonly zones: readonly number[]
+  /** False if the nodes do not know their zones, so that they take every peer for a near one. */
+  readonly hasZoneLabels: boolean
   readonly nodeMbit: number
   readonly registryMbit: number
   readonly zoneMbit: number
@@ -52,6 +54,7 @@ export function network(nodes: number, more: Partial<Network> = {}): Network {
   return {
     seed: 1,
     zones: Array(nodes).fill(0),
+    hasZoneLabels: true,
     nodeMbit: 200,
     registryMbit: 100,
     zoneMbit: 1000,

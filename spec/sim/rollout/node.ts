@@ -87,7 +87,8 @@ export class SimNode implements Machine {
     this.down = new Link(network.nodeMbit * mbit)
     const { registryMbit, nodeMbit, zoneMbit } = network
     this.registryRate = Math.min(registryMbit, nodeMbit, this.zone > 0 ? zoneMbit : nodeMbit) * mbit
-    const record = { peerId: this.peerId, name: this.name, zone: `zone-${this.zone}`, registryPort: 5000 }
+    const zone = network.hasZoneLabels ? `zone-${this.zone}` : ''
+    const record = { peerId: this.peerId, name: this.name, zone, registryPort: 5000 }
     this.record = { ...record, certificateKeyHash: new Uint8Array(0) } as MemberRecord
     const clock = { monotonicMs: () => time.nowMs, wallMs: () => time.nowMs }
     const write = (fields: object, message: string) =>

@@ -116,8 +116,10 @@ function isWorthAnyBlob(
   reason: TrialReason,
   { comparison, samples, self, overheadMs, slowStartMs, unclear }: TrialFacts,
 ): boolean {
-  const { suspect, pullRate } = comparison
-  if (reason === 'outdated') return false
+  const { suspect, pullRate, remainingBytes } = comparison
+  // A trial saves at most the time that is left, however late the pull already is.
+  const repaysMove = (remainingBytes * 1000) / pullRate > sourcePolicy.farCostMs
+  if (reason === 'outdated' || !repaysMove) return false
   // A suspect that uploads measurably faster than it has downloaded was limited by the registry, not by its own link.
   const showsRegistry = (node: PeerId, bytesPerSecond: number) =>
     isIndependent(node, suspect) ||

@@ -217,13 +217,14 @@ export class Trial {
     durationMs,
     bytesPerSecond,
   }: OwnSample): TrialEffects {
-    const { pull } = this.plan
+    const { pull, terms } = this.plan
     const isOver = isFaster === true || isMeasured || this.period.open.size === 0
     if (registry !== pull.name.registry || against === undefined || !isOver) return {}
     const result = isFaster ? 'faster' : isMeasured ? 'slower' : 'unclear'
     pull.unclearTrial =
       result === 'unclear' ? { sizeBytes: this.#blob.remainingBytes, durationMs } : undefined
-    return { result, withdraws: bytesPerSecond < this.#keptRate }
+    // An early result can understate the rate many times over, so only the upper bound of `looked` withdraws a large blob.
+    return { result, withdraws: terms.isCheap && bytesPerSecond < this.#keptRate }
   }
 
   #tick(isSuspectLeft: boolean, nowMs: number): TrialEffects {

@@ -26,6 +26,14 @@ test("the previous pull's trial justifies leaving a holder, but not a leader, wh
 
 const [self, other] = ['self', 'other'] as unknown as [PeerId, PeerId]
 const earlier = { node: self, bytesPerSecond: 1e8, isMeasured: true, endMs: 0, durationMs: 3000 }
+const plainFacts = {
+  self,
+  overheadMs: 200,
+  slowStartMs: 0,
+  zones: () => 1,
+  isExcused: false,
+  unclear: undefined,
+}
 
 /** A pull that waits for a leader at 1 MB/s. */
 function slowPull(suspect: Partial<Comparison['suspect']> = {}): Comparison {
@@ -73,13 +81,9 @@ test('a leader disproves a lower rate, whatever it has reported about its own do
 test("a leader's replacement is compared with the registry once, and only with a cheap layer", () => {
   const choose = (remainingBytes: number, isReplacement: boolean, isRepeated: boolean) =>
     chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], {
+      ...plainFacts,
       comparison: slowPull({ isReplacement }),
       samples: [earlier],
-      self,
-      overheadMs: 200,
-      slowStartMs: 0,
-      zones: () => 1,
-      isExcused: false,
       unclear: isRepeated ? { sizeBytes: 1000, durationMs: 500 } : undefined,
     })?.remainingBytes
   assert.deepEqual([choose(5e7, false, true), choose(1e6, true, false)], [5e7, 1e6])
@@ -88,20 +92,23 @@ test("a leader's replacement is compared with the registry once, and only with a
 
 test('a leader with capacity costs a large layer only if the zone has seen the registry faster', () => {
   const choose = (remainingBytes: number, isExcused: boolean, samples: RateSample[] = []) => {
-    const facts = {
-      comparison: slowPull(),
-      samples,
-      self,
-      overheadMs: 200,
-      slowStartMs: 0,
-      unclear: undefined,
-      zones: () => 1,
-      isExcused,
-    }
+    const facts = { ...plainFacts, comparison: slowPull(), samples, isExcused }
     return chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], facts)
   }
   assert.equal(choose(5e7, false)?.needsEvidence, true)
   assert.equal(choose(5e7, true), undefined)
   assert.equal(choose(1e6, true)?.needsEvidence, false)
   assert.equal(choose(5e7, true, [earlier])?.needsEvidence, false)
+})
+
+test('a late pull does not spend its last layer on a trial if that layer is about to end', () => {
+  for (const samples of [[], [earlier]]) {
+    const isTried = (remainingBytes: number) =>
+      chooseTrialBlob([{ digest: fakeDigest('layer'), remainingBytes }], {
+        ...plainFacts,
+        comparison: { ...slowPull({ kind: 'link' }), waitedMs: 12_000, remainingBytes },
+        samples,
+      }) !== undefined
+    assert.deepEqual([1.2e6, 12e6].map(isTried), [false, true])
+  }
 })

@@ -86,3 +86,26 @@ test("another image's request for a substitute does not become the trial", () =>
   const { step } = trial.step({ type: 'requested', blob, running: [] }, 0)
   assert.deepEqual([step, trial.digest], ['requeue', chosen.digest])
 })
+
+test('a low first result withdraws only a cheap blob, and a large one once its upper bound is too low', () => {
+  const { plan } = beginTrial([chosen])
+  const trialOf = (isCheap: boolean) =>
+    new Trial({ ...plan, terms: { ...plan.terms, isCheap, keptRate: 1e5 } }, 0)
+  const sample = {
+    ...name,
+    against: peerId,
+    bytesPerSecond: 1e4,
+    isMeasured: true,
+    endMs: 400,
+    durationMs: 400,
+  }
+  const atResult = [true, false].map(
+    (isCheap) => trialOf(isCheap).step({ type: 'measured', sample }, 400).withdraws,
+  )
+  const large = trialOf(false)
+  large.period.bytes = 2e5
+  const atLooks = [1000, 3000].map(
+    (nowMs) => large.step({ type: 'looked', digest: chosen.digest }, nowMs).withdraws,
+  )
+  assert.deepEqual({ atResult, atLooks }, { atResult: [true, false], atLooks: [false, true] })
+})
