@@ -3,6 +3,7 @@ import type { LeaveReason } from './leave-reason.ts'
 import type { PeerId } from './peer-id.ts'
 import type { Platform } from './platform.ts'
 import type { RequestReason } from './request-reason.ts'
+import type { SpentTime } from './spent-time.ts'
 import type { Spool } from './spool.ts'
 
 /**
@@ -299,17 +300,6 @@ export type HolderUnavailability = 'busy' | 'stalled' | 'failed'
 export interface HolderRequest extends BlobName {
   readonly peerId: PeerId
   readonly unavailability: HolderUnavailability
-}
-
-/** The time since a request's previous report, and the parts of it in which the mirror itself kept its client waiting. */
-export interface SpentTime {
-  readonly totalMs: number
-  /** The worker had data to forward, but no CPU. */
-  readonly starvedMs: number
-  /** It fetched the data for the verification, before it read the body. */
-  readonly setupMs: number
-  /** The number of chunks that it has read. */
-  readonly chunks: number
 }
 
 /** The progress of a running request to a peer. */

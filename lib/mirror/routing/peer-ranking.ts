@@ -90,7 +90,7 @@ export class PeerRanking {
   /** Orders the preferred candidates by their rates. An unmeasured one comes first, because it may be the fastest. */
   fastestFirst(candidates: readonly Candidate[]): Candidate[] {
     const rateOf = ({ peer, isReserve }: Candidate) =>
-      isReserve ? -1 : (this.sources.peers.find(peer.peerId)?.ownRate ?? Number.MAX_VALUE)
+      isReserve ? -1 : (this.sources.peers.find(peer.peerId)?.bodyRate.bytesPerSecond ?? Number.MAX_VALUE)
     return candidates.toSorted((a, b) => rateOf(b) - rateOf(a))
   }
 

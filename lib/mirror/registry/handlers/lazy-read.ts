@@ -8,7 +8,7 @@ import {
 } from '../../../base/core/byte-range.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError } from '../../../base/core/errors.ts'
-import { type Found, hasCandidates } from '../../../base/core/lookup.ts'
+import { type Candidate, type Found, hasCandidates } from '../../../base/core/lookup.ts'
 import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import { startNoCheck } from '../transfer/transfer-check.ts'
@@ -146,7 +146,11 @@ class LazyRead {
   async #fromPeers(found: Found): Promise<boolean> {
     const exchange = this.#exchange
     const { out } = exchange
-    const { digest, candidates } = found
+    const { digest } = found
+    // No container waits for Starling's own copies, so a short pause must not move them from the fastest holder to a slower link.
+    const candidates = found.candidates.map(
+      (one, index): Candidate => (exchange.request.exact && index > 0 ? { ...one, isReserve: true } : one),
+    )
     const { outcome, attempts, sizeBytes } = await runTransfer(
       {
         digest,

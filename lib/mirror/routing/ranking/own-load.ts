@@ -1,4 +1,5 @@
-import { progressIntervalMs, type SpentTime } from '../../../base/core/lookup.ts'
+import { progressIntervalMs } from '../../../base/core/lookup.ts'
+import type { SpentTime } from '../../../base/core/spent-time.ts'
 import { sourcePolicy } from './policy.ts'
 import { serialBlobs } from './pull-start.ts'
 

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import type { AvoidCause, TransferReport, UploadLoad } from '../../../base/core/lookup.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
+import { BodyRate } from './body-rate.ts'
 import { Meter } from './meter.ts'
 import { isSevere, Penalty } from './penalty.ts'
 import { sourcePolicy } from './policy.ts'
@@ -32,6 +33,7 @@ export class PeerRecord {
   meter = new Meter()
   /** The rate that earlier pulls measured. */
   earlierRate: number | undefined
+  readonly bodyRate = new BodyRate()
   readonly penalty = new Penalty()
   /** This node's running requests. */
   running = 0
@@ -121,6 +123,7 @@ export class PeerRecords {
     const { peerId, outcome, reason = '', status, bytes, durationMs } = report
     const record = this.of(peerId)
     record.running = Math.max(0, record.running - 1)
+    record.bodyRate.responseEnded()
     this.refusals.finished(report, nowMs)
     if (outcome === 'complete' || status !== undefined || bytes > 0) this.responded(record)
     else if (outcome === 'unreachable' || outcome === 'refused') {

@@ -189,7 +189,10 @@ export class Sources {
     const record = this.peers.of(peerId)
     this.received(bytes, delayMs(progress), nowMs)
     if (spent !== undefined) for (const pull of this.pulls.active(nowMs)) pull.load.spent(spent, bytes, nowMs)
-    if (hasData) record.meter.add(bytes, waitedMs, nowMs)
+    if (hasData) {
+      record.meter.add(bytes, waitedMs, nowMs)
+      record.bodyRate.add(bytes, waitedMs - (spent?.latencyMs ?? 0), nowMs)
+    }
     if (load !== undefined) Object.assign(record, { load, loadAtMs: nowMs })
     if (bytes > 0) {
       record.receivedAtMs = nowMs

@@ -93,6 +93,18 @@ test("by default, a read by Starling's own command joins no flight or trial, and
   assert.deepEqual(queries, [[undefined, true]])
 })
 
+test("Starling's own read leaves an unresponsive holder only after the complete timeout", async () => {
+  const stallTimeoutMs = 600
+  await using scene = await startScene(false, { stallTimeoutMs })
+  const { control, holders } = scene
+  await using silent = await startHostilePeer(node('first'), hostOf('first'), layer, () => {})
+  control.candidates = [candidateOf(node('first'), silent.endpoint), ...holders.slice(1)]
+  const { body } = await scene.read('100-199', 'starling-layer-copy', { 'starling-exact': '1' })
+  assert.deepEqual(body, layer.subarray(100, 200))
+  const { durationMs } = await eventually(() => control.transfers[0])
+  assert.ok(durationMs > 0.9 * stallTimeoutMs, `${durationMs} ms`)
+})
+
 test('a read waits until a holder is known', async () => {
   await using scene = await startScene(true)
   const { control, holders } = scene

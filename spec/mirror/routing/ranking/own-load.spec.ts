@@ -9,7 +9,7 @@ for (const [name, starvedMs, chunkBytes, isBottleneck] of [
 ] as const) {
   test(`a worker that ${name} is ${isBottleneck ? 'the' : 'no'} bottleneck`, () => {
     const load = new OwnLoad()
-    load.spent({ totalMs: 500, starvedMs, setupMs: 0, chunks: 5 }, 5 * chunkBytes, 500)
+    load.spent({ totalMs: 500, starvedMs, setupMs: 0, latencyMs: 0, chunks: 5 }, 5 * chunkBytes, 500)
     assert.equal(load.isBottleneck, isBottleneck)
   })
 }

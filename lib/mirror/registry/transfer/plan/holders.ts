@@ -99,8 +99,9 @@ export class Holders {
     return this.#unfinished !== undefined && isPreferred(this.#unfinished)
   }
 
-  /** Whether an idle holder that is not slow is available. */
+  /** Whether an idle holder that is not slow is available. None replaces unfinished data, which it would send a second time. */
   hasFree(): boolean {
+    if (this.readsUnfinished) return false
     this.#wake()
     return this.#all.some((holder) => holder.running === 0 && isPreferred(holder))
   }

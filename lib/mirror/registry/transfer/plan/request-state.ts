@@ -47,10 +47,12 @@ export class RequestState {
   #unreadSinceMs: number | undefined
   /** Set from the response's headers until the first read, and advanced by each report. */
   #setupSinceMs: number | undefined
+  #hasData = false
   /** The measurements since the last report, and the clocks at that time. */
   #bytes = 0
   #chunks = 0
   #waitedMs = 0
+  #latencyMs = 0
   #setupMs = 0
   #reported: { readonly atMs: number; readonly times: WorkerTimes }
 
@@ -105,6 +107,7 @@ export class RequestState {
 
   /** A chunk is passed to the client. */
   received(bytes: number, nowMs: number): void {
+    this.#hasData = true
     this.#bytes += bytes
     this.#chunks++
     this.#unreadSinceMs = nowMs
@@ -136,10 +139,16 @@ export class RequestState {
     // A thread that a slow peer wakes for each packet also waits for a CPU often, but it keeps up, and so is mostly idle.
     const ownMs = Math.max(totalMs - this.#waitedMs - this.#setupMs, times.activeMs - before.activeMs)
     const starvedMs = Math.min(ownMs, times.cpuWaitMs - before.cpuWaitMs)
-    const spent = { totalMs, starvedMs, setupMs: this.#setupMs, chunks: this.#chunks }
+    const spent = {
+      totalMs,
+      starvedMs,
+      setupMs: this.#setupMs,
+      latencyMs: this.#latencyMs,
+      chunks: this.#chunks,
+    }
     const measured = { bytes: this.#bytes, waitedMs: this.#waitedMs, spent, load, isParent }
     this.#reported = { atMs: nowMs, times }
-    this.#bytes = this.#chunks = this.#waitedMs = this.#setupMs = 0
+    this.#bytes = this.#chunks = this.#waitedMs = this.#latencyMs = this.#setupMs = 0
     this.load = undefined
     return measured
   }
@@ -151,6 +160,7 @@ export class RequestState {
     }
     if (this.#wait === undefined) return
     this.#waitedMs += nowMs - this.#wait.countedMs
+    if (!this.#hasData) this.#latencyMs = this.#waitedMs
     this.#wait.countedMs = nowMs
   }
 

@@ -48,8 +48,8 @@ for (const kind of ['failed', 'broke-off', 'busy', 'slow', 'disagrees'] as const
     }
   })
 
-test("a peer with unfinished data does not become the transfer's place in a flight", async () => {
-  const holders = new Holders({
+const withUnfinished = () =>
+  new Holders({
     candidates: [candidate('holder')],
     unfinished: { ...candidate('child'), unfinishedOn: 'peer' },
     deadline: newDeadline(),
@@ -57,8 +57,19 @@ test("a peer with unfinished data does not become the transfer's place in a flig
     ceilingMs: 1000,
     now: () => 0,
   })
+
+test("a peer with unfinished data does not become the transfer's place in a flight", async () => {
+  const holders = withUnfinished()
   const first = await holders.next(false, signal)
   assert.deepEqual([first.peer.name, holders.isStripe(first)], ['child', true])
+})
+
+test('an idle holder does not shorten the timeout for unfinished data', async () => {
+  const holders = withUnfinished()
+  const unfinished = await holders.next(false, signal)
+  assert.equal(holders.hasFree(), false)
+  holders.failed(unfinished, new HolderFailure('broke-off', 'broken', ''), 100)
+  assert.equal(holders.hasFree(), true)
 })
 
 test('starts over a limited number of times for a holder that keeps changing its size', async () => {
