@@ -2,8 +2,11 @@
 export const tickMs = 5_000
 /** A release discards the compiled code of a function that has not run between two collections this far apart. */
 export const codeMaxAgeMs = 15_000
-/** A release starts when anonymous memory exceeds its level after the last release by this much. */
-export const growthBytes = 6 * 2 ** 20
+/**
+ * A release starts when anonymous memory exceeds its level after the last release by this much. Less is mostly the compiled code of
+ * an ordinary pull, and releasing that takes more CPU time than the pull.
+ */
+export const growthBytes = 16 * 2 ** 20
 
 /**
  * The quiet ticks at which garbage is collected. The first collection frees the burst's garbage and starts aging the
