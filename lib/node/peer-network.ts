@@ -228,7 +228,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       options.observer.requested(report)
     },
     answering: options.observer.answering,
-    onMissing: audit,
+    onMissing: () => audit(),
     onDamaged: (digest) => integrity.damaged(digest),
     onVerified: (digest) => integrity.verified(digest),
   })
@@ -340,7 +340,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       await services.start(flights)
       expelRevoked(credentials.current())
       timers.push(
-        every(config.auditIntervalMs, audit),
+        every(config.auditIntervalMs, () => audit(true)),
         every(sweepIntervalMs, () => gone.sweep()),
         every(addressesIntervalMs, () => refreshAddresses({ addresses, link, membership, host })),
       )

@@ -6,11 +6,17 @@ import type { Clock, Logger } from '../base/core/ports.ts'
 const minAuditGapMs = 2_000
 
 /** Returns a function that rescans the store in the background, unless a scan has just started. */
-export function throttledAudit(store: ContentStore, clock: Clock, log: Logger): () => void {
+export function throttledAudit(
+  store: ContentStore,
+  clock: Clock,
+  log: Logger,
+): (isRoutine?: boolean) => void {
   let auditedMs = Number.NEGATIVE_INFINITY
-  return () => {
+  return (isRoutine) => {
     if (clock.monotonicMs() - auditedMs < minAuditGapMs) return
     auditedMs = clock.monotonicMs()
-    store.audit().catch((error) => log.warn({ error: describeError(error) }, 'the store could not be listed'))
+    store
+      .audit(isRoutine)
+      .catch((error) => log.warn({ error: describeError(error) }, 'the store could not be listed'))
   }
 }

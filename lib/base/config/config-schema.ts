@@ -138,7 +138,12 @@ export const configJsonSchema: Schema = {
       then: { ...ociLayoutStore, required: ['type', 'path'] },
       else: containerdStore,
     },
-    auditInterval: duration('Interval between complete scans of the store', '5m', '1s', '24h'),
+    auditInterval: duration(
+      'Interval between scans of the store. Every twelfth also reads the records of kept copies',
+      '5m',
+      '1s',
+      '24h',
+    ),
     server: text(
       'starling-server-url',
       'The server that this node joins and gets its certificates from',

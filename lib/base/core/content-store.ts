@@ -163,8 +163,11 @@ export interface ContentStore {
    * @throws StarlingError STORE_UNAVAILABLE
    */
   manifestParents?(digest: Digest): Promise<readonly Digest[]>
-  /** Rescans the store, and reports a snapshot if anything differs. */
-  audit(): Promise<void>
+  /**
+   * Rescans the store, and reports a snapshot if anything differs.
+   * @param isRoutine nothing suggests a missed change, so the store may check only the files of its kept copies
+   */
+  audit(isRoutine?: boolean): Promise<void>
   reader(): BlobReader
   source(): BlobSource
 }

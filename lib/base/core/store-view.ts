@@ -81,6 +81,12 @@ export class StoreView {
     for (const blob of blobs) this.blobs.set(blob.digest, blob)
   }
 
+  /** Whether the view already has this description of a blob. */
+  has(blob: StoreBlob): boolean {
+    const known = this.blobs.get(blob.digest)
+    return known !== undefined && sameBlob(known, blob)
+  }
+
   /** Counts the images and blobs of a listing that were added, removed or changed. */
   differences(images: readonly StoreImage[], blobs: readonly StoreBlob[]): number {
     let known = 0

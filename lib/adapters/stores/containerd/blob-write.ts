@@ -82,7 +82,10 @@ export async function shareBlob(
   const stream = client.write(namespace, lease)
   const answers = stream[Symbol.asyncIterator]()
   try {
-    if ((await step(stream, answers, { action: 0, ...expected })) === sizeBytes) {
+    const offset = await step(stream, answers, { action: 0, ...expected }).catch(ignoring(isAlreadyStored))
+    // The namespace has the blob, which containerd has then added to the lease.
+    if (offset === undefined) return true
+    if (offset === sizeBytes) {
       await step(stream, answers, { action: 2, offset: sizeBytes, ...expected })
       return true
     }

@@ -68,6 +68,7 @@ export class ContainerdClient {
       'grpc.max_receive_message_length': callBounds.maxMessageBytes,
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_retries': 0,
+      'grpc.enable_channelz': 0,
     })
   }
 
@@ -247,6 +248,12 @@ export class ContainerdClient {
     const filters = [`labels."${label}"${value === undefined ? '' : `=="${value}"`}`]
     const answer = await this.unary(this.#protocol.leaseList, { filters }, namespace)
     return answer.leases.map(({ id }) => id)
+  }
+
+  /** The IDs of everything that a lease holds. That may include a blob which has been deleted explicitly. */
+  async leaseResources(namespace: string, id: string): Promise<Set<string>> {
+    const { resources } = await this.unary(this.#protocol.leaseResources, { id }, namespace)
+    return new Set(resources.map((resource) => resource.id))
   }
 
   /** Subscribes to the events in the given namespaces whose topics start with one of `topics`. */

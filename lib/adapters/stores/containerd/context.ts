@@ -56,6 +56,10 @@ export interface SessionContext {
   readonly namespaces: readonly string[]
   /** The namespaces whose blobs are not worth a call until they get an image. */
   readonly unused: Set<string>
+  /** The number of blobs in each namespace at its last listing. */
+  readonly blobCounts: Map<string, number>
+  /** The files that wait for `newBlobDelayMs`, each with the sequence number of its last event. */
+  readonly newFiles: Map<Digest, number>
   /** The content directory, or undefined if it is unreadable. */
   readonly contentPath: string | undefined
   /** The state that has been reported to the listener. */

@@ -1,3 +1,4 @@
+import { keptNamespace } from '../../../base/core/kept-image.ts'
 import { imageKey } from '../../../base/core/store-view.ts'
 import type { SessionContext } from './context.ts'
 import { toStoreImage } from './listing.ts'
@@ -28,13 +29,16 @@ export class ImageNamePoller {
     const { client, namespaces, view } = this.#context
     if (!(await this.#metadata.take())) return []
     const existing = new Map<string, { namespace: string; name: string; target: string }>()
-    for (const namespace of namespaces) {
+    // Kept copies never come from the transfer service.
+    for (const namespace of namespaces.filter((one) => one !== keptNamespace)) {
       for (const message of await client.images(namespace)) {
         const image = toStoreImage(namespace, message, view)
         if (image !== undefined) existing.set(imageKey(namespace, image.name), image)
       }
     }
-    const gone = [...view.images].filter(([key]) => !existing.has(key)).map(([, image]) => image)
+    const gone = [...view.images]
+      .filter(([key, { kept }]) => !kept && !existing.has(key))
+      .map(([, image]) => image)
     const fresh = [...existing].filter(([key, image]) => view.images.get(key)?.target !== image.target)
     return [...gone, ...fresh.map(([, image]) => image)]
   }

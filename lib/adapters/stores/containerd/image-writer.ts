@@ -130,7 +130,7 @@ export async function labelBlob(
       key.startsWith(sourcePrefix) ? mergeSourceLabel(key, info.labels[key], value) : value,
     ]),
   )
-  if (Object.keys(labels).length > 0)
+  if (Object.entries(labels).some(([key, value]) => info.labels[key] !== value))
     await client.change('contentUpdate', { info: { digest, labels }, updateMask: maskOf(labels) }, namespace)
 }
 

@@ -8,7 +8,7 @@ import type { ContentInfo } from './client.ts'
 import type { SessionContext } from './context.ts'
 import { type BlobLabels, originOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
-import { findMasked, maskBytes, unmask } from './masked-blobs.ts'
+import { findMasked, type MaskedInfo, maskBytes, unmask } from './masked-blobs.ts'
 
 /**
  * A blob's current state, or undefined if it is absent. `unknown` means that the file exists without a record in a
@@ -37,30 +37,77 @@ export async function inspectBlobs(
   return inspected
 }
 
-/** Returns each blob's records, one for each namespace that has it. */
+/** Looks up blobs by the digests of their files. */
+async function readInfos(
+  { client, blobCounts }: SessionContext,
+  namespace: string,
+  digests: readonly Digest[],
+): Promise<ContentInfo[]> {
+  if (digests.length > callsPerListing + (blobCounts.get(namespace) ?? 0) / scannedPerCall)
+    return Array.fromAsync(
+      client.contents(
+        namespace,
+        digests.map((digest) => `digest=="${digest}"`),
+      ),
+    )
+  const infos: ContentInfo[] = []
+  await forEachBounded(digests, concurrency, async (digest) => {
+    const info = await client.contentInfo(namespace, digest)
+    if (info !== undefined) infos.push(info)
+  })
+  return infos
+}
+
+/** Returns each blob's records. The file of a masked blob is no blob of its own, so it has no entry. */
 async function readRecords(
-  { client, namespaces, unused, view, masks }: SessionContext,
+  context: SessionContext,
   digests: readonly Digest[],
 ): Promise<Map<Digest, BlobRecord[]>> {
   const records = new Map<Digest, BlobRecord[]>(digests.map((digest) => [digest, []]))
-  const isListingCheaper = digests.length > callsPerListing + view.blobs.size / scannedPerCall
-  const filters = digests.map((digest) => `digest=="${digest}"`)
-  for (const namespace of namespaces) {
-    if (unused.has(namespace)) continue
-    const add = (info: ContentInfo | undefined): void =>
-      void (info && !unmask(namespace, info) && records.get(info.digest)?.push({ ...info, namespace }))
-    if (isListingCheaper) for await (const info of client.contents(namespace, filters)) add(info)
-    else await forEachBounded(digests, concurrency, (one) => client.contentInfo(namespace, one).then(add))
-  }
-  if (unused.has(keptNamespace)) return records
-  const absent = new Set(digests.filter((digest) => records.get(digest)?.length === 0))
-  for (const info of await findMasked(client, [...absent])) {
-    masks.add(info)
-    absent.delete(info.digest)
-    records.set(info.digest, [{ namespace: keptNamespace, ...info }])
-  }
-  for (const digest of absent) masks.delete(digest)
+  const { namespaces, unused, contentPath } = context
+  const files: Digest[] = []
+  await forEachBounded(digests, concurrency, async (digest) => {
+    if (contentPath === undefined || (await fileSize(contentPath, digest)) !== undefined) files.push(digest)
+  })
+  for (const namespace of namespaces)
+    for (const info of namespace === keptNamespace ? [] : await readInfos(context, namespace, files))
+      records.get(info.digest)?.push({ ...info, namespace })
+  if (!unused.has(keptNamespace)) await addKeptRecords(context, files, records)
   return records
+}
+
+/** That namespace grows with the cluster's history, so this scans it only for the blobs that no other lookup finds. */
+async function addKeptRecords(
+  context: SessionContext,
+  files: readonly Digest[],
+  records: Map<Digest, BlobRecord[]>,
+): Promise<void> {
+  const { client, manifests, masks, newFiles } = context
+  const isAbsent = (digest: Digest) => records.get(digest)?.length === 0
+  const absent = () => [...records.keys().filter(isAbsent)]
+  function addMasked(info: MaskedInfo): void {
+    masks.add(info)
+    records.delete(info.storedAs)
+    if (isAbsent(info.digest)) records.set(info.digest, [{ namespace: keptNamespace, ...info }])
+  }
+  async function read(digests: readonly Digest[]): Promise<void> {
+    const infos = await readInfos(context, keptNamespace, digests)
+    for (const info of infos)
+      if (!unmask(keptNamespace, info)) records.get(info.digest)?.push({ ...info, namespace: keptNamespace })
+    for (const info of infos.flatMap((one) => unmask(keptNamespace, one) ?? [])) addMasked(info)
+  }
+  // A copy labels only its manifests.
+  await read(files.filter((digest) => isAbsent(digest) || manifests.has(digest)))
+  await read(absent().flatMap((digest) => masks.storedAs(digest) ?? []))
+  if (absent().length > 0)
+    await read([
+      ...newFiles
+        .keys()
+        .filter((file) => !records.has(file) && !masks.realDigest(file))
+        .take(maxBatch),
+    ])
+  for (const info of await findMasked(client, absent())) addMasked(info)
+  for (const digest of absent()) masks.delete(digest)
 }
 
 async function compareWithFile(

@@ -13,6 +13,9 @@ type Place = Parameters<typeof writeBlob>[1]
 /** With one suffix, two copies that are written concurrently still share their common layers. */
 const suffix = randomBytes(maskBytes)
 
+/** A conversion needs extra space for one layer and this much. Each collection scans the complete store, so small blobs share one. */
+const maxGarbageBytes = 4 * 2 ** 20
+
 const resourceOf = ({ lease }: Place, id: Digest) => ({
   id: lease,
   resource: { id, type: 'content' } as const,
@@ -21,37 +24,48 @@ const resourceOf = ({ lease }: Place, id: Digest) => ({
 /**
  * A blob loses its former form only once it has the new one, so an interruption loses nothing.
  * @param target the blob that the copy's names refer to
+ * @param isRepair blobs of the lease may have been discarded
  * @throws StarlingError STORE_UNAVAILABLE, DISK_FULL, or any error from `KeptBlob.read`
  */
 export async function holdBlobs(
   client: ContainerdClient,
   lease: string,
   blobs: readonly KeptBlob[],
-  target: Digest,
+  { target, isRepair }: { readonly target: Digest; readonly isRepair: boolean },
 ): Promise<void> {
+  const leased = await client.leaseResources(namespace, lease)
+  const hasMasked = !leased.isSubsetOf(new Set(blobs.map(({ digest }) => digest)))
+  // This lookup scans the namespace, so it covers only the blobs whose masked form may be reused or dropped.
   const masked = await findMasked(
     client,
-    blobs.map(({ digest }) => digest),
+    blobs.flatMap(({ digest, isLocal, isMasked }) => ((isMasked ? isLocal : hasMasked) ? digest : [])),
   )
-  let hasGarbage = false
+  let garbage: KeptBlob[] = []
   // Blobs that need no writing come first, because the kubelet may collect them meanwhile.
   const costOf = ({ isLocal, isMasked }: KeptBlob) => (isLocal ? Number(isMasked === true) : 2)
-  for (const [index, blob] of blobs.toSorted((a, b) => costOf(a) - costOf(b)).entries()) {
-    const place = { namespace, lease, ref: `starling-keep-${lease}-${index}` }
-    const maskedAs = masked.find(({ digest }) => digest === blob.digest)?.storedAs
-    const held = await (blob.isMasked
-      ? holdMasked(client, place, blob, maskedAs)
-      : holdPlain(client, place, blob))
-    if (Object.keys(blob.labels).length > 0) await labelBlob(client, namespace, held, blob.labels)
-    const former = blob.isMasked ? (await client.contentInfo(namespace, blob.digest))?.digest : maskedAs
-    if (former === undefined) continue
-    await client.change('leaseDrop', resourceOf(place, former), namespace)
-    if (former === target) await deleteBlob(client, former)
-    // A conversion then needs extra space for only one layer.
-    if (blob.isMasked && maskedAs === undefined) await collectGarbage(client, namespace)
-    else hasGarbage = true
+  try {
+    for (const [index, blob] of blobs.toSorted((a, b) => costOf(a) - costOf(b)).entries()) {
+      const place = { namespace, lease, ref: `starling-keep-${lease}-${index}` }
+      const maskedAs = masked.find(({ digest }) => digest === blob.digest)?.storedAs
+      const [wanted, former] = blob.isMasked ? [maskedAs, blob.digest] : [blob.digest, maskedAs]
+      const isHeld = wanted !== undefined && leased.has(wanted) && blob.isLocal && !isRepair
+      const held = isHeld
+        ? wanted
+        : await (blob.isMasked ? holdMasked(client, place, blob, maskedAs) : holdPlain(client, place, blob))
+      if (Object.keys(blob.labels).length > 0) await labelBlob(client, namespace, held, blob.labels)
+      if (former !== undefined && leased.has(former)) {
+        await client.change('leaseDrop', resourceOf(place, former), namespace)
+        garbage.push(blob)
+      }
+      // The copy's names hold their target too.
+      if (former === target) await deleteBlob(client, former)
+      if (garbage.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) < maxGarbageBytes) continue
+      await collectGarbage(client, namespace)
+      garbage = []
+    }
+  } finally {
+    if (garbage.length > 0) await collectGarbage(client, namespace)
   }
-  if (hasGarbage) await collectGarbage(client, namespace)
 }
 
 async function holdPlain(client: ContainerdClient, place: Place, blob: KeptBlob): Promise<Digest> {

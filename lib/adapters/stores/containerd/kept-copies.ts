@@ -26,8 +26,16 @@ import { createLease, createName, deleteLease, deleteName } from './records.ts'
 /** The `keptId` on each name and lease of a copy. */
 const idLabel = 'starling.io/kept-id'
 
-/** A lease cannot be extended, so each expiry has its own. */
-const leaseOf = (copy: KeptCopy) => `${keptId(copy)}-${copy.untilMs}`
+/** The `KeptCopy.masks` of a copy with a discarded blob. */
+const outdatedMasks = 'outdated'
+
+/** The lease of a copy, and the labels of its names. A lease cannot be extended, so each expiry has its own. */
+export function recordsOf(copy: KeptCopy) {
+  const id = keptId(copy)
+  const leaseLabels = { [idLabel]: id, ...expiring(copy.untilMs, 0) }
+  return { id, lease: `${id}-${copy.untilMs}`, leaseLabels, labels: { ...leaseLabels, ...keptLabels(copy) } }
+}
+
 const idOfLease = (lease: string) => lease.split('-', 1).join()
 
 export class ContainerdCopies implements KeptStore {
@@ -48,19 +56,19 @@ export class ContainerdCopies implements KeptStore {
   }
 
   save(copy: KeptCopy, { target, blobs, tags, isRenewal }: Parameters<KeptStore['save']>[1]): Promise<void> {
-    const [id, lease] = [keptId(copy), leaseOf(copy)]
-    const common = { [idLabel]: id, ...expiring(copy.untilMs, 0) }
-    const labels = { ...common, ...keptLabels(copy) }
+    const { id, lease, leaseLabels, labels } = recordsOf(copy)
     const descriptor = { mediaType: target.mediaType, digest: target.digest, size: target.sizeBytes }
     this.#saving.add(id)
     return this.#connected(async (client) => {
-      const before = await client.images(namespace, `labels."${idLabel}"=="${id}"`)
-      const held = keptCopyOf(before.find(({ name }) => name === keptName(copy))?.labels ?? {})
+      const held = keptCopyOf((await client.image(namespace, keptName(copy)))?.labels ?? {})
       const isHeld = held?.untilMs === copy.untilMs
       const isRewritten = held?.masks !== copy.masks || blobs.some(({ isLocal }) => !isLocal)
       if (!isHeld || isRewritten) {
-        await createLease(client, namespace, lease, common)
-        await holdBlobs(client, lease, blobs, target.digest).catch(async (error) => {
+        await createLease(client, namespace, lease, leaseLabels)
+        await holdBlobs(client, lease, blobs, {
+          target: target.digest,
+          isRepair: held?.masks === outdatedMasks,
+        }).catch(async (error) => {
           // The new lease of a converted copy may be the only one that has its manifest.
           if (held === undefined || !(isHeld || isRewritten))
             await client.change('leaseDelete', { id: lease, sync: true }, namespace).catch(() => {})
@@ -68,7 +76,10 @@ export class ContainerdCopies implements KeptStore {
         })
       }
       const names = [...tags().map((tag) => tagNameOf(copy, tag)), keptName(copy)]
-      for (const { name } of before) if (!names.includes(name)) await deleteName(client, namespace, name)
+      const known = new Set([...(held?.tags ?? []), ...copy.tags].map(({ tag }) => tagNameOf(copy, tag)))
+      for (const name of known.difference(new Set(names)))
+        if ((await client.image(namespace, name))?.labels[idLabel] === id)
+          await deleteName(client, namespace, name)
       for (const name of names) {
         const image = { name, labels, target: descriptor }
         if (!isRenewal || name !== keptName(copy)) await putName(client, image)
@@ -93,7 +104,7 @@ export class ContainerdCopies implements KeptStore {
       // Once a pull has downloaded the blob, the copies would look complete without holding it.
       for (const copy of copies) {
         const image = await client.image(namespace, keptName(copy))
-        const labels = { ...image?.labels, ...keptLabels({ ...copy, masks: 'outdated' }) }
+        const labels = { ...image?.labels, ...keptLabels({ ...copy, masks: outdatedMasks }) }
         if (image !== undefined) await putName(client, { name: image.name, target: image.target, labels })
       }
     })

@@ -1,16 +1,13 @@
-import { LRUCache } from 'lru-cache'
 import type { StoreBlob, StoreImage } from '../../../base/core/content-store.ts'
 import { imageLabels, isFromArchive, sourcePrefix } from '../../../base/core/image-labels.ts'
 import { importEndedLabel } from '../../../base/core/import-record.ts'
 import { canonicalRegistry, isRegistryHost, type OfferFilter } from '../../../base/core/reference.ts'
+import { sharedList } from '../../../base/core/shared-list.ts'
 import { dockerNamespace } from '../../../base/core/store-view.ts'
 import { nameAnnotations } from '../oci-layout/layout.ts'
 import type { ImageMessage } from './protocol.ts'
 
 const maxSources = 64
-/** Size of the cache that lets the blobs of an image share one repository array. */
-const maxLists = 1_024
-const lists = new LRUCache<string, readonly string[]>({ max: maxLists })
 
 /**
  * Returns the sorted source registries from a blob's labels, which omit ports. Skips a registry if all its listed
@@ -34,17 +31,12 @@ function sourcesOf(labels: Readonly<Record<string, string>>, filter?: OfferFilte
 function repositoriesOf(labels: Readonly<Record<string, string>>): readonly string[] {
   const named = Object.entries(labels).filter(([key]) => key.startsWith(sourcePrefix))
   if (named.length === 0) return []
-  const key = JSON.stringify(named)
-  const known = lists.get(key)
-  if (known !== undefined) return known
   const repositories = named.flatMap(([key, names]) => {
     // Containerd omits the brackets of an IPv6 address.
     const host = key.slice(sourcePrefix.length).replace(/^[^[]*:.*:.*/, '[$&]')
     return isRegistryHost(host) ? names.split(',').map((name) => `${canonicalRegistry(host)}/${name}`) : []
   })
-  const list = [...new Set(repositories)].sort()
-  lists.set(key, list)
-  return list
+  return [...new Set(repositories)].sort()
 }
 
 export type BlobLabels = Pick<StoreBlob, 'sources' | 'repositories' | 'isUnsourcedInDocker'>
@@ -60,14 +52,14 @@ export function originOf(
   const repositories = mergeSources(own, others?.repositories ?? [])
   const isUnsourcedInDocker = namespace === dockerNamespace ? own.length === 0 : others?.isUnsourcedInDocker
   return {
-    sources: mergeSources(sourcesOf(labels, filter), others?.sources ?? []),
-    ...(repositories.length === 0 ? {} : { repositories }),
+    sources: sharedList(mergeSources(sourcesOf(labels, filter), others?.sources ?? [])),
+    ...(repositories.length === 0 ? {} : { repositories: sharedList(repositories) }),
     ...(isUnsourcedInDocker && { isUnsourcedInDocker }),
   }
 }
 
 /** Returns the sorted union of two sorted lists. */
-function mergeSources(a: readonly string[], b: readonly string[]): readonly string[] {
+export function mergeSources(a: readonly string[], b: readonly string[]): readonly string[] {
   if (b.length === 0) return a
   return a.length === 0 ? b : [...new Set([...a, ...b])].sort()
 }

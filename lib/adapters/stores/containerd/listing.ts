@@ -9,7 +9,7 @@ import { isPageType } from '../../../base/core/media-types.ts'
 import { imageKey, keptStoreImage, type StoreView } from '../../../base/core/store-view.ts'
 import { isNotCreatedYet, listFolder } from '../content-folder.ts'
 import { awaitManifests, fileDigestOf, type SessionContext } from './context.ts'
-import { originOf, provenanceOf } from './labels.ts'
+import { mergeSources, originOf, provenanceOf } from './labels.ts'
 import { manifestNode } from './manifests.ts'
 import { type MaskedInfo, unmask } from './masked-blobs.ts'
 import type { ImageMessage } from './protocol.ts'
@@ -57,14 +57,16 @@ export function toStoreImage(
 
 /**
  * Lists all images and blobs in the configured namespaces, and parses manifests to fill in their children.
+ * @param skipsKept takes the kept copies from the view, and checks only that their files exist
  * @throws StarlingError STORE_UNAVAILABLE, or a system error from the content directory
  */
-export async function listStore(context: SessionContext): Promise<Listing> {
+export async function listStore(context: SessionContext, skipsKept = false): Promise<Listing> {
   const images: StoreImage[] = []
   const blobs = new Map<Digest, StoreBlob>()
   const masked: MaskedInfo[] = []
   let complete = true
   for (const namespace of context.namespaces) {
+    if (skipsKept && namespace === keptNamespace) continue
     for (const message of await context.client.images(namespace)) {
       context.unused.delete(namespace)
       const image = toStoreImage(namespace, message, context.view)
@@ -75,7 +77,8 @@ export async function listStore(context: SessionContext): Promise<Listing> {
     if (!context.unused.has(namespace))
       complete = (await listContents(context, namespace, blobs, masked)) && complete
   }
-  context.masks.replace(masked)
+  const reported = skipsKept ? reportedCopies(context.view, blobs) : []
+  if (!skipsKept) context.masks.replace(masked)
   for (const { digest, sizeBytes, labels } of masked) {
     const origin = originOf(keptNamespace, labels, undefined, context.filter)
     if (!blobs.has(digest))
@@ -88,8 +91,33 @@ export async function listStore(context: SessionContext): Promise<Listing> {
     )
   }
   await dropAbsent(context, blobs)
+  if (!skipsKept) context.awaited.clear()
   await readChildren(context, new Set(images.map((image) => image.target)), blobs)
-  return { images, blobs: [...blobs.values()] }
+  return { images: [...images, ...reported], blobs: [...blobs.values()] }
+}
+
+/** Returns the reported names of the kept copies, and adds their blobs to a listing of the other namespaces. */
+function reportedCopies(view: StoreView, blobs: Map<Digest, StoreBlob>): StoreImage[] {
+  const images = [...view.images.values()].filter(({ kept }) => kept)
+  const parts = new Set(images.map(({ target }) => target))
+  for (const digest of parts) {
+    const [known, listed] = [view.blobs.get(digest), blobs.get(digest)]
+    if (known === undefined) continue
+    if (listed === undefined) blobs.set(digest, known)
+    else if (known.children !== undefined) {
+      // A copy labels its manifests too.
+      const repositories = mergeSources(listed.repositories ?? [], known.repositories ?? [])
+      const sources = mergeSources(listed.sources, known.sources)
+      blobs.set(digest, {
+        ...listed,
+        sources,
+        children: known.children,
+        ...(repositories.length > 0 && { repositories }),
+      })
+    }
+    for (const child of known.children ?? []) parts.add(child)
+  }
+  return images
 }
 
 async function listContents(
@@ -98,7 +126,9 @@ async function listContents(
   blobs: Map<Digest, StoreBlob>,
   masked: MaskedInfo[],
 ): Promise<boolean> {
+  let count = 0
   for await (const info of context.client.contents(namespace)) {
+    context.blobCounts.set(namespace, ++count)
     const { digest, sizeBytes, labels } = info
     const known = blobs.get(digest)
     if (known === undefined && blobs.size + masked.length >= listingBounds.maxBlobs) return false
@@ -139,7 +169,6 @@ async function readChildren(
   targets: ReadonlySet<Digest>,
   blobs: Map<Digest, StoreBlob>,
 ): Promise<void> {
-  context.awaited.clear()
   await forEachBounded(targets, treeBounds.concurrency, async (target) => {
     const tree = await walkImage(
       target,

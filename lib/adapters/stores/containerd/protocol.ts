@@ -134,6 +134,10 @@ function createProtocol() {
     leaseDelete: methodOf<{ id: string; sync: boolean }>(api('Leases'), 'Delete'),
     leaseAdd: methodOf<LeaseResource>(api('Leases'), 'AddResource'),
     leaseDrop: methodOf<LeaseResource>(api('Leases'), 'DeleteResource'),
+    leaseResources: methodOf<{ id: string }, { resources: readonly { id: string }[] }>(
+      api('Leases'),
+      'ListResources',
+    ),
     contentDelete: methodOf<{ digest: string }>(api('Content'), 'Delete'),
     leaseList: methodOf<Filtered, { leases: readonly { id: string }[] }>(api('Leases'), 'List'),
     contentInfo: methodOf<{ digest: string }, { info: ContentInfoMessage | null }>(api('Content'), 'Info'),

@@ -40,6 +40,8 @@ export class PushPoller {
     }
     return images
       .values()
-      .filter(({ imported, target }) => !imported && pushMarkers(target, blobs).some(awaitsLabel))
+      .filter(
+        ({ imported, kept, target }) => !imported && !kept && pushMarkers(target, blobs).some(awaitsLabel),
+      )
   }
 }

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { StoreBlob } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { walkImage } from '../../../base/core/image-tree.ts'
-import { imageKey, sameBlob } from '../../../base/core/store-view.ts'
+import { imageKey } from '../../../base/core/store-view.ts'
 import { awaitManifests, type EmitChange, type SessionContext } from './context.ts'
 import { type Inspected, inspectNode } from './inspect.ts'
 import { listStore, toStoreImage } from './listing.ts'
@@ -12,9 +12,9 @@ import { manifestNode } from './manifests.ts'
 export async function refreshAll(
   context: SessionContext,
   emit: EmitChange,
-  options: { readonly always: boolean; readonly onListed?: () => void },
+  options: { readonly always: boolean; readonly skipsKept?: boolean; readonly onListed?: () => void },
 ): Promise<void> {
-  const { images, blobs } = await listStore(context)
+  const { images, blobs } = await listStore(context, options.skipsKept)
   options.onListed?.()
   const differences = context.view.differences(images, blobs)
   if (!options.always && differences === 0) return
@@ -52,7 +52,7 @@ export async function refreshImage(
     )
   }
   const isSame = isDeepStrictEqual({ ...reported, updatedMs: 0 }, { ...image, updatedMs: 0 })
-  if (isSame && tree.blobs.every((blob) => isReported(context, blob))) return false
+  if (isSame && tree.blobs.every((blob) => context.view.has(blob))) return false
   await emit({ type: 'image-put', image, blobs: tree.blobs })
   return false
 }
@@ -80,11 +80,9 @@ export async function refreshDigest(
   }
   const { blob, index } = node
   if (context.awaited.delete(digest) && index) awaitManifests(context, blob.children ?? [])
-  if (!isReported(context, blob)) await emit({ type: 'blob-put', blob })
-  return blob.sources.length > 0
+  if (!context.view.has(blob)) await emit({ type: 'blob-put', blob })
+  return isSettled(blob)
 }
 
-function isReported(context: SessionContext, blob: StoreBlob): boolean {
-  const reported = context.view.blobs.get(blob.digest)
-  return reported !== undefined && sameBlob(reported, blob)
-}
+/** Whether no source label is still to come. A masked blob gets its labels with its commit. */
+export const isSettled = ({ sources, isMasked }: StoreBlob) => sources.length > 0 || isMasked === true

@@ -1,19 +1,21 @@
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../../base/core/errors.ts'
 import { toUnavailable } from './client.ts'
-import type { EmitChange, SessionContext } from './context.ts'
+import { type EmitChange, fileDigestOf, type SessionContext } from './context.ts'
 import { FolderWatch } from './folder-watch.ts'
 import { ImageNamePoller } from './image-name-poller.ts'
 import { inspectBlobs } from './inspect.ts'
 import type { EnvelopeMessage } from './protocol.ts'
 import { PushPoller } from './push-poller.ts'
-import { refreshAll, refreshDigest, refreshImage, type WalkedImages } from './refresh.ts'
+import { isSettled, refreshAll, refreshDigest, refreshImage, type WalkedImages } from './refresh.ts'
 import { queueBounds, type Work, WorkQueue } from './work-queue.ts'
 
 /** Retry delays for a new blob that has no metadata record or source label yet. */
 const retryDelaysMs = [50, 200, 1000, 3000] as const
 
 const maxTimers = 4096
+/** Kept copies are most of an old node's store, and no pull changes their records. By default, they are listed once an hour. */
+const auditsPerKeptListing = 12
 
 /**
  * One connection to containerd. API and file system events only mark items as dirty. A single loop reloads them and
@@ -25,9 +27,8 @@ export class Session {
   readonly #queue = new WorkQueue()
   readonly #ended = new AbortController()
   readonly #timers = new Set<NodeJS.Timeout>()
-  /** The blobs that wait for `newBlobDelayMs`, each with the sequence number of its last event. */
-  readonly #newBlobs = new Map<Digest, number>()
   #blobEvents = 0
+  #audits = 0
   readonly #newNames: { readonly namespace: string; readonly name: string }[] = []
   readonly #subscriptions: { cancel(): void }[] = []
   #watch: FolderWatch | undefined
@@ -71,9 +72,11 @@ export class Session {
     throw this.#ended.signal.reason
   }
 
-  /** Requests a full rescan. Resolves once its changes are emitted or the session ends. */
-  audit(): Promise<void> {
-    return this.#ended.signal.aborted ? Promise.resolve() : this.#queue.markAll()
+  /** Requests a rescan. Resolves once its changes are emitted or the session ends. */
+  audit(isRoutine: boolean): Promise<void> {
+    if (this.#ended.signal.aborted) return Promise.resolve()
+    const skipsKept = isRoutine && this.#watching && ++this.#audits % auditsPerKeptListing !== 0
+    return skipsKept ? this.#queue.markRoutine() : this.#queue.markAll()
   }
 
   #subscribe(topics: readonly string[]): void {
@@ -102,7 +105,7 @@ export class Session {
       case 'all':
         try {
           await this.#watch?.check()
-          await refreshAll(this.#context, this.#emit, { always: false })
+          await refreshAll(this.#context, this.#emit, { always: false, skipsKept: work.isRoutine })
         } finally {
           work.done()
         }
@@ -139,8 +142,11 @@ export class Session {
    * @param lastEvent the sequence number of the last blob event before the walk. A blob with a later event stays pending.
    */
   #skipWalkedBlobs(trees: WalkedImages, lastEvent: number): void {
-    for (const { digest, sources } of trees.values().flatMap((tree) => tree.blobs))
-      if (sources.length > 0 && (this.#newBlobs.get(digest) ?? 0) <= lastEvent) this.#newBlobs.delete(digest)
+    const { newFiles } = this.#context
+    for (const blob of trees.values().flatMap((tree) => tree.blobs)) {
+      const file = fileDigestOf(this.#context, blob)
+      if (isSettled(blob) && (newFiles.get(file) ?? 0) <= lastEvent) newFiles.delete(file)
+    }
   }
 
   #retry(digest: Digest, attempt: number): void {
@@ -178,23 +184,19 @@ export class Session {
   }
 
   #blobChanged(stored: Digest): void {
-    const { view, timing, masks } = this.#context
+    const { view, timing, masks, newFiles } = this.#context
     const digest = masks.realDigest(stored) ?? stored
-    if (
-      view.blobs.has(digest) ||
-      this.#newBlobs.size >= queueBounds.maxDigests ||
-      this.#timers.size >= maxTimers
-    ) {
+    if (view.blobs.has(digest) || newFiles.size >= queueBounds.maxDigests || this.#timers.size >= maxTimers) {
       this.#queue.markDigest(digest)
       return
     }
-    if (this.#newBlobs.size === 0) {
+    if (newFiles.size === 0) {
       this.#later(timing.newBlobDelayMs, () => {
-        for (const added of this.#newBlobs.keys()) this.#queue.markDigest(added)
-        this.#newBlobs.clear()
+        for (const added of newFiles.keys()) this.#queue.markDigest(added)
+        newFiles.clear()
       })
     }
-    this.#newBlobs.set(digest, ++this.#blobEvents)
+    newFiles.set(digest, ++this.#blobEvents)
   }
 
   #watchFolder(): FolderWatch | undefined {

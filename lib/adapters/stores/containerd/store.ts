@@ -119,8 +119,8 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     await testWrite(this.#client, namespace, sizeBytes, timeoutMs)
   }
 
-  async audit(): Promise<void> {
-    await this.#session?.audit()
+  async audit(isRoutine = false): Promise<void> {
+    await this.#session?.audit(isRoutine)
   }
 
   reader(): BlobReader {
@@ -158,6 +158,8 @@ class ContainerdStore extends FollowedStore implements ContentStore {
         version,
         namespaces,
         unused: new Set([keptNamespace]),
+        blobCounts: new Map(),
+        newFiles: new Map(),
         contentPath,
         view: this.view,
         manifests: this.#manifests,

@@ -2,7 +2,7 @@ import type { Digest } from '../../../base/core/digest.ts'
 import { imageKey } from '../../../base/core/store-view.ts'
 
 export type Work =
-  | { readonly type: 'all'; readonly done: () => void }
+  | { readonly type: 'all'; readonly isRoutine: boolean; readonly done: () => void }
   | { readonly type: 'images'; readonly images: readonly { namespace: string; name: string }[] }
   | {
       readonly type: 'digests'
@@ -20,6 +20,7 @@ export class WorkQueue {
   readonly #images = new Map<string, { namespace: string; name: string }>()
   readonly #digests = new Map<Digest, number>()
   #all: PromiseWithResolvers<void> | undefined
+  #routine: PromiseWithResolvers<void> | undefined
   #wake: () => void = () => {}
 
   markImage(namespace: string, name: string): void {
@@ -46,12 +47,19 @@ export class WorkQueue {
     return this.#all.promise
   }
 
+  /** Like `markAll`, but this listing skips the kept copies, so it replaces no queued work. */
+  markRoutine(): Promise<void> {
+    this.#routine ??= Promise.withResolvers()
+    this.#wake()
+    return this.#routine.promise
+  }
+
   /** Returns the next batch, or undefined if the queue is empty. */
   take(): Work | undefined {
     const all = this.#all
     if (all !== undefined) {
       this.#all = undefined
-      return { type: 'all', done: () => all.resolve() }
+      return { type: 'all', isRoutine: false, done: () => all.resolve() }
     }
     if (this.#images.size > 0) {
       const batch = [...this.#images].slice(0, queueBounds.batch)
@@ -63,12 +71,14 @@ export class WorkQueue {
       for (const [digest] of batch) this.#digests.delete(digest)
       return { type: 'digests', digests: batch.map(([digest, attempt]) => ({ digest, attempt })) }
     }
-    return undefined
+    const routine = this.#routine
+    this.#routine = undefined
+    return routine && { type: 'all', isRoutine: true, done: () => routine.resolve() }
   }
 
   /** Waits until there may be work, or `signal` is aborted. */
   wait(signal: AbortSignal): Promise<void> {
-    const idle = this.#all === undefined && this.#images.size + this.#digests.size === 0
+    const idle = (this.#all ?? this.#routine) === undefined && this.#images.size + this.#digests.size === 0
     if (!idle || signal.aborted) return Promise.resolve()
     return new Promise((resolve) => {
       const wake = (): void => {
@@ -81,9 +91,10 @@ export class WorkQueue {
     })
   }
 
-  /** Resolves any pending `markAll` promise. */
+  /** Resolves the promises of pending listings. */
   close(): void {
     this.#all?.resolve()
-    this.#all = undefined
+    this.#routine?.resolve()
+    this.#all = this.#routine = undefined
   }
 }

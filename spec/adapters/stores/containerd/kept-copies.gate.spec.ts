@@ -1,12 +1,19 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import { ContainerdCopies } from '../../../../lib/adapters/stores/containerd/kept-copies.ts'
+import { ContainerdClient } from '../../../../lib/adapters/stores/containerd/client.ts'
+import { ContainerdCopies, recordsOf } from '../../../../lib/adapters/stores/containerd/kept-copies.ts'
+import { createContainerdStore } from '../../../../lib/adapters/stores/containerd/store.ts'
 import { type KeptCopy, keptName, keptNamespace } from '../../../../lib/base/core/kept-image.ts'
+import { imageKey, StoreView } from '../../../../lib/base/core/store-view.ts'
+import { systemClock } from '../../../../lib/base/system/clock.ts'
+import { quiet } from '../../../cluster/catalog/replica/catalog-node.ts'
 import { wrongBlobs } from '../../../integration/containerd-lab.ts'
 import { keptObjects } from '../../../integration/keep-lab.ts'
 import { containerdAvailable, startContainerd } from '../../../support/containerd.ts'
 import { containerdReleases } from '../../../support/containerd-release.ts'
+import { eventually } from '../../../support/eventually.ts'
+import { recordingMetrics } from '../../../support/fake-cluster.ts'
 import { writeOciArchive } from '../../../support/oci-files.ts'
 import { buildImage, type TestBlob } from '../../../support/oci-image.ts'
 import { tempFolder } from '../../../support/temp-folder.ts'
@@ -40,7 +47,7 @@ const downloaded = contentOf((blob) => blob.bytes())
 for (const release of containerdAvailable() ? [] : await containerdReleases()) {
   it(`in containerd ${release.series}, a kept copy shares its blobs, leaves nothing, and expires by itself`, {
     skip: release.skip,
-  }, async () => {
+  }, async (t) => {
     await using undo = new AsyncDisposableStack()
     const { path: dir } = undo.use(await tempFolder('kept'))
     const containerd = await startContainerd({ dir, release })
@@ -64,6 +71,22 @@ for (const release of containerdAvailable() ? [] : await containerdReleases()) {
     await store.sweep()
     assert.deepEqual(await keptObjects({ containerd }), [])
 
+    // Masking leaves no file that a pull could reuse, and its small blobs share one collection.
+    await store.save(copy, downloaded)
+    const { mock } = t.mock.method(ContainerdClient.prototype, 'change')
+    const masked = downloaded.blobs.map((blob) => ({ ...blob, isMasked: true }))
+    await store.save({ ...copy, masks: 'all' }, { ...downloaded, blobs: masked, tags: () => [] })
+    assert.deepEqual(await wrongBlobs(containerd, image), [...image.blobs.keys()])
+    assert.equal(
+      mock.calls.filter(({ arguments: [, request] }) => 'sync' in request && request.sync).length,
+      1,
+    )
+    await store.save(copy, { ...downloaded, tags: () => [] })
+    assert.deepEqual(
+      (await keptObjects({ containerd })).sort(),
+      [keptName(copy), recordsOf(copy).lease, ...image.blobs.keys()].sort(),
+    )
+
     // An operator removes the copy while it is renewed.
     await store.save(copy, downloaded)
     const removing = contentOf(async function* (blob) {
@@ -82,3 +105,54 @@ for (const release of containerdAvailable() ? [] : await containerdReleases()) {
     assert.deepEqual(await keptObjects({ containerd }), names)
   })
 }
+
+it('the store follows each form of a copy, and neither kind of audit finds a difference', {
+  skip: containerdAvailable(),
+}, async () => {
+  await using undo = new AsyncDisposableStack()
+  const { path: dir } = undo.use(await tempFolder('kept'))
+  const containerd = await startContainerd({ dir })
+  undo.defer(() => containerd.kill())
+  const archive = join(dir, 'image.tar')
+  await writeOciArchive(archive, [{ name: 'r.test/app:1', image }])
+  await containerd.ctr('images', 'import', '--no-unpack', archive)
+  const { socket } = containerd
+  const store = createContainerdStore({
+    socket,
+    namespaces: ['k8s.io', keptNamespace],
+    log: quiet,
+    clock: systemClock,
+    metrics: recordingMetrics(),
+    timing: { settleDelayMs: 600_000 },
+  })
+  const view = new StoreView()
+  let snapshots = 0
+  await store.start((change) => {
+    view.apply(change)
+    if (change.type === 'snapshot') snapshots += 1
+  })
+  undo.defer(() => store.stop())
+  await eventually(() => snapshots > 0)
+  await store.audit()
+
+  const labels = { 'containerd.io/distribution.source.r.test': 'app' }
+  for (const isMasked of [false, true, false]) {
+    if (isMasked) await containerd.ctr('images', 'rm', '--sync', 'r.test/app:1')
+    const blobs = downloaded.blobs.map((blob) => ({
+      ...blob,
+      isMasked,
+      ...(blob.digest === digest && { labels }),
+    }))
+    const saved = { ...copy, masks: String(isMasked) }
+    await new ContainerdCopies(socket).save(saved, { ...downloaded, blobs })
+    await eventually(
+      () => view.images.get(imageKey(keptNamespace, keptName(copy)))?.kept?.masks === saved.masks,
+    )
+    for (const isRoutine of [true, false]) await store.audit(isRoutine)
+    assert.deepEqual(
+      Array.from(view.blobs.values(), (blob) => blob.isMasked === true),
+      blobs.map(() => isMasked),
+    )
+    assert.deepEqual([snapshots, view.blobs.get(digest)?.repositories], [1, ['r.test/app']])
+  }
+})
