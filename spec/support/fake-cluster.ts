@@ -110,6 +110,7 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
     setGrants: () => {},
     peerGrants: () => [],
     setMarks() {},
+    findNames: () => [],
     setTagNotes() {},
     peerTagNotes: () => [],
     markedPeers: () => [],

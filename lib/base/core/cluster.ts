@@ -1,5 +1,6 @@
 import type { TypeOf } from './api/shape.ts'
 import type { registrySummary } from './api/store.ts'
+import type { Changed } from './changes.ts'
 import type { StoreChange } from './content-store.ts'
 import type { Digest } from './digest.ts'
 import type { BlobName } from './lookup.ts'
@@ -172,8 +173,8 @@ export interface CatalogService extends Service {
   /** Up to 1,000 registries that the wildcard skips because it has reached its limit. */
   leftOut(): readonly string[]
   onRegistriesChanged(listener: (registries: readonly string[]) => void): () => void
-  /** Subscribes to changes of any node's digests or tags. */
-  onChanged(listener: (registry: string) => void): () => void
+  /** Subscribes to changes of any node's digests or tags. The listener gets the repositories of the changed names, grants, notes and marks. */
+  onChanged(listener: (registry: string, repositories: Changed) => void): () => void
   findHolders(registry: string, digest: Digest, limit: number): HolderSample
   findTag(registry: string, repository: string, tag: string): TagLookup
   /** The digests that nodes hold as `latest` without sharing that tag. Only `resolveTags: current` resolves pulls with them. */
@@ -194,27 +195,14 @@ export interface CatalogService extends Service {
   /** The repositories of a registry for which this node has a digest, or is getting it. */
   localRepositories(registry: string, digest: Digest): readonly string[]
   localOrigin(registry: string, digest: Digest): LocalOrigin
-  /** Replaces this node's grants. An image has at most one kind besides `served`. */
-  setGrants(grants: readonly Grant[]): void
+  /** Replaces one group of this node's grants. An image has at most one kind besides `served`. */
+  setGrants(grants: readonly Grant[], group: string): void
   /** The kinds of grant that live peers announce for an image. */
   peerGrants(image: BlobName): readonly GrantKind[]
   /** False while a live member would take grants for tags, so that no node announces any. */
   carriesGrants(): boolean
-  /** Replaces the marks of one service, by default `imports`. They are announced only while `carriesGrants`. */
-  setMarks(
-    marks: readonly CatalogMark[],
-    service?:
-      | 'imports'
-      | 'access'
-      | 'keep'
-      | 'keep-claims'
-      | 'keep-rules'
-      | 'use'
-      | 'outages'
-      | 'prefetch'
-      | 'prefetch-claims'
-      | 'prefetch-pulls',
-  ): void
+  /** Replaces one group of this node's marks, such as a service's. They are announced only while `carriesGrants`. */
+  setMarks(marks: readonly CatalogMark[], group: string): void
   /** The other live nodes that announce a mark. */
   markedPeers(mark: CatalogMark): readonly PeerId[]
   /** Indexes a repository's marks that have a value. The result finds the live nodes that announce a text, including this one. */
@@ -222,8 +210,8 @@ export interface CatalogService extends Service {
     registry: string,
     repository: string,
   ): (text: string) => readonly { readonly peerId: PeerId; readonly value: number }[]
-  /** Replaces this node's tag notes. They are announced only while `carriesGrants`. */
-  setTagNotes(notes: readonly (TagName & TagNote)[]): void
+  /** Replaces one group of this node's tag notes. They are announced only while `carriesGrants`. */
+  setTagNotes(notes: readonly (TagName & TagNote)[], group: string): void
   /** The notes of the other live nodes on these builds of a tag. */
   peerTagNotes(name: TagName, digests: readonly Digest[]): readonly TagNote[]
   /** Whether no platform of an image is complete and undamaged in this node's store. */
@@ -243,6 +231,8 @@ export interface CatalogService extends Service {
   allTags(included?: PeerId): readonly CatalogTag[]
   /** Like `allTags`, but lazy, so that the caller can yield during a long list. */
   eachTag(): Iterable<CatalogTag>
+  /** The live names that pass a test, with the real tags first. */
+  findNames(isSelected: (name: Omit<BlobName, 'registry'>) => boolean): readonly CatalogTag[]
   summaries(): readonly RegistrySummary[]
   /** Number of digests that an origin announces, over all registries. */
   digestCountOf(origin: PeerId): number

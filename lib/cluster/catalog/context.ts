@@ -1,4 +1,5 @@
 import type { KeyObject } from 'node:crypto'
+import type { Changed } from '../../base/core/changes.ts'
 import type { MirrorSet } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
@@ -75,7 +76,7 @@ export class CatalogContext {
   /** One rate limiter covers all registries, because their messages compete for the same CPU. */
   readonly pace = new AnnouncementPace()
   readonly registries = new Map<string, MirroredRegistry>()
-  readonly changeListeners = new Set<(registry: string) => void>()
+  readonly changeListeners = new Set<(registry: string, repositories: Changed) => void>()
   stopped = false
   /** The registries that each member mirrors, if known. */
   readonly registriesOf = new Map<PeerId, readonly string[]>()
@@ -161,7 +162,8 @@ export class CatalogContext {
   /** Notifies listeners that lookup results for a registry may have changed. */
   changed(mirrored: MirroredRegistry): void {
     mirrored.version += 1
-    for (const listener of this.changeListeners) listener(mirrored.name)
+    const repositories = mirrored.state.changes.take()
+    for (const listener of this.changeListeners) listener(mirrored.name, repositories)
   }
 
   isOver(mirrored: MirroredRegistry): boolean {

@@ -53,7 +53,6 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   const membersByVersion = { current: new Set<PeerId>(), older: new Set<PeerId>() }
   /** The live members that would take grants for tags. */
   const withoutGrants = new Set<PeerId>()
-  const marksByService = new Map<string, ReturnType<typeof markGrant>[]>()
 
   function join(name: string): MirroredRegistry {
     const mirrored = context.open(name)
@@ -71,6 +70,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     if (started) options.bus.leave(mirrored.name)
     syncSchedule.dropped(mirrored)
     publisher.dropped(mirrored)
+    mirrored.state.changes.add(undefined)
     context.changed(mirrored)
     context.logger.info({ registry: mirrored.name }, 'stopped mirroring a registry')
   }
@@ -119,7 +119,10 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   /** Schedules announcements for elements whose offer may have changed. */
   function announce(touched: ElementsByText): void {
     for (const mirrored of touched.size === 0 ? [] : context.registries.values()) {
-      for (const [text, element] of touched) mirrored.pending.set(text, element)
+      for (const [text, element] of touched) {
+        mirrored.pending.set(text, element)
+        if (typeof element !== 'string') mirrored.state.changes.add([element.repository])
+      }
       context.changed(mirrored)
     }
     for (const mirrored of context.registries.values()) publisher.schedule(mirrored)
@@ -178,6 +181,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     if (entry === undefined) return
     if (next === undefined) forgetOrigin(mirrored.state, entry)
     else origins.setLive(entry, next === 'live')
+    mirrored.state.changes.add(undefined)
     context.changed(mirrored)
   }
 
@@ -216,15 +220,13 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
       learn(context.local.namedRegistries())
       announce(touched)
     },
-    reconsider: (digest) => announce(context.local.reconsider(digest)),
-    setGrants: (grants) => announcePairs(context.local.grants.replace(grants)),
-    setMarks(marks, service = 'imports') {
-      // Services repeat this call often, and another one may have thousands of marks.
-      if (marks.length === 0 && !marksByService.get(service)?.length) return
-      marksByService.set(service, marks.map(markGrant))
-      announcePairs(context.local.marks.replace([...marksByService.values()].flat()))
+    reconsider(digest) {
+      for (const { state } of context.registries.values()) state.changes.add(undefined)
+      announce(context.local.reconsider(digest))
     },
-    setTagNotes: (notes) => announcePairs(context.local.tagNotes.replace(notes.map(noteGrant))),
+    setGrants: (grants, group) => announcePairs(context.local.grants.replace(grants, group)),
+    setMarks: (marks, group) => announcePairs(context.local.marks.replace(marks.map(markGrant), group)),
+    setTagNotes: (notes, group) => announcePairs(context.local.tagNotes.replace(notes.map(noteGrant), group)),
     carriesGrants: () => withoutGrants.size === 0,
     leftOut: () => [...leftOut],
     setMirrors,

@@ -9,6 +9,7 @@ import {
   findGrants,
   findHolders,
   findLatest,
+  findNames,
   findTag,
   hasLiveTag,
   liveBuilds,
@@ -123,6 +124,10 @@ export function createCatalogView(context: CatalogContext) {
     },
     allTags: (included) => [...eachTag(context, included)],
     eachTag: () => eachTag(context),
+    findNames: (isSelected) =>
+      [...registries.values()].flatMap(({ name, state }) =>
+        findNames(state, isSelected).map((pair) => new ListedTag(name, pair, state)),
+      ),
     summaries: () =>
       [...registries.values()].map(summaryOf).sort((a, b) => (a.registry < b.registry ? -1 : 1)),
     digestCountOf(origin) {

@@ -100,7 +100,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     readManifest,
     clock,
     log,
-    announce: (marks) => network()?.catalog.setMarks(marks.map(catalogMark)),
+    announce: (marks) => network()?.catalog.setMarks(marks.map(catalogMark), 'imports'),
     save: (state) => file.save(() => state),
     list: async () => (await operations()).listLocal(config()),
     async apply(change, signal, onProgress) {

@@ -67,9 +67,13 @@ export class CopyCheck {
     this.suspect(digests.filter((digest) => !this.#options.local.blob(digest)?.isMasked))
   }
 
+  get hasWork(): boolean {
+    return this.#suspects.size + this.#awaited.size > 0
+  }
+
   /** Verifies the suspects, one at a time. Never rejects. */
   async run(): Promise<void> {
-    if (this.#suspects.size + this.#awaited.size > 0) {
+    if (this.hasWork) {
       this.#running ??= this.#verifyAll()
         .catch((error) =>
           this.#options.log.debug({ error: describeError(error) }, 'cannot verify the kept copies'),

@@ -3,6 +3,7 @@ import { encodeJson, parseJson } from '../../base/archive/documents.ts'
 import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
+import type { Changed } from '../../base/core/changes.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { DiskUsage } from '../../base/core/disk-space.ts'
@@ -43,6 +44,8 @@ import type { KeepState } from './status.ts'
 const intervalMs = 2000
 /** A pull can fill the rest of a disk within a second. Unpacking continues after its last request. */
 const duringPull = { intervalMs: 100, forMs: 30_000 }
+/** No pull writes more than this between two ordinary ticks. */
+const maxBytesPerTick = 4 * 2 ** 30
 const lossesIntervalMs = 10_000
 /** A release may be urgent, so it waits only briefly for another keeper. */
 const confirmTimeoutMs = 2000
@@ -129,8 +132,7 @@ function keepOnNetwork(
   let applied: KeepPolicy | undefined
   let watched: PeerNetwork | undefined
   let uses: UseSubscription | undefined
-  let hasClusterChanged = true
-  let pulling: { untilMs: number; readonly stop: () => void } | undefined
+  let pull: { untilMs?: number; stopWatch?: () => void } = {}
 
   async function request(
     peerId: PeerId,
@@ -180,7 +182,7 @@ function keepOnNetwork(
   })
   const losses = new Losses({
     ...common,
-    images: () => network()?.catalog.eachTag() ?? [],
+    images: (isSelected) => network()?.catalog.findNames(isSelected) ?? [],
     file: lossesFile(config().dataDir, log),
   })
   const describe = buildDescriber(local, network)
@@ -197,7 +199,7 @@ function keepOnNetwork(
     disk: () => prefetch.diskForCopies(),
     isDamaged: (image) =>
       !local.contentOf(image).isComplete || network()?.catalog.lacksParts(manifestOf(image)) !== false,
-    announce: (marks) => network()?.catalog.setMarks(marks, 'keep'),
+    announce: (marks, name) => network()?.catalog.setMarks(marks, name),
     announceUse: (marks) => network()?.catalog.setMarks(marks, 'use'),
     async send({ peerId }, message) {
       if (message.type !== 'update') priority.placing(local.contentOf(message.image).blobs)
@@ -264,18 +266,27 @@ function keepOnNetwork(
   function watchPull(): void {
     void check.run()
     void (maskedPulls.isRunning ? reconciler.step() : reconciler.checkSpace())
-    if (pulling === undefined) return
-    if (priority.isPulling()) pulling.untilMs = clock.monotonicMs() + duringPull.forMs
-    if (clock.monotonicMs() < pulling.untilMs) return
-    pulling.stop()
-    pulling = undefined
-    // The blobs of a failed pull must be masked again.
-    reconciler.clusterChanged()
+    pacePullWatch()
   }
 
-  function clusterChanged(): void {
-    hasClusterChanged = true
-    reconciler.clusterChanged()
+  /** Repeats `watchPull` while a pull needs more than the ordinary ticks. */
+  function pacePullWatch(): void {
+    if (pull.untilMs === undefined) return
+    if (priority.isPulling()) pull.untilMs = clock.monotonicMs() + duringPull.forMs
+    const isOver = clock.monotonicMs() >= pull.untilMs
+    const isUrgent = check.hasWork || maskedPulls.isRunning || reconciler.headroomBytes < maxBytesPerTick
+    if (isUrgent && !isOver) pull.stopWatch ??= every(duringPull.intervalMs, watchPull)
+    else {
+      pull.stopWatch?.()
+      pull = isOver ? {} : { untilMs: pull.untilMs }
+    }
+    // The blobs of a failed pull must be masked again.
+    if (isOver) reconciler.schedule()
+  }
+
+  function clusterChanged(repositories?: Changed): void {
+    losses.clusterChanged(repositories)
+    reconciler.clusterChanged(repositories)
   }
 
   return {
@@ -298,38 +309,40 @@ function keepOnNetwork(
     requested(report: RequestReport): void {
       maskedPulls.requested(report)
       if (!check.requested(report)) return
-      const stop = pulling?.stop ?? every(duringPull.intervalMs, watchPull)
-      pulling = { untilMs: clock.monotonicMs() + duringPull.forMs, stop }
+      pull.untilMs = clock.monotonicMs() + duringPull.forMs
+      pacePullWatch()
       void check.run()
     },
     async watchLosses(): Promise<void> {
       const { used, rules } = policy()
-      if (!hasClusterChanged || (used ?? rules) === undefined) return
-      hasClusterChanged = false
+      if ((used ?? rules) === undefined) return
       const copies = [used, ...(rules?.rules ?? [])].map((terms) => terms?.copies ?? 0)
-      if (await losses.watch(Math.max(...copies))) hasClusterChanged = true
+      await losses.watch(Math.max(...copies))
     },
     stored(change: StoreChange): void {
       if (change.type === 'image-deleted' && withoutKept(change))
         check.suspect(local.blobsUnder(change.namespace, change.name))
       reconciler.storeChanged(change)
       // The pull may need the space of each masked layer as soon as it has stored its own.
-      if (maskedPulls.isRunning) reconciler.clusterChanged(true)
+      if (maskedPulls.isRunning) reconciler.schedule(true)
       // Containerd may have restarted, and the first containers follow soon.
       if (change.type === 'snapshot') uses?.listIn(0)
     },
     tick(): void {
       if (watched !== network()) {
         watched = network()
-        watched?.catalog.onChanged(clusterChanged)
-        watched?.membership.onChange(clusterChanged)
+        watched?.catalog.onChanged((_, repositories) => clusterChanged(repositories))
+        watched?.membership.onChange(() => clusterChanged())
+        clusterChanged()
       }
       if (applied !== policy()) {
         applied = policy()
         watchUses(applied.used !== undefined || applied.rules !== undefined)
         reconciler.settingsChanged()
+        losses.clusterChanged()
       }
       backlog.update()
+      pacePullWatch()
       if (watched !== undefined) void Promise.all([reconciler.step(), check.run()])
     },
     async shareRules(): Promise<void> {
@@ -343,7 +356,7 @@ function keepOnNetwork(
     },
     async stop(): Promise<void> {
       watchUses(false)
-      pulling?.stop()
+      pull.stopWatch?.()
       check.stop()
       await Promise.all([reconciler.stop(), writer.close()])
     },

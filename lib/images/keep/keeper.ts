@@ -367,6 +367,11 @@ export class Keeper {
     }))
   }
 
+  /** The space above the critical limit at the last measurement, or 0 if that is unknown. */
+  get headroomBytes(): number {
+    return this.#disk ? spareBytes(this.#disk, this.#limits().critical) : 0
+  }
+
   get budgetBytes(): number {
     const { use, rule } = this.#budgetBytes(0)
     return use + rule

@@ -1,4 +1,5 @@
 import { evictOldest } from '../../base/core/bounded.ts'
+import { affects, type Changed, Changes } from '../../base/core/changes.ts'
 import { type KeptCopy, type LossCause, manifestOf } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
@@ -6,7 +7,15 @@ import type { Reference } from '../../base/core/reference.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import type { StateFile } from '../../base/system/state-file.ts'
 import { type Loss, type LostBuild, maxLosses, namesLoss } from '../copies/lost-images.ts'
-import { buildMark, copyMark, type KeepCluster, reportersOf, unkeptMark } from './plan/cluster.ts'
+import {
+  buildMark,
+  copyMark,
+  type KeepCluster,
+  marksRepository,
+  reportersOf,
+  unkeptMark,
+} from './plan/cluster.ts'
+import { changedInputs } from './plan/inputs.ts'
 import { restartMs } from './plan/memory.ts'
 import { keeperOrder } from './plan/placement.ts'
 
@@ -22,7 +31,9 @@ interface Watched {
 
 export interface LossesOptions {
   readonly cluster: () => KeepCluster | undefined
-  readonly images: () => Iterable<LostBuild>
+  readonly images: (
+    isSelected: (build: Pick<LostBuild, 'repository' | 'digest'>) => boolean,
+  ) => Iterable<LostBuild>
   readonly file: Pick<StateFile<readonly Loss[]>, 'load' | 'save'>
   readonly clock: Clock
   readonly log: Logger
@@ -35,6 +46,7 @@ export class Losses {
   readonly #options: LossesOptions
   readonly #losses = new Map<string, Loss>()
   readonly #watched = new Map<string, Watched>()
+  readonly #changes = new Changes()
   readonly #loading: Promise<void>
 
   constructor(options: LossesOptions) {
@@ -42,6 +54,11 @@ export class Losses {
     this.#loading = options.file.load().then((saved = []) => {
       for (const loss of saved) if (!this.#losses.has(keyOf(loss))) this.#losses.set(keyOf(loss), loss)
     })
+  }
+
+  /** @param repositories see `CatalogService.onChanged` */
+  clusterChanged(repositories?: Changed): void {
+    this.#changes.add(changedInputs(repositories))
   }
 
   released(copy: KeptCopy, cause: LossCause): void {
@@ -117,13 +134,13 @@ export class Losses {
   }
 
   /**
-   * Compares the cluster's copies with those of the last call. Returns whether it must be repeated even if nothing changes.
+   * Compares the cluster's copies with those of the last call.
    * @param copies with one more watcher than this, an image's keepers cannot take all of them along
    */
-  async watch(copies: number): Promise<boolean> {
+  async watch(copies: number): Promise<void> {
     const { images, clock } = this.#options
     const cluster = this.#options.cluster()
-    if (cluster === undefined) return true
+    if (cluster === undefined) return
     const open = new Set(this.#open())
     // The marks of a released copy remain for a moment.
     const ended = [...this.#losses.values()].filter(
@@ -132,6 +149,10 @@ export class Losses {
     for (const loss of ended) this.#losses.delete(keyOf(loss))
     if (ended.length > 0) void this.#save()
 
+    const inputs = this.#changes.take()
+    if (inputs?.size === 0 && this.#watched.values().every(({ missedMs }) => missedMs === undefined)) return
+    const isAffected = ({ repository, digest }: Pick<LostBuild, 'repository' | 'digest'>) =>
+      affects(inputs, [repository, marksRepository(digest)])
     const reporters = reportersOf(cluster)
     const registries = cluster.registries().filter((registry) =>
       keeperOrder(cluster.nodes(registry).filter(({ peerId }) => reporters(registry).peers.has(peerId)))
@@ -139,14 +160,18 @@ export class Losses {
         .some(({ peerId }) => peerId === cluster.self.peerId),
     )
     await visitInSlices(
-      registries.length > 0 ? images() : [],
+      registries.length > 0 ? images(isAffected) : [],
       clock,
       ({ registry, repository, tag, digest }) => {
         const build = { registry, repository, tag, digest }
         if (!this.#watched.has(keyOf(build))) this.#watched.set(keyOf(build), { build, nodes: [] })
       },
     )
-    await visitInSlices(this.#watched, clock, ([key, entry]) => {
+    const due = [...this.#watched].filter(
+      ([, { build, missedMs }]) => missedMs !== undefined || isAffected(build),
+    )
+    await visitInSlices(due, clock, ([key, entry]) => {
+      if (!this.#watched.has(key)) return
       const { build } = entry
       const keepers = cluster.marked(buildMark(build))
       const isKept = keepers.length > 0
@@ -170,6 +195,5 @@ export class Losses {
         this.#add(build, build.digest, 'nodes-gone', entry.wasUnkept)
       }
     })
-    return this.#watched.values().some(({ missedMs }) => missedMs !== undefined)
   }
 }

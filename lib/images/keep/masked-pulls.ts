@@ -24,9 +24,11 @@ export class MaskedPulls {
   requested(report: Pick<RequestReport, 'content' | 'fromPeer' | 'status'>): void {
     const target = report.fromPeer || report.status >= 400 ? undefined : report.content?.target
     if (target === undefined || !isDigest(target) || this.#local.blob(target) === undefined) return
+    const { isRunning } = this
     for (const copy of this.#local.copiesWith(target)) {
       const isStart = target === manifestOf(copy) && report.status === 200 && copy.masks !== undefined
-      if (isStart || this.has(copy)) this.#requestedMs.set(keptName(copy), this.#clock.monotonicMs())
+      if (isStart || (isRunning && this.has(copy)))
+        this.#requestedMs.set(keptName(copy), this.#clock.monotonicMs())
     }
   }
 

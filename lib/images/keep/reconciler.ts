@@ -1,4 +1,4 @@
-import type { CatalogMark } from '../../base/core/cluster.ts'
+import { type Changed, Changes } from '../../base/core/changes.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
@@ -6,43 +6,32 @@ import { type KeptImage, keptName, mergeKept, type UseReport } from '../../base/
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { withoutKept } from '../../base/core/store-view.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
+import { Announcer, type AnnouncerOptions } from './announcer.ts'
 import { expiryCheck } from './expiry.ts'
 import { Keeper, type KeeperOptions } from './keeper.ts'
 import type { KeepRequest } from './messages.ts'
-import {
-  type KeepCluster,
-  type KeepNode,
-  marksOf,
-  reportersOf,
-  reportingMark,
-  runningMark,
-  unkeptMarks,
-} from './plan/cluster.ts'
+import { type KeepCluster, type KeepNode, reportersOf } from './plan/cluster.ts'
 import { type ImagePlan, type KeepFacts, planImage, shownTags } from './plan/image-plan.ts'
-import type { LocalBuild } from './plan/local-images.ts'
-import { type MaskRule, maskRule, masksOf } from './plan/masks.ts'
+import { changedInputs, recordInputs } from './plan/inputs.ts'
+import { isForeign, type MaskRule, maskRule, masksOf } from './plan/masks.ts'
 import { firstMemory, type ImageMemory } from './plan/memory.ts'
 import type { KeepResponse } from './plan/placement.ts'
-import { expiryOf, resolutionMs, ruleFor } from './plan/policy.ts'
-import { distinctBytes } from './plan/space.ts'
+import { expiryOf, type KeepTerms, resolutionMs } from './plan/policy.ts'
 import { type ImageRequests, KeepRequests } from './requests.ts'
-import type { KeepState, ShortImage } from './status.ts'
+import { combine, holds, type Result } from './results.ts'
+import type { KeepState } from './status.ts'
+import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
 
-/** Without any change, a plan only has to notice expiry. */
-const idleIntervalMs = 600_000
+/** A plan of all images notices expiry. */
+const completeIntervalMs = 600_000
 /** The changes of a busy cluster may take this share of the time, but wait no longer than the limit. */
 const pace = { maxShare: 0.005, maxWaitMs: 10_000 }
 
-export interface KeepReconcilerOptions extends KeeperOptions {
+export interface KeepReconcilerOptions extends KeeperOptions, WantedImagesOptions, AnnouncerOptions {
   /** Undefined while the store is unavailable, or the catalog cannot carry marks. */
   readonly cluster: () => KeepCluster | undefined
-  /** Selects a build's platform. Undefined if this node may not serve the build under that name. */
-  readonly describe: (build: LocalBuild) => Promise<KeptImage | undefined>
   /** False if the registry is down, or if that is unknown. */
   readonly isRegistryUp: (image: KeptImage) => Promise<boolean>
-  readonly announce: (marks: readonly CatalogMark[]) => void
-  /** Announces the running images, and those in use that have no copy. */
-  readonly announceUse?: (marks: readonly CatalogMark[]) => void
   readonly send: (node: KeepNode, request: Omit<KeepRequest, 'isPulling'>) => Promise<KeepResponse>
   /** See `KeptStore.sweep`. */
   readonly sweep: () => Promise<void>
@@ -53,14 +42,14 @@ interface Tracked extends ImageRequests {
   /** Requests of peers that the copy does not reflect yet. */
   heard?: KeptImage | undefined
   isMoving?: boolean
+  result?: Result
 }
 
 /** The inputs and the results of one plan. */
 interface Round extends KeepFacts {
   readonly masked: MaskRule
   readonly requests: KeepRequests
-  readonly found: { short: ShortImage[] } & Record<'release' | 'spare', string[]> &
-    Record<'unkept' | 'exposed', KeptImage[]>
+  readonly found: Record<'release' | 'spare', string[]>
 }
 
 /** Maintains the copies that `keepUsed` and `keep` require of this node's images. It has no timer: its owner calls `step`. */
@@ -70,14 +59,16 @@ export class KeepReconciler {
   readonly #started: { readonly nowMs: number; readonly wallMs: number }
   /** By `keptName`. */
   readonly #tracked = new Map<string, Tracked>()
-  #wanted = new Map<string, KeptImage>()
+  readonly #wanted: WantedImages
+  readonly #announcer: Announcer
+  /** The inputs that have changed since the last plan. */
+  readonly #changes = new Changes()
   #reported: Pick<KeepState, 'short' | 'exposed'> = { short: [] }
-  #unshared: readonly LocalBuild[] = []
   #usedBytes = 0
   /** Counts the changes of local images, of their use and of the settings. */
   #revision = 1
   #listedRevision = 0
-  #marked = ''
+  #completeAtMs = -Infinity
   #dueMs = -Infinity
   #pacedMs = -Infinity
   /** Undefined while the containers are unknown. */
@@ -90,6 +81,8 @@ export class KeepReconciler {
 
   constructor(options: KeepReconcilerOptions) {
     this.#options = options
+    this.#wanted = new WantedImages(options)
+    this.#announcer = new Announcer(options)
     this.#mayExpire = expiryCheck(options.isRegistryUp, options.clock, () => this.#planAt(-Infinity))
     this.#keeper = new Keeper(options, {
       cluster: options.cluster,
@@ -114,13 +107,17 @@ export class KeepReconciler {
   }
 
   storeChanged(change: StoreChange): void {
-    for (const name of this.#options.local.apply(change))
+    const { local } = this.#options
+    for (const name of local.apply(change)) {
       if (this.#keeper.noteGone(name)) this.#needsSweep = true
+      // The next plan replaces the marks of an image in use, so that its record does not lapse.
+      if (!this.#tracked.has(name)) this.#announcer.copy(name)
+    }
     // The first announcement after a restart must already have the copies.
-    if (change.type === 'snapshot') this.#announce()
+    if (change.type === 'snapshot') for (const name of local.copyNames()) this.#announcer.copy(name)
     if (change.type !== 'blob-put' && change.type !== 'blob-deleted' && withoutKept(change))
       this.#revision += 1
-    this.clusterChanged()
+    this.schedule()
   }
 
   /** @param report undefined after a failed listing */
@@ -128,16 +125,23 @@ export class KeepReconciler {
     if (report === undefined) this.#options.local.useUnknown()
     else this.#options.local.used(report)
     this.#revision += 1
-    this.clusterChanged()
+    this.schedule()
   }
 
   settingsChanged(): void {
     for (const tracked of this.#tracked.values()) tracked.search = undefined
     this.#revision += 1
+    this.#changes.add(undefined)
     this.#planAt(-Infinity)
   }
 
-  clusterChanged(isUrgent = false): void {
+  /** @param repositories see `CatalogService.onChanged` */
+  clusterChanged(repositories?: Changed): void {
+    this.#changes.add(changedInputs(repositories))
+    this.schedule()
+  }
+
+  schedule(isUrgent = false): void {
     this.#planAt(isUrgent ? -Infinity : this.#pacedMs)
   }
 
@@ -165,7 +169,7 @@ export class KeepReconciler {
     if (type !== 'update' && this.#options.isDamaged(copy)) return 'failed'
     const tracked = this.#track(keptName(image), image)
     tracked.heard = mergeKept(image, tracked.heard)
-    this.clusterChanged()
+    this.schedule()
     return 'accepted'
   }
 
@@ -177,9 +181,9 @@ export class KeepReconciler {
 
   /** Checks the disk, and plans if that is due. It does not wait for downloads or peers. Never rejects. */
   async step(): Promise<void> {
-    const { policy, clock } = this.#options
+    const { policy, clock, local } = this.#options
     const { used, rules } = policy()
-    const isUnused = used === undefined && rules === undefined && this.#marked === ''
+    const isUnused = used === undefined && rules === undefined && local.copyNames().length === 0
     if (this.#isStopped || (isUnused && this.#tracked.size === 0)) return
     await this.checkSpace()
     if (!this.#isStopped && clock.monotonicMs() >= this.#dueMs) {
@@ -203,14 +207,15 @@ export class KeepReconciler {
     return this.#checking
   }
 
-  #failed(error: unknown): void {
-    const { clock, log } = this.#options
-    this.#planAt(clock.monotonicMs() + pace.maxWaitMs)
-    log.debug({ error: describeError(error) }, 'cannot update the kept copies')
+  get headroomBytes(): number {
+    return this.#keeper.headroomBytes
   }
 
-  #each<T>(items: Iterable<T>, visit: (item: T) => Promise<void> | undefined): Promise<unknown> {
-    return visitInSlices(items, this.#options.clock, (item) => (this.#isStopped ? undefined : visit(item)))
+  #failed(error: unknown): void {
+    const { clock, log } = this.#options
+    this.#changes.add(undefined)
+    this.#planAt(clock.monotonicMs() + pace.maxWaitMs)
+    log.debug({ error: describeError(error) }, 'cannot update the kept copies')
   }
 
   async #plan(): Promise<void> {
@@ -218,8 +223,8 @@ export class KeepReconciler {
     const cluster = this.#options.cluster()
     if (cluster === undefined) return
     const policy = this.#options.policy()
-    const { send, announceUse } = this.#options
-    const found: Round['found'] = { short: [], release: [], spare: [], unkept: [], exposed: [] }
+    const { send } = this.#options
+    const found: Round['found'] = { release: [], spare: [] }
     const facts: Round = {
       policy,
       cluster,
@@ -234,23 +239,14 @@ export class KeepReconciler {
       }),
       ...this.#now(),
     }
-    this.#dueMs = facts.nowMs + Math.min(idleIntervalMs, resolutionMs(policy))
-    if (this.#listedRevision !== this.#revision) await this.#listWanted(facts)
-    this.#announce()
-    const names = new Set([...local.copies().map(keptName), ...this.#wanted.keys()])
-    await this.#each(names, (name) => void this.#planImage(name, facts))
-    for (const name of this.#tracked.keys())
-      if (!names.has(name) && !local.copy(name)) this.#tracked.delete(name)
-    this.#reported = { short: found.short, exposed: found.exposed }
-    announceUse?.([
-      ...found.unkept.flatMap((image) => unkeptMarks(image, resolutionMs(policy))),
-      ...this.#wanted
-        .values()
-        .filter(({ digest }) => this.#running?.has(digest))
-        .flatMap((image) => (image.path.length === 0 ? [image] : [image, { ...image, path: [] }]))
-        .map(runningMark),
-      ...(this.#running ? cluster.registries().map(reportingMark) : []),
-    ])
+    const changed = this.#takeChanged(facts)
+    this.#dueMs = this.#completeAtMs
+    await this.#wanted.update(changed, facts)
+    this.#usedBytes = local.keptBytes()
+    const names = new Set([...local.copyNames(), ...this.#wanted.images.keys(), ...this.#tracked.keys()])
+    const due = [...names].filter((name) => this.#isDue(name, changed, facts.nowMs))
+    await visitInSlices(due, clock, (name) => this.#isStopped || this.#planImage(name, facts))
+    this.#report(facts)
     const nowMs = clock.monotonicMs()
     this.#pacedMs = nowMs + Math.min(pace.maxWaitMs, (nowMs - facts.nowMs) / pace.maxShare)
     const copiesOf = (some: readonly string[]) => some.flatMap((name) => local.copy(name) ?? [])
@@ -259,90 +255,97 @@ export class KeepReconciler {
     this.#needsSweep = false
   }
 
-  async #listWanted({ policy, cluster, wallMs }: KeepFacts): Promise<void> {
-    const { local, describe } = this.#options
-    const revision = this.#revision
-    const running = local.isUseKnown ? local.running() : undefined
-    const wanted = new Map<string, KeptImage>()
-    const unshared: LocalBuild[] = []
-    await this.#each(local.builds(policy.rules ? 'all' : 'used', wallMs), async (build) => {
-      const isCovered = (policy.used && build.lastUsedMs > 0) || ruleFor(policy, build)
-      const image = isCovered ? await describe(build) : undefined
-      if (image === undefined) return void (build.lastUsedMs > 0 && unshared.push(build))
-      const tags = image.tags.map(({ tag, atMs }) => ({ tag, atMs: cluster.notedMs(image, tag) ?? atMs }))
-      // Like a copy, the record keeps a tag that has moved on to another build.
-      const all = [...tags, ...cluster.formerTags(image)]
-      wanted.set(keptName(image), mergeKept({ ...image, tags: all }))
-    })
-    this.#wanted = wanted
-    this.#unshared = unshared
-    this.#running = running
-    this.#listedRevision = revision
+  #takeChanged({ policy, nowMs }: KeepFacts): Changed {
+    const { local } = this.#options
+    if (nowMs >= this.#completeAtMs) this.#changes.add(undefined)
+    this.#changes.add(local.takeChanged())
+    if (this.#listedRevision !== this.#revision) {
+      const running = local.isUseKnown ? local.running() : undefined
+      this.#changes.add(running && this.#running?.symmetricDifference(running))
+      this.#running = running
+      this.#listedRevision = this.#revision
+    }
+    const changed = this.#changes.take()
+    if (changed === undefined) this.#completeAtMs = nowMs + Math.min(completeIntervalMs, resolutionMs(policy))
+    return changed
   }
 
-  #announce(): void {
-    const { local, isDamaged, announce } = this.#options
-    const copies = local.copies()
-    const intact = copies.filter((copy) => !isDamaged(copy))
-    const state = copies.length === 0 ? '' : `${local.copiesRevision} ${intact.length}`
-    if (state === this.#marked) return
-    this.#marked = state
-    this.#usedBytes = distinctBytes(copies.flatMap((copy) => local.contentOf(copy).blobs))
-    announce(intact.flatMap(marksOf))
+  #isDue(name: string, changed: Changed, nowMs: number): boolean {
+    const { result, heard } = this.#tracked.get(name) ?? {}
+    return !holds(result, changed, nowMs) || heard !== undefined || this.#keeper.isMoving(name)
+  }
+
+  #report(facts: KeepFacts): void {
+    const { dueMs, unkept, ...reported } = combine(this.#tracked.values().map(({ result }) => result))
+    this.#planAt(dueMs)
+    this.#reported = reported
+    const running = [...this.#wanted.images.values()].filter(({ digest }) => this.#running?.has(digest))
+    this.#announcer.use(unkept, this.#running && running, facts)
   }
 
   #planImage(name: string, round: Round): void {
-    const { local, isDamaged } = this.#options
-    const { found, nowMs } = round
-    const [copy, wanted] = [local.copy(name), this.#wanted.get(name)]
+    const { local, isDamaged, isPrivate } = this.#options
+    const { found, nowMs, wallMs } = round
+    const [copy, wanted] = [local.copy(name), this.#wanted.images.get(name)]
     const known = copy ?? wanted
-    if (known === undefined || this.#keeper.isChanging(name)) return
+    this.#announcer.copy(name)
+    if (known === undefined) return void this.#tracked.delete(name)
     const tracked = this.#track(name, known)
+    // The record of an image in use lasts while its first copy is written.
+    tracked.result = { dueMs: Infinity, unkept: tracked.result?.unkept }
+    if (this.#keeper.isChanging(name)) return
     const image = [wanted, tracked.heard].reduce<KeptImage>((a, b) => (b ? mergeKept(a, b) : a), known)
-    const masked = copy ? round.masked(copy, local.contentOf(copy).blobs) : []
+    const blobs = copy ? local.contentOf(copy).blobs : []
+    const masked = copy ? round.masked(copy, blobs) : []
     const held = copy && { copy, ...local.tagsOf(copy), isIntact: !isDamaged(copy), masks: masksOf(masked) }
     const [isMoving, runsHere] = [this.#keeper.isMoving(name), this.#running?.has(image.digest) === true]
-    const plan = planImage({ image, held, wanted, isMoving, runsHere }, round, tracked.memory)
-    const { change, keepers, memory } = plan
+    const { view: cluster, inputs } = recordInputs(round.cluster, image)
+    const plan = planImage({ image, held, wanted, isMoving, runsHere }, { ...round, cluster }, tracked.memory)
+    const { change, keepers, memory, terms } = plan
     if (!plan.isShort || keepers.length !== tracked.memory.keepers.length || isMoving !== tracked.isMoving)
       tracked.search = undefined
     Object.assign(tracked, { memory, isMoving })
     const { used } = round.policy
-    if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > round.wallMs)
-      found.unkept.push(image)
-    for (const dueMs of [memory.releaseAtMs, memory.absentUntilMs, memory.mayRunUntilMs])
-      if (dueMs > nowMs) this.#planAt(dueMs)
+    const times = [memory.releaseAtMs, memory.absentUntilMs, memory.mayRunUntilMs]
+    if (change !== undefined) times.push(nowMs + pace.maxWaitMs)
+    const result: Result = { dueMs: Math.min(...times.filter((dueMs) => dueMs > nowMs)) }
+    tracked.result = result
+    if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > wallMs) result.unkept = image
     if (change === undefined) tracked.heard = undefined
     else if (typeof change === 'string') found[change].push(name)
-    else if (!this.#keeper.update(change.copy, change.tags, masked)) found.exposed.push(image)
-    if (change !== undefined) this.#planAt(nowMs + pace.maxWaitMs)
+    else if (!this.#keeper.update(change.copy, change.tags, masked)) result.exposed = image
     if (wanted !== undefined && plan.outdated.length > 0)
       round.requests.report(tracked, wanted, plan.outdated)
-    if (plan.isShort) this.#search(tracked, image, plan, round)
+    if (plan.isShort && terms !== undefined) {
+      result.dueMs = Math.min(result.dueMs, this.#search(tracked, image, { ...plan, terms }, round))
+      if (keepers.length < terms.copies)
+        result.short = { image, terms, copies: keepers.length, shortage: tracked.search?.shortage }
+    }
     const isStranded = isMoving && tracked.search?.isExhausted === true
     if (copy !== undefined) this.#keeper.planned(name, { isStranded, ...plan.standing })
+    const isOverdue = terms !== undefined && terms.untilMs <= wallMs
+    const isBusy = change !== undefined || isMoving || plan.outdated.length > 0
+    // Its masks then depend on a running pull, or on other copies.
+    const hasForeignBlob = blobs.some(({ digest }) => isForeign(local, digest)) && isPrivate(image)
+    if (!isOverdue && !isBusy && !hasForeignBlob) result.inputs = [...inputs]
   }
 
-  #search(tracked: Tracked, image: KeptImage, plan: ImagePlan, round: Round): void {
+  /** Returns the time of the search's next step. */
+  #search(tracked: Tracked, image: KeptImage, plan: ImagePlan & { terms: KeepTerms }, round: Round): number {
     const { local, isDamaged, isPrivate } = this.#options
     const { terms, keepers, memory, standing, isRunning } = plan
-    const { cluster, nowMs, wallMs, requests, found } = round
-    if (terms === undefined) return
+    const { cluster, nowMs, wallMs, requests } = round
     const isMove = tracked.isMoving === true && standing.role === 'last'
-    if (nowMs < memory.waitsUntilMs && !isMove) this.#planAt(memory.waitsUntilMs)
-    else {
-      const blobs = isDamaged(image) ? undefined : local.contentOf(image).blobs
-      const facts = { image, terms, keepers, blobs, isPrivate: isPrivate(image), cluster, wallMs }
-      // A move that displaced a last copy could wait for the move of that one.
-      const flags = {
-        isRunning,
-        isLast: isMove || keepers.length === 0,
-        isSure: !isMove && nowMs >= memory.unsureUntilMs,
-      }
-      this.#planAt(requests.search(tracked, facts, flags, nowMs))
+    if (nowMs < memory.waitsUntilMs && !isMove) return memory.waitsUntilMs
+    const blobs = isDamaged(image) ? undefined : local.contentOf(image).blobs
+    const facts = { image, terms, keepers, blobs, isPrivate: isPrivate(image), cluster, wallMs }
+    // A move that displaced a last copy could wait for the move of that one.
+    const flags = {
+      isRunning,
+      isLast: isMove || keepers.length === 0,
+      isSure: !isMove && nowMs >= memory.unsureUntilMs,
     }
-    if (keepers.length < terms.copies)
-      found.short.push({ image, terms, copies: keepers.length, shortage: tracked.search?.shortage })
+    return requests.search(tracked, facts, flags, nowMs)
   }
 
   /** Undefined while neither setting is on. */
@@ -350,10 +353,10 @@ export class KeepReconciler {
     const { used, rules } = this.#options.policy()
     if (used === undefined && rules === undefined) return undefined
     return {
-      copies: this.#options.local.copies().length,
+      copies: this.#options.local.copyNames().length,
       usedBytes: this.#usedBytes,
       budgetBytes: this.#keeper.budgetBytes,
-      unshared: this.#unshared,
+      unshared: this.#wanted.unshared,
       ...this.#reported,
     }
   }

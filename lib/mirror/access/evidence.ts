@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { evictOldest } from '../../base/core/bounded.ts'
+import { Changes } from '../../base/core/changes.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { isRegistryHost, isRepository, isTag } from '../../base/core/reference.ts'
@@ -34,6 +35,8 @@ type Document = Readonly<Record<string, unknown>>
  * `imported` and `confirmedImports`, so that an earlier release can still read it.
  */
 export class Evidence {
+  /** The `keyOf` of each name that has got another verdict. */
+  readonly changes = new Changes()
   readonly #reached = new Set<string>()
   /** The registries that have withheld an image from an anonymous request. */
   readonly #withholding = new Set<string>()
@@ -190,6 +193,7 @@ export class Evidence {
     const known = this.#manifests.get(keyOf(name))
     if (known?.standing === 'ended' && known.source !== undefined && !this.#displaced.has(keyOf(name)))
       this.#changed(this.#displaced.set(keyOf(name), known))
+    this.changes.add([keyOf(name)])
     verdicts.delete(keyOf(name))
     this.#changed(verdicts.set(keyOf(name), verdict))
     // After a rollback, the repository's verdict would expose this image.
@@ -206,8 +210,10 @@ export class Evidence {
   }
 
   registriesWithPublicVerdicts(): Set<string> {
-    const rows = [...this.#manifests, ...this.#tags, ...this.#displaced]
-    return new Set(rows.flatMap(([key, { isPublic }]) => (isPublic ? registryOf(key) : [])))
+    const registries = new Set<string>()
+    for (const verdicts of [this.#manifests, this.#tags, this.#displaced])
+      for (const [key, { isPublic }] of verdicts) if (isPublic) registries.add(registryOf(key))
+    return registries
   }
 
   /** Replaces each public verdict of a registry, including those that have ended. Returns whether any has changed. */
@@ -218,6 +224,7 @@ export class Evidence {
         const next = verdict.isPublic && registryOf(key) === registry ? revise(verdict) : verdict
         if (next === verdict) continue
         verdicts.set(key, next)
+        this.changes.add([key])
         hasChanged = true
       }
     this.#isDirty ||= hasChanged
@@ -229,6 +236,7 @@ export class Evidence {
     for (const [key, verdict] of this.#displaced) {
       if (isKept(key) && verdict.standing === 'ended') continue
       if (isKept(key)) this.#manifests.set(key, verdict)
+      this.changes.add([key])
       this.#isDirty = this.#displaced.delete(key)
     }
   }
@@ -240,7 +248,11 @@ export class Evidence {
   }
 
   importOf(image: HeldImage): ImportEvidence | undefined {
-    return this.#imports.get(importKey(image))
+    return this.#imports.size === 0 ? undefined : this.#imports.get(importKey(image))
+  }
+
+  importedDigests(): Set<string> {
+    return new Set(this.#imports.keys().map((key) => key.slice(key.lastIndexOf(' ') + 1)))
   }
 
   /** Records a name as an import or a copy of one, unless a stronger proof exists. */
@@ -301,11 +313,15 @@ export class Evidence {
   }
 
   #verdictsFor({ reference }: ManifestName): Map<string, AccessVerdict> {
-    return isDigest(reference) ? this.#manifests : this.#tags
+    // A tag has no colon.
+    return reference.includes(':') ? this.#manifests : this.#tags
   }
 
   #changed(entries: Map<string, unknown>): void {
     this.#isDirty = true
+    // The key of an import does not name its manifest.
+    if (entries.size > maxEntries)
+      this.changes.add(entries === this.#imports ? undefined : entries.keys().take(1))
     evictOldest(entries, maxEntries)
   }
 }

@@ -1,4 +1,4 @@
-import type { CatalogService, Grant, GrantKind } from '../../base/core/cluster.ts'
+import type { CatalogService, GrantKind } from '../../base/core/cluster.ts'
 import type { StoreBlob, StoreChange } from '../../base/core/content-store.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
@@ -7,6 +7,7 @@ import type { Clock } from '../../base/core/ports.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { imageKey } from '../../base/core/store-view.ts'
 import { type Evidence, isWithholding } from './evidence.ts'
+import { HeldNames, manifestKeysOf, manifestsOf } from './held-names.ts'
 import { ImportGrants, mayBeImport, originalOf } from './import-grants.ts'
 import { type LocalImage, localImages, withLabels } from './imported-images.ts'
 import { type ImageFacts, imageAccess, importProofs, modeOf } from './rules/image-access.ts'
@@ -55,10 +56,7 @@ export interface GrantsOptions {
  */
 export class Grants {
   readonly #options: GrantsOptions
-  /** By `imageKey`, in the order of their arrival. */
-  readonly #names = new Map<string, LocalImage>()
-  /** The names that contain each manifest, by `manifestKey`. */
-  #held = new Map<string, LocalImage[]>()
+  readonly #names = new HeldNames()
   readonly #imports: ImportGrants
   readonly #statements: Statements
   readonly #reported = createLru<string, Lease>(maxBorrowed)
@@ -84,17 +82,17 @@ export class Grants {
   }
 
   holds(image: BlobName): boolean {
-    return this.#held.has(manifestKey(image))
+    return this.#holding(manifestKey(image)).length > 0
   }
 
   /** Whether the image is on its way to becoming an import. Its content may be copied, but it has no grant. */
   isStaged(image: BlobName): boolean {
-    return this.#held.get(manifestKey(image))?.some(({ provenance }) => provenance === 'staged') === true
+    return this.#holding(manifestKey(image)).some(({ provenance }) => provenance === 'staged')
   }
 
   /** The local name that is the basis of an import's grant. */
   importedName(image: BlobName): string | undefined {
-    const names = this.#held.get(manifestKey(image))?.filter((name) => this.#imports.proofOf(name)) ?? []
+    const names = this.#holding(manifestKey(image)).filter((name) => this.#imports.proofOf(name))
     return (names.find(({ reference }) => !isDigest(reference)) ?? names[0])?.stored.name
   }
 
@@ -105,7 +103,7 @@ export class Grants {
 
   /** Call when the registry has withheld an image that exists. */
   withheld(registry: string): void {
-    if (this.#options.evidence.addWithholding(registry)) this.update()
+    if (this.#options.evidence.addWithholding(registry)) this.#updateChanged()
   }
 
   /** Whether a grant under `credentials` waits for an endpoint's response. */
@@ -128,7 +126,7 @@ export class Grants {
   /** The images whose names the registry may learn, oldest first. */
   fromRegistry(): HeldImage[] {
     const named = this.#names
-      .values()
+      .all()
       .filter(({ provenance }) => provenance !== 'renamed' && provenance !== 'staged')
     return [...named, ...this.#imports.originals.values()]
   }
@@ -145,7 +143,7 @@ export class Grants {
     evidence.setVerdict(name, verdict)
     const mayEndImport =
       !verdict.isPublic && (this.#hasUncheckedImport(key) || this.#imports.originals.has(key))
-    if (isHeld && (isServed(known) !== isServed(verdict) || mayEndImport)) this.update()
+    if (isHeld && (isServed(known) !== isServed(verdict) || mayEndImport)) this.#updateChanged()
   }
 
   /** Notes a peer's report, which stands in for the catalog while the cluster has nodes of version 0.5.0 or earlier. */
@@ -164,8 +162,8 @@ export class Grants {
     const lease = this.#lease([...this.#own(image), ...this.#ofPeers(image)], maxPullMs)
     this.#used.set(key, { ...lease, tags: [...tags] })
     // The pull labels the manifest, after which only the top layer shows that a build has not been pushed.
-    const builds = this.#held.get(key)?.filter(({ provenance }) => provenance === 'built')
-    for (const build of builds ?? []) this.#options.evidence.addImported(build, 'built')
+    const builds = this.#holding(key).filter(({ provenance }) => provenance === 'built')
+    for (const build of builds) this.#options.evidence.addImported(build, 'built')
   }
 
   /** Call when the registry has served the manifest of a running pull anonymously. */
@@ -184,7 +182,7 @@ export class Grants {
   /** Returns the names that are new since the first listing. */
   storeChanged(change: StoreChange): LocalImage[] {
     const { evidence } = this.#options
-    if (change.type === 'blob-put' && this.#relabel([change.blob])) this.update()
+    if (change.type === 'blob-put' && this.#relabel([change.blob])) this.#updateChanged()
     if (change.type === 'blob-put' || change.type === 'blob-deleted') return []
     if (change.type === 'image-put') this.#relabel(change.blobs)
     const images = [...localImages(change)]
@@ -192,38 +190,57 @@ export class Grants {
       ({ key, digest }) => this.#isListed && this.#names.get(key)?.digest !== digest,
     )
     for (const image of arrived) this.#inherit(image)
-    if (change.type === 'snapshot') this.#names.clear()
-    if (change.type === 'image-deleted') this.#names.delete(imageKey(change.namespace, change.name))
+    if (change.type === 'snapshot') for (const { key } of this.#names.all()) this.#names.set(key, undefined)
+    if (change.type === 'image-deleted') this.#names.set(imageKey(change.namespace, change.name), undefined)
     for (const image of images) {
       this.#names.set(image.key, image)
       this.#imports.listed(image)
     }
     if (change.type === 'snapshot') evidence.migrate(images)
     this.#isListed ||= change.type === 'snapshot'
-    this.update()
+    this.#updateChanged()
     for (const image of arrived) this.#grantArrived(image)
     return arrived
   }
 
-  /** Ends the grants of removed images, and announces the rest. Call it after a change of the settings. */
+  /** Decides on every grant again. Call it after a change of the settings or of the endpoints. */
   update(): void {
-    const { catalog, evidence, settings } = this.#options
+    this.#options.evidence.changes.add(undefined)
+    this.#updateChanged()
+  }
+
+  /** Announces the grants of the imports, and of the manifests whose names or verdicts have changed. */
+  #updateChanged(): void {
+    const { evidence, settings } = this.#options
     if (!this.#isListed) return
-    const names = [...this.#names.values()]
     const isAnnounced = modeOf(settings()) !== 'list'
-    this.#imports.update(names.filter(mayBeImport), isAnnounced)
-    const before = this.#held
-    // Without private images, nothing reads the index.
-    this.#held = indexOf(settings().private?.length ? names : [])
-    for (const key of before.keys()) if (!this.#held.has(key)) this.#used.delete(key)
+    const names = this.#names.all()
+    const related = this.#imports.update(names, isAnnounced)
     // Under `auto`, the latest response counts, whichever endpoint has sent it.
     evidence.restoreDisplaced((key) => this.#isFinal && this.#isKept(key))
     if (this.#isFinal) evidence.keepPublic((key) => this.#isKept(key))
-    const imports = isAnnounced ? names.filter((image) => this.#imports.proofOf(image)) : []
+    const imports = isAnnounced ? related.filter((image) => this.#imports.proofOf(image)) : []
     this.#statements.announce(isAnnounced ? evidence.withholding : [], imports)
-    // One digest may have many tags.
-    const distinct = new Map(isAnnounced ? names.map((image) => [manifestKey(image), image]) : [])
-    catalog.setGrants([...distinct.values()].flatMap((image) => this.#grantsOf(image)))
+    const judged =
+      evidence.changes
+        .take()
+        ?.values()
+        .flatMap((key) => this.#names.containing(key)) ?? names
+    const manifests = [...this.#names.takeChanged(), ...[...related, ...judged].flatMap(manifestKeysOf)]
+    for (const key of new Set(manifests)) this.#announce(key, isAnnounced)
+  }
+
+  #announce(key: string, isAnnounced: boolean): void {
+    const [name] = this.#holding(key)
+    if (name === undefined) this.#used.delete(key)
+    const manifests = name && isAnnounced ? manifestsOf(name).filter((one) => manifestKey(one) === key) : []
+    const grants = manifests.flatMap((one) => kindsOf(this.own(one)).map((kind) => ({ ...one, kind })))
+    this.#options.catalog.setGrants(grants, key)
+  }
+
+  /** The names that contain a manifest. Without private images, none has a grant. */
+  #holding(key: string): readonly LocalImage[] {
+    return this.#options.settings().private?.length ? this.#names.containing(key) : []
   }
 
   get #isFinal(): boolean {
@@ -245,19 +262,21 @@ export class Grants {
 
   /** Returns whether the labels of any build have changed. */
   #relabel(blobs: readonly StoreBlob[]): boolean {
-    const builds = [
-      ...this.#names.values().filter((one) => one.provenance === 'built' || one.hasUnsourcedTop),
-    ]
+    const digests = new Set(blobs.map(({ digest }) => digest))
+    const builds = this.#names
+      .all()
+      .filter(({ pushMarkers }) => pushMarkers.some((digest) => digests.has(digest)))
+      .filter((one) => one.provenance === 'built' || one.hasUnsourcedTop)
     for (const build of builds) this.#names.set(build.key, blobs.reduce(withLabels, build))
     return builds.some((build) => this.#names.get(build.key) !== build)
   }
 
   #isKept(key: string): boolean {
-    return this.#held.has(key) || this.#imports.originals.has(key)
+    return this.#holding(key).length > 0 || this.#imports.originals.has(key)
   }
 
   #hasUncheckedImport(key: string): boolean {
-    return this.#held.get(key)?.some((name) => this.#imports.isUnchecked(name)) === true
+    return this.#holding(key).some((name) => this.#imports.isUnchecked(name))
   }
 
   /** Gives a new name the import of which it is a copy, or from which it was made. */
@@ -266,7 +285,7 @@ export class Grants {
     const key = manifestKey(image)
     if (image.provenance === 'built') return
     // The refusal may concern an earlier copy, which every node has removed since.
-    if (this.#isFinal && !this.#held.has(key)) evidence.doubt(byDigest(image, image.digest))
+    if (this.#isFinal && !this.holds(image)) evidence.doubt(byDigest(image, image.digest))
     if (image.provenance === 'staged' || image.provenance === 'imported' || !mayBeImport(image)) return
     const isRenamed = image.provenance === 'renamed'
     // Another tag of an imported manifest is no copy, and must not outlast the import.
@@ -276,8 +295,8 @@ export class Grants {
       this.#leasedTags(image).includes(image.reference)
     if (!isRenamed && !isCopy) return
     const related = isRenamed
-      ? [...this.#names.values()].filter(({ digest }) => digest === image.digest)
-      : (this.#held.get(key) ?? [])
+      ? this.#names.all().filter(({ digest }) => digest === image.digest)
+      : this.#holding(key)
     // A build's grant passes on only after a pull of the build has recorded it.
     const sources = related.filter(
       (other) => this.#imports.proofOf(other) && (other.provenance !== 'built' || evidence.importOf(other)),
@@ -298,7 +317,7 @@ export class Grants {
 
   /** Whether this node or a live peer has the image's tag as an import. */
   #isImportedTag(image: HeldImage): boolean {
-    const own = this.#held.get(manifestKey(image)) ?? []
+    const own = this.#holding(manifestKey(image))
     if (own.some((name) => name.tag === image.reference && this.#imports.proofOf(name))) return true
     return factsOf(this.#ofPeers(image)).importProof !== undefined && !this.#statements.excludesTag(image)
   }
@@ -313,16 +332,8 @@ export class Grants {
     return kindsOf({ importProof: this.#imports.proofOf(image), wasServed: isServed(verdict) })
   }
 
-  #grantsOf(image: LocalImage): Grant[] {
-    const { registry, repository, platforms } = image
-    return [image.digest, ...platforms].flatMap((digest) => {
-      const manifest = { registry, repository, digest }
-      return kindsOf(this.own(manifest)).map((kind) => ({ ...manifest, kind }))
-    })
-  }
-
   #own(image: BlobName): GrantKind[] {
-    return this.#held.get(manifestKey(image))?.flatMap((name) => this.#kindsOf(name)) ?? []
+    return this.#holding(manifestKey(image)).flatMap((name) => this.#kindsOf(name))
   }
 
   #ofPeers(image: BlobName): readonly GrantKind[] {
@@ -343,16 +354,6 @@ export class Grants {
   #valid(lease: Lease | undefined): readonly GrantKind[] {
     return lease !== undefined && this.#options.clock.monotonicMs() < lease.untilMs ? lease.kinds : []
   }
-}
-
-function indexOf(names: readonly LocalImage[]): Map<string, LocalImage[]> {
-  const index = new Map<string, LocalImage[]>()
-  for (const image of names)
-    for (const digest of [image.digest, ...image.platforms]) {
-      const key = manifestKey(byDigest(image, digest))
-      index.set(key, [...(index.get(key) ?? []), image])
-    }
-  return index
 }
 
 function factsOf(kinds: readonly GrantKind[]): GrantFacts {

@@ -1,6 +1,6 @@
 import type { CatalogService } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
-import { isDigest } from '../../base/core/digest.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
@@ -11,7 +11,7 @@ import type { Grants } from './grants.ts'
 import type { OpenImages } from './open-images.ts'
 import { imageAccess, modeOf } from './rules/image-access.ts'
 import { isProvisional, isServedByEndpoint } from './rules/verdict-basis.ts'
-import { byDigest, type HeldImage, manifestKey } from './verdict.ts'
+import { type AccessVerdict, byDigest, type HeldImage, manifestKey } from './verdict.ts'
 
 /** One image is classified per interval. */
 export const stepIntervalMs = 1_000
@@ -86,7 +86,10 @@ export class HeldImages {
     this.#busy.add(next.registry)
     await this.#classify(next)
     this.#busy.delete(next.registry)
-    if (this.#isFinal) this.#extendRefusals()
+    if (this.#isFinal)
+      this.#extendRefusals(
+        this.#options.grants.fromRegistry().filter(({ repository }) => repository === next.repository),
+      )
   }
 
   get #isFinal(): boolean {
@@ -94,33 +97,44 @@ export class HeldImages {
   }
 
   /** Applies a recent refusal to the other images of its repository, which then wait instead of each provoking another. */
-  #extendRefusals(): void {
+  #extendRefusals(held: readonly HeldImage[]): void {
     const { grants, evidence } = this.#options
-    const isUndecided = (image: HeldImage) =>
-      this.#lacksVerdict(image) && !grants.isProvisional(byDigest(image, image.digest))
-    for (const images of Map.groupBy(grants.fromRegistry(), repositoryKey).values()) {
-      const [refusal] = images.flatMap((image) => this.#recentRefusal(image) ?? [])
+    const undecided = held.filter(
+      (image) => this.#lacksVerdict(image) && !grants.isProvisional(byDigest(image, image.digest)),
+    )
+    const byRepository = Map.groupBy(held, repositoryKey)
+    for (const [key, images] of Map.groupBy(undecided, repositoryKey)) {
+      const refusal = byRepository
+        .get(key)
+        ?.map((image) => evidence.verdict(byDigest(image, image.digest)))
+        .find((verdict) => this.#isRecentRefusal(verdict))
       if (refusal === undefined) continue
-      for (const image of images.filter(isUndecided))
+      for (const image of images)
         evidence.setVerdict(byDigest(image, image.digest), { ...refusal, isVerified: false })
     }
   }
 
-  #recentRefusal(image: HeldImage) {
-    const { evidence, clock } = this.#options
-    const verdict = evidence.verdict(byDigest(image, image.digest))
-    if (verdict === undefined || verdict.isPublic || verdict.source === undefined) return undefined
-    return Math.abs(clock.wallMs() - verdict.atMs) < maxRateLimitPauseMs ? verdict : undefined
+  #isRecentRefusal(verdict: AccessVerdict | undefined): boolean {
+    if (verdict === undefined || verdict.isPublic || verdict.source === undefined) return false
+    return Math.abs(this.#options.clock.wallMs() - verdict.atMs) < maxRateLimitPauseMs
   }
 
   /** Lists one name for each manifest that is due, newest first. A tag is preferred, because it yields both verdicts. */
   #plan(): HeldImage[] {
     const { grants } = this.#options
-    if (this.#isFinal) this.#extendRefusals()
-    const due = grants
-      .fromRegistry()
-      .reverse()
-      .filter((image) => this.#isDue(image))
+    const held = grants.fromRegistry()
+    const pending = new Set<string>()
+    // Most repositories need nothing, and the names of one manifest share its verdict.
+    const checked = new Map<Digest, HeldImage>()
+    for (const image of held) {
+      const twin = checked.get(image.digest)
+      if (twin?.repository === image.repository && twin.registry === image.registry) continue
+      checked.set(image.digest, image)
+      if (this.#lacksVerdict(image) || grants.awaitsPeers(image)) pending.add(image.repository)
+    }
+    const open = held.filter(({ repository }) => pending.has(repository))
+    if (this.#isFinal) this.#extendRefusals(open)
+    const due = open.reverse().filter((image) => this.#isDue(image))
     const attemptedMs = (image: HeldImage) => this.#attemptedMs.peek(manifestKey(image)) ?? -1
     return [...Map.groupBy(due, manifestKey).values()]
       .flatMap((names) => names.find(({ reference }) => !isDigest(reference)) ?? names.slice(0, 1))
@@ -131,8 +145,8 @@ export class HeldImages {
     const { catalog, grants, settings } = this.#options
     const { registry, repository, digest } = image
     if (
-      imageAccess(settings(), image).isOpen ||
       !((this.#lacksVerdict(image) && !this.#isPaused(registry)) || grants.awaitsPeers(image)) ||
+      imageAccess(settings(), image).isOpen ||
       this.#isPaused(manifestKey(image))
     )
       return false
@@ -146,12 +160,12 @@ export class HeldImages {
   #lacksVerdict(image: HeldImage): boolean {
     const { evidence, grants, clock } = this.#options
     const verdict = evidence.verdict(byDigest(image, image.digest))
+    const isFresh = verdict?.isVerified === true && Math.abs(clock.wallMs() - verdict.atMs) < maxVerdictAgeMs
+    const isDecided =
+      isFresh || (this.#isFinal && (isServedByEndpoint(verdict) || this.#isRecentRefusal(verdict)))
+    if (isDecided && !isProvisional(verdict)) return false
     // An import may be a local build, whose name the registry must not learn either.
-    const isImport = grants.own(image).importProof || grants.of(image).importProof === 'built'
-    if (isImport && !verdict?.isPublic) return false
-    if (isProvisional(verdict)) return true
-    if (this.#isFinal && (isServedByEndpoint(verdict) || this.#recentRefusal(image))) return false
-    return verdict?.isVerified !== true || Math.abs(clock.wallMs() - verdict.atMs) >= maxVerdictAgeMs
+    return verdict?.isPublic || !(grants.own(image).importProof || grants.of(image).importProof === 'built')
   }
 
   async #classify(image: HeldImage): Promise<void> {

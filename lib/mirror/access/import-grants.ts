@@ -64,13 +64,18 @@ export class ImportGrants {
   /**
    * Ends the records whose basis is gone.
    * @param grantsRenamed root's name for a public image counts as an import
+   * @returns the names that may be imports, or may have been until now
    */
-  update(names: readonly LocalImage[], grantsRenamed: boolean): void {
+  update(all: readonly LocalImage[], grantsRenamed: boolean): LocalImage[] {
     const { evidence } = this.#options
+    const digests = evidence.importedDigests()
+    for (const { provenance, digest } of all) if (provenance !== 'pulled') digests.add(digest)
+    const candidates = all.filter(mayBeImport)
+    const names = candidates.filter(({ digest }) => digests.has(digest))
     const recorded = names.filter((image) => image.provenance !== 'staged' && !isPin(image))
     const byManifest = Map.groupBy(names, manifestKey)
     this.#originals = new Map()
-    if (grantsRenamed) this.#grantRenamed(names)
+    if (grantsRenamed) this.#grantRenamed(candidates)
     const isKept = (image: LocalImage) => {
       const record = evidence.importOf(image)
       if (
@@ -99,6 +104,7 @@ export class ImportGrants {
       const original = originalOf(image, evidence.importOf(image))
       if (original !== undefined) this.#originals.set(manifestKey(original), original)
     }
+    return names
   }
 
   /** The original name may be gone, so the source labels identify it. */

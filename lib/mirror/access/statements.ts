@@ -4,6 +4,8 @@ import type { HeldImage } from './verdict.ts'
 /** Marks are hashed, and all have this repository, so that they reveal no image name. */
 const repository = 'starling/access'
 
+export { repository as statementsRepository }
+
 const withheldMark = (registry: string): CatalogMark => ({ registry, repository, text: 'withheld' })
 const importMark = (image: HeldImage, tag: string): CatalogMark => ({
   registry: image.registry,

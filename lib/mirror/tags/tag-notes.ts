@@ -1,9 +1,12 @@
+import { isDeepStrictEqual } from 'node:util'
+import { affects } from '../../base/core/changes.ts'
 import { type CatalogService, digestsOf, type TagName, type TagNote } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { type KeptTag, maxKeptTags } from '../../base/core/kept-image.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
+import { MultiMap } from '../../base/core/multi-map.ts'
 import type { Clock, Service } from '../../base/core/ports.ts'
 import { imageKey } from '../../base/core/store-view.ts'
 import type { StateFile } from '../../base/system/state-file.ts'
@@ -45,19 +48,22 @@ const statementOf = ({ kind, digest, sequence }: TagNote): TagNote => ({ kind, d
 export class TagNotes implements Service {
   readonly #options: TagNotesOptions
   /** By `buildKey`. */
-  readonly #notes = createLru<string, OwnNote>(maxNotes)
+  readonly #notes = createLru<string, OwnNote>(maxNotes, (key) => this.#changed.add(key))
   /** The store's tags, by `imageKey`. */
-  #images = new Map<string, LocalImage>()
-  /** The builds that containers can use under their tag, by `buildKey`. That excludes kept copies. */
-  #runnable = new Set<string>()
+  readonly #images = new Map<string, LocalImage>()
+  /** The same by `buildKey`. */
+  readonly #builds = new MultiMap<string, LocalImage>()
   /** The last notes on stored builds whose tags have moved on. */
   readonly #moved = createLru<Digest, readonly OwnNote[]>(maxNotes)
   #sinceMs: number | undefined
   #isListed = false
-  #announced = '[]'
-  #saved = JSON.stringify({ notes: [] })
-  /** The notes that wait for a dispute. */
-  #unannounced: readonly OwnNote[] = []
+  /** The notes in the file, by `buildKey`. */
+  readonly #saved = new Map<string, OwnNote>()
+  readonly #announced = new Map<string, OwnNote>()
+  /** The notes that are announced only during a dispute. */
+  readonly #early = new Map<string, OwnNote>()
+  /** The builds whose names or notes have changed since the last announcement. */
+  readonly #changed = new Set<string>()
   #timer: NodeJS.Timeout | undefined
   #unsubscribe: (() => void) | undefined
 
@@ -70,12 +76,14 @@ export class TagNotes implements Service {
     this.#sinceMs = sinceMs
     // Version 0.8.0 may have two notes on one build.
     for (const note of notes.toSorted((a, b) => a.sequence - b.sequence))
-      this.#notes.set(buildKey(note, note.digest), note)
-    this.#unsubscribe = this.#options.catalog.onChanged(() => {
-      if (this.#unannounced.length === 0) return
+      for (const known of [this.#notes, this.#saved]) known.set(buildKey(note, note.digest), note)
+    this.#unsubscribe = this.#options.catalog.onChanged((_, repositories) => {
+      for (const [key, { repository }] of this.#early)
+        if (affects(repositories, [repository])) this.#changed.add(key)
+      if (this.#changed.size === 0) return
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined
-        if (this.#unannounced.some((note) => this.#held(note).length > 1)) this.update()
+        this.#publish()
       }, disputeDelayMs).unref()
     })
   }
@@ -93,9 +101,9 @@ export class TagNotes implements Service {
     return [...own.flatMap(withPublic), ...this.#options.catalog.peerTagNotes(name, digests)]
   }
 
-  /** Whether this node has the build under the tag. */
+  /** Whether this node has the build under the tag. That excludes kept copies, which no container can use. */
   isOwn(name: TagName, digest: Digest): boolean {
-    return this.#runnable.has(buildKey(name, digest))
+    return this.#builds.of(buildKey(name, digest)).some(({ stored }) => !stored.kept)
   }
 
   /** The tags that a build has lost on this node. A tag can move before the first container of its build is reported. */
@@ -123,58 +131,87 @@ export class TagNotes implements Service {
     const next = servedNote(digest, notes, nextSequence(notes, this.#options.clock.wallMs()))
     if (own.kind === next.kind && own.sequence === next.sequence && (own.isPublic || !isPublic)) return
     this.#set(name, own.key, { isPublic, ...next })
-    this.update()
+    this.#publish()
   }
 
   storeChanged(change: StoreChange): void {
     if (change.type === 'blob-deleted') this.#moved.delete(change.digest)
     if (change.type === 'blob-put' || change.type === 'blob-deleted') return
-    const before = this.#images
-    if (change.type === 'snapshot') this.#images = new Map()
+    const before = change.type === 'snapshot' ? new Map(this.#images) : this.#images
+    if (change.type === 'snapshot') {
+      for (const key of before.keys()) this.#name(key, undefined)
+      for (const key of this.#notes.keys()) this.#changed.add(key)
+    }
     if (change.type === 'image-deleted') this.#deleted(imageKey(change.namespace, change.name))
     for (const image of localImages(change)) {
       if (isDigest(image.reference)) continue
       if (!image.stored.kept) this.#stored(image, before.get(image.key))
-      this.#images.set(image.key, image)
+      this.#name(image.key, image)
     }
     this.#isListed ||= change.type === 'snapshot'
     if (!this.#isListed) return
-    const keyOf = (image: LocalImage) => buildKey(tagOf(image), image.digest)
-    const { kept = [], other = [] } = Object.groupBy(this.#images.values(), (one) =>
-      one.stored.kept ? 'kept' : 'other',
-    )
-    this.#runnable = new Set(other.map(keyOf))
-    for (const image of kept) if (!this.#runnable.has(keyOf(image))) this.#kept(image)
-    const stored = this.#runnable.union(new Set(kept.map(keyOf)))
-    for (const key of [...this.#notes.keys()]) if (!stored.has(key)) this.#notes.delete(key)
-    this.update()
+    for (const key of [...this.#changed]) {
+      const images = this.#builds.of(key)
+      if (images.length === 0) this.#notes.delete(key)
+      else if (images.every(({ stored }) => stored.kept)) for (const image of images) this.#kept(image)
+    }
+    this.#publish()
   }
 
-  /** Announces and saves the notes if they have changed. Call it after a change of the settings. */
+  /** @param image undefined removes the name */
+  #name(key: string, image: LocalImage | undefined): void {
+    const index = (change: 'add' | 'remove', one: LocalImage) => {
+      const build = buildKey(tagOf(one), one.digest)
+      this.#builds[change](build, one)
+      this.#changed.add(build)
+    }
+    const known = this.#images.get(key)
+    if (known !== undefined) index('remove', known)
+    if (image === undefined) return void this.#images.delete(key)
+    this.#images.set(key, image)
+    index('add', image)
+  }
+
+  /** Call after a change of the settings. */
   update(): void {
-    const { catalog, isEnabled, applies, file, clock } = this.#options
+    for (const key of this.#notes.keys()) this.#changed.add(key)
+    this.#publish()
+  }
+
+  /** Announces and saves the notes that have changed. */
+  #publish(): void {
+    const { isEnabled, applies, file, clock } = this.#options
     if (!this.#isListed) return
-    this.#sinceMs = isEnabled() ? (this.#sinceMs ?? clock.wallMs()) : undefined
-    const notes = [...this.#notes.values()].filter(applies).sort((a, b) => (a.key < b.key ? -1 : 1))
+    const sinceMs = isEnabled() ? (this.#sinceMs ?? clock.wallMs()) : undefined
+    let mustSave = sinceMs !== this.#sinceMs
+    this.#sinceMs = sinceMs
+    for (const key of [...this.#changed]) {
+      this.#changed.delete(key)
+      const own = this.#notes.peek(key)
+      const note = own && applies(own) ? own : undefined
+      if (replace(this.#saved, key, note)) mustSave = true
+      this.#announce(key, note)
+    }
+    if (mustSave)
+      void file.save(() => ({
+        sinceMs,
+        notes: [...this.#saved.values()].sort((a, b) => (a.key < b.key ? -1 : 1)),
+      }))
+  }
+
+  #announce(key: string, note: OwnNote | undefined): void {
     // Each node has its own times from before the installation, which would multiply the catalog's tags by the number of nodes.
-    const isNeedless = (note: OwnNote) =>
-      note.kind === 'found' &&
-      note.sequence * 1000 <= (this.#sinceMs ?? 0) &&
-      this.#held(note).every((digest) => digest === note.digest)
-    const { waiting = [], due = [] } = Object.groupBy(notes, (note) => (isNeedless(note) ? 'waiting' : 'due'))
-    this.#unannounced = waiting
-    const state = { sinceMs: this.#sinceMs, notes }
-    const [announced, saved] = [JSON.stringify(due), JSON.stringify(state)]
-    if (announced !== this.#announced) catalog.setTagNotes(due.flatMap(withPublic))
-    if (saved !== this.#saved) void file.save(() => state)
-    this.#announced = announced
-    this.#saved = saved
+    const isEarly = note?.kind === 'found' && note.sequence * 1000 <= (this.#sinceMs ?? 0)
+    replace(this.#early, key, isEarly ? note : undefined)
+    const isNeedless = isEarly && this.#held(note).every((digest) => digest === note.digest)
+    const due = isNeedless ? undefined : note
+    if (replace(this.#announced, key, due)) this.#options.catalog.setTagNotes(due ? withPublic(due) : [], key)
   }
 
   #deleted(key: string): void {
     const image = this.#images.get(key)
     if (image !== undefined && !image.stored.kept) this.#options.pulls.removed(tagOf(image), image.digest)
-    this.#images.delete(key)
+    this.#name(key, undefined)
   }
 
   /** @param previous the same name in the store's last report */
@@ -263,12 +300,22 @@ export class TagNotes implements Service {
   #set(name: TagName, storeKey: string, note: Omit<OwnNote, keyof TagName | 'key'>): void {
     const { registry, repository, tag } = name
     const key = note.kind === 'served' ? nameOf(name) : storeKey
-    this.#notes.set(buildKey(name, note.digest), { key, registry, repository, tag, ...note })
+    const build = buildKey(name, note.digest)
+    this.#changed.add(build)
+    this.#notes.set(build, { key, registry, repository, tag, ...note })
   }
 
   #held({ registry, repository, tag }: TagName): readonly Digest[] {
     return digestsOf(this.#options.catalog.findTag(registry, repository, tag))
   }
+}
+
+/** Sets or deletes a note, and returns whether that makes a difference. */
+function replace(notes: Map<string, OwnNote>, key: string, note: OwnNote | undefined): boolean {
+  const known = notes.get(key)
+  if (note === undefined) notes.delete(key)
+  else notes.set(key, note)
+  return !isDeepStrictEqual(note, known)
 }
 
 function withPublic(note: OwnNote): OwnNote[] {

@@ -89,7 +89,7 @@ async function measure(ownCount: number) {
     disk: async () => turn({ sizeBytes: 1e12, freeBytes: 0.17e12 }),
     describe: async (build) => ({ ...build, path: [] }),
     isDamaged: (image) => !local.contentOf(image).isComplete,
-    announce: (next) => void marks.replace(next.map(markGrant)),
+    announce: (next, name) => void marks.replace(next.map(markGrant), name),
     send: async () => 'full',
     blobsOf: async () => turn(added.blobs),
     save: async () => {},

@@ -8,7 +8,7 @@ import { keptName, keptNamespace } from '../../../lib/base/core/kept-image.ts'
 import { keptStoreImage } from '../../../lib/base/core/store-view.ts'
 import { LocalInventory } from '../../../lib/cluster/catalog/replica/local-inventory.ts'
 import { LocalImages } from '../../../lib/images/keep/plan/local-images.ts'
-import { maskRule } from '../../../lib/images/keep/plan/masks.ts'
+import { isForeign, maskRule } from '../../../lib/images/keep/plan/masks.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
 
@@ -78,4 +78,17 @@ it("another thread's table follows additions and deletions, and maps only real d
   masks.add(entry('c'))
   assert.deepEqual(lookUp(), [undefined, entry('b').storedAs, entry('c').storedAs, undefined])
   assert.equal(table.slots.byteLength, 128)
+})
+
+it('a copy is planned again when the last image that exposes its layer is removed, but not for another name', () => {
+  const local = new LocalImages()
+  const names = [pulled('r.test/other:1'), pulled('r.test/other:2')]
+  local.apply(snapshot(names, false))
+  assert.equal(local.takeChanged(), undefined)
+  const isAffected = names.map((image) => {
+    local.apply({ type: 'image-deleted', ...image })
+    return local.takeChanged()?.includes(secret.digest)
+  })
+  assert.deepEqual(isAffected, [false, true])
+  assert.equal(isForeign(local, layer), true)
 })

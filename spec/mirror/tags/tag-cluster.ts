@@ -46,6 +46,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
     found?: { digest: Digest; origin: Origin; updatedMs?: number },
     skewMs = 0,
   ) {
+    const groups = new Map<string, readonly TagNote[]>()
     const catalog: CatalogService = {
       ...fakeCatalog({ registries: [name.registry] }),
       hasLocal: () => true,
@@ -57,7 +58,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
         if (sides[0] === undefined) return { state: 'unknown' }
         return sides.length === 1 ? { state: 'agreed', ...sides[0] } : { state: 'disputed', sides }
       },
-      setTagNotes: (notes) => void announced.set(index, notes),
+      setTagNotes: (notes, group) => void announced.set(index, [...groups.set(group, notes).values()].flat()),
       peerTagNotes: (_, digests) =>
         [...announced].flatMap(([other, notes]) =>
           other === index ? [] : notes.filter(({ digest }) => digests.includes(digest)),
@@ -124,7 +125,6 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
     }
     const put = (digest: Digest, origin: Origin) =>
       apply({ type: 'image-put', ...contentOf(digest, origin) }, digest)
-    announced.delete(index)
     await notes.start()
     const content = found && contentOf(found.digest, found.origin)
     apply(

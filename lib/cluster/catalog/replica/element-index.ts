@@ -68,6 +68,17 @@ export class TagIndex extends ElementIndex {
     return pair
   }
 
+  /** Returns the id of a pair, without the cost of hashing it. */
+  find({ repository, tag, digest }: TagPair): number | undefined {
+    let id = this.#names.get(repository)?.get(tag) ?? -1
+    while (id >= 0 && this.pair(id).digest !== digest) id = this.table.get(id, nextColumn) - 1
+    return id < 0 ? undefined : id
+  }
+
+  filter(isSelected: (pair: TagPair, id: number) => boolean): TagPair[] {
+    return this.#pairs.filter((pair, id): pair is TagPair => pair !== undefined && isSelected(pair, id))
+  }
+
   /** Yields one pair id for each digest announced for a tag. */
   *named(repository: string, tag: string): Generator<number> {
     let next = (this.#names.get(repository)?.get(tag) ?? -1) + 1

@@ -1,17 +1,19 @@
 import type { Expectation, LocalOrigin } from '../../../base/core/cluster.ts'
 import type { StoreBlob, StoreChange, StoreImage } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import { MultiMap } from '../../../base/core/multi-map.ts'
 import {
   canonicalRegistry,
   type OfferFilter,
   parseStoredName,
   type Reference,
 } from '../../../base/core/reference.ts'
+import { sharedList } from '../../../base/core/shared-list.ts'
 import { imageKey, sameBlob } from '../../../base/core/store-view.ts'
 import { pairText, type TagPair } from './elements.ts'
 import { isGrantTag, isReserved, reservedTagOf, reservedTags } from './listed-names.ts'
 import { OwnGrants } from './own-grants.ts'
-import { SetsByKey } from './sets-by-key.ts'
+import { reach } from './reach.ts'
 import { labelledRepositories, SourceLabels } from './source-labels.ts'
 
 /** An image name that parses as a reference, with its target. */
@@ -32,9 +34,6 @@ interface NamedImage {
 /** Inventory elements, keyed by digest or by `pairText`. */
 export type ElementsByText = Map<string, Digest | TagPair>
 
-/** Maximum depth of references to follow. Nested indexes need three or four levels. */
-export const maxDepth = 8
-
 /**
  * Tracks the local store and decides what this node offers for each registry: stored blobs that an image of the
  * registry references, blobs whose source label names the registry, and tags that pass the filter.
@@ -50,9 +49,10 @@ export class LocalInventory {
   readonly #blobs = new Map<Digest, StoreBlob>()
   /** Images by namespace and name. Names that are not references, such as CRI's `sha256:…`, are omitted. */
   readonly #images = new Map<string, NamedImage>()
-  readonly #byTarget = new SetsByKey<Digest, NamedImage>()
+  readonly #byTarget = new MultiMap<Digest, NamedImage>()
+  readonly #byRegistry = new MultiMap<string, NamedImage>()
   /** Maps a digest to the stored manifests that reference it. */
-  readonly #parents = new SetsByKey<Digest, Digest>()
+  readonly #parents = new MultiMap<Digest, Digest>()
   readonly #labels = new SourceLabels()
   /** Cache: digest → registries in which it is offered. */
   readonly #offeredIn = new Map<Digest, readonly string[]>()
@@ -78,20 +78,16 @@ export class LocalInventory {
 
   /** The registries that appear in local image names. */
   namedRegistries(): ReadonlySet<string> {
-    return new Set(this.#images.values().map(({ reference }) => reference.registry))
+    return new Set(this.#byRegistry.keys())
   }
 
   hasRepository(registry: string, repository: string): boolean {
-    return this.#imagesOf(registry).some(({ reference }) => reference.repository === repository)
+    return this.#byRegistry.of(registry).some(({ reference }) => reference.repository === repository)
   }
 
   /** Counts a registry's distinct images. Several names for one target count once. */
   imageCount(registry: string): number {
-    return new Set(this.#imagesOf(registry).map(({ target }) => target)).size
-  }
-
-  #imagesOf(registry: string): IteratorObject<NamedImage> {
-    return this.#images.values().filter(({ reference }) => reference.registry === registry)
+    return new Set(this.#byRegistry.of(registry).map(({ target }) => target)).size
   }
 
   /** Looks up a stored blob, regardless of its registry. */
@@ -138,7 +134,7 @@ export class LocalInventory {
   /** Any manifest can list a digest, and containerd skips a layer whose snapshot exists, so a pull proves no right to a masked blob. */
   #mayHold({ kept = [] }: NamedImage, { digest, isMasked }: StoreBlob): boolean {
     if (!isMasked || kept.includes(digest)) return true
-    return kept.slice(-1).some((manifest) => this.#parents.get(digest)?.has(manifest))
+    return kept.slice(-1).some((manifest) => this.#parents.has(digest, manifest))
   }
 
   #imagesWith(registry: string, digest: Digest): NamedImage[] {
@@ -175,9 +171,9 @@ export class LocalInventory {
 
   /** This node's pairs with a reserved tag, whether or not they are offered to peers. */
   listings(registry: string): TagPair[] {
-    return [...this.#imagesOf(registry)].flatMap(({ listing }) =>
-      listing !== undefined && this.#isListed(registry, listing) ? [listing] : [],
-    )
+    return this.#byRegistry
+      .of(registry)
+      .flatMap(({ listing }) => (listing !== undefined && this.#isListed(registry, listing) ? [listing] : []))
   }
 
   /** A grant must not reveal the name of an excluded image. */
@@ -255,7 +251,6 @@ export class LocalInventory {
   #takeTouched(): ElementsByText {
     const touched = this.#touched
     this.#touched = new Map()
-    for (const pair of this.grants.all()) if (touched.has(pair.digest)) touched.set(pairText(pair), pair)
     return touched
   }
 
@@ -300,18 +295,20 @@ export class LocalInventory {
     if (known !== undefined) {
       this.#touch(known.target)
       this.#byTarget.remove(known.target, known)
+      this.#byRegistry.remove(known.reference.registry, known)
       this.#images.delete(key)
     }
     if (image === undefined) return
     this.#images.set(key, image)
     this.#byTarget.add(image.target, image)
+    this.#byRegistry.add(image.reference.registry, image)
     this.#touch(image.target)
   }
 
   /** Marks a digest, its descendants and their names as changed. */
   #touch(digest: Digest): void {
     for (const each of reach(digest, (one) => this.#blobs.get(one)?.children ?? [])) {
-      for (const { claim, listing } of this.#byTarget.get(each) ?? []) {
+      for (const { claim, listing } of this.#byTarget.of(each)) {
         if (claim !== undefined) this.#touched.set(pairText(claim), claim)
         if (listing !== undefined) this.#touched.set(pairText(listing), listing)
       }
@@ -321,6 +318,7 @@ export class LocalInventory {
 
   #touchDigest(digest: Digest): void {
     this.#touched.set(digest, digest)
+    for (const pair of this.grants.of(digest)) this.#touched.set(pairText(pair), pair)
     this.#offeredIn.delete(digest)
   }
 
@@ -328,13 +326,20 @@ export class LocalInventory {
   #findOffers(blob: StoreBlob): readonly string[] {
     if (this.#isWithheld(blob.digest)) return []
     const isOffered = new Map<string, boolean>()
-    for (const target of this.targetsWith(blob.digest))
-      for (const { reference } of this.#byTarget.of(target).filter((image) => this.#mayHold(image, blob)))
-        if (isOffered.get(reference.registry) !== true)
-          isOffered.set(reference.registry, this.#isShared(target, reference.registry))
+    const undecided = new Set(this.#byRegistry.keys())
+    for (const target of reach(blob.digest, (one) => this.#parents.of(one))) {
+      for (const image of this.#byTarget.of(target)) {
+        const { registry } = image.reference
+        if (!undecided.has(registry) || !this.#mayHold(image, blob)) continue
+        isOffered.set(registry, this.#isShared(target, registry))
+        if (isOffered.get(registry)) undecided.delete(registry)
+      }
+      // A base layer may belong to thousands of images.
+      if (undecided.size === 0) break
+    }
     for (const registry of this.#labels.registriesOf(blob))
       if (!isOffered.has(registry)) isOffered.set(registry, true)
-    return [...isOffered].flatMap(([registry, offered]) => (offered ? [registry] : []))
+    return sharedList([...isOffered].flatMap(([registry, offered]) => (offered ? [registry] : [])))
   }
 
   #isShared(target: Digest, registry: string): boolean {
@@ -349,7 +354,7 @@ export class LocalInventory {
 
   /** Returns a digest and its ancestors, which include the target of every image that references it. */
   targetsWith(digest: Digest): ReadonlySet<Digest> {
-    return reach(digest, (one) => this.#parents.get(one) ?? [])
+    return new Set(reach(digest, (one) => this.#parents.of(one)))
   }
 }
 
@@ -368,20 +373,4 @@ function namedImage(name: string, target: Digest, kept: NamedImage['kept']): Nam
     claim,
     listing: name.includes('/') ? pair(reservedTagOf(reference)) : undefined,
   }
-}
-
-/** Breadth-first search from a digest, `maxDepth` steps deep. */
-function reach(from: Digest, next: (digest: Digest) => Iterable<Digest>): ReadonlySet<Digest> {
-  const found = new Set([from])
-  let [visited, levelEnd, depth] = [0, 1, 0]
-  // A set's iterator also visits what is added meanwhile.
-  for (const digest of found) {
-    if (depth === maxDepth) break
-    for (const each of next(digest)) found.add(each)
-    visited += 1
-    if (visited < levelEnd) continue
-    depth += 1
-    levelEnd = found.size
-  }
-  return found
 }

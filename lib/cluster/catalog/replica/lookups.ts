@@ -51,10 +51,10 @@ export function findLatest(state: ReplicaState, repository: string): TagLookup {
 /** The kinds of grant that live peers announce for a manifest. */
 export function findGrants({ tags, origins }: ReplicaState, repository: string, digest: Digest): GrantKind[] {
   const [served, confirmed, presumed] = [grantTags.served, grantTags.confirmed, grantTags.presumed].map(
-    (tag) =>
-      [...tags.named(repository, tag)].find(
-        (id) => tags.pair(id).digest === digest && tags.postings.countIn(id, origins.othersMask) > 0,
-      ),
+    (tag) => {
+      const id = tags.find({ repository, tag, digest })
+      return id !== undefined && tags.postings.countIn(id, origins.othersMask) > 0 ? id : undefined
+    },
   )
   const kinds: GrantKind[] = served === undefined ? [] : ['served']
   if (confirmed === undefined) return presumed === undefined ? kinds : [...kinds, 'presumed']
@@ -172,6 +172,20 @@ export function* livePairs(
       }
     }
   }
+}
+
+/** Implements `CatalogService.findNames`. */
+export function findNames(
+  { tags, origins }: ReplicaState,
+  isSelected: (pair: TagPair) => boolean,
+): TagPair[] {
+  const rankOf = ({ tag }: TagPair) => Number(isReserved(tag)) + Number(tag === reservedTags.digest)
+  return tags
+    .filter(
+      (pair, id) =>
+        !isGrantTag(pair.tag) && isSelected(pair) && tags.postings.countIn(id, origins.liveMask) > 0,
+    )
+    .sort((a, b) => rankOf(a) - rankOf(b) || (a.tag < b.tag ? -1 : 1))
 }
 
 function byDigest(a: TagPair, b: TagPair): number {

@@ -48,6 +48,8 @@ export function replace(state: ReplicaState, origin: OriginEntry, next: Inventor
     return false
   }
   for (const { elements, gained, lost } of changes) {
+    if (elements === state.tags)
+      state.changes.add([...gained, ...lost].map((id) => state.tags.pair(id).repository))
     for (const id of gained) elements.postings.add(id, origin.index)
     for (const id of lost) elements.drop(id, origin.index)
   }

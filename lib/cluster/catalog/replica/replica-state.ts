@@ -1,3 +1,4 @@
+import { Changes } from '../../../base/core/changes.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import { compareAge } from './checkpoint.ts'
 import { ElementIndex, TagIndex } from './element-index.ts'
@@ -11,6 +12,8 @@ export interface ReplicaState {
   readonly origins: OriginTable
   readonly digests: ElementIndex
   readonly tags: TagIndex
+  /** The repositories whose pairs have gained or lost a holder. */
+  readonly changes: Changes
 }
 
 /** Creates an empty replica. The 32-bit `seed` randomizes its hash tables. */
@@ -20,6 +23,7 @@ export function createReplicaState(registry: string, self: PeerId, seed: number)
     origins: new OriginTable(self),
     digests: new ElementIndex(seed),
     tags: new TagIndex(seed),
+    changes: new Changes(),
   }
 }
 

@@ -28,9 +28,12 @@ export interface KeepCluster {
 }
 
 /** The catalog searches the marks of one repository in turn, so they are spread over 4,096 artificial ones. */
+export const marksRepository = (digest: Digest) => `starling/keep/${digest.slice(-3)}`
+export const nodesRepository = 'starling/keep/nodes'
+
 const mark = ({ registry, repository, digest }: BlobName, detail: string): CatalogMark => ({
   registry,
-  repository: `starling/keep/${digest.slice(-3)}`,
+  repository: marksRepository(digest),
   text: `kept ${repository}@${digest} ${detail}`,
 })
 
@@ -53,7 +56,7 @@ export const runningMark = (image: BlobName & Pick<KeptImage, 'path'>): CatalogM
 /** The node's other marks are complete, so a missing one is a fact. Version 0.9.0 never announces it. */
 export const reportingMark = (registry: string): CatalogMark => ({
   registry,
-  repository: 'starling/keep/nodes',
+  repository: nodesRepository,
   text: 'reports its use',
   value: 1,
 })

@@ -1,4 +1,5 @@
 import { evictOldest } from '../../../base/core/bounded.ts'
+import { Changes } from '../../../base/core/changes.ts'
 import type { StoreChange, StoreImage } from '../../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import { treeBounds } from '../../../base/core/image-tree.ts'
@@ -13,7 +14,8 @@ import {
   tagNameOf,
   type UseReport,
 } from '../../../base/core/kept-image.ts'
-import { imageKey, StoreView } from '../../../base/core/store-view.ts'
+import { MultiMap } from '../../../base/core/multi-map.ts'
+import { addedBy, imageKey, StoreView } from '../../../base/core/store-view.ts'
 import { localImages } from '../../../mirror/access/imported-images.ts'
 import type { BlobOwners } from './space.ts'
 
@@ -27,13 +29,17 @@ const maxRepositories = 256
 /** The names of one build in one repository, apart from those of kept copies. */
 export interface LocalBuild extends Omit<KeptImage, 'path'> {}
 
+interface StoredCopy {
+  readonly namespace: string
+  readonly copy: KeptCopy
+  readonly parts: readonly Digest[]
+}
+
 /** Tracks a node's kept copies, its other images, and their use by containers. */
 export class LocalImages {
-  /** Changes with every copy. */
-  copiesRevision = 0
   readonly #view = new StoreView()
   /** The main name of each copy, by `keptName`. */
-  readonly #copies = new Map<string, { readonly namespace: string; readonly copy: KeptCopy }>()
+  readonly #copies = new Map<string, StoredCopy>()
   /** By target. */
   readonly #uses = new Map<Digest, Pick<ImageUse, 'sinceMs' | 'lastUsedMs'>>()
   /** By target, and then by `registry/repository`. */
@@ -41,9 +47,13 @@ export class LocalImages {
   /** An image layout records no times, so the first sighting of each target stands in. */
   readonly #sightedMs = new Map<Digest, number>()
   #report: UseReport = { current: [], started: [], collected: undefined, isPartial: true }
-  /** Caches, which `apply` drops. */
+  /** A cache, which `apply` drops. */
   #own: ReadonlySet<Digest> | undefined
-  #byBlob: ReadonlyMap<Digest, readonly KeptCopy[]> | undefined
+  /** Its value at the last `takeChanged`. */
+  #takenOwn: ReadonlySet<Digest> = new Set()
+  readonly #byBlob = new MultiMap<Digest, StoredCopy>()
+  /** The blobs whose state, names or use have changed. */
+  readonly #changes = new Changes()
   #unresolved: readonly ImageUse[] = []
 
   /** Reports a build as soon as a container uses it, because it may be gone by the next plan. */
@@ -51,37 +61,72 @@ export class LocalImages {
 
   /** Returns the names of the copies that have left the store. */
   apply(change: StoreChange): string[] {
-    if (this.#mayChangeCopies(change)) this.#byBlob = undefined
+    const changed = this.#changedBy(change)
+    this.#changes.add(changed)
     this.#view.apply(change)
     this.#own = undefined
+    // A copy's parts are known only while its manifest is stored.
+    for (const digest of changed ?? [])
+      for (const { copy, namespace } of this.#byBlob.of(digest))
+        if (manifestOf(copy) === digest) this.#index({ namespace, name: keptName(copy), kept: copy })
     if (change.type === 'image-put') this.#index(change.image)
     // Any namespace could run the import, so only those that still have a container remain users.
     if (change.type === 'image-put' && change.image.isImportEnded && this.#users.delete(change.image.target))
       this.#resolve(this.#report.current)
-    if (change.type === 'image-deleted' && this.#copies.delete(change.name)) {
-      this.copiesRevision += 1
-      return [change.name]
-    }
+    if (change.type === 'image-deleted' && this.#forget(change.name)) return [change.name]
     if (change.type !== 'snapshot') return []
-    const before = [...this.#copies.keys()]
-    this.#copies.clear()
+    const before = this.copyNames()
+    for (const name of before) this.#forget(name)
     for (const image of change.images) this.#index(image)
     return before.filter((name) => !this.#copies.has(name))
   }
 
-  /** Whether the copies, or the parts that their manifests list, may differ afterwards. */
-  #mayChangeCopies(change: StoreChange): boolean {
-    if (change.type === 'snapshot') return true
-    if (change.type === 'image-deleted') return this.#copies.has(change.name)
-    if (change.type === 'image-put' && change.image.kept) return true
-    const blobs = 'blobs' in change ? change.blobs : ['blob' in change ? change.blob : change]
-    return blobs.some(({ digest }) => this.#byBlob?.get(digest)?.some((copy) => manifestOf(copy) === digest))
+  #changedBy(change: StoreChange): Digest[] | undefined {
+    if (change.type === 'snapshot') return undefined
+    if (change.type === 'blob-deleted') return [change.digest]
+    const { images, blobs } = addedBy(change)
+    const named = change.type === 'image-deleted' ? [change] : images
+    const former = named.flatMap(
+      ({ namespace, name }) => this.#view.images.get(imageKey(namespace, name)) ?? [],
+    )
+    return [
+      ...[...former, ...images].map(({ target }) => target),
+      ...blobs.flatMap((blob) => (this.#view.has(blob) ? [] : blob.digest)),
+    ]
   }
 
-  #index({ namespace, name, kept }: StoreImage): void {
+  #index({ namespace, name, kept }: Pick<StoreImage, 'namespace' | 'name' | 'kept'>): void {
     if (kept === undefined || keptName(kept) !== name) return
-    this.#copies.set(name, { namespace, copy: kept })
-    this.copiesRevision += 1
+    const stored = { namespace, copy: kept, parts: this.partsOf(kept) }
+    this.#unlink(name)
+    this.#copies.set(name, stored)
+    for (const part of stored.parts) this.#byBlob.add(part, stored)
+  }
+
+  #unlink(name: string): void {
+    const stored = this.#copies.get(name)
+    if (stored !== undefined) for (const part of stored.parts) this.#byBlob.remove(part, stored)
+  }
+
+  #forget(name: string): boolean {
+    this.#unlink(name)
+    return this.#copies.delete(name)
+  }
+
+  /** The digests of the builds whose names, blobs or use have changed since the last call. Undefined stands for all. */
+  takeChanged(): Digest[] | undefined {
+    this.#resolve(this.#unresolved)
+    const own = this.#ownBlobs()
+    if (own !== this.#takenOwn) this.#changes.add(own.symmetricDifference(this.#takenOwn))
+    this.#takenOwn = own
+    const blobs = this.#changes.take() as ReadonlySet<Digest> | undefined
+    if (!blobs?.size) return blobs && []
+    const targets = new Set(this.#names().map(({ target }) => target))
+    return [
+      ...blobs,
+      ...blobs.values().flatMap((blob) => this.copiesWith(blob).map(({ digest }) => digest)),
+      ...targets.values().filter((target) => !this.#reach([target]).isDisjointFrom(blobs)),
+    ]
   }
 
   used(report: UseReport): void {
@@ -105,19 +150,22 @@ export class LocalImages {
 
   /** Whether an image other than a kept copy has the blob. */
   isOwn(digest: Digest): boolean {
+    return this.#ownBlobs().has(digest)
+  }
+
+  #ownBlobs(): ReadonlySet<Digest> {
     this.#own ??= new Set(this.#tree(this.#names().map(({ target }) => target)).keys())
-    return this.#own.has(digest)
+    return this.#own
   }
 
   /** The copies that need a blob. */
   copiesWith(digest: Digest): readonly KeptCopy[] {
-    if (this.#byBlob === undefined) {
-      const byBlob = new Map<Digest, KeptCopy[]>()
-      for (const copy of this.copies())
-        for (const part of this.partsOf(copy)) if (!byBlob.get(part)?.push(copy)) byBlob.set(part, [copy])
-      this.#byBlob = byBlob
-    }
-    return this.#byBlob.get(digest) ?? []
+    return this.#byBlob.of(digest).map(({ copy }) => copy)
+  }
+
+  /** The size of the copies' distinct blobs. */
+  keptBytes(): number {
+    return this.#byBlob.keys().reduce((sum, digest) => sum + (this.blob(digest)?.sizeBytes ?? 0), 0)
   }
 
   /** The blobs of the image that a name refers to. */
@@ -135,6 +183,7 @@ export class LocalImages {
     for (const use of uses) {
       const targets = targetsOf(use)
       if (targets.length === 0 && latestMs - use.sinceMs < minCollectedAgeMs) unresolved.push(use)
+      this.#changes.add(targets)
       for (const target of targets) {
         this.#addUser(target, use)
         if (!this.#uses.has(target)) first.add(target)
@@ -202,6 +251,10 @@ export class LocalImages {
     return this.#copies.get(name)?.copy
   }
 
+  copyNames(): string[] {
+    return [...this.#copies.keys()]
+  }
+
   copies(): KeptCopy[] {
     return [...this.#copies.values().map(({ copy }) => copy)]
   }
@@ -236,13 +289,17 @@ export class LocalImages {
   }
 
   /** Lists the builds that containers have used, or all. It is lazy, so that the caller can yield during a long list. */
-  *builds(selection: 'used' | 'all', wallMs: number): Generator<LocalBuild> {
+  *builds(
+    selection: 'used' | 'all',
+    wallMs: number,
+    isSelected = (_: Digest) => true,
+  ): Generator<LocalBuild> {
     this.#resolve(this.#unresolved)
     const byTarget = Map.groupBy(this.#names(), ({ target }) => target)
     for (const known of [this.#uses, this.#users, this.#sightedMs])
       for (const target of known.keys()) if (!byTarget.has(target)) known.delete(target)
     for (const [digest, images] of byTarget) {
-      if (!this.#uses.has(digest) && selection === 'used') continue
+      if ((!this.#uses.has(digest) && selection === 'used') || !isSelected(digest)) continue
       const sightedMs = this.#sightedMs.get(digest) ?? wallMs
       this.#sightedMs.set(digest, sightedMs)
       yield* this.#buildsOf(digest, images, sightedMs)
@@ -274,10 +331,14 @@ export class LocalImages {
     }
   }
 
-  #tree(targets: Iterable<Digest>) {
+  #reach(targets: Iterable<Digest>): Set<Digest> {
     const found = new Set(targets)
     for (const digest of found) for (const child of this.blob(digest)?.children ?? []) found.add(child)
-    const blobs = [...found].flatMap((digest) => this.blob(digest) ?? [])
+    return found
+  }
+
+  #tree(targets: Iterable<Digest>) {
+    const blobs = [...this.#reach(targets)].flatMap((digest) => this.blob(digest) ?? [])
     return new Map(blobs.filter(({ isMasked }) => !isMasked).map((blob) => [blob.digest, blob]))
   }
 

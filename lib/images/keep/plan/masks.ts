@@ -37,6 +37,11 @@ export function maskRule(local: LocalImages, { isPrivate, isPulled }: MaskFacts)
     isPrivate(image) ? blobs.flatMap(({ digest }) => (isExposed(image, digest) ? [] : digest)) : []
 }
 
+/** Whether pulls can reuse a blob although none of the node's own images has it. */
+export function isForeign(local: LocalImages, digest: Digest): boolean {
+  return !local.blob(digest)?.isMasked && !local.isOwn(digest)
+}
+
 /** See `KeptCopy.masks`. */
 export function masksOf(masked: readonly Digest[]): string | undefined {
   return masked.length === 0 ? undefined : hash('sha256', masked.toSorted().join()).slice(0, 16)

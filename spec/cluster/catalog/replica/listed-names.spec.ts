@@ -117,3 +117,19 @@ describe('images that are named by digest or as latest', () => {
     ])
   })
 })
+
+it('reports the repositories that a peer has changed, and finds their names', async () => {
+  await using pair = await startPair()
+  const [app, web] = [`${registry}/app:1`, `${registry}/web:1`]
+  await store(pair.other, { [app]: 'a' })
+  await pair.expectNames([app])
+  const changes: unknown[] = []
+  pair.catalog.onChanged((_, repositories) => changes.push(...(repositories ?? ['all'])))
+  await store(pair.other, { [app]: 'a', [web]: 'b' })
+  await pair.expectNames([app, web])
+  assert.deepEqual(pair.catalog.findNames(({ digest }) => digest === digestOf('b')).map(nameOfImage), [web])
+  await store(pair.other, { [web]: 'b' })
+  await pair.expectNames([web])
+  pair.catalog.reconsider(digestOf('b'))
+  assert.deepEqual(changes, ['web', 'app', 'all'])
+})

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { StoreChange } from '../../../../lib/base/core/content-store.ts'
-import { maxDepth } from '../../../../lib/cluster/catalog/replica/local-inventory.ts'
+import { maxDepth } from '../../../../lib/cluster/catalog/replica/reach.ts'
 import { AnnouncedStore, blob, image, only } from './store-changes.ts'
 import { digestOf } from './support.ts'
 

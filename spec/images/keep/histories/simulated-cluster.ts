@@ -5,6 +5,7 @@ import type { Digest } from '../../../../lib/base/core/digest.ts'
 import type { KeepCluster } from '../../../../lib/images/keep/plan/cluster.ts'
 import type { KeepPolicy } from '../../../../lib/images/keep/plan/policy.ts'
 import { fakeDigest } from '../../../support/fake-cluster.ts'
+import { changedRepositories } from './differences.ts'
 import { type NodeOptions, type SimulatedImage, SimulatedNode } from './simulated-node.ts'
 
 export const [minuteMs, dayMs] = [60_000, 86_400_000]
@@ -23,9 +24,15 @@ export class SimulatedCluster {
   policy: KeepPolicy
   /** Every download waits for it. */
   transfer: Promise<unknown> = Promise.resolve()
+  /** Every request waits for its result. */
+  deliver = (): Promise<unknown> => Promise.resolve()
+  /** Every copy waits for it. */
+  write: Promise<unknown> | undefined
   hasChanged = true
   isRegistryUp = true
   isPrivate = false
+  /** Every node plans all its images in every step. */
+  plansCompletely = false
   /** The nodes see no announcement or failure meanwhile. */
   isGossipStalled = false
   #nowMs = 0
@@ -117,15 +124,20 @@ export class SimulatedCluster {
       const live = this.live()
       if (this.hasChanged && !this.isGossipStalled) {
         this.hasChanged = false
+        const before = this.#announced
         this.#announced = live.map((node) => ({
           ...node,
           marks: [...node.marks, ...node.useMarks],
           images: node.images(),
         }))
-        for (const { reconciler } of live) reconciler?.clusterChanged()
+        const changed = changedRepositories(before, this.#announced)
+        for (const { reconciler, losses, released } of live)
+          for (const part of [reconciler, losses]) part?.clusterChanged(released ? undefined : changed)
       }
       for (const node of live)
         if (this.#nowMs % (10 * minuteMs) < stepMs || this.#nowMs >= node.listsAtMs) node.reportUse()
+      for (const { reconciler, losses } of this.plansCompletely ? live : [])
+        for (const part of [reconciler, losses]) part?.clusterChanged()
       // A long step includes the short one in which a node acts on a response.
       for (let round = stepMs > 15 * minuteMs ? 2 : 1; round > 0; round--) {
         await Promise.all(live.map(({ reconciler }) => reconciler?.step()))

@@ -7,7 +7,7 @@ import { type KeptCopy, keptName, keptNamespace, tagNameOf } from '../../../../l
 import { memberFeatures } from '../../../../lib/base/core/peer.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import { parseReference } from '../../../../lib/base/core/reference.ts'
-import { keptStoreImage } from '../../../../lib/base/core/store-view.ts'
+import { keptStoreImage, StoreView } from '../../../../lib/base/core/store-view.ts'
 import type { Loss } from '../../../../lib/images/copies/lost-images.ts'
 import { Losses } from '../../../../lib/images/keep/losses.ts'
 import { parseRequest } from '../../../../lib/images/keep/messages.ts'
@@ -17,6 +17,7 @@ import type { KeepPolicy } from '../../../../lib/images/keep/plan/policy.ts'
 import { distinctBytes } from '../../../../lib/images/keep/plan/space.ts'
 import { KeepReconciler } from '../../../../lib/images/keep/reconciler.ts'
 import { quiet } from '../../../cluster/catalog/replica/catalog-node.ts'
+import { storeChanges } from './differences.ts'
 
 /** A size of 10 is one percent of a disk. */
 export const diskBytes = 1000
@@ -35,9 +36,11 @@ export interface Surroundings {
   readonly clock: { monotonicMs(): number; wallMs(): number }
   readonly policy: KeepPolicy
   readonly transfer: Promise<unknown>
+  readonly write: Promise<unknown> | undefined
   readonly isRegistryUp: boolean
   readonly isPrivate: boolean
   hasChanged: boolean
+  deliver(): Promise<unknown>
   reachableFrom(node: SimulatedNode): SimulatedNode[]
   viewOf(node: SimulatedNode): KeepCluster
 }
@@ -86,6 +89,7 @@ export class SimulatedNode {
   marks: readonly CatalogMark[] = []
   stored = new Map<Digest, StoreBlob>()
   readonly #cluster: Surroundings
+  #reported: StoreView | undefined
 
   constructor(cluster: Surroundings, name: string, { zone = '', ageMs = 0, ...more }: NodeOptions) {
     this.#cluster = cluster
@@ -126,7 +130,12 @@ export class SimulatedNode {
   storeChanged(): void {
     const images = this.images()
     this.stored = new Map(this.#blobsOf(images).map((blob) => [blob.digest, blob]))
-    this.reconciler?.storeChanged({ type: 'snapshot', images, blobs: [...this.stored.values()] })
+    const snapshot = { type: 'snapshot', images, blobs: [...this.stored.values()] } as const
+    const before = this.released ? undefined : this.#reported
+    this.#reported = new StoreView()
+    this.#reported.apply(snapshot)
+    for (const change of before ? storeChanges(before, this.#reported) : [snapshot])
+      this.reconciler?.storeChanged(change)
     this.#cluster.hasChanged = true
   }
 
@@ -204,6 +213,8 @@ export class SimulatedNode {
     const cluster = this.#cluster
     const code = this.released ?? { LocalImages, KeepReconciler }
     const local = new code.LocalImages()
+    const announced = new Map<string, readonly CatalogMark[]>()
+    this.#reported = undefined
     this.listsAtMs = cluster.clock.monotonicMs() + this.listingDelayMs
     this.useMarks = []
     this.isUp = true
@@ -213,11 +224,12 @@ export class SimulatedNode {
         clock: cluster.clock,
         log: quiet,
         cluster: () => cluster.viewOf(this),
-        images: () =>
+        images: (isSelected) =>
           cluster
             .reachableFrom(this)
             .flatMap((node) => node.images())
-            .flatMap(({ name, target }) => ({ ...parseReference(name), tag: '', digest: target })),
+            .flatMap(({ name, target }) => ({ ...parseReference(name), tag: '', digest: target }))
+            .filter(isSelected),
         file: {
           load: async () => this.savedLosses,
           save: async (state) => {
@@ -245,6 +257,7 @@ export class SimulatedNode {
         blobsOf: async ({ digest }) => cluster.images.get(digest)?.blobs,
         save: async (copy, tags) => {
           if (!this.stored.has(copy.digest)) await cluster.transfer
+          if (cluster.write) await cluster.write
           this.#save(copy, tags())
         },
         release: async (copies) => {
@@ -252,13 +265,13 @@ export class SimulatedNode {
           this.storeChanged()
         },
         sweep: async () => {},
-        announce: (marks) => {
-          this.marks = marks
+        announce: (marks, name) => {
+          this.marks = [...announced.set(name, marks).values()].flat()
           cluster.hasChanged = true
         },
         send: async ({ peerId }, message) => {
           // Requests of two nodes can cross.
-          await Promise.resolve()
+          await cluster.deliver()
           const request = parseRequest(JSON.parse(JSON.stringify(message)))
           const { reconciler } =
             cluster.reachableFrom(this).find(({ record }) => record.peerId === peerId) ?? {}

@@ -52,7 +52,7 @@ export function simulatedKeep({
     describe: buildDescriber(local, () => network),
     disk: async () => ({ sizeBytes: diskBytes, freeBytes: store.isFull ? 0 : diskBytes }),
     isDamaged: (image) => !local.contentOf(image).isComplete,
-    announce: (marks) => network.catalog.setMarks(marks, 'keep'),
+    announce: (marks, name) => network.catalog.setMarks(marks, name),
     announceUse: (marks) => network.catalog.setMarks(marks, 'use'),
     send: async ({ peerId }, request) =>
       peer(peerId)?.receive(request, network.membership.self().record.peerId) ?? 'failed',
@@ -76,6 +76,6 @@ export function simulatedKeep({
     isRegistryUp: async () => true,
     sweep: async () => {},
   })
-  network.catalog.onChanged(() => reconciler.clusterChanged())
+  network.catalog.onChanged((_, repositories) => reconciler.clusterChanged(repositories))
   return reconciler
 }

@@ -1,0 +1,32 @@
+/** Maps each key to distinct values, in the order of their addition. Most keys have one value, for which a set would waste memory. */
+export class MultiMap<K, V extends object | string> {
+  readonly #values = new Map<K, [V] | Set<V>>()
+
+  keys(): MapIterator<K> {
+    return this.#values.keys()
+  }
+
+  of(key: K): readonly V[] {
+    const values = this.#values.get(key) ?? []
+    return values instanceof Set ? [...values] : values
+  }
+
+  /** Whether the key has this value, or any. */
+  has(key: K, value?: V): boolean {
+    const values = this.#values.get(key)
+    if (values === undefined || value === undefined) return values !== undefined
+    return values instanceof Set ? values.has(value) : values[0] === value
+  }
+
+  add(key: K, value: V): void {
+    const values = this.#values.get(key)
+    if (values instanceof Set) values.add(value)
+    else this.#values.set(key, values === undefined ? [value] : new Set([values[0], value]))
+  }
+
+  remove(key: K, value: V): void {
+    const values = this.#values.get(key)
+    const isLast = values instanceof Set ? values.delete(value) && values.size === 0 : values?.[0] === value
+    if (isLast) this.#values.delete(key)
+  }
+}
