@@ -16,11 +16,15 @@ import { type LabNode, startLab } from './containerd-lab.ts'
 
 export const waiting = { timeoutMs: 120_000, intervalMs: 250 }
 
-/** Nodes with the installer's settings. Each has a disk of 1 GiB, so that the host's free space makes no difference. */
-export async function startKeepLab(undo: AsyncDisposableStack, options: Parameters<typeof startLab>[0] = {}) {
+/** Nodes with the installer's settings. Each has its own disk, by default of 1 GiB, so that the host's free space makes no difference. */
+export async function startKeepLab(
+  undo: AsyncDisposableStack,
+  options: Parameters<typeof startLab>[0] & { diskBytes?: number } = {},
+) {
   const { path } = undo.use(await tempFolder('keep'))
   const diskOf = (index: number) => join(path, String(index))
-  for (let index = 0; index < (options.nodes ?? 3); index++) await mountDisk(diskOf(index), undo)
+  for (let index = 0; index < (options.nodes ?? 3); index++)
+    await mountDisk(diskOf(index), undo, options.diskBytes)
   const settings = { resolveTags: 'current', private: 'credentials', ...initialKeepValues }
   const lab = await startLab({
     cri: true,

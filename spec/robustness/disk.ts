@@ -10,9 +10,13 @@ const diskBytes = 2 ** 30
 const marginBytes = 2 * 2 ** 20
 
 /** Mounts a separate file system, so that a fault can fill it without affecting the host. */
-export async function mountDisk(path: string, undo: AsyncDisposableStack): Promise<void> {
+export async function mountDisk(
+  path: string,
+  undo: AsyncDisposableStack,
+  sizeBytes = diskBytes,
+): Promise<void> {
   await mkdir(path, { recursive: true })
-  await runOrFail('mount', ['-t', 'tmpfs', '-o', `size=${diskBytes},mode=0700`, 'tmpfs', path])
+  await runOrFail('mount', ['-t', 'tmpfs', '-o', `size=${sizeBytes},mode=0700`, 'tmpfs', path])
   const unmount = () => void spawnSync('umount', ['--lazy', path])
   const forget = onEarlyExit(unmount)
   undo.defer(() => {

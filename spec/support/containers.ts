@@ -20,6 +20,7 @@ const createRequest = protobuf
 export async function createContainer(
   { socket }: Pick<TestContainerd, 'socket'>,
   image: string,
+  id: string = randomUUID(),
 ): Promise<void> {
   const client = new Client(`unix://${socket}`, credentials.createInsecure(), {
     'grpc.use_local_subchannel_pool': 1,
@@ -27,7 +28,7 @@ export async function createContainer(
   const metadata = new Metadata()
   metadata.set('containerd-namespace', 'k8s.io')
   const container = {
-    id: randomUUID(),
+    id,
     image,
     runtime: { name: 'io.containerd.runc.v2' },
     spec: { name: 'none' },

@@ -12,7 +12,7 @@ export interface TokenServiceOptions {
   readonly address: string
   /** A P-256 certificate and its key, for TLS and for signing the tokens. */
   readonly tls: { readonly certFile: string; readonly keyFile: string }
-  /** The only user. Anonymous clients receive a token without any access, as from Docker Hub for a private image. */
+  /** The only user. As on Docker Hub, an anonymous client receives a token too. It opens only the repositories under `anonymous/`. */
   readonly user: PullSecret
 }
 
@@ -56,7 +56,7 @@ export async function startTokenService({ address, tls, user }: TokenServiceOpti
     const respond = ({ login, scopes }: Awaited<ReturnType<typeof readRequest>>) => {
       const isUser = login === `${user.username}:${user.password}`
       if (!isUser && login !== '') return void response.writeHead(401).end()
-      const token = issue(isUser ? scopes : [])
+      const token = issue(scopes.filter((scope) => isUser || scope.startsWith('repository:anonymous/')))
       response.writeHead(200, { 'content-type': 'application/json' })
       response.end(JSON.stringify({ token, access_token: token, expires_in: lifetimeSeconds }))
     }
