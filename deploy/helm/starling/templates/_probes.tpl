@@ -1,6 +1,6 @@
 {{- /*
 The agent's probes. The defaults are repeated here because `helm upgrade --reuse-values` ignores new ones in values.yaml.
-Images up to 0.10.0 ignore the startup probe's query.
+Older images ignore the startup probe's query.
 */}}
 {{- define "starling.probes" -}}
 {{- $probes := dict
