@@ -5,7 +5,7 @@ import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { systemClock } from '../../base/system/clock.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
-import { type ManifestRequest, requestManifest } from './manifest-request.ts'
+import { requestManifest } from './manifest-request.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
 import { type ProbedEndpoint, SilentEndpoints } from './silent-endpoints.ts'
 import {
@@ -40,6 +40,8 @@ export interface SilenceParts {
 
 type HostsOf = (registry: string) => Promise<readonly UpstreamHost[] | undefined>
 type Running = Attempt & { readonly endpoint: ProbedEndpoint; isWatched?: true }
+/** The part of an attempt that Starling's own request fills in. */
+type Progress = Pick<Running, 'endpoint' | 'steps' | 'response'>
 
 const keyOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
 const outcomeOfStatus = (status: number | string) => (isFromRegistry(status) ? 'responded' : 'failed')
@@ -148,16 +150,15 @@ export class TagChecks {
       changed()
     }
     const stall = setTimeout(update, headStartMs, { isStalled: true })
-    void this.#request(name, host, endpoint, {
-      stopsAtLogin: options.stopsAtLogin && state === 'responsive',
-      onResponse() {
+    void this.#request(name, host, attempt, {
+      stopsAtLogin: options.stopsAtLogin === true && state === 'responsive',
+      onStep() {
         stall.refresh()
-        update({ steps: attempt.steps + 1, isStalled: false, hasRoute: true })
+        update({ isStalled: false, hasRoute: true })
       },
-      onEnd(response) {
-        clearTimeout(stall)
-        update({ response })
-      },
+    }).then(() => {
+      clearTimeout(stall)
+      changed()
     })
     return attempt
   }
@@ -171,7 +172,7 @@ export class TagChecks {
     const findHost = async () => (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
     const request = async () => {
       const host = await findHost()
-      if (host !== undefined) await this.#request(name, host, endpoint, {})
+      if (host !== undefined) await this.#request(name, host, { endpoint, steps: 0 })
     }
     const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
       const host = await findHost()
@@ -180,8 +181,9 @@ export class TagChecks {
       // Starling's own request stands in only to notice a recovery, or if containerd never returns to the mirror.
       if (outcome !== 'unknown' || signal.aborted || (pull?.hasSecondEntry && !failedPull)) return outcome
       const startedMs = performance.now()
-      const response = await this.#request(name, host, endpoint, {})
-      if (hasResponse({ response })) return outcomeOfStatus(response.status)
+      const own: Progress = { endpoint, steps: 0 }
+      await this.#request(name, host, own)
+      if (own.response && hasResponse(own)) return outcomeOfStatus(own.response.status)
       return failedPull && !this.#session.hasReached(host)
         ? outcome
         : failureOutcome(performance.now() - startedMs)
@@ -190,13 +192,14 @@ export class TagChecks {
     return endpoint
   }
 
-  /** Waits as long as containerd would, and reports the endpoint's progress. Never rejects. */
+  /** Waits as long as containerd would, and updates `progress` before each report to the endpoint's state. Never rejects. */
   async #request(
     { repository, tag }: TagName,
     host: UpstreamHost,
-    endpoint: ProbedEndpoint,
-    more: Partial<ManifestRequest> & { onEnd?(response: HostResponse): void },
-  ): Promise<HostResponse> {
+    progress: Progress,
+    { stopsAtLogin, onStep }: { stopsAtLogin?: boolean; onStep?(): void } = {},
+  ): Promise<void> {
+    const { endpoint } = progress
     // Containerd requests a new token for each pull, so it fails with the token server.
     const request = { repository, reference: tag, needsNewToken: true, isPatient: true, readsPages: true }
     // Only the first connection is the endpoint's. A later one may lead to its token service.
@@ -207,7 +210,7 @@ export class TagChecks {
     }
     const responded = (step: number, status: number | string) =>
       this.endpoints.report(endpoint, { type: 'response', step }, outcomeOfStatus(status))
-    let [steps, sentMs, isTimeout] = [0, performance.now(), false]
+    let [sentMs, isTimeout] = [performance.now(), false]
     const events = {
       onConnect() {
         sentMs = performance.now()
@@ -218,21 +221,20 @@ export class TagChecks {
         isTimeout = status >= 500 && failureOutcome(performance.now() - sentMs) === 'timeout'
         sentMs = performance.now()
         if (isTimeout) return
-        more.onResponse?.(status)
-        responded(++steps, status)
+        progress.steps += 1
+        onStep?.()
+        responded(progress.steps, status)
       },
     }
     this.#running += 1
-    const response = await requestManifest(this.#session, host, { ...request, ...more, ...events })
+    const response = await requestManifest(this.#session, host, { ...request, stopsAtLogin, ...events })
       .then((first) => (first.failure === 'tls' ? this.#behindCertificate(first) : first))
       // A CA file that only containerd can read, for example.
       .catch((error: Error) => ({ host, status: 'error', failure: 'tls', problem: error.message }) as const)
     this.#running -= 1
     if (response.failure === 'unreachable') connected(false)
-    const result = { isTimeout: isTimeout && Number(response.status) >= 500, ...response }
-    more.onEnd?.(result)
-    if (hasResponse({ response: result })) responded(Infinity, result.status)
-    return result
+    progress.response = { isTimeout: isTimeout && Number(response.status) >= 500, ...response }
+    if (hasResponse(progress)) responded(Infinity, response.status)
   }
 
   /** An ingress without a route or a backend also presents a certificate that fails. */
