@@ -1,6 +1,5 @@
 // Nodes in network namespaces, with a name server and any number of registries that fail independently of each other.
 
-import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type RequestListener } from 'node:http'
@@ -13,6 +12,7 @@ import { namespaceNetwork } from '../support/cluster/namespaces.ts'
 import type { ContainerdRelease } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
+import { startNameServer } from '../support/name-server.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -31,29 +31,13 @@ export interface EndpointOptions {
   readonly needsCertificate?: boolean
 }
 
-/** Resolves every name to `address`, after `delayMs`. */
-async function startNameServer(undo: AsyncDisposableStack, address: string) {
-  const state = { delayMs: 0 }
-  const socket = undo.use(createSocket('udp4'))
-  socket.on('message', (query, from) => {
-    const end = query.indexOf(0, 12) + 5
-    const isIpv4 = query.readUInt16BE(end - 4) === 1
-    const header = [...query.subarray(0, 2), 0x81, 0x80, 0, 1, 0, Number(isIpv4), 0, 0, 0, 0]
-    const record = isIpv4 ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address.split('.').map(Number)] : []
-    const response = Buffer.from([...header, ...query.subarray(12, end), ...record])
-    const send = () => undo.disposed || socket.send(response, from.port, from.address)
-    if (state.delayMs < Infinity) setTimeout(send, state.delayMs)
-  })
-  await once(socket.bind(53, address), 'listening')
-  return state
-}
-
 /** The first node holds the images, and each further one pulls with one of `releases`. */
 export async function startSilenceLab(undo: AsyncDisposableStack, releases: readonly ContainerdRelease[]) {
   const nodes = releases.length + 1
   const network = undo.use(await namespaceNetwork(nodes))
   const address = network.hostAddress
-  const dns = await startNameServer(undo, address)
+  const dns = { delayMs: 0 }
+  undo.use(await startNameServer(address, () => dns))
   const resolvers = join(undo.use(await tempFolder('dns')).path, 'resolv.conf')
   await writeFile(resolvers, `nameserver ${address}\n`.repeat(2))
   const enter = ['-c', 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolvers]

@@ -13,16 +13,24 @@ import { withOwnFiles } from '../../support/docker.ts'
 import { elapse } from '../../support/elapse.ts'
 import { eventually } from '../../support/eventually.ts'
 import { installedSettings, managedHosts } from '../../support/installed.ts'
+import { type DnsFault, startNameServer } from '../../support/name-server.ts'
 import { buildImage } from '../../support/oci-image.ts'
 import { runOrFail } from '../../support/processes.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { pullSecret } from '../../support/upstream-registry.ts'
-import { countOf, type FaultCase, interruptionMs, mustGetOldBuild, titleOf } from './cases.ts'
+import { countOf, type FaultCase, interruptionMs, mustGetOldBuild, slowMs, titleOf } from './cases.ts'
 import { startFaultyRegistry } from './faulty-registry.ts'
-import { startNameServer } from './name-server.ts'
 
 /** Before 2.3, containerd waits forever for a response. This outlasts one of its timeouts, and the next attempt. */
 const patienceMs = 45_000
+const dnsFaults: Record<FaultCase['how'], DnsFault> = {
+  refused: { status: 'REFUSED' },
+  // DNS has no connection to close, so the name disappears instead.
+  closed: { status: 'NXDOMAIN' },
+  '5xx': { status: 'SERVFAIL' },
+  slow: { delayMs: slowMs },
+  dropped: { delayMs: Infinity },
+}
 const waiting = { timeoutMs: 120_000, intervalMs: 500 }
 
 export interface Outcome {
@@ -57,8 +65,10 @@ export async function startFaultLab(cases: readonly FaultCase[], release?: Conta
   type Site = (typeof sites)[number]
 
   async function withNameServer(address: string) {
-    const faultOf = (name: string, client: string) =>
-      sites.find((site) => site.hostname === name && site.registry.strikes('dns', client))?.fault.how
+    const faultOf = (name: string, client: string) => {
+      const struck = sites.find((site) => site.hostname === name && site.registry.strikes('dns', client))
+      return struck && dnsFaults[struck.fault.how]
+    }
     undo.use(await startNameServer(address, faultOf))
     await mkdir(join(dir, address, 'etc'), { recursive: true })
     await writeFile(join(dir, address, 'etc/resolv.conf'), `nameserver ${address}\n`)
