@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { isProbeName } from '../../lib/base/config/hosts/probe-hosts.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { podObject } from '../images/prefetch/pods.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
@@ -27,6 +28,8 @@ const hangs = () => new Promise<never>(() => {})
 const isStarling = ({ headers }: IncomingMessage) => headers['user-agent']?.startsWith('starling')
 const certsDirOf = ({ starling }: LabNode) => join(starling.dir, 'certs.d')
 const probeDirs = async (node: LabNode) => (await readdir(certsDirOf(node))).filter(isProbeName)
+const knowsKeptCopy = async ({ starling }: LabNode, name: string) =>
+  (await starling.ops<ImageView[]>('images')).some(({ reference, kept }) => reference === name && kept)
 
 describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, () => {
   const undo = new AsyncDisposableStack()
@@ -91,6 +94,8 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
       const pod = { name: registry, revision: '1', images: [name], createdMs: 0 }
       lastPod = lastPod.then(() => lab.runPod(0, pod, true)).then(() => seen('namespaces'))
       await lastPod
+      // Version 0.10.0 can withdraw the namespace's record while it writes the first kept copy.
+      for (const node of pullers) await eventually(() => knowsKeptCopy(node, name), waiting)
       for (const { pods } of lab.apis.slice(1))
         pods.set(registry, { ...podObject(pod), status: { containerStatuses: [] } })
     }
