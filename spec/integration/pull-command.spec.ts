@@ -76,7 +76,7 @@ describe('starling pull', () => {
     const writer = await LayoutWriter.open(join(cluster.node(0).dir, 'oci'))
     const gap = image.layers[1]?.digest
     for (const [digest, blob] of image.blobs) if (digest !== gap) await writer.addBlob(blob.bytes(), digest)
-    await writer.putImage(`${registry}/team/gap:1`, image.root)
+    await writer.putImages([{ name: `${registry}/team/gap:1`, descriptor: image.root }])
     await known(cluster.node(2), 'team/gap')
     const partial = await command(cluster.node(2), `${registry}/team/gap:1`)
     assert.equal(partial.code, 1)

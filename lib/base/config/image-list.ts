@@ -34,7 +34,7 @@ function fieldsOf(line: string): string[] {
   return matches.map(([, value = '']) => unquoted(value.trim()) || 'image:')
 }
 
-/** Of a field that is commented out, grep's file name and line number would remain, so they are dropped too. */
+/** Removes comments. If an `image:` field is commented out, also removes grep's file name and line number. */
 function linesWithoutComments(text: string): string[] {
   return text.split('\n').map((line) => {
     // A file name may contain `#`.

@@ -13,12 +13,11 @@ export interface FolderFile {
 export interface FolderPlan {
   /** New or changed files, sorted by name. */
   readonly due: readonly FolderFile[]
-  /** True if a file changed so recently that it may still be incomplete. */
-  readonly unsettled: boolean
   /** Recorded files that no longer exist. */
   readonly gone: readonly string[]
 }
 
+/** A file that changed more recently may still be incomplete. */
 const settleMs = 1000
 
 export function isUnchanged({ sizeBytes, mtimeMs }: FolderFile, before: FileRecord | undefined): boolean {
@@ -28,18 +27,15 @@ export function isUnchanged({ sizeBytes, mtimeMs }: FolderFile, before: FileReco
 /** Compares the directory listing with the recorded state. */
 export function planFolder(files: readonly FolderFile[], state: FolderState, nowMs: number): FolderPlan {
   const due: FolderFile[] = []
-  let unsettled = false
   for (const file of files) {
     if (isUnchanged(file, state.get(file.name))) continue
     const ageMs = nowMs - file.mtimeMs
     // An mtime in the future must not postpone the import.
-    if (ageMs >= 0 && ageMs < settleMs) unsettled = true
-    else due.push(file)
+    if (ageMs < 0 || ageMs >= settleMs) due.push(file)
   }
   const names = new Set(files.map((file) => file.name))
   return {
     due: due.sort((a, b) => (a.name < b.name ? -1 : 1)),
-    unsettled,
     gone: [...state.keys()].filter((name) => !names.has(name)),
   }
 }

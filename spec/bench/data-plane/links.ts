@@ -67,7 +67,7 @@ async function pull(node: ClusterNode, name: string, image: PlatformImage, tally
     }
   }
   await Promise.all(Array.from({ length: atOnce }, work))
-  await writer.putImage(name, image.root)
+  await writer.putImages([{ name, descriptor: image.root }])
   agent.destroy()
 }
 

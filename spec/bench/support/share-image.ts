@@ -48,6 +48,6 @@ export async function shareOne(cluster: Cluster, holder: ClusterNode, turn: numb
   const waiting = asked.map((node, index) =>
     whenResolvable(node, name, (index * pollMs) / asked.length, startedMs),
   )
-  await writer.putImage(name, image.root)
+  await writer.putImages([{ name, descriptor: image.root }])
   return (await Promise.all(waiting)).map((knownMs) => knownMs - startedMs)
 }

@@ -23,13 +23,13 @@ describe('import planning', () => {
   it('skips unchanged files, including rejected ones', () => {
     for (const known of [record(), record({ problem: 'broken' })]) {
       const plan = planFolder([file], new Map([['a.tar', known]]), 100_000)
-      assert.deepEqual(plan, { due: [], unsettled: false, gone: [] })
+      assert.deepEqual(plan, { due: [], gone: [] })
     }
   })
 
   it('imports a new or changed file after one second without writes', () => {
     for (const state of [new Map(), new Map([['a.tar', record({ sizeBytes: 9 })]])]) {
-      assert.deepEqual(planFolder([file], state, 5900), { due: [], unsettled: true, gone: [] })
+      assert.deepEqual(planFolder([file], state, 5900), { due: [], gone: [] })
       assert.deepEqual(planFolder([file], state, 6000).due, [file])
       assert.deepEqual(planFolder([file], state, 1000).due, [file], 'a time in the future')
     }

@@ -53,7 +53,7 @@ export async function putSparseBlob(
   for (const node of holders) {
     const writer = await LayoutWriter.open(join(node.dir, 'oci'))
     for (const blob of [config, manifest]) await writer.addBlob(blob.bytes(), blob.descriptor.digest)
-    await writer.putImage(`registry.test/team/sparse:${seed}`, manifest.descriptor)
+    await writer.putImages([{ name: `registry.test/team/sparse:${seed}`, descriptor: manifest.descriptor }])
   }
   return digest
 }

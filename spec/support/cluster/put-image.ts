@@ -11,5 +11,5 @@ export async function putImage(
 ): Promise<void> {
   const writer = await LayoutWriter.open(join(node.dir, 'oci'))
   for (const [digest, blob] of image.blobs) await writer.addBlob(blob.bytes(), digest)
-  await writer.putImage(name, image.root)
+  await writer.putImages([{ name, descriptor: image.root }])
 }

@@ -21,7 +21,7 @@ export interface ImageDescriptor {
 export interface AnnotatedImage {
   readonly name: string
   readonly descriptor: ImageDescriptor
-  readonly annotations: Readonly<Record<string, string>>
+  readonly annotations?: Readonly<Record<string, string>>
 }
 
 interface IndexDocument {
@@ -79,14 +79,9 @@ export class LayoutWriter {
   }
 
   /**
-   * Creates or replaces an image name.
+   * Creates or replaces image names atomically.
    * @throws StarlingError REFERENCE_INVALID, DISK_FULL, STORE_UNAVAILABLE
    */
-  async putImage(name: string, descriptor: ImageDescriptor): Promise<void> {
-    await this.putImages([{ name, descriptor, annotations: {} }])
-  }
-
-  /** Like `putImage`, but updates several names atomically. */
   async putImages(images: readonly AnnotatedImage[]): Promise<void> {
     const entries = images.map(({ name, descriptor, annotations }) => {
       const { tag } = parseReference(name)

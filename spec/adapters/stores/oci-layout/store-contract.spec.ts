@@ -17,7 +17,7 @@ contentStoreContract('oci-layout', {
       store: () => createOciLayoutStore({ path, ...quietPorts() }),
       async put(name, image) {
         for (const [digest, blob] of image.blobs) await writer.addBlob(blob.bytes(), digest)
-        await writer.putImage(name, image.root)
+        await writer.putImages([{ name, descriptor: image.root }])
       },
       remove: (name) => writer.removeImage(name),
       removeBlob: (digest) => writer.removeBlob(digest),

@@ -31,7 +31,7 @@ describe('LayoutWriter', () => {
       imageLayoutVersion: '1.0.0',
     })
     assert.deepEqual(await readIndex(path), { images: [], skipped: 0, truncated: false })
-    await writer.putImage('registry.test/a:1', image.root)
+    await writer.putImages([{ name: 'registry.test/a:1', descriptor: image.root }])
     const before = await readFile(join(path, 'index.json'), 'utf8')
     await LayoutWriter.open(path)
     assert.equal(await readFile(join(path, 'index.json'), 'utf8'), before)
@@ -74,11 +74,14 @@ describe('LayoutWriter', () => {
     await assert.rejects(() => writer.addBlob(Buffer.from('x'), '../../x' as Digest), {
       code: 'DIGEST_INVALID',
     })
-    await assert.rejects(() => writer.putImage('registry.test/../x:1', image.root), {
+    await assert.rejects(() => writer.putImages([{ name: 'registry.test/../x:1', descriptor: image.root }]), {
       code: 'REFERENCE_INVALID',
     })
     await assert.rejects(
-      () => writer.putImage('registry.test/a:1', { ...image.root, digest: 'sha256:x' as Digest }),
+      () =>
+        writer.putImages([
+          { name: 'registry.test/a:1', descriptor: { ...image.root, digest: 'sha256:x' as Digest } },
+        ]),
       {
         code: 'DIGEST_INVALID',
       },
@@ -88,9 +91,9 @@ describe('LayoutWriter', () => {
 
   it('keeps concurrently added names and replaces a repeated name', async () => {
     const names = Array.from({ length: 20 }, (_, index) => `registry.test/a:${index}`)
-    await Promise.all(names.map((name) => writer.putImage(name, image.root)))
+    await Promise.all(names.map((name) => writer.putImages([{ name, descriptor: image.root }])))
     const other = { ...image.root, digest: image.config.digest }
-    await writer.putImage('registry.test/a:3', other)
+    await writer.putImages([{ name: 'registry.test/a:3', descriptor: other }])
     await writer.removeImage('registry.test/a:4')
     await writer.removeImage('registry.test/never:1')
     const images = new Map((await readIndex(path)).images.map(({ name, target }) => [name, target]))
@@ -106,7 +109,7 @@ describe('LayoutWriter', () => {
       manifests: [{ digest: 'sha512:x', own: 1 }],
     }
     await writeFile(join(path, 'index.json'), JSON.stringify(foreign))
-    await writer.putImage('registry.test/a:1', image.root)
+    await writer.putImages([{ name: 'registry.test/a:1', descriptor: image.root }])
     await writer.removeImage('registry.test/a:1')
     const index = JSON.parse(await readFile(join(path, 'index.json'), 'utf8'))
     assert.deepEqual(index.annotations, foreign.annotations)
@@ -115,10 +118,12 @@ describe('LayoutWriter', () => {
 
   it('does not overwrite an invalid index.json', async () => {
     await writeFile(join(path, 'index.json'), '{"manifests":[')
-    await assert.rejects(() => writer.putImage('registry.test/a:1', image.root), { code: 'STORE_INVALID' })
+    await assert.rejects(() => writer.putImages([{ name: 'registry.test/a:1', descriptor: image.root }]), {
+      code: 'STORE_INVALID',
+    })
     assert.equal(await readFile(join(path, 'index.json'), 'utf8'), '{"manifests":[')
     await writeFile(join(path, 'index.json'), '{"manifests":[]}')
-    await writer.putImage('registry.test/a:1', image.root)
+    await writer.putImages([{ name: 'registry.test/a:1', descriptor: image.root }])
     assert.equal((await readIndex(path)).images.length, 1)
   })
 
@@ -129,7 +134,7 @@ describe('LayoutWriter', () => {
 
   it('skopeo can read a written layout', { skip: skipWithout('skopeo') }, async () => {
     for (const [digest, blob] of image.blobs) await writer.addBlob(blob.bytes(), digest)
-    await writer.putImage('registry.test/a:1', image.root)
+    await writer.putImages([{ name: 'registry.test/a:1', descriptor: image.root }])
     const raw = execFileSync('skopeo', ['inspect', '--raw', `oci:${path}:1`])
     assert.deepEqual(raw, await expectedBytes(image, image.root.digest))
   })
@@ -139,7 +144,7 @@ describe('LayoutWriter', () => {
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=256k', 'tmpfs', mount])
     try {
       const full = await LayoutWriter.open(join(mount, 'layout'))
-      await full.putImage('registry.test/a:1', image.root)
+      await full.putImages([{ name: 'registry.test/a:1', descriptor: image.root }])
       const big = await buildImage({ seed: 'big', layers: [{ sizeBytes: 1_000_000 }] })
       const { digest } = big.layers[0]!
       await assert.rejects(() => full.addBlob(big.blobs.get(digest)!.bytes(), digest), { code: 'DISK_FULL' })
@@ -147,7 +152,9 @@ describe('LayoutWriter', () => {
       assert.deepEqual(await readdir(join(mount, 'layout', 'blobs', 'sha256')), [])
       const { bsize, bavail } = await statfs(mount)
       await writeFile(join(mount, 'filler'), Buffer.alloc(bsize * bavail))
-      await assert.rejects(() => full.putImage('registry.test/b:1', image.root), { code: 'DISK_FULL' })
+      await assert.rejects(() => full.putImages([{ name: 'registry.test/b:1', descriptor: image.root }]), {
+        code: 'DISK_FULL',
+      })
       assert.deepEqual(
         (await readIndex(join(mount, 'layout'))).images.map(({ name }) => name),
         ['registry.test/a:1'],
