@@ -272,6 +272,8 @@ export class KeepReconciler {
 
   #isDue(name: string, changed: Changed, nowMs: number): boolean {
     const { result, heard } = this.#tracked.get(name) ?? {}
+    // Not every change of access is reported, and such a copy's masks also depend on running pulls and on other copies.
+    if (result?.reusable && this.#options.isPrivate(result.reusable)) return true
     return !holds(result, changed, nowMs) || heard !== undefined || this.#keeper.isMoving(name)
   }
 
@@ -284,7 +286,7 @@ export class KeepReconciler {
   }
 
   #planImage(name: string, round: Round): void {
-    const { local, isDamaged, isPrivate } = this.#options
+    const { local, isDamaged } = this.#options
     const { found, nowMs, wallMs } = round
     const [copy, wanted] = [local.copy(name), this.#wanted.images.get(name)]
     const known = copy ?? wanted
@@ -325,9 +327,8 @@ export class KeepReconciler {
     if (copy !== undefined) this.#keeper.planned(name, { isStranded, ...plan.standing })
     const isOverdue = terms !== undefined && terms.untilMs <= wallMs
     const isBusy = change !== undefined || isMoving || plan.outdated.length > 0
-    // Its masks then depend on a running pull, or on other copies.
-    const hasForeignBlob = blobs.some(({ digest }) => isForeign(local, digest)) && isPrivate(image)
-    if (!isOverdue && !isBusy && !hasForeignBlob) result.inputs = [...inputs]
+    if (blobs.some(({ digest }) => isForeign(local, digest))) result.reusable = image
+    if (!isOverdue && !isBusy) result.inputs = [...inputs]
   }
 
   /** Returns the time of the search's next step. */

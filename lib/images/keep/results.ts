@@ -10,6 +10,8 @@ export interface Result {
   short?: ShortImage
   unkept?: KeptImage | undefined
   exposed?: KeptImage
+  /** Its copy has a blob for which `isForeign` holds. */
+  reusable?: KeptImage
 }
 
 /** Whether another plan would have the same result. */

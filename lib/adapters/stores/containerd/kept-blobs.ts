@@ -40,7 +40,8 @@ export async function holdBlobs(
     client,
     blobs.flatMap(({ digest, isLocal, isMasked }) => ((isMasked ? isLocal : hasMasked) ? digest : [])),
   )
-  let garbage: KeptBlob[] = []
+  /** The size of the dropped blobs that this call has written again. Undefined if it has dropped none. */
+  let garbageBytes: number | undefined
   // Blobs that need no writing come first, because the kubelet may collect them meanwhile.
   const costOf = ({ isLocal, isMasked }: KeptBlob) => (isLocal ? Number(isMasked === true) : 2)
   try {
@@ -55,16 +56,16 @@ export async function holdBlobs(
       if (Object.keys(blob.labels).length > 0) await labelBlob(client, namespace, held, blob.labels)
       if (former !== undefined && leased.has(former)) {
         await client.change('leaseDrop', resourceOf(place, former), namespace)
-        garbage.push(blob)
+        garbageBytes = (garbageBytes ?? 0) + (wanted === undefined ? blob.sizeBytes : 0)
       }
       // The copy's names hold their target too.
       if (former === target) await deleteBlob(client, former)
-      if (garbage.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) < maxGarbageBytes) continue
+      if ((garbageBytes ?? 0) < maxGarbageBytes) continue
       await collectGarbage(client, namespace)
-      garbage = []
+      garbageBytes = undefined
     }
   } finally {
-    if (garbage.length > 0) await collectGarbage(client, namespace)
+    if (garbageBytes !== undefined) await collectGarbage(client, namespace)
   }
 }
 

@@ -19,12 +19,12 @@ export type MaskRule = (image: KeptImage, blobs: readonly { readonly digest: Dig
  * that blob anyway.
  */
 export function maskRule(local: LocalImages, { isPrivate, isPulled }: MaskFacts): MaskRule {
-  const isPublic = new Map<KeptImage, boolean>()
-  const isInPublicCopy = (digest: Digest) =>
-    local.copiesWith(digest).some((copy) => {
-      if (!isPublic.has(copy)) isPublic.set(copy, !isPrivate(copy))
-      return isPublic.get(copy)
-    })
+  const publicBlobs = new Map<Digest, boolean>()
+  function isInPublicCopy(digest: Digest): boolean {
+    const isPublic = publicBlobs.get(digest) ?? !local.copiesWith(digest).every((copy) => isPrivate(copy))
+    publicBlobs.set(digest, isPublic)
+    return isPublic
+  }
   const isExposed = (image: KeptImage, digest: Digest) => {
     const stored = local.blob(digest)
     return (

@@ -88,3 +88,14 @@ it('the record of an image in use does not lapse while its first copy is written
   await cluster.pass(minuteMs)
   assert.deepEqual([first.useMarks.length, copiesOf(image)], [useMarks.length - 1, [1]])
 })
+
+it('any plan masks a copy that has become private without a change of the catalog', async () => {
+  const { cluster, first, job } = start(2)
+  await job(cluster.build('app:1'))
+  await cluster.pass(minuteMs)
+  const { renewals } = cluster.counts
+  cluster.isPrivate = true
+  first.reportUse()
+  await cluster.pass(2000)
+  assert.equal(cluster.counts.renewals, renewals + 1)
+})
