@@ -73,7 +73,8 @@ function clusterOf(images: readonly ReturnType<typeof imageOf>[], ownCount: numb
   const catalog = createCatalogView({
     registries: new Map([[registry, { state }]]),
   } as unknown as CatalogContext)
-  return () => keepCluster({ catalog, membership, tags: undefined as never }, () => false)
+  return () =>
+    keepCluster({ catalog, membership, tags: { notes: { formerTags: () => [] } } as never }, () => false)
 }
 
 async function measure(ownCount: number) {
