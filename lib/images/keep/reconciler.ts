@@ -110,7 +110,7 @@ export class KeepReconciler {
     const { local } = this.#options
     for (const name of local.apply(change)) {
       if (this.#keeper.noteGone(name)) this.#needsSweep = true
-      // The next plan replaces the marks of an image in use, so that its record does not lapse.
+      // For a tracked image, the next plan withdraws the copy together with announcing its use.
       if (!this.#tracked.has(name)) this.#announcer.copy(name)
     }
     // The first announcement after a restart must already have the copies.
