@@ -12,7 +12,7 @@ import { maxCopies } from './plan/space.ts'
 const reportMs = 900_000
 
 export interface BacklogOptions {
-  readonly local: Pick<LocalImages, 'isOwn'>
+  readonly local: Pick<LocalImages, 'isOwn' | 'copy'>
   readonly cluster: () => KeepCluster | undefined
   readonly policy: () => KeepPolicy
   /** See `KeepReconcilerOptions.describe`. */
@@ -57,8 +57,8 @@ export class Backlog {
     const nowMs = clock.monotonicMs()
     for (const [name, entry] of this.#waiting) {
       const { image } = entry
-      if (cluster.marked(buildMark(image)).length > 0 || !termsOf(policy(), image, clock.wallMs()))
-        this.#waiting.delete(name)
+      const isKept = local.copy(name) !== undefined || cluster.marked(buildMark(image)).length > 0
+      if (isKept || !termsOf(policy(), image, clock.wallMs())) this.#waiting.delete(name)
       else if (local.isOwn(image.digest)) entry.seenMs = nowMs
       // Until then, a copy that was being written may still be announced.
       else if (nowMs - entry.seenMs >= restartMs) {

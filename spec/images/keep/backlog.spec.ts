@@ -10,14 +10,14 @@ import { policyOf } from './histories/simulated-cluster.ts'
 const image = keptCopy()
 
 async function start(settings = 'keepUsed: {enabled: true}') {
-  const facts = { nowMs: 0, isStored: true, markOfPeer: '' }
+  const facts = { nowMs: 0, isStored: true, isKept: false, markOfPeer: '' }
   const cluster = {
     self: { peerId: 'self' },
     marked: ({ text }: { text: string }) => (text === facts.markOfPeer ? [{ node: { peerId: 'peer' } }] : []),
   }
   const metrics = recordingMetrics()
   const backlog = new Backlog({
-    local: { isOwn: () => facts.isStored },
+    local: { isOwn: () => facts.isStored, copy: () => (facts.isKept ? image : undefined) },
     cluster: () => cluster as unknown as KeepCluster,
     policy: () => policyOf(settings),
     describe: async () => image,
@@ -57,4 +57,8 @@ it('an image is not missed if a peer keeps or still uses it, or if it needs no c
     assert.deepEqual((await start()).after(1, { isStored: false, markOfPeer: mark(image).text }), [0, 0])
   const { after } = await start('keepUsed: {enabled: true, exclude: [r.test/team]}')
   assert.deepEqual(after(1, { isStored: false }), [0, 0])
+})
+
+it('a node without peers, which announces no marks, counts its own copy', async () => {
+  assert.deepEqual((await start()).after(5, { isStored: false, isKept: true }), [0, 0])
 })
