@@ -149,8 +149,11 @@ export class Keeper {
     }
   }
 
-  #isBusy(isDownload: boolean): boolean {
-    return [...this.#jobs.values()].filter((job) => job.isDownload === isDownload).length >= maxJobs
+  /** Rewrites have their own limit, so that many of them cannot keep a first copy out. */
+  #isBusy(isDownload: boolean, isRewrite = false): boolean {
+    const isAlike = ([name, job]: [string, Job]) =>
+      job.isDownload === isDownload && (this.#options.local.copy(name) !== undefined) === isRewrite
+    return [...this.#jobs].filter(isAlike).length >= maxJobs
   }
 
   #decide<T>(decision: () => Promise<T>): Promise<T> {
@@ -209,7 +212,7 @@ export class Keeper {
     // A leak weighs more than seconds of disk pressure.
     const canMask = plain.every(({ sizeBytes }) => sizeBytes <= spareBytes(this.#disk, critical))
     const fits = canMask && (!isDownload || spareBytes(this.#disk, write) > 0)
-    if (fits && !this.#isBusy(isDownload) && this.#refusals.of(copy) === undefined)
+    if (fits && !this.#isBusy(isDownload, true) && this.#refusals.of(copy) === undefined)
       this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
     return canMask
   }

@@ -88,6 +88,20 @@ describe('the placement of kept copies', () => {
     assert.deepEqual(copiesOf(image), [2])
   })
 
+  it('creates a first copy while many others wait to be rewritten', async () => {
+    const { cluster, first, copiesOf } = start(1)
+    for (let index = 0; index < 40; index++) first.run(cluster.build(`app${index}:1`, 1))
+    first.drain()
+    await cluster.pass(10_000)
+    first.collect()
+    // The simulated store masks nothing, so the rewrites never end.
+    cluster.isPrivate = true
+    const image = cluster.build('job:1')
+    first.run(image)
+    await cluster.pass(6000)
+    assert.deepEqual(copiesOf(image), [1])
+  })
+
   it('does not undo a removal that reaches the nodes in turn', async () => {
     const { cluster, job, copiesOf } = start(2)
     const image = await job(cluster.build('app:1'))
