@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Digest } from '../../base/core/digest.ts'
 import { type DiskUsage, diskLimits, spareBytes } from '../../base/core/disk-space.ts'
 import { describeError } from '../../base/core/errors.ts'
-import type { StoredBlob } from '../../base/core/image-writer.ts'
 import {
   type KeptCopy,
   type KeptImage,
@@ -11,12 +10,10 @@ import {
   mergeKept,
 } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import type { Clock, Logger } from '../../base/core/ports.ts'
 import { SerialQueue } from '../../base/system/serial-queue.ts'
-import type { LocalImages } from './plan/local-images.ts'
-import type { MaskFacts } from './plan/masks.ts'
+import type { KeeperOptions } from './keeper-options.ts'
 import type { KeepResponse } from './plan/placement.ts'
-import { budgetsOf, type KeepPolicy, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
+import { budgetsOf, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
 import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
 import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
 import { KeepRefusals } from './refusals.ts'
@@ -26,22 +23,6 @@ import { ReleaseConsent, type ReleaseOptions } from './releases.ts'
 const maxJobs = 32
 /** A last copy moves for this long after the last request for its space. */
 const displacementMs = 30_000
-
-export interface KeeperOptions extends MaskFacts {
-  readonly local: LocalImages
-  readonly policy: () => KeepPolicy
-  readonly disk: () => Promise<DiskUsage | undefined>
-  /** Reads the blobs from the manifests. Undefined if the live nodes lack one of them. */
-  readonly blobsOf: (image: KeptImage) => Promise<readonly StoredBlob[] | undefined>
-  /** Downloads the missing blobs, and then calls `tags`. Like `release`, it resolves once `local` shows the result. */
-  readonly save: (copy: KeptCopy, tags: () => readonly string[], signal: AbortSignal) => Promise<void>
-  readonly release: (copies: readonly KeptCopy[]) => Promise<void>
-  readonly isDamaged: (image: KeptImage) => boolean
-  /** Reports the release of a last copy. */
-  readonly onLoss?: (copy: KeptCopy, cause: LossCause) => void
-  readonly clock: Clock
-  readonly log: Logger
-}
 
 interface Planner extends ReleaseOptions {
   onChange(): void
