@@ -11,11 +11,9 @@ export class MultiMap<K, V extends object | string> {
     return values instanceof Set ? [...values] : values
   }
 
-  /** Whether the key has this value, or any. */
-  has(key: K, value?: V): boolean {
+  has(key: K, value: V): boolean {
     const values = this.#values.get(key)
-    if (values === undefined || value === undefined) return values !== undefined
-    return values instanceof Set ? values.has(value) : values[0] === value
+    return values instanceof Set ? values.has(value) : values?.[0] === value
   }
 
   add(key: K, value: V): void {

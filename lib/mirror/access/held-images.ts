@@ -99,17 +99,14 @@ export class HeldImages {
   /** Applies a recent refusal to the other images of its repository, which then wait instead of each provoking another. */
   #extendRefusals(held: readonly HeldImage[]): void {
     const { grants, evidence } = this.#options
-    const undecided = held.filter(
-      (image) => this.#lacksVerdict(image) && !grants.isProvisional(byDigest(image, image.digest)),
-    )
-    const byRepository = Map.groupBy(held, repositoryKey)
-    for (const [key, images] of Map.groupBy(undecided, repositoryKey)) {
-      const refusal = byRepository
-        .get(key)
-        ?.map((image) => evidence.verdict(byDigest(image, image.digest)))
+    const isUndecided = (image: HeldImage) =>
+      this.#lacksVerdict(image) && !grants.isProvisional(byDigest(image, image.digest))
+    for (const images of Map.groupBy(held, repositoryKey).values()) {
+      const refusal = images
+        .map((image) => evidence.verdict(byDigest(image, image.digest)))
         .find((verdict) => this.#isRecentRefusal(verdict))
       if (refusal === undefined) continue
-      for (const image of images)
+      for (const image of images.filter(isUndecided))
         evidence.setVerdict(byDigest(image, image.digest), { ...refusal, isVerified: false })
     }
   }
