@@ -62,8 +62,9 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     const hosts = ['--hosts-dir', join(starling.dir, 'certs.d')]
     await containerd.ctr('content', 'fetch', ...hosts, '--platform', `linux/${foreign.architecture}`, name)
     await containerd.ctr('content', 'rm', own.root.digest).catch(() => {})
-    await waitUntilKnown(own.root.digest, [])
+    // Until the name is announced, the manifest has no holder either.
     await waitUntilKnown(name)
+    await waitUntilKnown(own.root.digest, [])
     const current = await replace('index', index)
     assert.equal(await pull(1, name), current.config.digest)
   })
