@@ -59,6 +59,6 @@ it('an image is not missed if a peer keeps or still uses it, or if it needs no c
   assert.deepEqual(after(1, { isStored: false }), [0, 0])
 })
 
-it('a node without peers, which announces no marks, counts its own copy', async () => {
+it('a node counts its own copy before it has announced it', async () => {
   assert.deepEqual((await start()).after(5, { isStored: false, isKept: true }), [0, 0])
 })
