@@ -1,4 +1,5 @@
 // A pull that fails on both nodes must report the same kind of error, and cost the registry at most three times as much.
+// Starling's own requests are anonymous and do not count, but it may start only one probe. That looks for a manifest and then a blob.
 
 import type { Violation } from './oracle.ts'
 import type { PullCost } from './upstreams.ts'
@@ -24,7 +25,10 @@ export function compareFailures(
   hasEndedEarly: boolean,
 ): Violation | undefined {
   if (control === undefined || own === undefined) return undefined
-  const isCostly = own.logins > 3 * control.logins || own.requests > 3 * control.requests
+  const isCostly =
+    own.logins > 3 * control.logins ||
+    own.requests > 3 * control.requests ||
+    own.probeRequests > 2 * control.requests
   const isSame = hasEndedEarly || kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
   if (isCostly || !isSame) console.error({ control, own })
   return isCostly ? 'costly-failure' : isSame ? undefined : 'wrong-error'

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { tagCheckMs } from '../../../../../lib/adapters/upstream/tag-check.ts'
 import type { HostEntry, RegistryHosts } from '../../../../../lib/base/config/hosts/host-entry.ts'
+import { isProbeName } from '../../../../../lib/base/config/hosts/probe-hosts.ts'
 import { withSecondEntry } from '../../../../../lib/base/config/hosts/second-entry.ts'
 import type { Digest } from '../../../../../lib/base/core/digest.ts'
 import { elapse } from '../../../../support/elapse.ts'
@@ -34,6 +35,8 @@ const slowCacheMs = 600
 export interface PullCost {
   requests: number
   logins: number
+  /** The requests of Starling's probes, which containerd sends on its behalf. */
+  probeRequests: number
 }
 
 export interface UpstreamRequest {
@@ -64,7 +67,7 @@ export async function startUpstreams(slowMs = 0) {
   const checked = new Set<string>()
   const state = { registry: 'up' as RegistryState }
   let hasHiccuped = false
-  let cost: PullCost = { requests: 0, logins: 0 }
+  let cost: PullCost = { requests: 0, logins: 0, probeRequests: 0 }
   const showsPage = (host: Host, isStarling = false) =>
     host === 'registry' &&
     (state.registry === 'maintenance' || (state.registry === 'hidden-page' && isStarling))
@@ -101,7 +104,9 @@ export async function startUpstreams(slowMs = 0) {
   async function handle(host: Host, request: IncomingMessage, response: ServerResponse) {
     const { url = '', headers, method, socket } = request
     const isStarling = headers['user-agent']?.startsWith('starling') === true
-    if (host === 'registry' && !isStarling) cost.requests += 1
+    const query = new URL(url, 'http://host').searchParams
+    const probe = [query.get('ns'), query.get('service')].find((name) => name && isProbeName(name))
+    if (host === 'registry' && !isStarling) cost[probe ? 'probeRequests' : 'requests'] += 1
     if (showsPage(host, isStarling)) {
       response.writeHead(200, { 'content-type': 'text/html', 'content-length': pageText.length })
       return void response.end(pageText)
@@ -126,7 +131,7 @@ export async function startUpstreams(slowMs = 0) {
     if (found === 401)
       response.setHeader(
         'www-authenticate',
-        `Bearer realm="${urls.get(host)}/token",service="registry"${error}`,
+        `Bearer realm="${urls.get(host)}/token",service="${probe ?? 'registry'}"${error}`,
       )
     if (found === 401 && isStarling && !needsToken)
       refused.add(`${repository} ${published.get(`${repository} ${reference}`)?.descriptor.digest}`)
@@ -157,7 +162,7 @@ export async function startUpstreams(slowMs = 0) {
     respond,
     /** Returns the cost, which grows until the next call. */
     beginPull(): PullCost {
-      cost = { requests: 0, logins: 0 }
+      cost = { requests: 0, logins: 0, probeRequests: 0 }
       hasHiccuped = false
       checked.clear()
       return cost
