@@ -1,5 +1,6 @@
 // A cluster that has deployed many builds of thirty applications.
 
+import { join } from 'node:path'
 import { ContainerdClient } from '../../../lib/adapters/stores/containerd/client.ts'
 import { holdBlobs } from '../../../lib/adapters/stores/containerd/kept-blobs.ts'
 import { recordsOf } from '../../../lib/adapters/stores/containerd/kept-copies.ts'
@@ -9,12 +10,16 @@ import { type KeptCopy, keptName, keptNamespace } from '../../../lib/base/core/k
 import { userIdOf } from '../../../lib/base/core/pods.ts'
 import { masksOf } from '../../../lib/images/keep/plan/masks.ts'
 import { maxCopies } from '../../../lib/images/keep/plan/space.ts'
+import { Evidence } from '../../../lib/mirror/access/evidence.ts'
+import { isServedByEndpoint } from '../../../lib/mirror/access/rules/verdict-basis.ts'
+import { byDigest } from '../../../lib/mirror/access/verdict.ts'
 import { registry } from '../../integration/containerd-lab.ts'
 import { kubeletPull } from '../../integration/cri-rollout.ts'
 import { startKeepLab } from '../../integration/keep-lab.ts'
 import { createContainer } from '../../support/containers.ts'
 import { openCri } from '../../support/cri/client.ts'
 import { eventually } from '../../support/eventually.ts'
+import { recordingLog } from '../../support/fake-cluster.ts'
 import { installedSettings, managedHosts } from '../../support/installed.ts'
 import { buildImage } from '../../support/oci-image.ts'
 
@@ -37,12 +42,12 @@ async function buildNumber(index: number) {
   return { repository, tag, isPrivate, image, name: `${registry}/${repository}:${tag}` }
 }
 
+type Build = Awaited<ReturnType<typeof buildNumber>>
+
+const manifestOf = ({ repository, image }: Build) => byDigest({ registry, repository }, image.root.digest)
+
 /** Writes the copy that a node would have made at that time. */
-async function writeCopy(
-  client: ContainerdClient,
-  build: Awaited<ReturnType<typeof buildNumber>>,
-  atMs: number,
-) {
+async function writeCopy(client: ContainerdClient, build: Build, atMs: number) {
   const { repository, tag, image, isPrivate } = build
   const { digest, mediaType, size } = image.root
   const source = Object.fromEntries([sourceLabel({ registry, repository, digest, tag: undefined })])
@@ -130,15 +135,27 @@ export async function startHistory(undo: AsyncDisposableStack, bin: string, buil
   while (next < builds) await deploy()
   await waitKept(applications)
   await Promise.all(lab.cluster.nodes.map((node) => node.stop()))
-  const clients = lab.nodes.map(({ containerd }) => undo.use(new ContainerdClient(containerd.socket)))
+  const stores = lab.nodes.map(({ containerd }, at) => ({
+    client: undo.use(new ContainerdClient(containerd.socket)),
+    evidence: new Evidence(join(lab.diskOf(at), 'data'), recordingLog()),
+  }))
+  await Promise.all(stores.map(({ evidence }) => evidence.load()))
+  // Without the verdict that a real deployment leaves, a keeper would rewrite a public copy as a private one.
+  const deployed = await Array.fromAsync({ length: applications }, (_, at) => buildNumber(earlier + at))
+  const served = stores
+    .flatMap(({ evidence }) => deployed.map((build) => evidence.verdict(manifestOf(build))))
+    .find(isServedByEndpoint)
+  if (served === undefined) throw new Error('no node has found a deployed image to be public')
   for (let index = 0; index < earlier; index++) {
     const build = await buildNumber(index)
     // The registry refuses a node's request for a private build whether or not it exists.
     if (!build.isPrivate) await lab.push(`${build.repository}:${build.tag}`, build.image)
     const atMs = Math.floor(Date.now() - 30 * dayMs * (1 - index / builds))
-    const keepers = clients.filter((_, at) => (index + at) % nodes < copies)
-    await Promise.all(keepers.map((client) => writeCopy(client, build, atMs)))
+    const keepers = stores.filter((_, at) => (index + at) % nodes < copies)
+    await Promise.all(keepers.map(({ client }) => writeCopy(client, build, atMs)))
+    if (!build.isPrivate) for (const { evidence } of keepers) evidence.setVerdict(manifestOf(build), served)
   }
+  await Promise.all(stores.map(({ evidence }) => evidence.save()))
   await start()
   return { lab, deploy, waitKept }
 }
