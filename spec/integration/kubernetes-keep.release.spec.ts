@@ -14,6 +14,7 @@ import { standardLayout } from '../support/kube/layouts.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
 import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
+import { codeBlocks } from '../support/manual.ts'
 
 const waiting = { timeoutMs: 240_000, intervalMs: 2000 }
 const diskBytes = 2 ** 30
@@ -164,6 +165,26 @@ describe('kept images with real kubelets', { skip }, () => {
     await using _ = await cluster.startRegistry({ port: 443, storageDir: join(cluster.dir, 'empty') })
     await kubectl('rollout', 'undo', 'deployment/web')
     await rolledOut('web')
+  })
+
+  it("the manual's commands turn Starling off and on in an outage, and cost no copy", async () => {
+    const [off = '', on = ''] = codeBlocks(
+      'docs/guides/troubleshooting.md',
+      'sh',
+      'Turn Starling off temporarily',
+    )
+    const allCopies = async () =>
+      new Set((await Promise.all(nodes().map((node) => imagesOn(node, keptNamespace)))).flat())
+    const hostsFiles = async () =>
+      (
+        await Promise.all(nodes().map((node) => node.type('find', '/etc/containerd', '-name', 'hosts.toml')))
+      ).filter(Boolean)
+    const copies = await allCopies()
+    await shell(off)
+    await eventually(async () => (await hostsFiles()).length === 0, waiting)
+    assert.deepEqual(await allCopies(), copies)
+    await shell(on)
+    await eventually(async () => (await hostsFiles()).length === nodes().length, waiting)
   })
 
   it('a Deployment at zero replicas and a job start again in an outage', async () => {

@@ -98,7 +98,7 @@ describe('docs/install/upgrade.md', { skip: skipWithout('npm', 'tar') || skipWit
   after(() => nodes?.[Symbol.asyncDispose]())
 
   it('upgrades a cluster of the released version node by node, rolls back, and upgrades again', async () => {
-    const [[upgrade], [back]] = [await stepsUnder('Upgrade a node'), await stepsUnder('Roll back')]
+    const [[upgrade], [back]] = [await stepsUnder('Upgrade a standalone host'), await stepsUnder('Roll back')]
     for (const [node, lines, count] of [
       [agent, upgrade, 1],
       [server, upgrade, 2],

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
-import { readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import { parseAllDocuments } from 'yaml'
+import { parse, parseAllDocuments, stringify } from 'yaml'
 import { findOrFetch } from '../support/conda-programs.ts'
+import { codeBlocks } from '../support/manual.ts'
 import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -15,9 +16,9 @@ it('the values in docs/guides/proxy.md give the pod a proxy and a company CA', {
   skip: 'missing' in helm && helm.missing,
 }, async () => {
   await using folder = await tempFolder('chart')
-  const page = await readFile(join(projectDir, 'docs/guides/proxy.md'), 'utf8')
+  const [ca, proxy] = codeBlocks('docs/guides/proxy.md', 'yaml').map((block) => parse(block))
   const values = join(folder.path, 'values.yaml')
-  await writeFile(values, /^extraEnv:[^`]+/m.exec(page)?.[0] ?? '')
+  await writeFile(values, stringify({ ...ca, extraEnv: [...ca.extraEnv, ...proxy.extraEnv] }))
   const chart = join(projectDir, 'deploy', 'helm', 'starling')
   const args = [
     'template',
