@@ -20,6 +20,7 @@ const releases = [
   '7e43d5e8',
   '578d074b',
   '79ecf6ef',
+  'ce4ce1fd',
 ]
 
 for (const commit of releases) {
