@@ -259,6 +259,17 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
     })
   })
 
+  // The silent name server of the concurrent tests would stall Starling's own request.
+  it("a registry behind containerd's own proxy is slow after its recovery", async (t) => {
+    const { host, gets } = await setUp(t, 'archive', { hostname: 'proxied.test' })
+    host.intercept = hangs
+    await gets(/^old/, 29)
+    host.intercept = async ({ url }) =>
+      void (url?.includes('/manifests/') && (await elapse(2_500, 'latency')))
+    await elapse(15_000, 'the time since the recovery')
+    await gets(/^new/, 29)
+  })
+
   it('probes leave nothing behind, even after a crash', async (t) => {
     const { host, gets, pullers } = await setUp(t, 'private')
     const [first, ...others] = pullers as [LabNode, ...LabNode[]]

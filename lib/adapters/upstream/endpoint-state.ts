@@ -45,6 +45,8 @@ export type EndpointEvent =
       readonly steps: number
       readonly isWatched: boolean
     }
+  /** Starling's own request has failed quickly while containerd's stall, so it takes another route and cannot show a recovery. */
+  | { readonly type: 'other-route' }
   | { readonly type: 'cannot-probe' | 'tick' }
 
 export interface Transition {
@@ -79,6 +81,10 @@ export function nextState(
       // The network has recovered, and a response may take longer than a later pull would wait.
       return { state: state.failedPull ? undefined : { ...state, canConnect, sinceMs: nowMs } }
     }
+    case 'other-route':
+      return !state || state.failedPull || nowMs - state.probedMs < timing.briefMs
+        ? { state }
+        : probing(state)
     case 'cannot-probe':
       return { state: state?.failedPull && state }
     case 'pull-failed': {

@@ -170,9 +170,17 @@ export class TagChecks {
     { pull }: TagCheckOptions,
   ): ProbedEndpoint {
     const findHost = async () => (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
+    const requestAt = async (host: UpstreamHost) => {
+      const startedMs = performance.now()
+      const own: Progress = { endpoint, steps: 0 }
+      await this.#request(name, host, own)
+      return { own, failure: failureOutcome(performance.now() - startedMs) }
+    }
     const request = async () => {
       const host = await findHost()
-      if (host !== undefined) await this.#request(name, host, { endpoint, steps: 0 })
+      if (host === undefined) return
+      const { own, failure } = await requestAt(host)
+      if (!hasResponse(own) && failure === 'failed') this.endpoints.report(endpoint, { type: 'other-route' })
     }
     const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
       const host = await findHost()
@@ -180,13 +188,9 @@ export class TagChecks {
       const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'
       // Starling's own request stands in only to notice a recovery, or if containerd never returns to the mirror.
       if (outcome !== 'unknown' || signal.aborted || (pull?.hasSecondEntry && !failedPull)) return outcome
-      const startedMs = performance.now()
-      const own: Progress = { endpoint, steps: 0 }
-      await this.#request(name, host, own)
+      const { own, failure } = await requestAt(host)
       if (own.response && hasResponse(own)) return outcomeOfStatus(own.response.status)
-      return failedPull && !this.#session.hasReached(host)
-        ? outcome
-        : failureOutcome(performance.now() - startedMs)
+      return failedPull && !this.#session.hasReached(host) ? outcome : failure
     }
     const endpoint = { registry: name.registry, url, hostCount, probe, request }
     return endpoint

@@ -242,6 +242,13 @@ describe('with an unresponsive host', { concurrency: true }, () => {
     assert.equal((await check()).state, 'served')
   })
 
+  it('probes notice a recovery between pulls, if only containerd has a route', async (t) => {
+    const { check, client, containerd } = await setUp(t, [(response) => response.destroy()])
+    assert.partialDeepStrictEqual(await check(), silent)
+    containerd.push('responded')
+    await eventually(() => client.silentEndpoints().length === 0)
+  })
+
   it('a slow cache is awaited, although the registry behind it is silent', async (t) => {
     const { check } = await setUp(t, [slowCache, hangs])
     assert.partialDeepStrictEqual(await check(forPull, 'gone'), silent)
