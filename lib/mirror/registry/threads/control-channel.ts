@@ -16,7 +16,6 @@ type ResultOf<Name extends Call> = Awaited<ReturnType<RegistryControl[Name]>>
 type Question = { [Name in Call]: Readonly<{ ask: Name; id: number; query: QueryOf<Name> }> }[Call]
 
 type Notice =
-  | { readonly notify: 'ping' }
   | { readonly notify: 'transferStarted'; readonly value: PeerId }
   | { readonly notify: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
   | { readonly notify: 'flight'; readonly value: FlightNote }
@@ -35,7 +34,6 @@ const maxUnreadReports = 4096
 const reportsPerReceipt = 64
 /** A pull's first lookup may wait for a silent registry. The main thread renews its timeout, so a hung one is still noticed. */
 const renewal = { intervalMs: 2_000, maxCount: 13 } as const
-const isRenewed = ({ head, target, fromPeer }: LookupQuery) => !fromPeer && (head || target.kind === 'tag')
 const turnLimits = {
   /** Enough for the progress reports of an ordinary pull, which arrive together. */
   maxPerTurn: 8,
@@ -74,11 +72,8 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
   let nextId = 1
   let unread = 0
   let dropped = 0
-  /** The timeout that has shown the main thread to be hung. Until its next message, the rest of a pull must not wait again. */
-  let hung: StarlingError | undefined
 
   port.on('message', (message: Answer) => {
-    hung = undefined
     if ('requestsRead' in message) {
       unread -= message.requestsRead
       return
@@ -93,29 +88,20 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
   })
 
   function ask<Name extends Call>(name: Name, query: QueryOf<Name>, timeoutMs = options.timeoutMs) {
-    if (hung !== undefined) return Promise.reject(hung)
     if (waiting.size >= options.maxInFlight) {
       return Promise.reject(
         new StarlingError('INTERNAL', "too many lookups are waiting for Starling's main thread"),
       )
     }
     const id = nextId++
-    const question = { ask: name, id, query } as Question
     return new Promise<ResultOf<Name>>((resolve, reject) => {
       const timer = setTimeout(() => {
         waiting.delete(id)
         const seconds = timeoutMs / 1000
-        const error = new StarlingError(
-          'INTERNAL',
-          `Starling's main thread did not respond within ${seconds} s`,
-        )
-        reject(error)
-        if (question.ask !== 'lookup' || !isRenewed(question.query)) return
-        hung = error
-        send({ notify: 'ping' })
+        reject(new StarlingError('INTERNAL', `Starling's main thread did not respond within ${seconds} s`))
       }, timeoutMs)
       waiting.set(id, { resolve, reject, timer })
-      send(question)
+      send({ ask: name, id, query } as Question)
     })
   }
 
@@ -212,8 +198,8 @@ export function serveControl(
     else running.delete(peerId)
   }
 
-  function renewTimeout(id: number, query: LookupQuery): Disposable | undefined {
-    if (!isRenewed(query)) return undefined
+  function renewTimeout(id: number, { head, target, fromPeer }: LookupQuery): Disposable | undefined {
+    if (fromPeer || !(head || target.kind === 'tag')) return undefined
     let count = 0
     const timer = setInterval(() => {
       port.postMessage({ id, isPending: true } satisfies Answer)
@@ -234,7 +220,6 @@ export function serveControl(
 
   function receive(message: Question | Notice): void {
     if ('ask' in message) void answer(message)
-    else if (message.notify === 'ping') port.postMessage({ requestsRead: 0 } satisfies Answer)
     else if (message.notify === 'transferStarted') {
       countRunning(message.value, 1)
       control.transferStarted(message.value)

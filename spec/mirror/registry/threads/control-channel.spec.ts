@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import { test } from 'node:test'
 import { MessageChannel } from 'node:worker_threads'
 import type {
@@ -159,23 +158,4 @@ test("a pull's first lookup outlasts the timeout while the main thread runs, unl
   await assert.rejects(pair.client.lookup({ ...query, head: true, fromPeer: true }), { code: 'INTERNAL' })
   outage.resolve({ found: false, registry: 'r.test', miss: 'no-holder', detail: '' })
   assert.equal((await waiting).found, false)
-})
-
-test("only a pull's first lookup waits for a hung main thread, and lookups resume with it", async (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] })
-  const { port1, port2 } = new MessageChannel()
-  const client = createControlClient(port2, { timeoutMs: 5000, maxInFlight: 10 })
-  t.after(() => client.close())
-  const first = client.lookup({ ...query, head: true })
-  t.mock.timers.tick(5000)
-  await assert.rejects(first, { code: 'INTERNAL' })
-  await assert.rejects(Promise.race([client.lookup(query), 'waiting']), { code: 'INTERNAL' })
-
-  t.mock.timers.reset()
-  const miss: LookupAnswer = { found: false, registry: 'r.test', miss: 'no-holder', detail: '' }
-  // The first lookup never ends, so its response cannot be the sign of life.
-  const lookup = async ({ head }: { head?: boolean }) => (head ? new Promise<never>(() => {}) : miss)
-  t.after(serveControl(port1, Object.assign(new SpecControl(), { lookup })))
-  await once(port2, 'message')
-  assert.deepEqual(await client.lookup(query), miss)
 })
