@@ -86,7 +86,7 @@ const silent = (registry: string): TagCheck => ({
   problem: silenceProblem(registry),
   isSilent: true,
 })
-const late = (problem: string): TagCheck => ({ state: 'undecided', problem, isLate: true })
+const late = (problem: string) => ({ state: 'undecided', problem, isLate: true }) as const
 
 /** The result for a pull, or undefined while it must wait. */
 export function pullResult(
@@ -107,7 +107,10 @@ export function pullResult(
   const isAwaited = ({ response, finding, hasRoute, isStalled }: Attempt) =>
     response === undefined && finding !== 'silent' && (hasRoute || isServed) && !(isOverdue && isStalled)
   if ((isServed ? open : mayWork).some(isAwaited)) return undefined
-  if (mayWork.some((one) => one.finding === 'responded' || isUnresponsive(one)))
+  const respondsToContainerd = mayWork.some(({ finding }) => finding === 'responded')
+  if (respondsToContainerd && own.state === 'down' && responses.length === attempts.length)
+    return { ...late(own.problem), lacksRoute: true }
+  if (respondsToContainerd || mayWork.some(isUnresponsive))
     return late(
       responses.find(({ problem }) => problem)?.problem ??
         `${registry} responds slowly or only to containerd`,

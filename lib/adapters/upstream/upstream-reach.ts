@@ -40,6 +40,8 @@ export interface UpstreamReach {
   checkTag(name: TagName, options?: TagCheckOptions): Promise<TagCheck>
   /** The registries whose last probe failed or whose endpoints are all silent, with the reasons. */
   unreachable(): readonly { readonly registry: string; readonly problem: string }[]
+  /** The other registries whose last check has failed, but only for Starling. */
+  withoutRoute(): ReturnType<UpstreamReach['unreachable']>
   /** Records a miss. A later request for the same content suggests that the fallback failed, and triggers a probe. */
   missed(registry: string, target: string): void
 }
@@ -69,6 +71,7 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
   /** By registry, or by image reference. */
   const probes = createLru<string, Probe>(maxKnown)
   const problems = createLru<string, { problem: string; probed: Probed; atMs: number }>(maxKnown)
+  const routeProblems = createLru<string, { problem: string; atMs: number }>(maxKnown)
   /** The time of the first miss for each registry and target. */
   const misses = createLru<string, number>(maxKnown)
   const needed = new Map<string, number>()
@@ -87,6 +90,7 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
   }
 
   function record(registry: string, probed: Probed, result: Availability): void {
+    routeProblems.delete(registry)
     const before = problems.peek(registry)
     const atMs = clock.monotonicMs()
     if (result.state === 'down') {
@@ -162,6 +166,10 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       const result = await client.checkTag(name, how)
       if (result.state === 'down') record(name.registry, 'tag', result)
       else if (result.state !== 'undecided') record(name.registry, 'tag', { state: 'up' })
+      else if (result.lacksRoute) {
+        problems.delete(name.registry)
+        routeProblems.set(name.registry, { problem: result.problem, atMs: clock.monotonicMs() })
+      }
       return result
     },
     missed(registry, target) {
@@ -175,6 +183,10 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       needed.set(registry, nowMs)
       if (!isWatched) void recheckUntilUp(registry)
     },
+    withoutRoute: () =>
+      [...routeProblems].flatMap(([registry, { problem, atMs }]) =>
+        clock.monotonicMs() - atMs < problemMs ? { registry, problem } : [],
+      ),
     unreachable() {
       const found = new Map<string, string>()
       for (const [registry, { problem, atMs }] of problems)

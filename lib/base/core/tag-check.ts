@@ -21,7 +21,13 @@ export type TagCheck =
   /** `isSilent`: an endpoint is silent for containerd, and no other one can serve the tag. */
   | { readonly state: 'down'; readonly problem: string; readonly isSilent?: true }
   /** Only containerd can find out, because it has other hosts or TLS settings, or (`isLate`) another route or more patience. */
-  | { readonly state: 'undecided'; readonly problem: string; readonly isLate?: true }
+  | {
+      readonly state: 'undecided'
+      readonly problem: string
+      readonly isLate?: true
+      /** Every host has failed for Starling, but one responds to containerd. */
+      readonly lacksRoute?: true
+    }
 
 /** `failed` is a response too, but one that ends any pull: a server error, or a refused connection. `unknown`: no probe is possible. */
 export type ProbeOutcome = 'responded' | 'failed' | 'timeout' | 'unknown'

@@ -59,6 +59,11 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
       `${registry} cannot be reached from here, so a pull needs an image that is listed as available offline: ${reason}`,
     )
   }
+  for (const { registry, problem: reason } of sources.upstream.withoutRoute())
+    add(
+      'REGISTRY_UNREACHABLE',
+      `${registry} responds to containerd, but Starling's own requests fail: ${reason}`,
+    )
   // A node that is still starting has yet to write the files, and the fix would restart it.
   if (!sources.isStarting())
     add(

@@ -243,10 +243,11 @@ describe('with an unresponsive host', { concurrency: true }, () => {
   })
 
   it('probes notice a recovery between pulls, if only containerd has a route', async (t) => {
-    const { check, client, containerd } = await setUp(t, [(response) => response.destroy()])
+    const { check, client, containerd } = await setUp(t, [closes])
     assert.partialDeepStrictEqual(await check(), silent)
     containerd.push('responded')
     await eventually(() => client.silentEndpoints().length === 0)
+    assert.partialDeepStrictEqual(await check(), { state: 'undecided', lacksRoute: true })
   })
 
   it('a slow cache is awaited, although the registry behind it is silent', async (t) => {

@@ -50,6 +50,21 @@ describe('upstream reachability', () => {
     assert.deepEqual(reach.unreachable(), [])
   })
 
+  it('reports a registry that fails only for Starling apart from outages, until it responds', async () => {
+    const checkTag = async () => ({ state: 'undecided', problem: 'no DNS', lacksRoute: true }) as const
+    const { reach, answers, pass } = setUp({ 'a.io': 'no DNS' }, { checkTag })
+    await reach.isReachable('a.io')
+    await reach.checkTag({ registry: 'a.io', repository: 'app', tag: '1' })
+    assert.deepEqual(
+      [reach.unreachable(), reach.withoutRoute()],
+      [[], [{ registry: 'a.io', problem: 'no DNS' }]],
+    )
+    answers['a.io'] = undefined
+    pass(2_000)
+    await reach.isReachable('a.io')
+    assert.deepEqual(reach.withoutRoute(), [])
+  })
+
   it('judges a tag by its own request, and reports its failure although the API root responds', async () => {
     const { reach, answers, pass } = setUp({ 'a.io': undefined, 'a.io/app:1': '503' })
     assert.deepEqual(
