@@ -116,6 +116,9 @@ it('the store follows each form of a copy, and neither kind of audit finds a dif
   const archive = join(dir, 'image.tar')
   await writeOciArchive(archive, [{ name: 'r.test/app:1', image }])
   await containerd.ctr('images', 'import', '--no-unpack', archive)
+  // The archive's index is garbage, and an audit could see its collection before the event arrives.
+  await containerd.ctr('leases', 'create', '--id', 'collect')
+  await containerd.ctr('leases', 'rm', '--sync', 'collect')
   const { socket } = containerd
   const store = createContainerdStore({
     socket,
