@@ -70,11 +70,8 @@ export function createOutages(
     },
   }
   const silence = new SilentRegistries({
-    check: ({ registry, repository, reference: tag }) =>
-      upstream.checkTag(
-        { registry, repository, tag },
-        { stopsAtLogin: true, pull: { hasSecondEntry: true } },
-      ),
+    check: ({ registry, repository, reference: tag }, how) =>
+      upstream.checkTag({ registry, repository, tag }, { pull: { hasSecondEntry: true }, ...how }),
     hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,

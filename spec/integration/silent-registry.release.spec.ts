@@ -122,6 +122,22 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
         })
       })
 
+    for (const path of ['/manifests/', '/token'])
+      it(`a registry that needs 4 s for ${path} refuses a revoked secret`, async (t) => {
+        const { host, gets } = await setUp(t, 'private')
+        host.intercept = async ({ url }) => void (url?.includes(path) && (await elapse(4_000, 'latency')))
+        await gets(/^Error/, 90, { secret: { ...pullSecret, password: 'revoked' } })
+        await gets(/^new/, 29)
+      })
+
+    it('a token service behind a gateway that times out, with a private image', async (t) => {
+      const { host, gets } = await setUp(t, 'private')
+      host.intercept = async ({ url }) =>
+        url?.startsWith('/token') ? elapse(5_000, "the gateway's timeout").then(() => 504) : undefined
+      await gets(/^old/, 60)
+      await gets(/^old/, 7)
+    })
+
     it('a link that recovers between two probes, and then fails briefly', async (t) => {
       const { host, gets } = await setUp(t, 'public')
       await host.drop()

@@ -29,7 +29,7 @@ export interface NamespaceAccessOptions {
   readonly records: UseRecords
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
-  readonly silence: Pick<SilentRegistries, 'find'>
+  readonly silence: Pick<SilentRegistries, 'find' | 'isDown'>
   readonly isDeclared: (registry: string) => boolean
   /** The URL of the manifest at the registry's last host. Never rejects. */
   readonly manifestUrl: (name: PulledName) => Promise<URL | undefined>
@@ -106,10 +106,14 @@ export class NamespaceAccess {
     return isSettled ? forAny : images.accessOf(image, 'down', { podRecords: [records.hasRun(image)] })
   }
 
-  /** Like `decide`, for a pull that the registry would otherwise have to authorize. */
+  /** Like `decide`, for a pull that the registry would otherwise have to authorize. It may wait until the registry is silent. */
   async authorize(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
-    const { log } = this.#options
+    const { silence, log } = this.#options
     const decision = await this.decide(name, entry)
+    // The witnesses wait only seconds, and containerd may have failed because a slow registry has refused the pod's secret.
+    const mayBeRefusal = entry === 'second' && decision.state === 'served' && decision.proof === 'confirmed'
+    if (mayBeRefusal && !(await silence.isDown({ digest: decision.digest, ...name })))
+      return { state: 'unproven' }
     if (decision.state === 'served')
       log.warn({ ...decision, ...name }, 'a private image is served to its namespaces: its registry is down')
     else if ('pod' in decision)

@@ -10,8 +10,8 @@ const confirmedMs = 600_000
 const maxRegistries = 1_024
 
 export interface SilentRegistriesOptions {
-  /** Requests an image up to the registry's login. Never rejects. */
-  readonly check: (image: HeldImage) => Promise<TagCheck>
+  /** Requests an image with the patience of a pull. Never rejects. */
+  readonly check: (image: HeldImage, how: { stopsAtLogin: boolean }) => Promise<TagCheck>
   readonly hasSilentEndpoint: (registry: string) => boolean
   /** Whether the registry is down for this node and its peers. Never rejects. */
   readonly confirmOutage: (image: HeldImage) => Promise<boolean>
@@ -36,7 +36,7 @@ export class SilentRegistries {
     const wasSilent = hasSilentEndpoint(image.registry)
     // A confirmation ends with its outage.
     if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
-    const checking = check(image)
+    const checking = check(image, { stopsAtLogin: true })
     const isSilent = checking.then((result) => 'isSilent' in result)
     const mayBeSilent = await within(wasSilent ? headStartMs / 4 : headStartMs, isSilent).catch(() => true)
     const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
@@ -44,6 +44,11 @@ export class SilentRegistries {
     this.#confirmedAtMs.delete(image.registry)
     const result = await Promise.race([checking, undefined])
     return result !== undefined && hasPage(image.registry, result) ? 'page' : undefined
+  }
+
+  /** Whether the registry fails or is silent, including its login. Unlike `confirmOutage`, this waits for a slow one. Never rejects. */
+  async isDown(image: HeldImage): Promise<boolean> {
+    return (await this.#options.check(image, { stopsAtLogin: false })).state === 'down'
   }
 
   /** Peers take seconds to confirm silence, so a pull relies on their last response and renews it for the next one. */
