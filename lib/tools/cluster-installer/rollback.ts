@@ -59,8 +59,11 @@ export async function rollBackCluster(session: InstallerSession, options: Rollba
 async function warnOfEditedFiles(session: InstallerSession): Promise<void> {
   const code = 'HOSTS_BROKEN'
   const detail = `an edited hosts.toml fails its pulls after this rollback; first remove the file that ${advice.plugin('status --cluster')} reports`
-  const problems = (await findProblems(session.tools, [code])) ?? []
-  session.warn(problems.map(({ node }) => ({ code, node, detail })))
+  const problems = await findProblems(session.tools, [code])
+  if (problems !== undefined) return session.warn(problems.map(({ node }) => ({ code, node, detail })))
+  session.report(
+    `No pod can check for ${code}. If you have edited a generated hosts.toml, remove it first, because it fails its pulls after this rollback.`,
+  )
 }
 
 async function findTarget(

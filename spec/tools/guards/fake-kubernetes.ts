@@ -22,8 +22,8 @@ export interface Setup {
   readonly isOvertaken?: boolean
   /** A resource that the account may not list. */
   readonly forbidden?: string
-  /** The codes that the node's status reports. */
-  readonly problems?: readonly string[]
+  /** The codes that the node's status reports. With null, the pod sends no status. */
+  readonly problems?: readonly string[] | null
   readonly writesDirectory?: boolean
   /** Also reports the objects that exist only during the command. */
   readonly countsTemporary?: boolean
@@ -134,6 +134,7 @@ class FakeKubernetes {
       }
       case 'exec':
         if (!args.includes('status')) break
+        if (this.#setup.problems === null) return ''
         return JSON.stringify({
           nodes: [{ name: 'a', problems: this.#setup.problems?.map((code) => ({ code })) }],
         })

@@ -55,12 +55,12 @@ it('without a Helm release, uninstall deletes only a DaemonSet that comes from a
 })
 
 it('a rollback warns before an earlier version deletes the TLS files of an edited hosts.toml', async (t) => {
-  for (const problem of ['HOSTS_BROKEN', 'NO_PEERS']) {
-    const { code, output } = await onCluster('rollback', { installedBy: 'helm', problems: [problem] })(
-      t,
-      '--dry-run',
-    )
-    assert.deepEqual([code, output.includes('HOSTS_BROKEN')], [0, problem === 'HOSTS_BROKEN'], output)
+  for (const problem of ['HOSTS_BROKEN', 'NO_PEERS', null] as const) {
+    const { code, output } = await onCluster('rollback', {
+      installedBy: 'helm',
+      problems: problem && [problem],
+    })(t, '--dry-run')
+    assert.deepEqual([code, output.includes('HOSTS_BROKEN')], [0, problem !== 'NO_PEERS'], output)
   }
 })
 
