@@ -2,7 +2,7 @@ import type { NodeView } from '../../base/core/ops-view.ts'
 import { type OutageReadiness, outageReadiness } from '../../base/core/outage-readiness.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { ClusterLoad } from '../../mirror/activity/cluster-load.ts'
-import { maxTracked } from './outage-outlook.ts'
+import { isLongList } from './outage-outlook.ts'
 
 /** This keeps the counts for all viewers below about 3 % of a core. */
 const validMsPerImage = 3
@@ -25,7 +25,7 @@ export function outageCounter(sources: OutageCountSources): () => Promise<Outage
     ])
     const counts = outageReadiness(items, unlisted, sources.startupImages())
     const result = unreportedNodes > 0 ? { ...counts, unreportedNodes } : counts
-    if (total > maxTracked) cached = { result, untilMs: clock.monotonicMs() + total * validMsPerImage }
+    if (isLongList(total)) cached = { result, untilMs: clock.monotonicMs() + total * validMsPerImage }
     return result
   }
 

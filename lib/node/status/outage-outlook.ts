@@ -26,6 +26,7 @@ const learnMs = 2_000
 const concurrentQueries = 16
 /** A node stores this many verdicts. Querying more images would evict those on its own images, and never complete the outlook. */
 export const maxTracked = 8_192
+export const isLongList = (total: number) => total > maxTracked
 const imagesPerLook = 100
 /** How long the holders' evidence is used before they are queried again, with and without a verdict. */
 const validMs = { settled: 60_000, unverified: 2_000 }
@@ -115,7 +116,7 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
       const image = heldImageOf(item)
       if (!isExamined(item, total) && !item.local && !tracked.has(nameOf(image))) return item
       const access = accessInOutage(image, network, sources)
-      if (total > maxTracked && access.reason === 'unverified' && !learnedMs.has(nameOf(image))) return item
+      if (isLongList(total) && access.reason === 'unverified' && !learnedMs.has(nameOf(image))) return item
       let obstacle = access.isOpen ? obstacleOf(item, network, sources) : access.reason
       const isComplete =
         obstacle === undefined &&
@@ -160,7 +161,7 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
       if (network === undefined) return page
       if (!query.offset) forgetRemoved(network)
       // All pages of a long list share one wait, or each listing would connect to most of the cluster.
-      if (!query.offset || page.total <= maxTracked)
+      if (!query.offset || !isLongList(page.total))
         await within(learnMs, learn(page, network)).catch(() => {})
       const annotate = annotator(page.total, network)
       const items: ImageView[] = []
@@ -170,7 +171,7 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
   }
 }
 
-const isExamined = ({ kept, running }: ImageView, total: number) => total <= maxTracked || running || !kept
+const isExamined = ({ kept, running }: ImageView, total: number) => !isLongList(total) || running || !kept
 
 const hasSecondEntry = ({ registry }: HeldImage, { settings }: Sources) =>
   settings.current().access?.hasSecondEntry?.(registry) === true
