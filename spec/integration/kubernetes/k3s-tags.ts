@@ -105,6 +105,6 @@ export function publicTagTests(getCluster: () => KubeCluster): void {
     await undo.disposeAsync()
     await push('team/later', '1', 'later build')
     await buildOn(second, missing)
-    assert.ok(!(await problemsOn(second, missing)).includes('PULL_FAILING'))
+    for (const name of [image, missing]) assert.ok(!(await problemsOn(second, name)).includes('PULL_FAILING'))
   })
 }

@@ -7,7 +7,7 @@ import { foundIn } from '../../../../lib/base/core/lookup.ts'
 import { heldTailSizeBytes } from '../../../../lib/base/core/spool.ts'
 import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
-import { measure } from '../../../support/limits.ts'
+import { isMeasuring, measure } from '../../../support/limits.ts'
 import { useLoopTime } from '../../../support/loop-time.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import { FlightControl } from '../flight-node.ts'
@@ -23,7 +23,8 @@ import {
   type TestPlane,
 } from '../harness.ts'
 
-useLoopTime()
+// The benchmark's limit is on real time.
+if (!isMeasuring) useLoopTime()
 
 const limits = { flightCeilingMs: 1500, headersAfterMs: 100 }
 const bytes = randomBytes(6_000_000)
