@@ -1,7 +1,5 @@
 /**
- * `npm run bench [-- NAME …] [--part PART …] [--rounds N] [--registry open|token] [--quick] [--json FILE]` runs the named
- * benchmarks, or all by default. It prints a table for each, and then all results and the machine's specifications as
- * JSON. `--list` only lists the benchmarks. `--quick` shortens them at the expense of accuracy.
+ * `npm run bench` prints a table for each benchmark, and then all results and the machine's specifications as JSON.
  * Like the tests, it installs the Debian packages that the selected benchmarks need.
  */
 import { globSync } from 'node:fs'
@@ -28,6 +26,10 @@ interface FoundBenchmark extends Benchmark {
   /** The exporting file, relative to the project. */
   readonly file: string
 }
+
+const usage = `Usage: npm run bench -- [NAME …] [--part PART …] [--rounds N] [--registry open|token] [--quick] [--json FILE]
+
+Runs the named benchmarks, or all by default. --list only lists them. --quick shortens them at the expense of accuracy.`
 
 const print = (text: string) => process.stdout.write(`${text}\n`)
 const log = (line: string) => process.stderr.write(`  ${line}\n`)
@@ -70,11 +72,13 @@ async function main(): Promise<void> {
       json: { type: 'string' },
       quick: { type: 'boolean', default: false },
       list: { type: 'boolean' },
+      help: { type: 'boolean', short: 'h' },
       part: { type: 'string', multiple: true },
       rounds: { type: 'string' },
       registry: { type: 'string' },
     },
   })
+  if (values.help) return void print(usage)
   const registryKind = registryKinds.find((kind) => kind === values.registry)
   if (registryKind !== values.registry) {
     print(`Unknown registry ${values.registry}. Use ${registryKinds.join(' or ')}.`)
