@@ -1,0 +1,3 @@
+import { pauseFaultTests } from './kubernetes/pause-faults.ts'
+
+pauseFaultTests('helm3')
