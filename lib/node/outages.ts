@@ -71,7 +71,7 @@ export function createOutages(
   }
   const silence = new SilentRegistries({
     check: ({ registry, repository, reference: tag }, how) =>
-      upstream.checkTag({ registry, repository, tag }, { pull: { hasSecondEntry: true }, ...how }),
+      upstream.checkTag({ registry, repository, tag }, how),
     hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,

@@ -130,6 +130,13 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
         await gets(/^new/, 29)
       })
 
+    it('explain reports no outage for a slow token service', async (t) => {
+      const { host, name } = await setUp(t, 'private')
+      host.intercept = async ({ url }) => void (url?.includes('/token') && (await elapse(5_000, 'latency')))
+      const { steps } = await lab.node(1).starling.ops<ExplainView>(`explain/${name}`)
+      assert.equal(steps.find(({ step }) => step === 'fallback')?.code, 'available')
+    })
+
     it('a token service behind a gateway that times out, with a private image', async (t) => {
       const { host, gets } = await setUp(t, 'private')
       host.intercept = async ({ url }) =>

@@ -12,7 +12,7 @@ import { isRetry, type PulledName, pullingPods } from './rules/pulling-pods.ts'
 import type { SilentRegistries } from './silent-registries.ts'
 import { byDigest, type HeldImage } from './verdict.ts'
 
-/** Together with the confirmation of the outage, this stays below the ten seconds of a lookup. */
+/** Together with the wait for silence, this stays below containerd's timeout of 30 s. */
 const listingMs = 3_000
 
 export interface UseRecords {
@@ -25,7 +25,7 @@ export interface UseRecords {
 }
 
 export interface NamespaceAccessOptions {
-  readonly images: Pick<OpenImages, 'accessOf' | 'confirmOutage'>
+  readonly images: Pick<OpenImages, 'accessOf'>
   readonly records: UseRecords
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
@@ -85,7 +85,9 @@ export function adviceOn({ registry }: PulledName, decision: NamespaceDecision):
     case 'not-failing':
       return `the pod ${decision.pod} blocks it, because its status has no server error; check that pod's secret, or ${declare}`
     default:
-      return decision.state === 'unproven' ? declare : undefined
+      return decision.state === 'unproven'
+        ? `check the pod's events for a refused secret; otherwise, ${declare}`
+        : undefined
   }
 }
 
@@ -106,14 +108,10 @@ export class NamespaceAccess {
     return isSettled ? forAny : images.accessOf(image, 'down', { podRecords: [records.hasRun(image)] })
   }
 
-  /** Like `decide`, for a pull that the registry would otherwise have to authorize. It may wait until the registry is silent. */
+  /** Like `decide`, for a pull that the registry would otherwise have to authorize. */
   async authorize(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
-    const { silence, log } = this.#options
-    const decision = await this.decide(name, entry)
-    // The witnesses wait only seconds, and containerd may have failed because a slow registry has refused the pod's secret.
-    const mayBeRefusal = entry === 'second' && decision.state === 'served' && decision.proof === 'confirmed'
-    if (mayBeRefusal && !(await silence.isDown({ digest: decision.digest, ...name })))
-      return { state: 'unproven' }
+    const { log } = this.#options
+    const decision = await this.decide(name, entry, { isPull: true })
     if (decision.state === 'served')
       log.warn({ ...decision, ...name }, 'a private image is served to its namespaces: its registry is down')
     else if ('pod' in decision)
@@ -125,7 +123,7 @@ export class NamespaceAccess {
    * Never rejects.
    * @param entry `second` means that containerd has just failed at the registry
    */
-  async decide(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
+  async decide(name: PulledName, entry: MirrorEntry, { isPull = false } = {}): Promise<NamespaceDecision> {
     const { images, records, listPods, silence, isDeclared } = this.#options
     const builds = listPods === undefined ? [] : records.buildsIn(name)
     const isNamed = (digest: Digest) =>
@@ -166,7 +164,7 @@ export class NamespaceAccess {
     const url = proof === undefined ? await this.#options.manifestUrl(name) : undefined
     const others = url && podsWithoutServerError(waiting, name, url)
     if (others?.length === 0) proof = 'reported'
-    proof ??= (await images.confirmOutage(image)) ? 'confirmed' : undefined
+    proof ??= (await silence.isDown(image, isPull)) ? 'confirmed' : undefined
     if (proof && images.accessOf(image, 'down', { podRecords, isOutageProven: proof !== 'confirmed' }).isOpen)
       return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }

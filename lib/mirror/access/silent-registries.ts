@@ -1,4 +1,4 @@
-import { headStartMs } from '../../adapters/upstream/tag-check.ts'
+import { headStartMs, type TagCheckOptions } from '../../adapters/upstream/tag-check.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
@@ -8,10 +8,11 @@ import type { HeldImage } from './verdict.ts'
 /** After this time without a pull, the next one waits for the peers again. */
 const confirmedMs = 600_000
 const maxRegistries = 1_024
+const pull = { hasSecondEntry: true }
 
 export interface SilentRegistriesOptions {
-  /** Requests an image with the patience of a pull. Never rejects. */
-  readonly check: (image: HeldImage, how: { stopsAtLogin: boolean }) => Promise<TagCheck>
+  /** Never rejects. */
+  readonly check: (image: HeldImage, how: TagCheckOptions) => Promise<TagCheck>
   readonly hasSilentEndpoint: (registry: string) => boolean
   /** Whether the registry is down for this node and its peers. Never rejects. */
   readonly confirmOutage: (image: HeldImage) => Promise<boolean>
@@ -19,6 +20,10 @@ export interface SilentRegistriesOptions {
   readonly hasPage: (registry: string, check: TagCheck) => boolean
   readonly clock: Clock
 }
+
+/** Does not wait for the others if the first outcome is false. */
+const allHold = async (outcomes: readonly Promise<boolean>[]) =>
+  (await Promise.race(outcomes)) && (await Promise.all(outcomes)).every(Boolean)
 
 /** Finds the outages from which containerd returns to the mirror late or never: silence, and a page in place of the manifest. */
 export class SilentRegistries {
@@ -36,19 +41,24 @@ export class SilentRegistries {
     const wasSilent = hasSilentEndpoint(image.registry)
     // A confirmation ends with its outage.
     if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
-    const checking = check(image, { stopsAtLogin: true })
+    const checking = check(image, { pull, stopsAtLogin: true })
     const isSilent = checking.then((result) => 'isSilent' in result)
     const mayBeSilent = await within(wasSilent ? headStartMs / 4 : headStartMs, isSilent).catch(() => true)
     const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
-    if ((await Promise.race(outcomes)) && (await Promise.all(outcomes)).every(Boolean)) return 'silent'
+    if (await allHold(outcomes)) return 'silent'
     this.#confirmedAtMs.delete(image.registry)
     const result = await Promise.race([checking, undefined])
     return result !== undefined && hasPage(image.registry, result) ? 'page' : undefined
   }
 
-  /** Whether the registry fails or is silent, including its login. Unlike `confirmOutage`, this waits for a slow one. Never rejects. */
-  async isDown(image: HeldImage): Promise<boolean> {
-    return (await this.#options.check(image, { stopsAtLogin: false })).state === 'down'
+  /**
+   * Whether an outage explains containerd's failure. The witnesses alone would mistake a slow registry's refusal for one. Never rejects.
+   * @param isPull only a pull waits until the registry is silent
+   */
+  isDown(image: HeldImage, isPull: boolean): Promise<boolean> {
+    const { check, confirmOutage } = this.#options
+    const fails = check(image, isPull ? { pull } : {}).then(({ state }) => state === 'down')
+    return allHold([fails, confirmOutage(image)])
   }
 
   /** Peers take seconds to confirm silence, so a pull relies on their last response and renews it for the next one. */

@@ -136,7 +136,8 @@ export async function explainPrivate(
   const isBlocked = waiting !== undefined && 'pod' in waiting
   if (isBlocked && (isFailing || waiting.state === 'not-failing'))
     return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage: probe?.problem }
-  if (isBlocked || (waiting?.state === 'unproven' && !isFailing))
+  // The decision has waited longer than the probe.
+  if (isBlocked || (waiting?.state === 'unproven' && (!isFailing || probe === noResponse)))
     return result('warning', who, 'waiting', adviceOn(name, waiting))
   if (isFailing) {
     const isForNamespaces =

@@ -38,8 +38,6 @@ const manifestUrl = 'https://registry-1.docker.io/v2/shop/api/manifests/latest'
 
 interface Situation {
   readonly isDown?: boolean
-  /** The registry responds after the witnesses have given up. */
-  readonly isSlow?: boolean
   readonly mode?: string
   readonly facts?: ImageFacts
   /** The builds that each namespace has run. */
@@ -63,7 +61,6 @@ function decide(pods: readonly object[] | undefined, situation: Situation = {}) 
   } = situation
   return new NamespaceAccess({
     images: {
-      confirmOutage: async () => isDown,
       accessOf: (name, registryState, more) =>
         name.digest === situation.publicBuild
           ? { isOpen: true, reason: 'public' }
@@ -85,7 +82,7 @@ function decide(pods: readonly object[] | undefined, situation: Situation = {}) 
     },
     newestOf: async (_, builds) =>
       tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
-    silence: { find: async () => situation.silence, isDown: async () => isDown && !situation.isSlow },
+    silence: { find: async () => situation.silence, isDown: async () => isDown },
     isDeclared: () => situation.isDeclared === true,
     manifestUrl: async () => new URL(manifestUrl),
     listPods: listing(() => pods),
@@ -113,8 +110,6 @@ const isUp = { isDown: false, ran: both }
 
 for (const [title, pods, situation, expected] of [
   ['a namespace gets its own newest build', [pod('shop')], { ran: both }, { digest }],
-  ['a slow registry keeps its refusal', [pod('shop')], { isSlow: true }, { state: 'unproven' }],
-  ['unless its outage is declared', [pod('shop')], { isSlow: true, isDeclared: true }, { digest }],
   [
     'beside a pod that runs a newer one',
     [pod('shop'), running('bank')],

@@ -30,6 +30,7 @@ function setUp() {
   })
   return {
     state,
+    isDown: (change: Partial<typeof state>) => Object.assign(state, change) && silence.isDown(image, true),
     find: (change: Partial<typeof state> = {}) => Object.assign(state, change) && silence.find(image),
   }
 }
@@ -59,6 +60,15 @@ it('does not use the confirmation of an earlier outage', async () => {
   const { find } = setUp()
   assert.equal(await find(), 'silent')
   assert.equal(await find({ wasSilent: false, peers: false }), undefined)
+})
+
+it("takes containerd's failure for an outage only if its own check and the witnesses agree", async () => {
+  const { isDown } = setUp()
+  for (const check of [silent, { state: 'down', problem: '' } as const])
+    assert.equal(await isDown({ check }), true)
+  for (const check of [challenge, { state: 'undecided', problem: '', isLate: true } as const])
+    assert.equal(await isDown({ check }), false)
+  assert.equal(await isDown({ check: never, peers: false }), false)
 })
 
 it('reports a page only after containerd has received it', async () => {
