@@ -7,9 +7,9 @@ import { runOrFail } from '../spec/support/processes.ts'
 const packageFiles = ['package.json', 'package-lock.json']
 const textFiles = ['README.md', 'Dockerfile', 'docs/**/*.md', 'deploy/**/*.*']
 
-/** Matches Starling's version in artifact names and version keys, but not other programs' versions. */
+/** Matches Starling's version in artifact names, version keys and sample output, but not other programs' versions. */
 function placesOf(version: string): RegExp {
-  const before = String.raw`starling[-:]|starling-chart-|ARG VERSION=|^version: |^appVersion: |newTag: |kubernetes\.io/version: "`
+  const before = String.raw`starling[-:]|starling-chart-|^plan: +\w+ Starling |^versions: +|^node-\d\*? +healthy +|ARG VERSION=|^version: |^appVersion: |newTag: |kubernetes\.io/version: "`
   return new RegExp(String.raw`(?<=${before})${RegExp.escape(version)}(?=\.tgz|["'\`\s})]|$)`, 'gm')
 }
 
