@@ -70,8 +70,12 @@ export function createOutages(
     },
   }
   const silence = new SilentRegistries({
-    check: ({ registry, repository, reference: tag }, how) =>
-      upstream.checkTag({ registry, repository, tag }, how),
+    check: ({ registry, repository, reference: tag }) =>
+      upstream.checkTag(
+        { registry, repository, tag },
+        { stopsAtLogin: true, pull: { hasSecondEntry: true } },
+      ),
+    fails: async (image) => (await client.awaitOutage(image)) === 'down',
     hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,

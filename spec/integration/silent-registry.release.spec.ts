@@ -141,8 +141,14 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
       const { host, gets } = await setUp(t, 'private')
       host.intercept = async ({ url }) =>
         url?.startsWith('/token') ? elapse(5_000, "the gateway's timeout").then(() => 504) : undefined
-      await gets(/^old/, 60)
-      await gets(/^old/, 7)
+      await gets(/^old/, 20)
+    })
+
+    it('a token service that hangs after failing a private pull', async (t) => {
+      const { host, gets } = await setUp(t, 'private')
+      host.intercept = async (request) =>
+        request.url?.startsWith('/token') ? (isStarling(request) ? hangs() : 503) : undefined
+      await gets(/^old/, 29)
     })
 
     it('a link that recovers between two probes, and then fails briefly', async (t) => {

@@ -2,12 +2,14 @@ import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { TimeoutError, within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { classify } from './classify.ts'
+import { silenceTiming } from './endpoint-state.ts'
 import type { HostResponse } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 
-const waitMs = 3_000
-/** A host that has sent a challenge, a redirect or a token within this time is only far away. */
-const silenceMs = 2_000
+/** A host that has sent a challenge, a redirect or a token within `silenceMs` is only far away. */
+const usual = { waitMs: 3_000, silenceMs: 2_000 }
+/** Containerd waits only 30 s for the mirror. */
+const patient = { waitMs: 26_000, silenceMs: silenceTiming.silentAfterMs }
 
 /** `unclear`: the cause may be Starling's own proxy or CAs. */
 export type OutageCheck = 'up' | 'down' | 'unclear'
@@ -16,12 +18,14 @@ export type OutageCheck = 'up' | 'down' | 'unclear'
  * Requests a manifest from all hosts concurrently. Containerd would reach each of them in the end, so a failing cache is no outage
  * of the registry behind it. A cache that lacks the image is no sign of that registry either. Never rejects.
  * @param isBrief ends as soon as a host has been unresponsive for `silenceMs`, because the result must still reach a peer
+ * @param mayBeSlow whether a host still gets the long wait
  */
 export async function checkOutage(
   session: AnonymousSession,
   hosts: readonly UpstreamHost[],
   request: ManifestRequest,
   isBrief: boolean,
+  mayBeSlow?: (host: UpstreamHost) => boolean,
 ): Promise<OutageCheck> {
   const check = async (host: UpstreamHost) => {
     const startedMs = performance.now()
@@ -30,15 +34,19 @@ export async function checkOutage(
       respondedMs = performance.now()
     }
     const pending = requestManifest(session, host, { onResponse, ...request })
-    const remainingMs = () =>
-      Math.min(startedMs + waitMs, respondedMs + (isBrief ? silenceMs : waitMs)) - performance.now()
+    const limits = () => (mayBeSlow?.(host) ? patient : usual)
+    const remainingMs = () => {
+      const { waitMs, silenceMs } = limits()
+      const endMs = Math.min(startedMs + waitMs, respondedMs + (isBrief ? silenceMs : waitMs))
+      return Math.min(usual.waitMs, endMs - performance.now())
+    }
     let response: HostResponse | undefined
     while (response === undefined && remainingMs() > 0)
       response = await within(Math.ceil(remainingMs()), pending).catch((error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error
         return undefined
       })
-    if (response === undefined) return performance.now() - respondedMs < silenceMs ? 'up' : 'down'
+    if (response === undefined) return performance.now() - respondedMs < limits().silenceMs ? 'up' : 'down'
     const found = classify([response])
     if (found.outcome !== 'outage') return found.outcome === 'missing' ? 'missing' : 'up'
     return ({ down: 'down', 'rate-limit': 'up', obstructed: 'unclear' } as const)[found.cause]

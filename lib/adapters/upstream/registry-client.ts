@@ -325,6 +325,19 @@ export class RegistryClient implements Disposable {
     return checkOutage(this.#session, hosts ?? [], { repository, reference }, isBrief)
   }
 
+  /** Like `checkOutage`, but waits for each host as long as a pull can, unless that host is silent. Never rejects. */
+  async awaitOutage({ registry, repository, reference }: ManifestName): Promise<OutageCheck> {
+    const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
+    const mayBeSlow = ({ url }: UpstreamHost) => this.#endpoints.stateOf({ registry, url }) !== 'silent'
+    return checkOutage(
+      this.#session,
+      hosts ?? [],
+      { repository, reference, isPatient: true },
+      false,
+      mayBeSlow,
+    )
+  }
+
   /** Finds out whether any host of the registry is up, without naming a repository. */
   async probeRegistry(registry: string): Promise<Availability> {
     const hosts = await this.hostsOf(registry)

@@ -46,7 +46,9 @@ interface Tracked {
   >
 }
 
-const keyOf = ({ registry, url }: ProbedEndpoint) => `${registry} ${url}`
+type EndpointName = Pick<ProbedEndpoint, 'registry' | 'url'>
+
+const keyOf = ({ registry, url }: EndpointName) => `${registry} ${url}`
 
 /** Runs the timers and probes of endpoint-state.ts, and notifies the waiting pulls. */
 export class SilentEndpoints implements Disposable {
@@ -65,7 +67,7 @@ export class SilentEndpoints implements Disposable {
     this.#timing = timing
   }
 
-  stateOf(endpoint: ProbedEndpoint): 'responsive' | 'suspected' | 'silent' {
+  stateOf(endpoint: EndpointName): 'responsive' | 'suspected' | 'silent' {
     const state = this.#tracked.get(keyOf(endpoint))?.state
     return state === undefined ? 'responsive' : this.#remainingMs(state) > 0 ? 'suspected' : 'silent'
   }

@@ -1,4 +1,4 @@
-import { headStartMs, type TagCheckOptions } from '../../adapters/upstream/tag-check.ts'
+import { headStartMs, tagCheckMs } from '../../adapters/upstream/tag-check.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
@@ -8,11 +8,12 @@ import type { HeldImage } from './verdict.ts'
 /** After this time without a pull, the next one waits for the peers again. */
 const confirmedMs = 600_000
 const maxRegistries = 1_024
-const pull = { hasSecondEntry: true }
 
 export interface SilentRegistriesOptions {
-  /** Never rejects. */
-  readonly check: (image: HeldImage, how: TagCheckOptions) => Promise<TagCheck>
+  /** Requests an image up to the registry's login. Never rejects. */
+  readonly check: (image: HeldImage) => Promise<TagCheck>
+  /** Whether every host fails for this node. Waits for slow ones, and never rejects. */
+  readonly fails: (image: HeldImage) => Promise<boolean>
   readonly hasSilentEndpoint: (registry: string) => boolean
   /** Whether the registry is down for this node and its peers. Never rejects. */
   readonly confirmOutage: (image: HeldImage) => Promise<boolean>
@@ -41,7 +42,7 @@ export class SilentRegistries {
     const wasSilent = hasSilentEndpoint(image.registry)
     // A confirmation ends with its outage.
     if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
-    const checking = check(image, { pull, stopsAtLogin: true })
+    const checking = check(image)
     const isSilent = checking.then((result) => 'isSilent' in result)
     const mayBeSilent = await within(wasSilent ? headStartMs / 4 : headStartMs, isSilent).catch(() => true)
     const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
@@ -53,12 +54,12 @@ export class SilentRegistries {
 
   /**
    * Whether an outage explains containerd's failure. The witnesses alone would mistake a slow registry's refusal for one. Never rejects.
-   * @param isPull only a pull waits until the registry is silent
+   * @param isPull only a pull waits for a slow registry
    */
   isDown(image: HeldImage, isPull: boolean): Promise<boolean> {
-    const { check, confirmOutage } = this.#options
-    const fails = check(image, isPull ? { pull } : {}).then(({ state }) => state === 'down')
-    return allHold([fails, confirmOutage(image)])
+    const { fails, confirmOutage } = this.#options
+    const own = isPull ? fails(image) : within(tagCheckMs, fails(image)).catch(() => false)
+    return allHold([own, confirmOutage(image)])
   }
 
   /** Peers take seconds to confirm silence, so a pull relies on their last response and renews it for the next one. */

@@ -108,6 +108,22 @@ describe('with an unresponsive host', { concurrency: true }, () => {
       assert.equal('isSilent' in result ? 'silent' : result.state, expected)
     })
 
+  const late =
+    (code: number): Respond =>
+    (...request) =>
+      setTimeout(status(code), 4_000, ...request)
+  for (const [title, responders, expected] of [
+    ['a late refusal', [late(401)], 'up'],
+    ['a late refusal behind a failing cache', [status(503), late(401)], 'up'],
+    ['a late failure behind a cache that lacks the tag', [status(404), late(504)], 'down'],
+    ['a closed connection behind a failing cache', [status(503), closes], 'down'],
+  ] as const)
+    it(`after a failed pull, ${title} counts as ${expected}`, async (t) => {
+      const { client, containerd } = await setUp(t, responders, { hasCredentials: true })
+      containerd.push('responded')
+      assert.equal(await client.awaitOutage({ ...name, reference: name.tag }), expected)
+    })
+
   it("a late 503 for Starling does not replace a pull's probe of the cache", async (t) => {
     const held: ServerResponse[] = []
     const { check, containerd, probes } = await setUp(t, [(response) => held.push(response), hangs])

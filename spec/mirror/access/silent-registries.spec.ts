@@ -13,6 +13,7 @@ function setUp() {
   const state = {
     check: silent as TagCheck | Promise<TagCheck>,
     peers: true as boolean | Promise<boolean>,
+    fails: true as boolean | Promise<boolean>,
     queries: 0,
     nowMs: 0,
     hasPage: false,
@@ -20,6 +21,7 @@ function setUp() {
   }
   const silence = new SilentRegistries({
     check: async () => state.check,
+    fails: async () => state.fails,
     hasSilentEndpoint: () => state.wasSilent,
     async confirmOutage() {
       state.queries += 1
@@ -64,11 +66,8 @@ it('does not use the confirmation of an earlier outage', async () => {
 
 it("takes containerd's failure for an outage only if its own check and the witnesses agree", async () => {
   const { isDown } = setUp()
-  for (const check of [silent, { state: 'down', problem: '' } as const])
-    assert.equal(await isDown({ check }), true)
-  for (const check of [challenge, { state: 'undecided', problem: '', isLate: true } as const])
-    assert.equal(await isDown({ check }), false)
-  assert.equal(await isDown({ check: never, peers: false }), false)
+  for (const fails of [true, false]) assert.equal(await isDown({ fails }), fails)
+  assert.equal(await isDown({ fails: never, peers: false }), false)
 })
 
 it('reports a page only after containerd has received it', async () => {
