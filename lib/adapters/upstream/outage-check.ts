@@ -25,7 +25,7 @@ export async function checkOutage(
   hosts: readonly UpstreamHost[],
   request: ManifestRequest,
   isBrief: boolean,
-  mayBeSlow?: (host: UpstreamHost) => boolean,
+  mayBeSlow: (host: UpstreamHost) => boolean,
 ): Promise<OutageCheck> {
   const check = async (host: UpstreamHost) => {
     const startedMs = performance.now()
@@ -34,7 +34,7 @@ export async function checkOutage(
       respondedMs = performance.now()
     }
     const pending = requestManifest(session, host, { onResponse, ...request })
-    const limits = () => (mayBeSlow?.(host) ? patient : usual)
+    const limits = () => (mayBeSlow(host) ? patient : usual)
     const remainingMs = () => {
       const { waitMs, silenceMs } = limits()
       const endMs = Math.min(startedMs + waitMs, respondedMs + (isBrief ? silenceMs : waitMs))

@@ -316,26 +316,16 @@ export class RegistryClient implements Disposable {
     return this.#endpoints.list()
   }
 
-  /** Finds out within three seconds whether every host fails to respond about an image. Never rejects. */
-  async checkOutage(
-    { registry, repository, reference }: ManifestName,
-    isBrief: boolean,
-  ): Promise<OutageCheck> {
+  /**
+   * Finds out within three seconds whether every host fails to respond about an image. Never rejects.
+   * @param isPatient waits as long as a pull can instead, for each host that is not silent
+   */
+  async checkOutage(name: ManifestName, isBrief: boolean, isPatient = false): Promise<OutageCheck> {
+    const { registry, repository, reference } = name
     const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
-    return checkOutage(this.#session, hosts ?? [], { repository, reference }, isBrief)
-  }
-
-  /** Like `checkOutage`, but waits for each host as long as a pull can, unless that host is silent. Never rejects. */
-  async awaitOutage({ registry, repository, reference }: ManifestName): Promise<OutageCheck> {
-    const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
-    const mayBeSlow = ({ url }: UpstreamHost) => this.#endpoints.stateOf({ registry, url }) !== 'silent'
-    return checkOutage(
-      this.#session,
-      hosts ?? [],
-      { repository, reference, isPatient: true },
-      false,
-      mayBeSlow,
-    )
+    const mayBeSlow = ({ url }: UpstreamHost) =>
+      isPatient && this.#endpoints.stateOf({ registry, url }) !== 'silent'
+    return checkOutage(this.#session, hosts ?? [], { repository, reference, isPatient }, isBrief, mayBeSlow)
   }
 
   /** Finds out whether any host of the registry is up, without naming a repository. */
