@@ -139,6 +139,8 @@ describe('flights of a node', () => {
   let isWithheld = false
   let isStalled = false
   let looks = 0
+  /** Earlier attempts at a download are complete and corrupt, and containerd has discarded them. */
+  let attempt = 0
   const metrics = recordingMetrics()
 
   beforeEach(async () => {
@@ -161,11 +163,14 @@ describe('flights of a node', () => {
         reader: () => ({
           open: async () => undefined,
           openGrowing: async () => ({
-            look: async () => {
+            attemptMs: attempt,
+            async look(this: { attemptMs: number }) {
               looks++
-              return { state: 'open', reachedBytes: 1, sizeBytes: 10 }
+              return this.attemptMs === attempt
+                ? { state: 'open', reachedBytes: 1, sizeBytes: 10 }
+                : { state: 'gone', reachedBytes: 10, sizeBytes: 10 }
             },
-            read: async () => 0,
+            read: async (target) => target.length,
             close: async () => {},
           }),
           close: async () => {},
@@ -202,6 +207,19 @@ describe('flights of a node', () => {
     await service.holdersFor({ registry, digest: fakeDigest('other') }, unknown)
     assert.deepEqual(new Set(service.views().map((view) => view.digest)), new Set([digest]))
   })
+
+  for (const [title, retry] of [
+    ['claim', () => service.holdersFor(key, unknown)],
+    ['trial', () => service.lead(blob)],
+    ['waiting request', () => service.sendHeadersEarly({ ...key, isResume: false })],
+  ] as const)
+    it(`bar a leader whose corrupt download is first noticed by the next attempt's ${title}`, async () => {
+      await service.holdersFor(key, unknown)
+      attempt++
+      await retry()
+      await service.holdersFor({ registry, digest: fakeDigest('other') }, unknown)
+      assert.deepEqual(service.views(), [])
+    })
 
   it('claim nothing if all other nodes hold the blob', async () => {
     const holders = [parent.record.peerId]

@@ -179,7 +179,12 @@ export function createFlightsService(options: FlightsOptions): FlightsService {
   }
 
   async function peek(key: FlightKey): Promise<Progress | undefined> {
-    const looking = downloads.peek(key)
+    const looking = downloads.peek(key).then((progress) => {
+      if (progress?.state !== 'wrong') return progress
+      // A quick retry precedes the next look, which would find only the new attempt.
+      step({ type: 'seen', key, progress })
+      return downloads.peek(key)
+    })
     const seen = await within(maxPeekMs, looking).catch(() => {
       void looking.then(() => claimant.hasRole(key) || downloads.forget(key))
     })
