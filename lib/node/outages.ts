@@ -75,7 +75,7 @@ export function createOutages(
         { registry, repository, tag },
         { stopsAtLogin: true, pull: { hasSecondEntry: true } },
       ),
-    fails: async (image) => (await client.checkOutage(image, false, true)) === 'down',
+    fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
     hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,

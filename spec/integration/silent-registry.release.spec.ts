@@ -142,6 +142,7 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
       host.intercept = async ({ url }) =>
         url?.startsWith('/token') ? elapse(5_000, "the gateway's timeout").then(() => 504) : undefined
       await gets(/^old/, 20)
+      await gets(/^old/, 20)
     })
 
     it('a token service that hangs after failing a private pull', async (t) => {

@@ -15,29 +15,35 @@ const patient = { waitMs: 26_000, silenceMs: silenceTiming.silentAfterMs }
 export type OutageCheck = 'up' | 'down' | 'unclear'
 
 /**
+ * - `usual`: ends within three seconds.
+ * - `brief`: ends as soon as a host has been unresponsive for `silenceMs`, because the result must still reach a peer.
+ * - `patient`: waits as long as a pull can, for each host that is not known to be silent.
+ */
+export type OutageCheckMode = 'usual' | 'brief' | 'patient'
+
+/**
  * Requests a manifest from all hosts concurrently. Containerd would reach each of them in the end, so a failing cache is no outage
  * of the registry behind it. A cache that lacks the image is no sign of that registry either. Never rejects.
- * @param isBrief ends as soon as a host has been unresponsive for `silenceMs`, because the result must still reach a peer
- * @param mayBeSlow whether a host still gets the long wait
  */
 export async function checkOutage(
   session: AnonymousSession,
   hosts: readonly UpstreamHost[],
   request: ManifestRequest,
-  isBrief: boolean,
-  mayBeSlow: (host: UpstreamHost) => boolean,
+  mode: OutageCheckMode,
+  isSilent: (host: UpstreamHost) => boolean,
 ): Promise<OutageCheck> {
+  const isPatient = mode === 'patient'
   const check = async (host: UpstreamHost) => {
     const startedMs = performance.now()
     let respondedMs = startedMs
     const onResponse = () => {
       respondedMs = performance.now()
     }
-    const pending = requestManifest(session, host, { onResponse, ...request })
-    const limits = () => (mayBeSlow(host) ? patient : usual)
+    const pending = requestManifest(session, host, { onResponse, isPatient, ...request })
+    const limits = () => (isPatient && !isSilent(host) ? patient : usual)
     const remainingMs = () => {
       const { waitMs, silenceMs } = limits()
-      const endMs = Math.min(startedMs + waitMs, respondedMs + (isBrief ? silenceMs : waitMs))
+      const endMs = Math.min(startedMs + waitMs, respondedMs + (mode === 'brief' ? silenceMs : waitMs))
       return Math.min(usual.waitMs, endMs - performance.now())
     }
     let response: HostResponse | undefined

@@ -27,7 +27,7 @@ import {
   tryInOrder,
 } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
-import { checkOutage, type OutageCheck } from './outage-check.ts'
+import { checkOutage, type OutageCheck, type OutageCheckMode } from './outage-check.ts'
 import { probeRoot, requestChallenge, requestRoot } from './root-request.ts'
 import { SilentEndpoints } from './silent-endpoints.ts'
 import { type TagCheckOptions, TagChecks } from './tag-check.ts'
@@ -316,16 +316,12 @@ export class RegistryClient implements Disposable {
     return this.#endpoints.list()
   }
 
-  /**
-   * Finds out within three seconds whether every host fails to respond about an image. Never rejects.
-   * @param isPatient waits as long as a pull can instead, for each host that is not silent
-   */
-  async checkOutage(name: ManifestName, isBrief: boolean, isPatient = false): Promise<OutageCheck> {
+  /** Finds out whether every host fails to respond about an image. Never rejects. */
+  async checkOutage(name: ManifestName, mode: OutageCheckMode): Promise<OutageCheck> {
     const { registry, repository, reference } = name
     const hosts = await this.hostsOf(registry, reference).catch(() => undefined)
-    const mayBeSlow = ({ url }: UpstreamHost) =>
-      isPatient && this.#endpoints.stateOf({ registry, url }) !== 'silent'
-    return checkOutage(this.#session, hosts ?? [], { repository, reference, isPatient }, isBrief, mayBeSlow)
+    const isSilent = ({ url }: UpstreamHost) => this.#endpoints.stateOf({ registry, url }) === 'silent'
+    return checkOutage(this.#session, hosts ?? [], { repository, reference }, mode, isSilent)
   }
 
   /** Finds out whether any host of the registry is up, without naming a repository. */

@@ -52,9 +52,9 @@ const upTo = <T>(timeoutMs: number, work: Promise<T>) =>
 export class OpenImages {
   readonly peers: SharedEvidence
   readonly unverified: UnverifiedRegistries
+  readonly witnesses: OutageWitnesses
   readonly #options: OpenImagesOptions
   readonly #probes: AccessProbes
-  readonly #witnesses: OutageWitnesses
   /** Only registries without usable hosts. */
   readonly #hosts = createLru<string, 'none' | 'unknown'>(maxEntries)
   /** Registries whose imports were served because they had never responded. */
@@ -67,7 +67,7 @@ export class OpenImages {
     this.#options = options
     this.peers = new SharedEvidence(options)
     this.unverified = new UnverifiedRegistries(options.clock, options.evidence)
-    this.#witnesses = new OutageWitnesses(options.client, this.peers)
+    this.witnesses = new OutageWitnesses(options.client, this.peers)
     this.#probes = new AccessProbes({
       ...options,
       onResult: (registry, { result }) => {
@@ -152,7 +152,7 @@ export class OpenImages {
   /** Whether the registry is down for this node and its peers. Never rejects. */
   async confirmOutage(image: HeldImage): Promise<boolean> {
     const [isDown] = await Promise.all([
-      this.#witnesses.isDown(image, decisionMs),
+      this.witnesses.isDown(image, decisionMs),
       this.#readHosts(image.registry),
     ])
     return isDown
@@ -255,7 +255,7 @@ export class OpenImages {
     const queried = early === undefined || early.result === 'unknown' ? this.#imagesOf(name) : []
     const [first] = queried
     const needsOutage = needsCurrent && first !== undefined && !this.accessOfName(name, 'obstructed').isOpen
-    const outage = needsOutage ? this.#witnesses.confirm(first, endMs - performance.now()) : undefined
+    const outage = needsOutage ? this.witnesses.confirm(first, endMs - performance.now()) : undefined
     const peerQuery = this.#learn(queried, 'cluster', 'outage')
     const peerEvidence = upTo(peerEvidenceWaitMs, peerQuery)
     const { result, cause, problem } = await probing
@@ -317,7 +317,7 @@ export class OpenImages {
       return this.peers.report(query)
     const state = this.unverified.isUpForContainerd(registry)
       ? 'up'
-      : await this.#witnesses.check(query, { isForPeer: true })
+      : await this.witnesses.check(query, 'brief')
     return { ...this.peers.report(query), isRegistryUp: state === 'up', isRegistryDown: state === 'down' }
   }
 

@@ -1,4 +1,4 @@
-import type { OutageCheck } from '../../adapters/upstream/outage-check.ts'
+import type { OutageCheck, OutageCheckMode } from '../../adapters/upstream/outage-check.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import { within } from '../../base/system/within.ts'
 import type { SharedEvidence } from './shared-evidence.ts'
@@ -19,12 +19,12 @@ export class OutageWitnesses {
   }
 
   /** This node's own view. Concurrent callers share the requests. Never rejects. */
-  async check(name: ManifestName, { isForPeer = false } = {}): Promise<OutageCheck> {
-    const key = `${keyOf(name)} ${isForPeer}`
+  async check(name: ManifestName, mode: OutageCheckMode = 'usual'): Promise<OutageCheck> {
+    const key = `${keyOf(name)} ${mode}`
     if (!this.#running.has(key) && this.#running.size < maxChecks)
       this.#running.set(
         key,
-        this.#client.checkOutage(name, isForPeer).finally(() => this.#running.delete(key)),
+        this.#client.checkOutage(name, mode).finally(() => this.#running.delete(key)),
       )
     return this.#running.get(key) ?? 'unclear'
   }

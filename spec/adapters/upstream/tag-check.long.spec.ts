@@ -121,7 +121,7 @@ describe('with an unresponsive host', { concurrency: true }, () => {
     it(`after a failed pull, ${title} counts as ${expected}`, async (t) => {
       const { client, containerd } = await setUp(t, responders, { hasCredentials: true })
       containerd.push('responded')
-      assert.equal(await client.checkOutage({ ...name, reference: name.tag }, false, true), expected)
+      assert.equal(await client.checkOutage({ ...name, reference: name.tag }, 'patient'), expected)
     })
 
   it("a late 503 for Starling does not replace a pull's probe of the cache", async (t) => {

@@ -23,3 +23,15 @@ for (const [own, reports, expected] of [
     const witnesses = new OutageWitnesses({ checkOutage: async () => own }, { learn } as SharedEvidence)
     assert.equal(await witnesses.confirm(image, 60_000), expected)
   })
+
+it('concurrent checks share a request only with those that wait equally long', async () => {
+  const modes: string[] = []
+  const checkOutage = async (_name: unknown, mode: string) => {
+    modes.push(mode)
+    return mode === 'patient' ? 'up' : 'down'
+  }
+  const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence)
+  const checks = (['usual', 'patient', 'patient'] as const).map((mode) => witnesses.check(image, mode))
+  assert.deepEqual(await Promise.all(checks), ['down', 'up', 'up'])
+  assert.deepEqual(modes, ['usual', 'patient'])
+})
