@@ -16,7 +16,7 @@ RUN npm run build && rm -r dist/docs dist/*.md dist/deploy/*/ && find dist \( -n
 RUN mkdir -p /empty
 
 FROM ${RUNTIME_IMAGE}
-ARG VERSION=0.11.0
+ARG VERSION=0.12.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="starling" \
       org.opencontainers.image.description="A peer-to-peer registry mirror that runs on every containerd node" \
