@@ -48,12 +48,13 @@ describe('a tarball on one K3s node in an air gap', {
   async function preload(name: string): Promise<string> {
     const { file, id } = await save(name)
     const ctr = (...args: string[]) => holder.type('ctr', '-n', 'k8s.io', ...args)
-    const blobs = async () => new Set((await ctr('content', 'ls', '-q')).split('\n'))
-    const earlier = await blobs()
     await holder.importImages(file)
     await ctr('images', 'label', name, 'io.cattle.k3s.pinned=pinned', 'io.cri-containerd.pinned=pinned')
     const source = `containerd.io/distribution.source.${name.replace('/', '=').replace(/:.*/, '')}`
-    for (const digest of (await blobs()).difference(earlier)) await ctr('content', 'label', digest, source)
+    const [manifest] = (await ctr('images', 'ls', `name=="${name}"`)).match(/sha256:\w+/) ?? assert.fail()
+    const { config, layers } = JSON.parse(await ctr('content', 'get', manifest))
+    for (const { digest } of [{ digest: manifest }, config, ...layers])
+      await ctr('content', 'label', digest, source)
     return id
   }
 
