@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { lstat, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { createServer, type Server } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
@@ -51,10 +51,11 @@ describe('pulls that worked before configure still work, and cleanup restores th
     const tls = { cert: serving.certPem, key: serving.keyPem, ca: authority.clientCa.certPem }
     const registry = await serve('registry', { ...tls, requestCert: true, rejectUnauthorized: true })
     const cache = await serve('cache', tls)
+    const other = await serve('other registry', tls)
     cacheUrl = `https://127.0.0.1:${cache}`
     proxy = await startConnectProxy({
       address: '127.0.0.1',
-      routes: { 'r.test:5000': `127.0.0.1:${registry}` },
+      routes: { 'r.test:5000': `127.0.0.1:${registry}`, 'r.test:5001': `127.0.0.1:${other}` },
     })
     await initTrust({ dir: join(folder.path, 'trust'), nodes: [{ name: 'h', addresses: ['127.0.0.1'] }] })
   })
@@ -113,6 +114,12 @@ describe('pulls that worked before configure still work, and cleanup restores th
       'r.test:5000/client.cert': 'CERT',
       'r.test:5000/client.key': 'KEY',
     },
+    "a link to another registry's directory": {
+      'r.test:5000': '-> r.test:5001',
+      'r.test:5001/ca.crt': 'CA',
+      'r.test:5001/client.cert': 'CERT',
+      'r.test:5001/client.key': 'KEY',
+    },
     'a cache that wants a header': {
       '_default/hosts.toml': `[host."${cacheUrl}"]\nca = "ca.crt"\n[host."${cacheUrl}".header]\nx-token = "secret"\n`,
       '_default/ca.crt': 'CA',
@@ -123,15 +130,16 @@ describe('pulls that worked before configure still work, and cleanup restores th
     await rm(certsDir, { recursive: true, force: true })
     for (const [path, text] of Object.entries(layout)) {
       await mkdir(dirname(join(certsDir, path)), { recursive: true })
-      await writeFile(join(certsDir, path), files[text] ?? text)
+      if (text.startsWith('-> ')) await symlink(text.slice(3), join(certsDir, path))
+      else await writeFile(join(certsDir, path), files[text] ?? text)
     }
   }
 
   async function tree(certsDir: string): Promise<string[]> {
     return Promise.all(
       (await readdir(certsDir, { recursive: true })).sort().map(async (path) => {
-        const { mode, ino } = await lstat(join(certsDir, path))
-        return `${path} ${mode} ${ino} ${(mode & 0o40000) === 0 ? await readFile(join(certsDir, path), 'utf8') : ''}`
+        const stats = await lstat(join(certsDir, path))
+        return `${path} ${stats.mode} ${stats.ino} ${stats.isFile() ? await readFile(join(certsDir, path), 'utf8') : ''}`
       }),
     )
   }
@@ -159,7 +167,7 @@ describe('pulls that worked before configure still work, and cleanup restores th
         const configs = [text, `${text}resolveTags: fresh\n`, text + stringify(installedSettings)].map(
           (yaml) => parseConfig(yaml, 'c.yaml', { hostname: 'h', folder: folder.path }),
         )
-        const registries = parseRegistries('mirrors: {"r.test:5000": }', 'r.yaml')
+        const registries = parseRegistries('mirrors: {"r.test:5000": , "r.test:5001": }', 'r.yaml')
         let worked = 0
         for (const [what, layout] of Object.entries(layouts())) {
           await lay(certsDir, layout)

@@ -22,7 +22,8 @@ import {
   removeEmptyCertsDir,
   updateLinks,
 } from './hosts-folder.ts'
-import { effectiveHosts, type FoundFolder, hostOfFolder } from './hosts-lookup.ts'
+import { withLinkedOriginals, withSharedFiles } from './hosts-links.ts'
+import { effectiveHosts, type FoundFolder, hostOfFolder, originalHosts } from './hosts-lookup.ts'
 import { badFileNotes, bypassNotes, type HostsNote } from './hosts-notes.ts'
 import {
   type HostsOperation,
@@ -104,7 +105,7 @@ export async function planHostsChange(options: ConfigureOptions): Promise<HostsC
   const config =
     certsDir === options.config.certsDir ? options.config : { ...options.config, manageHosts: false }
   if (!dryRun) await clearScratch(certsDir, disk)
-  const current = await readHosts(certsDir)
+  const current = withLinkedOriginals(await readHosts(certsDir))
   const sharesNothing = registries.mirrors.names.length === 0 && !registries.mirrors.wildcard
   const mirror = sharesNothing ? undefined : mirrorAccess(config)
   const { desired, notes, needsAliases } = await wantedHosts({ ...options, certsDir, mirror }, current)
@@ -121,7 +122,7 @@ export async function planHostsChange(options: ConfigureOptions): Promise<HostsC
   const isNew = desired.some(usesReferrers) && (await options.askHostsSupport?.())?.referrers === true
   const usable = isNew ? desired : desired.map(withoutReferrers)
   const { hosts, bad } = await withoutBadFiles(usable, certsDir, isVisible)
-  const needed = hosts.filter(isNeeded)
+  const { files: needed, refused } = withSharedFiles(hosts.filter(isNeeded), current, mirror?.url)
   const untouched = await withoutBadFiles(
     unmanagedHosts(current, planHosts(needed, current)),
     certsDir,
@@ -135,7 +136,7 @@ export async function planHostsChange(options: ConfigureOptions): Promise<HostsC
     current,
   )
   return {
-    result: resultOf(certsDir, plan, current),
+    result: resultOf(certsDir, { ...plan, refused: [...refused, ...plan.refused] }, current),
     notes: [
       ...notes,
       ...badFileNotes(bad, registries, certsDir, true),
@@ -173,7 +174,8 @@ function withSecondEntries(
   if (mirror === undefined || withoutMirror === true) return files
   const extend = (file: RegistryHosts) => {
     const mode = resolveTagsOf(config, file.registry)
-    const defaultUrl = file.registry === '*' ? undefined : registryUrl(hostOfFolder(file.folder))
+    const defaultUrl =
+      file.registry === '*' || file.isShared ? undefined : registryUrl(hostOfFolder(file.folder))
     if (mode === 'fresh') return withFreshTags(file, mirror.url, defaultUrl)
     return mode === 'current' ? withSecondEntry(file, mirror.url, defaultUrl) : file
   }
@@ -192,7 +194,8 @@ function unmanagedHosts(current: readonly FoundFolder[], plan: HostsPlan): Regis
     .map((state) => ({
       registry: hostOfFolder(state.folder),
       folder: state.folder,
-      ...effectiveHosts(state),
+      // A linked directory shows a file that this plan may change.
+      ...(state.link === undefined ? effectiveHosts(state) : originalHosts(state)),
       // Only a copy for nerdctl uses this. The original may be protected by its directory.
       secret: true,
     }))
@@ -214,7 +217,7 @@ export async function cleanupHosts(options: {
 }): Promise<ConfigureResult> {
   const { certsDir, disk = nodeHostsDisk, dryRun = false } = options
   if (!dryRun) await clearScratch(certsDir, disk)
-  const current = await readHosts(certsDir)
+  const current = withLinkedOriginals(await readHosts(certsDir))
   const plan = planCleanup(current)
   if (!dryRun) {
     await applyHosts(certsDir, plan.operations, disk)

@@ -36,6 +36,8 @@ export interface RegistryHosts {
   readonly secret: boolean
   /** The `k3sHeader` of a file that replaces none of K3s's own. */
   readonly header?: string
+  /** Other registries read the file through a symbolic link, so it must not name its own. */
+  readonly isShared?: boolean
 }
 
 /** Whether the entry has any non-default setting besides its URL. */

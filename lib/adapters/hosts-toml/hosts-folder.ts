@@ -9,6 +9,7 @@ import type { FoundFolder } from './hosts-lookup.ts'
 import type { HostsOperation } from './hosts-plan.ts'
 import { ownerOf } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
+import { linkTarget } from './link-target.ts'
 
 const fileName = 'hosts.toml'
 /** No registry host starts with a dot, so containerd ignores these temporary names. */
@@ -45,14 +46,16 @@ export async function readHosts(certsDir: string): Promise<FoundFolder[]> {
       )
         continue
       const isFolder = entry.isDirectory() || (await targetOf(path))?.isDirectory() === true
+      const target = entry.isSymbolicLink() ? await linkTarget(certsDir, entry.name) : undefined
+      const linked = target === undefined ? {} : { isLink: true, link: { target } }
       if (!isFolder) {
-        found.push({ folder: entry.name, hosts: 'unusable' })
+        found.push({ folder: entry.name, hosts: 'unusable', ...linked })
         continue
       }
       // K3s may delete a directory while it is being read.
       const state = await readFolder(entry.name, path).catch(ignoreMissing)
       if (state !== undefined)
-        found.push({ ...state, isLink: !entry.isDirectory(), isK3s: isK3sCertsDir(certsDir) })
+        found.push({ ...state, isLink: !entry.isDirectory(), isK3s: isK3sCertsDir(certsDir), ...linked })
     }
   } catch (error) {
     if (systemErrorCode(error) === 'ENOENT') return []
@@ -62,12 +65,19 @@ export async function readHosts(certsDir: string): Promise<FoundFolder[]> {
 }
 
 async function readFolder(name: string, path: string): Promise<FoundFolder> {
-  const files = (await readdir(path, { withFileTypes: true }))
+  const entries = await readdir(path, { withFileTypes: true })
+  const files = entries
     .filter((entry) => !entry.isDirectory() && entry.name !== fileName && !isOurs(entry.name))
     .map((entry) => entry.name)
   const kept = await readHostsFile(join(path, keptName))
   const hosts = await readHostsFile(join(path, fileName))
-  return { folder: name, hosts, kept: typeof kept === 'object' ? kept : undefined, files }
+  const state = { folder: name, hosts, kept: typeof kept === 'object' ? kept : undefined, files }
+  const isLink = (file: string) => entries.some((entry) => entry.name === file && entry.isSymbolicLink())
+  const isForeign = () => typeof hosts === 'object' && ownerOf(hosts.text) === 'foreign'
+  const link = [fileName, keptName].find(isLink)
+  if (link === undefined || (link === keptName && isForeign())) return state
+  const target = await linkTarget(dirname(path), join(name, link))
+  return target === undefined ? state : { ...state, link: { target, isBackup: link === keptName } }
 }
 
 function isOurs(name: string): boolean {

@@ -28,6 +28,8 @@ export interface FoundFolder {
   readonly files?: readonly string[]
   /** The directory is a symbolic link. Starling never writes through one. */
   readonly isLink?: boolean
+  /** The directory, its hosts.toml or the backup of that file is a symbolic link into this other subdirectory. */
+  readonly link?: { readonly target: string; readonly isBackup?: boolean }
   /** The containerd fork of K3s and RKE2 reads this directory. */
   readonly isK3s?: boolean
 }
@@ -108,6 +110,13 @@ export function hostsWithOwnDir(found: readonly FoundFolder[]): string[] {
     .filter((state) => state.isLink !== true && state.hosts !== 'unusable' && !isCreatedByStarling(state))
     .map(({ folder }) => hostOfFolder(folder))
     .filter((host) => isRegistryHost(host))
+}
+
+/** The directories that a directory's links lead through, in order. A loop ends the list. */
+export function targetsOf(found: readonly FoundFolder[], folder: string): string[] {
+  const path = new Set([folder])
+  for (const name of path) path.add(found.find((state) => state.folder === name)?.link?.target ?? name)
+  return [...path].slice(1)
 }
 
 function firstFolder(host: string, found: FoundFolders): FoundFolder | undefined {

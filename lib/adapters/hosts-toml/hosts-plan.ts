@@ -2,7 +2,7 @@ import { advice } from '../../base/core/advice.ts'
 import { isShareable } from '../../base/core/cluster.ts'
 import { isRegistryHost } from '../../base/core/reference.ts'
 import type { RegistryHosts } from './host-entry.ts'
-import { type FoundFolder, hostOfFolder } from './hosts-lookup.ts'
+import { type FoundFolder, hostOfFolder, targetsOf } from './hosts-lookup.ts'
 import { beforeOf, type HostsBefore, ownerOf, renderHostsToml } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
@@ -74,7 +74,14 @@ export function planHosts(desired: readonly RegistryHosts[], current: readonly F
       })
     }
   }
-  return { operations, unchanged, refused }
+  return { operations: inLinkOrder(operations, current), unchanged, refused }
+}
+
+/** Replaces links before their targets and restores them afterwards, so that no link leads to a file that was not made for it. */
+function inLinkOrder(operations: readonly HostsOperation[], found: readonly FoundFolder[]): HostsOperation[] {
+  const rank = ({ type, folder }: HostsOperation) =>
+    targetsOf(found, folder).length * (type === 'write' ? -1 : 1)
+  return operations.toSorted((a, b) => rank(a) - rank(b))
 }
 
 function planWrite(
@@ -135,7 +142,7 @@ export function planCleanup(current: readonly FoundFolder[]): HostsPlan {
     const leave = kept !== undefined || hosts === 'absent' ? 'file' : beforeOf(hosts.text)
     return [{ type: 'remove', folder, leave, keep: owner === 'modified' }]
   })
-  return { operations, unchanged: [], refused: [] }
+  return { operations: inLinkOrder(operations, current), unchanged: [], refused: [] }
 }
 
 /** Unmanaged registry directories, which override `_default` and so bypass the `"*"` mirror. */

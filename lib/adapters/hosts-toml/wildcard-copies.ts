@@ -35,6 +35,8 @@ export function wildcardCopies(
   const hostsOf = (list: readonly { readonly folder: string }[]) =>
     list.map(({ folder }) => hostOfFolder(folder))
   const taken = new Set(hostsOf([...files, ...found.filter((dir) => !isCreatedByStarling(dir))]))
+  // A link would show the copy to another registry.
+  for (const { link } of found) if (link !== undefined) taken.add(hostOfFolder(link.target))
   const content = rebasePaths(`../${wildcard.folder}`, {
     ...wildcard,
     server: wildcard.server ?? { url: undefined },

@@ -1,0 +1,137 @@
+import assert from 'node:assert/strict'
+import { mkdir, readlink, symlink } from 'node:fs/promises'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { cleanupHosts } from '../../../lib/adapters/hosts-toml/configure.ts'
+import { type CertsLab, type Files, mirror, startCertsLab, tree } from './certs-lab.ts'
+
+const cache = 'https://cache.test'
+const shared = `server = ""\n[host."${cache}"]\ncapabilities = ["pull", "resolve"]\n`
+const original = { 'a.test/hosts.toml': shared }
+const fileLink = { ...original, 'b.test/hosts.toml': '-> ../a.test/hosts.toml' }
+const dirLink = { ...original, 'b.test': '-> a.test' }
+const current = 'resolveTags: current'
+const chain = { ...fileLink, 'c.test/hosts.toml': '-> ../b.test/hosts.toml' }
+const mirroring = (...names: string[]) => `mirrors: {${names.map((name) => `"${name}": {}`).join(', ')}}`
+
+describe('registries that share a hosts.toml through symbolic links', () => {
+  let lab: CertsLab
+  before(async () => {
+    lab = await startCertsLab()
+  })
+  after(() => lab[Symbol.asyncDispose]())
+
+  const toDefault = {
+    '_default/hosts.toml': shared,
+    'a.test': '-> _default',
+    'b.test/hosts.toml': '-> ../_default/hosts.toml',
+  }
+  const cases: [string, Files, string[]][] = [
+    ['a linked file', fileLink, ['*']],
+    ['a chain of links', chain, ['*']],
+    ['an unlisted link', fileLink, ['a.test']],
+    ['an unlisted chain', chain, ['a.test', 'b.test']],
+    ['a linked directory', dirLink, ['*']],
+    ['a directory with only a CA', { 'a.test/ca.crt': 'CA', 'b.test': '-> a.test/' }, ['a.test']],
+    ['a linked _default', { ...original, _default: '-> a.test' }, ['a.test']],
+    ['links to _default', toDefault, ['*']],
+  ]
+  const modes = [
+    ['', ''],
+    [current, ''],
+    ['resolveTags: fresh', ''],
+    [current, 'rancher/k3s/agent/etc/containerd/certs.d'],
+  ]
+  for (const [name, files, listed] of cases)
+    it(`are mirrored and never sent to each other with ${name}, and are restored`, async () => {
+      for (const [mode, subdirectory] of modes) {
+        const certsDir = await lab.lay(files, subdirectory)
+        const initial = await tree(certsDir)
+        await lab.configure(certsDir, mirroring(...listed), mode)
+        const again = await lab.configure(certsDir, mirroring(...listed), mode)
+        assert.deepEqual([again.changes, again.refused], [[], []])
+        for (const registry of Object.keys(files).map((path) => path.replace(/\/.*/, ''))) {
+          const { server, host = {} } = await again.read(registry)
+          const own = `https://${registry}`
+          const asked = [...Object.keys(host), String(server) || own].map((url) => new URL(url).origin)
+          assert.deepEqual(
+            new Set(asked),
+            new Set([mirror, own, ...('a.test/ca.crt' in files ? [] : [cache])]),
+          )
+        }
+        await cleanupHosts({ certsDir })
+        assert.deepEqual(await tree(certsDir), initial)
+      }
+    })
+
+  const ownSettings = {
+    endpoints: ['mirrors: {a.test: {endpoint: ["https://only-a.test"]}}', ''],
+    credentials: [`${mirroring('a.test')}\nconfigs: {a.test: {auth: {username: u, password: p}}}`, ''],
+    block: [mirroring('a.test'), 'blockedRegistries: [a.test]'],
+  } as const
+  for (const [name, [registries, more]] of Object.entries(ownSettings))
+    it(`do not get the ${name} of another registry`, async () => {
+      for (const files of [fileLink, dirLink, { 'b.test': '-> a.test' }]) {
+        const certsDir = await lab.lay(files)
+        const initial = await tree(certsDir)
+        await lab.configure(certsDir, mirroring('a.test'))
+        for (const _ of ['restores', 'stays']) {
+          const { refused } = await lab.configure(certsDir, registries, more)
+          assert.deepEqual([refused.map(({ folder }) => folder), await tree(certsDir)], [['a.test'], initial])
+        }
+      }
+    })
+
+  const aliases: [string, string, Files][] = [
+    ['docker.io', 'registry-1.docker.io', { 'docker.io/hosts.toml': shared }],
+    ['a.test', 'a.test:443', original],
+    ['a.test', 'b.test', { 'a.test/hosts.toml': shared.replace('""', '"https://a.test"') }],
+  ]
+  for (const [registry, alias, files] of aliases)
+    it(`keep the second entry if ${alias} has the server of ${registry} anyway`, async () => {
+      for (const link of [
+        { [alias]: `-> ${registry}` },
+        { [`${alias}/hosts.toml`]: `-> ../${registry}/hosts.toml` },
+      ]) {
+        const certsDir = await lab.lay({ ...files, ...link })
+        const initial = await tree(certsDir)
+        await lab.configure(certsDir, mirroring(registry), current)
+        const { refused, changes, read } = await lab.configure(certsDir, mirroring(registry), current)
+        assert.deepEqual(
+          [refused, changes, Object.keys((await read(alias)).host ?? {}).at(-1)],
+          [[], [], `${mirror}/after`],
+        )
+        await cleanupHosts({ certsDir })
+        assert.deepEqual(await tree(certsDir), initial)
+      }
+    })
+
+  it("never read another registry's file between two operations", async () => {
+    const certsDir = await lab.lay(chain)
+    const names = ['a.test', 'b.test', 'c.test']
+    assert.deepEqual((await lab.configure(certsDir, mirroring(...names))).written, names.toReversed())
+    const backwards = await lab.lay({
+      'b.test/hosts.toml': shared,
+      'a.test/hosts.toml': '-> ../b.test/hosts.toml',
+    })
+    await lab.configure(backwards, mirroring('a.test', 'b.test'))
+    assert.deepEqual((await cleanupHosts({ certsDir: backwards })).removed, ['b.test', 'a.test'])
+  })
+
+  it('keep the settings and the link if a file is linked to a generated one', async () => {
+    const certsDir = await lab.lay(original)
+    const [target, link] = [join(certsDir, 'a.test/hosts.toml'), join(certsDir, 'b.test/hosts.toml')]
+    await lab.configure(certsDir, mirroring('*'))
+    await mkdir(join(certsDir, 'b.test'))
+    await symlink(target, link)
+    const { server, host = {} } = await (await lab.configure(certsDir, mirroring('*'))).read('b.test')
+    assert.deepEqual([server, Object.keys(host)], ['', [mirror, cache]])
+    await cleanupHosts({ certsDir })
+    assert.equal(await readlink(link), target)
+  })
+
+  it('do not affect other registries if their links form a loop', async () => {
+    const certsDir = await lab.lay({ ...fileLink, 'a.test/hosts.toml': '-> ../b.test/hosts.toml' })
+    assert.deepEqual((await lab.configure(certsDir, mirroring('c.test'))).written, ['c.test'])
+  })
+})
