@@ -22,9 +22,9 @@ import {
   removeEmptyCertsDir,
   updateLinks,
 } from './hosts-folder.ts'
-import { withLinkedOriginals, withSharedFiles } from './hosts-links.ts'
+import { separateLinked, withLinkedOriginals } from './hosts-links.ts'
 import { effectiveHosts, type FoundFolder, hostOfFolder, originalHosts } from './hosts-lookup.ts'
-import { badFileNotes, bypassNotes, type HostsNote } from './hosts-notes.ts'
+import { badFileNotes, bypassNotes, type HostsNote, linkNotes } from './hosts-notes.ts'
 import {
   type HostsOperation,
   type HostsPlan,
@@ -108,7 +108,10 @@ export async function planHostsChange(options: ConfigureOptions): Promise<HostsC
   const current = withLinkedOriginals(await readHosts(certsDir))
   const sharesNothing = registries.mirrors.names.length === 0 && !registries.mirrors.wildcard
   const mirror = sharesNothing ? undefined : mirrorAccess(config)
-  const { desired, notes, needsAliases } = await wantedHosts({ ...options, certsDir, mirror }, current)
+  const { desired, notes, needsAliases, previous } = await wantedHosts(
+    { ...options, certsDir, mirror },
+    current,
+  )
   const files = mirrorFilesOf(config)
   const asksMirror = desired.some(({ hosts, server }) =>
     [...hosts, server].some((host) => host?.ca?.includes(files.serverCa) === true),
@@ -122,7 +125,7 @@ export async function planHostsChange(options: ConfigureOptions): Promise<HostsC
   const isNew = desired.some(usesReferrers) && (await options.askHostsSupport?.())?.referrers === true
   const usable = isNew ? desired : desired.map(withoutReferrers)
   const { hosts, bad } = await withoutBadFiles(usable, certsDir, isVisible)
-  const { files: needed, refused } = withSharedFiles(hosts.filter(isNeeded), current, mirror?.url)
+  const { files: needed, linked } = separateLinked(hosts.filter(isNeeded), current, previous, mirror?.url)
   const untouched = await withoutBadFiles(
     unmanagedHosts(current, planHosts(needed, current)),
     certsDir,
@@ -136,11 +139,12 @@ export async function planHostsChange(options: ConfigureOptions): Promise<HostsC
     current,
   )
   return {
-    result: resultOf(certsDir, { ...plan, refused: [...refused, ...plan.refused] }, current),
+    result: resultOf(certsDir, plan, current),
     notes: [
       ...notes,
       ...badFileNotes(bad, registries, certsDir, true),
       ...badFileNotes(untouched.bad, registries, certsDir, false),
+      ...linkNotes(linked, { ...config, certsDir }),
       ...bypassNotes(desired, current, certsDir),
       ...hostsWarningsOf(config, registries).map((error) => ({ verdict: 'warning', error }) as const),
     ],

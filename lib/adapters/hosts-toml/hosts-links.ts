@@ -1,13 +1,24 @@
-// Operators share one configuration among registries with symbolic links inside `certs.d`. Whatever Starling generates in a link's
-// target then applies to each of those registries, so it must not name the target's own.
+// Operators share one configuration among registries with symbolic links inside `certs.d`. A generated file names its own registry, so
+// another registry that read it would pull from the wrong host.
 
 import { isDeepStrictEqual } from 'node:util'
 import { addressOf, type HostEntry, type RegistryHosts } from './host-entry.ts'
-import { type FoundFolder, type HostsText, hostOfFolder, originalHosts, targetsOf } from './hosts-lookup.ts'
-import type { RefusedFolder } from './hosts-plan.ts'
-import { type ConfiguredHosts, registryOnly } from './hosts-read.ts'
-import { ownerOf } from './hosts-toml.ts'
-import { defaultUrlOf } from './registry-hosts.ts'
+import {
+  type FoundFolder,
+  type HostsText,
+  hostOfFolder,
+  type PreviousHosts,
+  targetsOf,
+} from './hosts-lookup.ts'
+import type { ConfiguredHosts } from './hosts-read.ts'
+import { hostsContent, ownerOf } from './hosts-toml.ts'
+import { defaultUrlOf, unchangedHosts } from './registry-hosts.ts'
+
+/** A linked directory, and the file of another registry that it shows. */
+export interface LinkedDirectory {
+  readonly folder: string
+  readonly target: RegistryHosts
+}
 
 const stateOf = (found: readonly FoundFolder[], name: string | undefined) =>
   found.find(({ folder }) => folder === name)
@@ -32,69 +43,54 @@ export function withLinkedOriginals(found: readonly FoundFolder[]): FoundFolder[
 }
 
 /**
- * Adapts the files that another registry reads through a link which stays. Such a file names no registry, like `_default`. It is refused
- * if it would give the other registry an endpoint, credentials or a block.
+ * Keeps registries from reading each other's files. A linked file is replaced with its original settings. A linked directory cannot be
+ * replaced atomically, so its target names no registry, like `_default`. A target with settings of its own stays complete, because its
+ * pulls or its block depend on them.
  */
-export function withSharedFiles(
+export function separateLinked(
   wanted: readonly RegistryHosts[],
   found: readonly FoundFolder[],
+  previous: (host: string) => PreviousHosts,
   mirrorUrl: string | undefined,
-): { readonly files: RegistryHosts[]; readonly refused: RefusedFolder[] } {
+): { readonly files: RegistryHosts[]; readonly linked: LinkedDirectory[] } {
   const files = new Map(wanted.map((file) => [file.folder, file]))
-  const refused: RefusedFolder[] = []
+  const linked: LinkedDirectory[] = []
+  const originalOf = (folder: string) => ({ ...previous(hostOfFolder(folder)), folder })
   const ownFile = (folder: string) => (stateOf(found, folder)?.isLink ? undefined : files.get(folder))
-  const readers = found.filter(({ link, folder }) => link && !ownFile(folder)).map(({ folder }) => folder)
-  for (const reader of readers) {
-    for (const folder of targetsOf(found, reader)) {
-      const [file, state] = [ownFile(folder), stateOf(found, folder)]
-      if (file === undefined) continue
-      const original = state === undefined ? registryOnly : originalHosts(state)
-      if (file.registry === '*' || isAlias(reader, file, original)) break
-      const shared = withoutRegistry(file)
-      if (addsOnlyMirror(shared, original, mirrorUrl)) {
-        files.set(folder, shared)
-        break
-      }
-      // The restored original can itself be a link.
-      files.delete(folder)
-      readers.push(folder)
-      refused.push({
-        folder,
-        reason: `${reader} has a symbolic link to it, and would get its endpoints, credentials or block`,
-        hint: 'replace that link with a copy',
-      })
-    }
+  const readers = found.filter(({ link, folder }) => link !== undefined && ownFile(folder) === undefined)
+  // A directory can link to one whose linked file is replaced here.
+  for (const { folder, isLink } of readers.toSorted((a, b) => Number(a.isLink) - Number(b.isLink))) {
+    const file = targetsOf(found, folder).map(ownFile).find(Boolean)
+    if (file === undefined || file.registry === '*' || isAlias(folder, file, originalOf(file.folder)))
+      continue
+    if (isLink) {
+      const target = sharedForm(file, originalOf(file.folder), mirrorUrl) ?? file
+      files.set(file.folder, target)
+      linked.push({ folder, target })
+    } else files.set(folder, unchangedHosts(originalOf(folder)))
   }
-  return { files: [...files.values()], refused }
+  return { files: [...files.values()], linked }
 }
 
-const isDefaultOf = (host: Pick<HostEntry, 'url'>, { registry }: RegistryHosts) =>
+const isDefaultOf = (host: HostEntry, { registry }: RegistryHosts) =>
   addressOf(host) === addressOf({ url: defaultUrlOf(registry) })
 
-/** Whether the reader pulls from the file's registry without Starling too. */
-function isAlias(reader: string, file: RegistryHosts, { server }: ConfiguredHosts): boolean {
-  return [server, { url: defaultUrlOf(hostOfFolder(reader)) }].some((host) => isDefaultOf(host, file))
-}
-
-function withoutRegistry(file: RegistryHosts): RegistryHosts {
-  const { server } = file
-  return {
-    ...file,
-    isShared: true,
-    server: server && isDefaultOf(server, file) ? { ...server, url: undefined } : server,
-  }
-}
-
-function addsOnlyMirror(
-  file: RegistryHosts,
-  original: ConfiguredHosts,
-  mirrorUrl: string | undefined,
-): boolean {
-  const { hosts, server = registryOnly.server } = file
-  const known = [...original.hosts, original.server].map(addressOf)
-  if (hosts.some((host) => host.url !== mirrorUrl && !known.includes(addressOf(host)))) return false
-  if (server.url !== undefined) return addressOf(server) === addressOf(original.server)
-  return (
-    server.headers === undefined || isDeepStrictEqual({ ...server.headers }, { ...original.server.headers })
+/** Whether the directory's registry pulls from the file's registry without Starling too. */
+function isAlias(folder: string, file: RegistryHosts, { hosts, server }: ConfiguredHosts): boolean {
+  return [...hosts, server, { url: defaultUrlOf(hostOfFolder(folder)) }].some((host) =>
+    isDefaultOf(host, file),
   )
+}
+
+/** The file without its registry's URL. Undefined if it adds more than the mirror to the original. */
+function sharedForm(
+  file: RegistryHosts,
+  original: PreviousHosts,
+  mirrorUrl: string | undefined,
+): RegistryHosts | undefined {
+  const server =
+    file.server && isDefaultOf(file.server, file) ? { ...file.server, url: undefined } : file.server
+  const rest = { ...file, server, hosts: file.hosts.filter(({ url }) => url !== mirrorUrl) }
+  const isSame = isDeepStrictEqual(hostsContent(rest), hostsContent(unchangedHosts(original)))
+  return isSame ? { ...file, server, isShared: true } : undefined
 }

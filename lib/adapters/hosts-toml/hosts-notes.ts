@@ -1,5 +1,6 @@
 import { join, resolve } from 'node:path'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { CheckLine } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
@@ -9,6 +10,7 @@ import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import type { DockerSettings } from './docker-rules.ts'
 import type { RegistryHosts } from './host-entry.ts'
 import type { BadFile } from './hosts-files.ts'
+import type { LinkedDirectory } from './hosts-links.ts'
 import { type FoundFolder, hostOfFolder, type PreviousHosts } from './hosts-lookup.ts'
 import { passedBy } from './hosts-plan.ts'
 import { blockSettingsOf, blocksOverriddenByK3s, filesOf } from './registry-hosts.ts'
@@ -97,6 +99,24 @@ export function bypassNotes(
       'to mirror the registry, replace it with a regular directory containing the same files',
       { file: join(certsDir, folder) },
     )
+  })
+}
+
+/** Reports what a linked directory costs its own registry or its target's. */
+export function linkNotes(linked: readonly LinkedDirectory[], config: NodeConfig): HostsNote[] {
+  return linked.flatMap(({ folder, target: { registry, server, isShared } }) => {
+    const note = (verdict: HostsNote['verdict'], effect: string) =>
+      noteOf(
+        verdict,
+        `this symbolic link shares the directory of ${registry}, so ${effect}`,
+        'replace the link with a copy of that entire directory (cp -a)',
+        { file: join(config.certsDir, folder) },
+      )
+    if (!isShared) return note('wrong', `its pulls can use the hosts, credentials and block of ${registry}`)
+    const losesEntry = server?.url === undefined && typeof resolveTagsOf(config, registry) === 'string'
+    return losesEntry
+      ? note('warning', 'a pull can get an old build if only Starling fails at the registry')
+      : []
   })
 }
 

@@ -1,21 +1,27 @@
 import { readlink, realpath } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 
+/** Linux follows no more. */
+const maxLinks = 40
+
 /**
- * Returns the subdirectory of `certsDir` that a symbolic link names, or whose hosts.toml it names. That directory need not exist, because
- * Starling may create it. Undefined for any other link.
+ * Returns the first subdirectory of `certsDir` that a symbolic link leads to, or to whose hosts.toml it leads. That directory need not
+ * exist, because Starling may create it. Undefined for any other link.
  * @param link relative to `certsDir`
  */
 export async function linkTarget(certsDir: string, link: string): Promise<string | undefined> {
+  const isFile = dirname(link) !== '.'
   try {
     const root = await realpath(certsDir)
-    const path = resolve(root, dirname(link), await readlink(join(root, link)))
-    const isFile = dirname(link) !== '.'
-    if (isFile && basename(path) !== 'hosts.toml') return undefined
-    const dir = isFile ? dirname(path) : path
-    return (await realpath(dirname(dir))) === root ? basename(dir) : undefined
+    let path = join(root, link)
+    for (let count = 0; count < maxLinks; count++) {
+      path = resolve(await realpath(dirname(path)), await readlink(path))
+      if (isFile && basename(path) !== 'hosts.toml') continue
+      const dir = isFile ? dirname(path) : path
+      if ((await realpath(dirname(dir))) === root) return basename(dir)
+    }
   } catch {
-    // The link has just been replaced, or leads to a missing or closed directory elsewhere.
-    return undefined
+    // The chain ends elsewhere.
   }
+  return undefined
 }

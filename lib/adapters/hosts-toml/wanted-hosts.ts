@@ -43,6 +43,7 @@ interface WantedFiles {
   readonly notes: readonly HostsNote[]
   /** A `_default` would be new to nerdctl. See `portAliases`. */
   readonly needsAliases: boolean
+  readonly previous: (host: string) => PreviousHosts
 }
 
 const byFolder = (found: readonly FoundFolder[]) => new Map(found.map((state) => [state.folder, state]))
@@ -96,6 +97,7 @@ export async function wantedHosts(
       ...dockerNotes({ ...config, certsDir }, registries, dockerDir, docker),
     ],
     needsAliases: isForNerdctl && previousHosts('*', found).from === undefined,
+    previous,
   }
 }
 

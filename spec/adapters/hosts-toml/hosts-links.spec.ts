@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
-import { mkdir, readlink, symlink } from 'node:fs/promises'
+import { cp, mkdir, readFile, readlink, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { parse } from 'smol-toml'
 import { cleanupHosts } from '../../../lib/adapters/hosts-toml/configure.ts'
 import { type CertsLab, type Files, mirror, startCertsLab, tree } from './certs-lab.ts'
 
@@ -12,6 +13,7 @@ const fileLink = { ...original, 'b.test/hosts.toml': '-> ../a.test/hosts.toml' }
 const dirLink = { ...original, 'b.test': '-> a.test' }
 const current = 'resolveTags: current'
 const chain = { ...fileLink, 'c.test/hosts.toml': '-> ../b.test/hosts.toml' }
+const count = (notes: string[], verdict: string) => notes.filter((note) => note.startsWith(verdict)).length
 const mirroring = (...names: string[]) => `mirrors: {${names.map((name) => `"${name}": {}`).join(', ')}}`
 
 describe('registries that share a hosts.toml through symbolic links', () => {
@@ -26,11 +28,13 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     'a.test': '-> _default',
     'b.test/hosts.toml': '-> ../_default/hosts.toml',
   }
-  const cases: [string, Files, string[]][] = [
+  const indirect = { ...original, '.common': '-> a.test/hosts.toml', 'b.test/hosts.toml': '-> ../.common' }
+  const cases: [name: string, Files, listed: string[], unmirrored?: string[]][] = [
     ['a linked file', fileLink, ['*']],
     ['a chain of links', chain, ['*']],
-    ['an unlisted link', fileLink, ['a.test']],
-    ['an unlisted chain', chain, ['a.test', 'b.test']],
+    ['an unlisted link', fileLink, ['a.test'], ['b.test']],
+    ['an indirect link', indirect, ['a.test'], ['b.test']],
+    ['an unlisted chain', chain, ['a.test'], ['b.test', 'c.test']],
     ['a linked directory', dirLink, ['*']],
     ['a directory with only a CA', { 'a.test/ca.crt': 'CA', 'b.test': '-> a.test/' }, ['a.test']],
     ['a linked _default', { ...original, _default: '-> a.test' }, ['a.test']],
@@ -42,21 +46,25 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     ['resolveTags: fresh', ''],
     [current, 'rancher/k3s/agent/etc/containerd/certs.d'],
   ]
-  for (const [name, files, listed] of cases)
-    it(`are mirrored and never sent to each other with ${name}, and are restored`, async () => {
+  for (const [name, files, listed, unmirrored = []] of cases)
+    it(`are never sent to each other with ${name}, and are restored`, async () => {
       for (const [mode, subdirectory] of modes) {
         const certsDir = await lab.lay(files, subdirectory)
         const initial = await tree(certsDir)
         await lab.configure(certsDir, mirroring(...listed), mode)
         const again = await lab.configure(certsDir, mirroring(...listed), mode)
         assert.deepEqual([again.changes, again.refused], [[], []])
-        for (const registry of Object.keys(files).map((path) => path.replace(/\/.*/, ''))) {
+        for (const registry of Object.keys(files).flatMap((path) => path.match(/^\w[^/]*/) ?? [])) {
           const { server, host = {} } = await again.read(registry)
           const own = `https://${registry}`
           const asked = [...Object.keys(host), String(server) || own].map((url) => new URL(url).origin)
           assert.deepEqual(
             new Set(asked),
-            new Set([mirror, own, ...('a.test/ca.crt' in files ? [] : [cache])]),
+            new Set([
+              own,
+              ...(unmirrored.includes(registry) ? [] : [mirror]),
+              ...('a.test/ca.crt' in files ? [] : [cache]),
+            ]),
           )
         }
         await cleanupHosts({ certsDir })
@@ -67,20 +75,36 @@ describe('registries that share a hosts.toml through symbolic links', () => {
   const ownSettings = {
     endpoints: ['mirrors: {a.test: {endpoint: ["https://only-a.test"]}}', ''],
     credentials: [`${mirroring('a.test')}\nconfigs: {a.test: {auth: {username: u, password: p}}}`, ''],
+    'TLS settings': [`${mirroring('a.test')}\nconfigs: {a.test: {tls: {insecure_skip_verify: true}}}`, ''],
     block: [mirroring('a.test'), 'blockedRegistries: [a.test]'],
   } as const
-  for (const [name, [registries, more]] of Object.entries(ownSettings))
-    it(`do not get the ${name} of another registry`, async () => {
-      for (const files of [fileLink, dirLink, { 'b.test': '-> a.test' }]) {
-        const certsDir = await lab.lay(files)
-        const initial = await tree(certsDir)
-        await lab.configure(certsDir, mirroring('a.test'))
-        for (const _ of ['restores', 'stays']) {
-          const { refused } = await lab.configure(certsDir, registries, more)
-          assert.deepEqual([refused.map(({ folder }) => folder), await tree(certsDir)], [['a.test'], initial])
-        }
-      }
+  for (const [name, [registries, more]] of Object.entries(ownSettings)) {
+    const configure = async (files: Files) =>
+      lab.configure(await lab.lay(files), registries, `${current}\n${more}`)
+
+    it(`do not pass on their ${name} through a linked file`, async () => {
+      const { read, notes } = await configure(fileLink)
+      assert.deepEqual(await read('a.test'), await (await configure(original)).read('a.test'))
+      assert.deepEqual([await read('b.test'), count(notes, 'wrong')], [structuredClone(parse(shared)), 0])
     })
+
+    it(`keep their ${name} beside a linked directory, which is an error`, async () => {
+      const { read, notes } = await configure(dirLink)
+      assert.deepEqual(await read('a.test'), await (await configure(original)).read('a.test'))
+      assert.equal(count(notes, 'wrong'), 1)
+    })
+  }
+
+  it('get a warning for a lost second entry, until the directory is a copy', async () => {
+    const certsDir = await lab.lay(dirLink)
+    const warnings = async (mode: string) =>
+      count((await lab.configure(certsDir, mirroring('a.test'), mode)).notes, 'warning')
+    assert.deepEqual([await warnings(''), await warnings(current)], [0, 1])
+    await rm(join(certsDir, 'b.test'))
+    await cp(join(certsDir, 'a.test'), join(certsDir, 'b.test'), { recursive: true })
+    assert.equal(await warnings(current), 0)
+    assert.equal(await readFile(join(certsDir, 'b.test/hosts.toml'), 'utf8'), shared)
+  })
 
   const aliases: [string, string, Files][] = [
     ['docker.io', 'registry-1.docker.io', { 'docker.io/hosts.toml': shared }],
