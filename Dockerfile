@@ -10,8 +10,10 @@ WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci
 COPY . .
-# A node reads neither the manual, the chart nor the type declarations. The certificate library's source map is the largest foreign one.
-RUN npm run build && rm -r dist/docs dist/*.md dist/deploy/*/ && find dist \( -name '*.d.ts' -o -name 'x509.cjs*.map' \) -delete
+# A node reads neither the manual, the chart nor the type declarations. Only the source maps that cover Starling's own code stay.
+RUN npm run build && rm -r dist/docs dist/deploy/*/ \
+  && find dist \( -name '*.md' -o -name '*.d.ts' \) -delete \
+  && find dist -name '*.map' ! -exec grep -Eq '"(\.\./)+(lib|bin)/' {} \; -delete
 # This becomes the data and socket directories. It is created here because the runtime image may have no shell.
 RUN mkdir -p /empty
 

@@ -41,6 +41,7 @@ export async function makeRootFolder(root: string): Promise<void> {
     'mkdir',
     'rm',
     'find',
+    'grep',
     'ls',
     'cat',
     'id',

@@ -190,6 +190,13 @@ describe('the Dockerfile', { skip: skipWithout('root', 'buildah', 'npm') }, () =
     assert.ok(sizeBytes > 1e6 && sizeBytes < 10e6, stdout)
   })
 
+  it("keeps the source maps of Starling's own code", async () => {
+    const script = `fs.globSync('/opt/starling/**/*.map').flatMap((file) => JSON.parse(fs.readFileSync(file)).sources).join()`
+    const { stdout } = await inside('node', '-p', script)
+    for (const source of ['bin/starling.ts', 'lib/node/node.ts', 'lib/mirror/registry/threads/worker.ts'])
+      assert.ok(stdout.includes(`../${source}`), source)
+  })
+
   it('lets the non-root user write the data directory and the socket', async () => {
     const script = `for (const d of ['/var/lib/starling','/run/starling']) require('fs').writeFileSync(d + '/x', process.getuid() + '')`
     const written = await inside('node', '-e', script)
