@@ -75,11 +75,11 @@ export function separateLinked(
 const isDefaultOf = (host: HostEntry, { registry }: RegistryHosts) =>
   addressOf(host) === addressOf({ url: defaultUrlOf(registry) })
 
-/** Whether the directory's registry pulls from the file's registry without Starling too. */
+/** Whether the directory's registry pulls from the file's registry without Starling too, and has the same fallback. */
 function isAlias(folder: string, file: RegistryHosts, { hosts, server }: ConfiguredHosts): boolean {
-  return [...hosts, server, { url: defaultUrlOf(hostOfFolder(folder)) }].some((host) =>
-    isDefaultOf(host, file),
-  )
+  // An empty `server` stands for each reader's own registry, which would get the credentials of the file's.
+  const shared = server.url === undefined ? [] : [...hosts, server]
+  return [...shared, { url: defaultUrlOf(hostOfFolder(folder)) }].some((host) => isDefaultOf(host, file))
 }
 
 /** The file without its registry's URL. Undefined if it adds more than the mirror to the original. */

@@ -95,6 +95,16 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     })
   }
 
+  it('keep their own fallback if the target is also their cache', async () => {
+    const text = shared.replace(cache, 'https://a.test')
+    for (const [registries, more] of Object.values(ownSettings)) {
+      const configure = async (files: Files) =>
+        lab.configure(await lab.lay({ ...files, 'a.test/hosts.toml': text }), registries, more)
+      assert.deepEqual(await (await configure(fileLink)).read('b.test'), structuredClone(parse(text)))
+      assert.equal(count((await configure(dirLink)).notes, 'wrong'), 1)
+    }
+  })
+
   it('get a warning for a lost second entry, until the directory is a copy', async () => {
     const certsDir = await lab.lay(dirLink)
     const warnings = async (mode: string) =>
