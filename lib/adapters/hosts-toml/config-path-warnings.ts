@@ -2,8 +2,7 @@ import { join } from 'node:path'
 import { advice } from '../../base/core/advice.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { readHosts } from './hosts-folder.ts'
-import { effectiveHosts, type FoundFolder, foldersOf, hostOfFolder } from './hosts-lookup.ts'
-import { ownerOf } from './hosts-toml.ts'
+import { effectiveHosts, foldersOf, hostOfFolder, isForeign } from './hosts-lookup.ts'
 
 /** One warning for each registry whose configuration in `folders` is lost when `config_path` becomes `certsDir`. */
 export async function lostHostsWarnings(folders: readonly string[], certsDir: string): Promise<string[]> {
@@ -35,7 +34,7 @@ export async function lostHostsWarnings(folders: readonly string[], certsDir: st
  */
 export async function activatedHostsWarning(certsDir: string): Promise<string | undefined> {
   const hosts = (await readHosts(certsDir)).flatMap((state) => {
-    const theirs = state.kept ?? (isForeign(state) ? state.hosts : 'absent')
+    const theirs = state.kept ?? (isForeign(state.hosts) ? state.hosts : 'absent')
     const { hosts, server } = effectiveHosts({ ...state, hosts: theirs, files: [] })
     return hosts.length > 0 || server.url !== undefined ? [hostOfFolder(state.folder)] : []
   })
@@ -43,5 +42,3 @@ export async function activatedHostsWarning(certsDir: string): Promise<string | 
   const names = someOf(hosts.map((host) => (host === '*' ? 'every other registry' : host)).sort())
   return `containerd has ignored ${certsDir} until now: check that the existing hosts.toml is still correct for ${names}`
 }
-
-const isForeign = ({ hosts }: FoundFolder) => typeof hosts === 'object' && ownerOf(hosts.text) === 'foreign'

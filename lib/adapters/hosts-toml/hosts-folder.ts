@@ -5,9 +5,8 @@ import { basename, dirname, join } from 'node:path'
 import { ignoreMissing, systemErrorCode } from '../../base/core/errors.ts'
 import { isProbeName } from '../../base/core/probe-name.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
-import type { FoundFolder } from './hosts-lookup.ts'
+import { type FoundFolder, isForeign } from './hosts-lookup.ts'
 import type { HostsOperation } from './hosts-plan.ts'
-import { ownerOf } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
 import { linkTarget } from './link-target.ts'
 
@@ -73,9 +72,8 @@ async function readFolder(name: string, path: string): Promise<FoundFolder> {
   const hosts = await readHostsFile(join(path, fileName))
   const state = { folder: name, hosts, kept: typeof kept === 'object' ? kept : undefined, files }
   const isLink = (file: string) => entries.some((entry) => entry.name === file && entry.isSymbolicLink())
-  const isForeign = () => typeof hosts === 'object' && ownerOf(hosts.text) === 'foreign'
   const link = [fileName, keptName].find(isLink)
-  if (link === undefined || (link === keptName && isForeign())) return state
+  if (link === undefined || (link === keptName && isForeign(hosts))) return state
   const target = await linkTarget(dirname(path), join(name, link))
   return target === undefined ? state : { ...state, link: { target, isBackup: link === keptName } }
 }
@@ -311,8 +309,7 @@ async function replaceHosts(folder: string, { text, mode, keep }: Write, disk: H
   if (namesLinks(text)) await linkCopies(folder, disk)
   // Another program may have written its own file since the plan was made. The next run merges the backup.
   const current = await readHostsFile(join(folder, fileName))
-  const isForeign = typeof current === 'object' && ownerOf(current.text) === 'foreign'
-  if (keep || isForeign) await backUp(folder, keptName, disk)
+  if (keep || isForeign(current)) await backUp(folder, keptName, disk)
   await disk.rename(scratch, join(folder, fileName))
   await disk.sync(folder)
 }

@@ -7,11 +7,12 @@ import {
   type FoundFolder,
   type HostsText,
   hostOfFolder,
+  isGenerated,
   type PreviousHosts,
   targetsOf,
 } from './hosts-lookup.ts'
 import type { ConfiguredHosts } from './hosts-read.ts'
-import { hostsContent, ownerOf } from './hosts-toml.ts'
+import { hostsContent } from './hosts-toml.ts'
 import { defaultUrlOf, unchangedHosts } from './registry-hosts.ts'
 
 /** A linked directory, and the file of another registry that it shows. */
@@ -22,9 +23,6 @@ export interface LinkedDirectory {
 
 const stateOf = (found: readonly FoundFolder[], name: string | undefined) =>
   found.find(({ folder }) => folder === name)
-
-const isGenerated = (file: FoundFolder['hosts'] | undefined) =>
-  typeof file === 'object' && ownerOf(file.text) !== 'foreign'
 
 /** Gives each link to a generated file the text that it has without Starling. The link is the operator's file, whatever it leads to. */
 export function withLinkedOriginals(found: readonly FoundFolder[]): FoundFolder[] {

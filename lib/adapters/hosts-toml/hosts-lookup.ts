@@ -112,6 +112,12 @@ export function hostsWithOwnDir(found: readonly FoundFolder[]): string[] {
     .filter((host) => isRegistryHost(host))
 }
 
+/** Whether Starling wrote the file, even if someone has edited it since. */
+export const isGenerated = (file: FoundFolder['hosts'] | undefined) =>
+  typeof file === 'object' && ownerOf(file.text) !== 'foreign'
+
+export const isForeign = (file: FoundFolder['hosts']) => typeof file === 'object' && !isGenerated(file)
+
 /** The directories that a directory's links lead through, in order. A loop ends the list. */
 export function targetsOf(found: readonly FoundFolder[], folder: string): string[] {
   const path = new Set([folder])

@@ -12,7 +12,7 @@ import { askContainerd, askHostsSupport } from '../../adapters/containerd-config
 import { type ConfigureResult, planHostsChange } from '../../adapters/hosts-toml/configure.ts'
 import { refusedPulls } from '../../adapters/hosts-toml/hosts-coverage.ts'
 import { readHosts } from '../../adapters/hosts-toml/hosts-folder.ts'
-import { ownerOf } from '../../adapters/hosts-toml/hosts-toml.ts'
+import { isGenerated } from '../../adapters/hosts-toml/hosts-lookup.ts'
 import { readRegistries } from '../../base/config/config-files.ts'
 import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import { rancherFiles, rancherLines } from '../../base/config/rancher-registries.ts'
@@ -272,7 +272,7 @@ async function hostsLines(config: NodeConfig, registries: RegistriesPlan): Promi
 
 async function hasOwnHosts(certsDir: string): Promise<boolean> {
   const found = await readHosts(certsDir).catch(() => [])
-  return found.some(({ hosts }) => typeof hosts === 'object' && ownerOf(hosts.text) !== 'foreign')
+  return found.some(({ hosts }) => isGenerated(hosts))
 }
 
 function hostsVerdict({ changes, refused, certsDir }: ConfigureResult): Verdict {
