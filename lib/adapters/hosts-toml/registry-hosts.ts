@@ -263,11 +263,11 @@ function withoutMirrorResolve(entry: RegistryHosts, mirror: MirrorAccess | undef
   return { ...entry, hosts }
 }
 
-/** Applies the matching `configs` entry to a host from an existing file. */
+/** Applies the matching `configs` entry to a host from an existing file, which keeps its capabilities. */
 function withSettings(plan: RegistriesPlan, host: HostEntry): HostEntry {
   const endpoint = parseEndpointUrl(host.url ?? '')
   const settings = typeof endpoint === 'string' ? undefined : settingsOf(plan, endpoint.host)
-  return settings === undefined ? host : mergeEntries({ ...accessOf(plan, settings), url: host.url }, host)
+  return settings === undefined ? host : mergeEntries({ ...host, ...accessOf(plan, settings) }, host)
 }
 
 function mirrorEntry({ url, ca, clientCert, clientKey }: MirrorAccess): HostEntry {
