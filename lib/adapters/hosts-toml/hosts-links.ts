@@ -2,7 +2,7 @@
 // another registry that read it would pull from the wrong host.
 
 import { isDeepStrictEqual } from 'node:util'
-import { addressOf, type HostEntry, type RegistryHosts } from './host-entry.ts'
+import { addressOf, type HostEntry, mergeEntries, type RegistryHosts } from './host-entry.ts'
 import {
   type FoundFolder,
   type HostsText,
@@ -65,7 +65,7 @@ export function separateLinked(
       const target = sharedForm(file, originalOf(file.folder), mirrorUrl) ?? file
       files.set(file.folder, target)
       linked.push({ folder, target })
-    } else files.set(folder, unchangedHosts(originalOf(folder)))
+    } else files.set(folder, withAccessOf(file, originalOf(folder)))
   }
   return { files: [...files.values()], linked }
 }
@@ -73,14 +73,32 @@ export function separateLinked(
 const isDefaultOf = (host: HostEntry, { registry }: RegistryHosts) =>
   addressOf(host) === addressOf({ url: defaultUrlOf(registry) })
 
-/** Whether the directory's registry pulls from the file's registry without Starling too, and has the same fallback. */
-function isAlias(folder: string, file: RegistryHosts, { hosts, server }: ConfiguredHosts): boolean {
-  // An empty `server` stands for each reader's own registry, which would get the credentials of the file's.
-  const shared = server.url === undefined ? [] : [...hosts, server]
-  return [...shared, { url: defaultUrlOf(hostOfFolder(folder)) }].some((host) => isDefaultOf(host, file))
+/** Whether the directory's registry is the file's registry, or has it as its server without Starling too. */
+function isAlias(folder: string, file: RegistryHosts, { server }: ConfiguredHosts): boolean {
+  return [server, { url: defaultUrlOf(hostOfFolder(folder)) }].some((host) => isDefaultOf(host, file))
 }
 
-/** The file without its registry's URL. Undefined if it adds more than the mirror to the original. */
+/**
+ * The original hosts, each with the credentials and TLS settings that `file` has for its URL. An empty `server` gets none, because it
+ * stands for each reader's own registry.
+ */
+function withAccessOf(file: RegistryHosts, original: PreviousHosts): RegistryHosts {
+  const extend = (host: HostEntry) => {
+    const same = [...file.hosts, file.server].find((one) => one?.url && addressOf(one) === addressOf(host))
+    if (same === undefined) return host
+    const { ca, client, skipVerify, headers } = same
+    return mergeEntries({ ...host, ca, client, skipVerify, headers }, host)
+  }
+  const { hosts, server, secret, ...rest } = unchangedHosts(original)
+  return {
+    ...rest,
+    hosts: hosts.map(extend),
+    server: server && extend(server),
+    secret: secret || file.secret,
+  }
+}
+
+/** The file without its registry's URL. Undefined if it adds more than the mirror and access to the original hosts. */
 function sharedForm(
   file: RegistryHosts,
   original: PreviousHosts,
@@ -89,6 +107,6 @@ function sharedForm(
   const server =
     file.server && isDefaultOf(file.server, file) ? { ...file.server, url: undefined } : file.server
   const rest = { ...file, server, hosts: file.hosts.filter(({ url }) => url !== mirrorUrl) }
-  const isSame = isDeepStrictEqual(hostsContent(rest), hostsContent(unchangedHosts(original)))
+  const isSame = isDeepStrictEqual(hostsContent(rest), hostsContent(withAccessOf(file, original)))
   return isSame ? { ...file, server, isShared: true } : undefined
 }

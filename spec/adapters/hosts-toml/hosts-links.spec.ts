@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { cp, mkdir, readFile, readlink, rm, symlink } from 'node:fs/promises'
+import { cp, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { parse } from 'smol-toml'
@@ -100,9 +100,32 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     for (const [registries, more] of Object.values(ownSettings)) {
       const configure = async (files: Files) =>
         lab.configure(await lab.lay({ ...files, 'a.test/hosts.toml': text }), registries, more)
-      assert.deepEqual(await (await configure(fileLink)).read('b.test'), structuredClone(parse(text)))
+      const { host = {}, ...fallback } = await (await configure(fileLink)).read('b.test')
+      assert.deepEqual([Object.keys(host), fallback], [['https://a.test'], { server: '' }])
       assert.equal(count((await configure(dirLink)).notes, 'wrong'), 1)
     }
+  })
+
+  it('share the credentials of their common cache', async () => {
+    const registries = `${mirroring('a.test')}\nconfigs: {cache.test: {auth: {username: u, password: p}}}`
+    for (const files of [fileLink, dirLink]) {
+      const certsDir = await lab.lay(files)
+      const { read, notes } = await lab.configure(certsDir, registries, current)
+      const { host = {}, ...fallback } = await read('b.test')
+      assert.deepEqual(
+        Object.entries(host).filter(([url]) => url !== mirror),
+        [[cache, { capabilities: ['pull', 'resolve'], header: { Authorization: `Basic ${btoa('u:p')}` } }]],
+      )
+      assert.deepEqual([fallback, count(notes, 'wrong')], [{ server: '' }, 0])
+      assert.equal((await stat(join(certsDir, 'b.test/hosts.toml'))).mode & 0o777, 0o600)
+    }
+  })
+
+  it('do not get the endpoints of a target that is only their cache', async () => {
+    const text = shared.replace('""', '"https://b.test"').replace(cache, 'https://a.test')
+    const certsDir = await lab.lay({ ...fileLink, 'a.test/hosts.toml': text })
+    const { read } = await lab.configure(certsDir, ownSettings.endpoints[0])
+    assert.deepEqual(await read('b.test'), structuredClone(parse(text)))
   })
 
   it('get a warning for a lost second entry, until the directory is a copy', async () => {
