@@ -33,7 +33,9 @@ const toldWithinMs = 45_000
 /** Allows one suspicion, seen by all nodes, from CPU starvation. Without indirect probes there would be a dozen. */
 const maxLossReports = 6
 const leftWithinMs = 10_000
-const shutdownGraceMs = 5_000
+/** The nodes' grace period only detects a hang, because the speed of the transfer depends on the machine's load. */
+const shutdownGrace = `${hangMs}ms`
+const transferWithinMs = 5_000
 const largeBlobSizeBytes = 96 * 2 ** 20
 
 describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNamespaces() }, () => {
@@ -44,7 +46,10 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     // The minimum MTU of IPv6 (RFC 8200 §5). No datagram may need more.
     network = await namespaceNetwork(4, { mtu: 1280 })
     // Configure no addresses, as most users do, so that each node follows those of its machine.
-    const configure = ({ registry: _registry, p2p: _p2p, ...config }: NodeConfigFile) => config
+    const configure = ({ registry: _registry, p2p: _p2p, ...config }: NodeConfigFile) => ({
+      ...config,
+      shutdownGrace,
+    })
     cluster = await createCluster({ nodes: 4, network, configure, bin: await builtBin() })
   })
 
@@ -262,16 +267,16 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     })
     await begun.promise
     const stoppedMs = performance.now()
-    const ended = leaver.stop()
+    const ended = leaver.stop(hangMs)
     const leftMs = await untilState(others, [leaver], 'left', leftWithinMs)
     assert.ok(leaver.running, 'the transfer holds it up')
     goOn.resolve()
     const { status, end, bytes, digest } = await transfer
     assert.deepEqual([status, end, bytes, digest], [200, 'complete', layer.size, layer.digest])
-    measure('transfer during a shutdown (ms)', performance.now() - stoppedMs, { below: shutdownGraceMs })
+    measure('transfer during a shutdown (ms)', performance.now() - stoppedMs, { below: transferWithinMs })
     assert.equal(await ended, 0)
     const endedMs = performance.now() - stoppedMs
-    measure('shutdown (ms)', endedMs, { below: shutdownGraceMs + 10_000 })
+    measure('shutdown (ms)', endedMs, { below: transferWithinMs + 10_000 })
     for (const node of others) assert.equal((await viewOf(node, leaver))?.state, 'left')
     t.diagnostic(`left after ${Math.round(leftMs)} ms, ended after ${Math.round(endedMs)} ms`)
   })
