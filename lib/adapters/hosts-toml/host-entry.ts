@@ -90,8 +90,16 @@ export function mergeEntries(first: HostEntry, second: HostEntry): HostEntry {
     capabilities: joinedCapabilities(first, second),
     ca: joined(first.ca, second.ca),
     client: joined(first.client, second.client),
-    headers: first.headers === undefined ? second.headers : { ...second.headers, ...first.headers },
+    headers: joinedHeaders(first, second),
   }
+}
+
+/** Header names ignore case (RFC 9110 §5.1), and containerd would send both spellings. */
+function joinedHeaders({ headers: first }: HostEntry, { headers: second }: HostEntry): HostEntry['headers'] {
+  if (first === undefined) return second
+  const taken = new Set(Object.keys(first).map((name) => name.toLowerCase()))
+  const others = Object.entries(second ?? {}).filter(([name]) => !taken.has(name.toLowerCase()))
+  return { ...Object.fromEntries(others), ...first }
 }
 
 /** Undefined means all capabilities. */

@@ -2,7 +2,13 @@
 // another registry that read it would pull from the wrong host.
 
 import { isDeepStrictEqual } from 'node:util'
-import { addressOf, type HostEntry, mergeEntries, type RegistryHosts } from './host-entry.ts'
+import {
+  addressOf,
+  type HostEntry,
+  mergeEntries,
+  type RegistryHosts,
+  withoutReferrers,
+} from './host-entry.ts'
 import {
   type FoundFolder,
   type HostsText,
@@ -107,6 +113,8 @@ function sharedForm(
   const server =
     file.server && isDefaultOf(file.server, file) ? { ...file.server, url: undefined } : file.server
   const rest = { ...file, server, hosts: file.hosts.filter(({ url }) => url !== mirrorUrl) }
-  const isSame = isDeepStrictEqual(hostsContent(rest), hostsContent(withAccessOf(file, original)))
+  // `file` may have lost `referrers` for an older containerd, which is no setting of its own.
+  const contentOf = (hosts: RegistryHosts) => hostsContent(withoutReferrers(hosts))
+  const isSame = isDeepStrictEqual(contentOf(rest), contentOf(withAccessOf(file, original)))
   return isSame ? { ...file, server, isShared: true } : undefined
 }

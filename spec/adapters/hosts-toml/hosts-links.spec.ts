@@ -8,6 +8,7 @@ import { type CertsLab, type Files, mirror, startCertsLab, tree } from './certs-
 
 const cache = 'https://cache.test'
 const shared = `server = ""\n[host."${cache}"]\ncapabilities = ["pull", "resolve"]\n`
+const withReferrers = shared.replace('"resolve"', '"referrers"')
 const original = { 'a.test/hosts.toml': shared }
 const fileLink = { ...original, 'b.test/hosts.toml': '-> ../a.test/hosts.toml' }
 const dirLink = { ...original, 'b.test': '-> a.test' }
@@ -36,6 +37,7 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     ['an indirect link', indirect, ['a.test'], ['b.test']],
     ['an unlisted chain', chain, ['a.test'], ['b.test', 'c.test']],
     ['a linked directory', dirLink, ['*']],
+    ['a capability that containerd lacks', { ...dirLink, 'a.test/hosts.toml': withReferrers }, ['*']],
     ['a directory with only a CA', { 'a.test/ca.crt': 'CA', 'b.test': '-> a.test/' }, ['a.test']],
     ['a linked _default', { ...original, _default: '-> a.test' }, ['a.test']],
     ['links to _default', toDefault, ['*']],
@@ -118,6 +120,22 @@ describe('registries that share a hosts.toml through symbolic links', () => {
       )
       assert.deepEqual([fallback, count(notes, 'wrong')], [{ server: '' }, 0])
       assert.equal((await stat(join(certsDir, 'b.test/hosts.toml'))).mode & 0o777, 0o600)
+    }
+  })
+
+  it('send only the credentials in configs, however the file spells the header', async () => {
+    const registries = `${mirroring('a.test')}\nconfigs: {cache.test: {auth: {username: u, password: p}}}`
+    const text = `${shared}[host."${cache}".header]\nauthorization = "old"\nx-team = "shop"\n`
+    const header = { Authorization: `Basic ${btoa('u:p')}`, 'x-team': 'shop' }
+    for (const files of [fileLink, dirLink]) {
+      const { read } = await lab.configure(await lab.lay({ ...files, 'a.test/hosts.toml': text }), registries)
+      for (const registry of ['a.test', 'b.test']) {
+        const { host = {} } = await read(registry)
+        assert.deepEqual(
+          Object.entries(host).filter(([url]) => url !== mirror),
+          [[cache, { capabilities: ['pull', 'resolve'], header }]],
+        )
+      }
     }
   })
 
