@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import { createOpsClient } from '../../lib/adapters/ops-client/client.ts'
 import type { CheckLine } from '../../lib/base/core/check-line.ts'
 import type { SpreadView } from '../../lib/base/core/spread.ts'
+import { waitState } from '../support/cluster/views.ts'
 import { type Cri, openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
@@ -141,15 +142,29 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     await scene.network.setRate(0, '10gbit')
   })
 
-  it('waits for its only holder to return', { skip: beyondGate }, async () => {
-    await scene.holder.starling.kill()
-    const failures = () => scene.reader.starling.metric('starling_transfers_total', '{outcome="unreachable"}')
-    const before = (await failures()) ?? 0
+  /** Starts the killed holder once a read has missed it. A holder that is already declared dead gets no request. */
+  async function readUntilHolderReturns(): Promise<void> {
+    const { starling } = scene.reader
+    const misses = async () =>
+      ((await starling.metric('starling_transfers_total', '{outcome="unreachable"}')) ?? 0) +
+      ((await starling.metric('starling_lookups_total', '{result="no-holder"}')) ?? 0)
+    const before = await misses()
     const restart = async () => {
-      await eventually(async () => ((await failures()) ?? 0) > before, waiting)
+      await eventually(async () => (await misses()) > before, waiting)
       await scene.holder.starling.start()
     }
     await Promise.all([readNextFile(), restart()])
+  }
+
+  it('waits for its only holder to return', { skip: beyondGate }, async () => {
+    await scene.holder.starling.kill()
+    await readUntilHolderReturns()
+  })
+
+  it('also waits for a holder that is declared dead', { skip: beyondGate }, async () => {
+    await scene.holder.starling.kill()
+    await waitState([scene.reader.starling], [scene.holder.starling], 'dead', waiting.timeoutMs)
+    await readUntilHolderReturns()
   })
 
   it('survives a restart of the local Starling', async () => {
