@@ -52,6 +52,7 @@ describe("a node that cannot read containerd's configuration", { skip: skipLab }
     )
     const base = await pull('discarded-1')
     await pull('discarded-2')
+    await containerd.collect()
     await eventually(async () => hasProblem(await status(), 'LAYERS_MISSING', 'discarded-1', 'discarded-2'))
     assert.deepEqual(await inferred(), ['LAYERS_MISSING'])
     const check = await runToEnd(process.execPath, [

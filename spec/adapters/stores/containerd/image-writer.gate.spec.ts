@@ -8,7 +8,6 @@ import { unpinned } from '../../../../lib/base/core/image-labels.ts'
 import type { ImageWriter } from '../../../../lib/base/core/image-writer.ts'
 import { unpinning } from '../../../../lib/images/import/plan.ts'
 import { containerdAvailable, startContainerd, type TestContainerd } from '../../../support/containerd.ts'
-import { eventually } from '../../../support/eventually.ts'
 import { writeDockerArchive, writeOciArchive } from '../../../support/oci-files.ts'
 import { buildImage, hostPlatform } from '../../../support/oci-image.ts'
 import { type TempFolder, tempFolder } from '../../../support/temp-folder.ts'
@@ -107,9 +106,7 @@ describe('writing images to containerd', { skip: containerdAvailable() ?? false 
     await writeFile(file, Buffer.alloc(4096, 'x'))
     await assert.rejects(importFrom(file), { code: 'ARCHIVE_INVALID', reason: 'not-an-archive' })
     assert.equal(await leases(), '')
-    await eventually(async () => (await writer.sizeOf(layer.descriptor.digest)) === undefined, {
-      timeoutMs: 10_000,
-      what: 'the blob is collected',
-    })
+    await containerd.collect()
+    assert.equal(await writer.sizeOf(layer.descriptor.digest), undefined)
   })
 })
