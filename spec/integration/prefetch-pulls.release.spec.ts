@@ -46,7 +46,6 @@ async function startNode(undo: AsyncDisposableStack, release: ContainerdRelease,
   const { url } = undo.use(await startScriptedRegistry('registry', image, seen, script))
   const name = `${new URL(url).host}/team/app:1`
   const cri = undo.use(openCri(containerd.socket))
-  await eventually(() => cri.images(), waiting)
   const snapshots = () => containerd.ctr('snapshots', '--snapshotter', snapshotter, 'ls')
   async function collect(): Promise<void> {
     await containerd.collect()

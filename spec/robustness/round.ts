@@ -3,9 +3,7 @@ import { rm } from 'node:fs/promises'
 import { silenceTiming } from '../../lib/adapters/upstream/endpoint-state.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { seededRng } from '../sim/random.ts'
-import { openCri } from '../support/cri/client.ts'
 import { elapse } from '../support/elapse.ts'
-import { eventually } from '../support/eventually.ts'
 import { type RealisticImage, realisticImage } from '../support/realistic-image.ts'
 import { faults } from './faults.ts'
 import { prepareHistory } from './history.ts'
@@ -235,7 +233,6 @@ async function compareVictim(
   const pull = await resultOf(round, victim)
   if (effect === undefined) return { pull, control }
   if (effect === 'aborted' || (await failedWithLink(round, victim, times.active))) {
-    await waitForCri(victim)
     startPulls(round, [victim])
     return { pull: await resultOf(round, victim), control, isRetry: true }
   }
@@ -256,18 +253,8 @@ async function failedWithLink(round: Round, victim: MirrorNode, outageStart: str
   return isUnavoidableFailure({ error, code, outageStart, logs: await victim.starling.requestLog() })
 }
 
-function waitForCri({ name, containerd }: Machine): Promise<unknown> {
-  const listImages = async () => {
-    using cri = openCri(containerd.socket)
-    return await cri.images()
-  }
-  return eventually(listImages, { what: `the CRI service of ${name}` })
-}
-
 async function reset({ testbed, plan, pulls, reference, image }: Round): Promise<void> {
-  await Promise.all(
-    pulls.keys().map((machine) => waitForCri(machine).then(() => removeImage(machine, reference))),
-  )
+  await Promise.all(pulls.keys().map((machine) => removeImage(machine, reference)))
   for (const digest of image.blobs.keys()) await rm(testbed.upstream.blobFile(digest))
   await testbed.cluster.waitWhole([...plan.order], 60_000)
   for (const { starling, containerd } of testbed.nodes) {

@@ -7,6 +7,7 @@ import { promisify } from 'node:util'
 import { probeSocket } from '../../lib/adapters/stores/containerd/probe.ts'
 import { type ContainerdRelease, newestContainerd, releasePath } from './containerd-release.ts'
 import { type CriOptions, containerdSettings } from './containerd-settings.ts'
+import { openCri } from './cri/client.ts'
 import { eventually } from './eventually.ts'
 import { endBy, endOwned, startOwned } from './processes.ts'
 
@@ -156,6 +157,11 @@ export async function startContainerd(options: {
           // Each start of ctr takes CPU time from containerd's own.
           await probeSocket(socket)
           await ctr('version')
+          if (options.cri !== undefined) {
+            // CRI rejects requests until it has recovered its state, which is after the other services respond.
+            using cri = openCri(socket)
+            await cri.images()
+          }
           return true
         },
         { timeoutMs: 20_000, intervalMs: 50, what: 'containerd responds' },
