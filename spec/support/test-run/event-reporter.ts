@@ -71,6 +71,9 @@ export default async function* eventReporter(source: AsyncIterable<TestEvent>): 
       names.length = data.nesting
       names.push(data.name)
     }
+    // An uncaught error outside a running test fails the file, but node:test reports it only as a diagnostic.
+    if (event.type === 'test:diagnostic' && event.data.message.startsWith('Error:'))
+      process.stderr.write(`${event.data.message}\n`)
     if (event.type === 'test:pass' || event.type === 'test:fail') {
       const result = resultOf(event.type, data, [...names.slice(0, data.nesting), data.name])
       if (result !== undefined) yield `${JSON.stringify(result)}\n`

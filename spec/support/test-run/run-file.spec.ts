@@ -79,6 +79,14 @@ describe('the test runner', { concurrency: true }, () => {
     assert.match(file.problem ?? '', /ran no test/)
   })
 
+  it('fails a file with an error after the end of its test, and prints the error', async () => {
+    const file = await runSource(
+      "test('fine', () => void setTimeout(() => Promise.reject(new Error('late cause')), 20))",
+    )
+    assert.equal(summaryOf(file).totals.failed, 1)
+    assert.match(describeFailures(file), /late cause/)
+  })
+
   it('fails a file that crashes after its tests', async () => {
     const file = await runSource(`test('fine', () => {}); process.on('exit', () => { process.exitCode = 7 })`)
     assert.match(file.problem ?? '', /exit code 7/)
