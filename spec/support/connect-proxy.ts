@@ -55,6 +55,8 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
     socket.once('close', () => sockets.delete(socket))
   })
   server.on('connect', (request, client) => {
+    // The HTTP server has removed its own listener, and a client can reset the connection even after a refusal.
+    client.on('error', () => {})
     const target = request.url ?? ''
     const user = userOf(request)
     if (refused.has(user)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
@@ -62,13 +64,12 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
     const [host, port] = (redirected.get(user) ?? routes[target] ?? '').split(':')
     if (host === undefined || port === undefined) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     const inner = connect(Number(port), host)
+    client.once('close', () => inner.destroy())
     const fail = () => client.end('HTTP/1.1 502 Bad Gateway\r\n\r\n')
     inner.once('error', fail)
     inner.once('connect', () => {
       inner.off('error', fail)
-      client.on('error', () => inner.destroy())
       inner.on('error', () => client.destroy())
-      client.once('close', () => inner.destroy())
       client.write('HTTP/1.1 200 Connection established\r\n\r\n')
       const mine = byUser.get(user) ?? new Set()
       byUser.set(user, mine.add(client as Socket))

@@ -36,7 +36,7 @@ describe('the registry reachability probe', () => {
 
   async function listen(server: Server, host = '127.0.0.1'): Promise<string> {
     servers.push(server.unref())
-    server.on('connection', (socket) => sockets.add(socket))
+    server.on('connection', (socket) => sockets.add(socket.on('error', () => {})))
     server.listen(0, host)
     await once(server, 'listening')
     return `${host}:${(server.address() as AddressInfo).port}`
