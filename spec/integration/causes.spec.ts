@@ -16,6 +16,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { viewOf, waitHolders } from '../support/cluster/views.ts'
 import { withCluster } from '../support/cluster.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { codedLine } from '../support/problems.ts'
@@ -183,6 +184,18 @@ describe('status and check', { concurrency: 3 }, () => {
       })
       await cluster.waitWhole()
       assert.equal((await viewOf(first, second))?.peerId, before?.peerId)
+    })
+  })
+
+  it('report a node as down that is killed during a PSK handshake', { skip: beyondGate }, async () => {
+    await withCluster({ nodes: 2 }, async (cluster) => {
+      const [left, killed] = [cluster.node(0), cluster.node(1)]
+      killed.pause()
+      // By then the peer has dialed again. The kernel accepts that connection, and resets it at the kill.
+      await elapse(12_000, 'the freeze')
+      await killed.kill()
+      const problems = await problemsWith(left, /^PEER_DOWN node-2 .*start it/)
+      assert.doesNotMatch(problems.join('\n'), /^PEER_PSK_MISMATCH/m)
     })
   })
 

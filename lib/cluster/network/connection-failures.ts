@@ -43,10 +43,11 @@ export class ConnectionFailures {
     const { direction, gate, reason } = failure
     // Inbound failures are keyed by host, because the source port changes with each connection.
     const key = [direction === 'inbound' ? host : failure.address, direction, gate, reason].join(' ')
-    // The TCP connect succeeded, so earlier connect failures for this address are obsolete.
-    if (direction === 'outbound' && gate !== 'connect')
+    // Only the latest dial shows whether a process listens at the address.
+    if (direction === 'outbound')
       for (const [old, { address, gate: before }] of this.#all)
-        if (before === 'connect' && address === failure.address) this.#all.delete(old)
+        if (address === failure.address && (before === 'connect') !== (gate === 'connect'))
+          this.#all.delete(old)
     const times = (this.#all.get(key)?.times ?? 0) + 1
     this.#all.delete(key)
     this.#all.set(key, { ...failure, host, times, lastMs: this.#clock.monotonicMs() })

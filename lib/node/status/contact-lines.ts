@@ -10,8 +10,8 @@ import {
   stillMissing,
 } from '../../mirror/activity/roll-call.ts'
 
-/** A single failure can come from any client, but a misconfigured node keeps retrying. */
-const minInboundFailures = 3
+/** A misconfigured node keeps failing. Any client can fail once, and a dying process breaks the handshakes in progress. */
+const minFailures = 3
 /** A PSK mismatch this recent is reported even if older connections keep the member alive. */
 const stillMs = 20_000
 const maxLines = 4
@@ -88,7 +88,7 @@ function isConnectFailure({ gate, direction }: ConnectionFailure): boolean {
 /** Whether connections keep failing to a member that UDP may still show as alive. */
 function isSplit(failure: ConnectionFailure): boolean {
   const { gate, reason, times, agoMs } = failure
-  if (times < minInboundFailures) return false
+  if (times < minFailures) return false
   return (gate === 'psk' && reason === 'wrong-key' && agoMs < stillMs) || suggestsMtuProblem(failure)
 }
 
@@ -131,7 +131,8 @@ function refusalLine(
       code: 'NODE_CLONED',
       text: `${who} has a copy of the keys of this node: set a unique node.name`,
     }
-  const isKnown = isMember || direction === 'outbound' || times >= minInboundFailures
+  const isRepeated = times >= minFailures
+  const isKnown = isMember || direction === 'outbound' || isRepeated
   if (!isKnown || reason === 'revoked' || peerReason === 'revoked') return undefined
   if (gate === 'psk' && reason === 'wrong-key') {
     const remedy = isJoined
@@ -143,7 +144,7 @@ function refusalLine(
       text: `${who} has another PSK and is refused here: ${remedy}`,
     }
   }
-  if (gate === 'psk' && reason === 'closed' && direction === 'outbound') {
+  if (gate === 'psk' && reason === 'closed' && direction === 'outbound' && isRepeated) {
     const remedy = isJoined
       ? 'one of the two nodes cannot reach a server'
       : 'use the same psk file on both nodes'
@@ -157,7 +158,7 @@ function refusalLine(
       text: `${who} accepts connections but does not respond: check whether another program uses its p2p port`,
     }
   }
-  if (suggestsMtuProblem({ gate, reason, detail })) {
+  if (suggestsMtuProblem({ gate, reason, detail }) && (isRepeated || !isMember)) {
     const text = `${who} responds, but large packets are lost: set the interfaces of both machines to the MTU of the network between them`
     return { rank: 2, code: 'PEER_MTU_MISMATCH', text }
   }

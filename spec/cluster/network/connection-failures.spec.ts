@@ -49,6 +49,17 @@ describe('recorded connection failures', () => {
     )
   })
 
+  it('drop the failed handshakes with an address once it accepts no connection', () => {
+    const { connectionFailures } = setUp()
+    const dialled = { direction: 'outbound', detail: '', gate: 'psk', reason: 'closed' } as const
+    for (const address of ['10.0.0.1:5001', '10.0.0.2:5001']) connectionFailures.note({ ...dialled, address })
+    connectionFailures.note({ ...dialled, address: '10.0.0.1:5001', gate: 'connect', reason: 'ECONNREFUSED' })
+    assert.deepEqual(
+      connectionFailures.current().map(({ host, reason }) => `${host} ${reason}`),
+      ['10.0.0.2 closed', '10.0.0.1 ECONNREFUSED'],
+    )
+  })
+
   it('are kept for a limited number of hosts', () => {
     const { connectionFailures, refuse } = setUp()
     for (let index = 0; index < 10_000; index++) refuse(`10.0.${index >> 8}.${index & 255}:1`)

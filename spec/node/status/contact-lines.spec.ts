@@ -88,7 +88,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       {
         members: [member('a', '10.0.0.1', 'dead')],
         connectionFailures: [
-          failure({ host: '10.0.0.1', gate: 'psk', reason: 'closed' }),
+          failure({ host: '10.0.0.1', gate: 'psk', reason: 'closed', times: 3 }),
           failure({ host: '10.0.0.1', ...wrongKey }),
         ],
       },
@@ -118,8 +118,27 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
     ],
     [
       'report a probable PSK mismatch on the refused side',
-      { connectionFailures: [failure({ gate: 'psk', reason: 'closed' })], asked: ['10.0.0.9:5001'] },
+      {
+        connectionFailures: [failure({ gate: 'psk', reason: 'closed', times: 3 })],
+        asked: ['10.0.0.9:5001'],
+      },
       [/^PEER_PSK_MISMATCH 10\.0\.0\.9 .*probably/],
+    ],
+    [
+      'report a node that was killed during a PSK handshake as down',
+      {
+        members: [member('a', '10.0.0.9', 'dead')],
+        connectionFailures: [failure({ gate: 'psk', reason: 'closed', times: 2 })],
+      },
+      [/^PEER_DOWN a /],
+    ],
+    [
+      'report a node that lost power during a TLS handshake as down',
+      {
+        members: [member('a', '10.0.0.9', 'dead')],
+        connectionFailures: [failure({ gate: 'tls', reason: 'silent', direction: 'inbound' })],
+      },
+      [/^PEER_DOWN a /],
     ],
     [
       'report which certificate is refused, and why',
@@ -175,7 +194,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       {
         connectionFailures: [
           failure({ ...wrongKey, times: 3 }),
-          failure({ host: '10.0.0.8', gate: 'psk', reason: 'closed' }),
+          failure({ host: '10.0.0.8', gate: 'psk', reason: 'closed', times: 3 }),
         ],
         isJoined: true,
       },
