@@ -1,7 +1,8 @@
 import { maxWildcardCopies } from '../adapters/hosts-toml/wildcard-copies.ts'
 import type { TagCheckOptions } from '../adapters/upstream/tag-check.ts'
 import { offerFilter } from '../base/config/tag-policy.ts'
-import type { TagName } from '../base/core/cluster.ts'
+import { isInCluster, type TagName } from '../base/core/cluster.ts'
+import { isDigest } from '../base/core/digest.ts'
 import type { TagRules } from '../base/core/settings.ts'
 import { type BuildSources, buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
@@ -93,6 +94,11 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     filter,
     clock,
     check: (name) => check(name, { followsPull: true }),
+    isHeld: ({ registry, repository, reference }) =>
+      isDigest(reference)
+        ? isInCluster(catalog, registry, reference)
+        : builds.held({ registry, repository, tag: reference }).length > 0,
+    health: upstream.health,
   })
   const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
   return {

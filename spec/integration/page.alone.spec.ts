@@ -6,6 +6,7 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { ImageView, NodeView, PeerView } from '../../lib/base/core/ops-view.ts'
+import { problem } from '../../lib/base/core/problems.ts'
 import { forwardPage } from '../../lib/node/ops/page/forward.ts'
 import { createOpsServer } from '../../lib/node/ops/server.ts'
 import { fakeNodeView } from '../node/ops/fake-node-view.ts'
@@ -13,6 +14,7 @@ import { recordingLog } from '../node/ops/recording-log.ts'
 import { Browser } from '../support/browser.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { withCluster } from '../support/cluster.ts'
+import { clusterWith, fakeOutage, loadWith } from '../support/fake-outage.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -92,6 +94,45 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
     })
   })
 
+  it('shows three outages, their failing images and the fixes on one screen, below a headline of two lines', async () => {
+    const view = fakeNodeView()
+    let cluster = fakeOutage(3, 0)
+    const status = () => ({
+      ...view.status(),
+      members: { ...view.status().members, alive: cluster.nodes.length },
+    })
+    await using folder = await tempFolder('page')
+    const socket = join(folder.path, 'ops.sock')
+    const changes = { status, cluster: async () => cluster }
+    const server = createOpsServer({ view: fakeNodeView(changes), socket, log: recordingLog() })
+    await server.start()
+    const box = (id: string) => `document.getElementById('${id}').getBoundingClientRect()`
+    const lines = `Math.round(${box('headline')}.height / parseFloat(getComputedStyle(document.querySelector('h1')).lineHeight))`
+    const page = await forwardPage(socket, 0)
+    try {
+      let { url } = page
+      for (const [nodes, images] of [3, 50].flatMap((nodes) =>
+        [0, 1, 20].map((images) => [nodes, images] as const),
+      )) {
+        const what = `${nodes} nodes and ${images} images`
+        cluster = fakeOutage(nodes, images)
+        await browser.look({ width: 1280, height: 800 })
+        await browser.evaluate('document.body.replaceChildren()')
+        await browser.open(url)
+        url = new URL('/', url).href
+        await browser.until(`document.querySelectorAll('#attention > li').length === 3`, what)
+        assert.equal(await browser.evaluate(lines), 2, what)
+        assert.ok((await browser.evaluate<number>(`${box('attention')}.bottom`)) <= 800, what)
+        await browser.look(phone)
+        assert.equal(await browser.evaluate('document.documentElement.scrollWidth'), phone.width, what)
+      }
+      assert.deepEqual(await barriers(browser), [])
+    } finally {
+      await page.stop()
+      await server.stop()
+    }
+  })
+
   it('escapes markup in names, and stays readable with thousands of nodes', async () => {
     const markup = '<img src=x onerror="document.title=1">'
     const view = fakeNodeView()
@@ -140,7 +181,14 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
         neededAtStartup: 0,
         notReady: [{ reference: markup, reason: 'private', fix: markup }],
       }),
-      status: () => ({ ...view.status(), name: 'node-0', problems: [`${markup}; ${markup}`], prefetches }),
+      status: () => ({ ...view.status(), name: 'node-0', prefetches }),
+      cluster: async () =>
+        clusterWith([
+          loadWith([
+            problem('DISK_LOW', `${markup}; ${markup}`),
+            { ...problem('PULL_FAILING', `a: ${markup}`, markup), images: [markup, `${markup}2`] },
+          ]),
+        ]),
     }
     const server = createOpsServer({ view: fakeNodeView(changes), socket, log: recordingLog() })
     await server.start()

@@ -2,12 +2,9 @@ import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import type { MemberState } from '../../lib/base/core/peer.ts'
 import type { PeerId } from '../../lib/base/core/peer-id.ts'
 import { type ProblemCode, problem } from '../../lib/base/core/problems.ts'
-import {
-  type ClusterFacts,
-  clusterHealthView,
-  summarizeProblems,
-} from '../../lib/mirror/activity/cluster-health.ts'
+import { type ClusterFacts, clusterHealthView } from '../../lib/mirror/activity/cluster-health.ts'
 import type { NodeIdentity, NodeLoad } from '../../lib/mirror/activity/load.ts'
+import { summarizeProblems } from '../../lib/mirror/activity/problem-reports.ts'
 import { noTraffic } from '../../lib/mirror/activity/traffic.ts'
 import { fakeMember } from './fake-cluster.ts'
 

@@ -65,7 +65,12 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
     builds,
     resolver,
     pulls: common.pulls,
-    failures: new FailedPulls({ ...common, filter: new OfferFilter() }),
+    failures: new FailedPulls({
+      ...common,
+      filter: new OfferFilter(),
+      isHeld: () => false,
+      health: { list: () => [] },
+    }),
   }
 }
 

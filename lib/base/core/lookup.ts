@@ -168,6 +168,14 @@ export interface ManifestHead {
   readonly sizeBytes: number
 }
 
+/** Why the cluster would not serve a private image in an outage, and the operator's next step. */
+export interface Obstacle {
+  readonly reason: string
+  readonly fix: string
+  /** The step that lets the pull succeed if the registry responds, but is broken. */
+  readonly ifBroken?: string
+}
+
 export interface Miss {
   readonly found: false
   readonly registry: string | undefined
@@ -176,8 +184,8 @@ export interface Miss {
   readonly cause?: 'holders-unusable' | 'holders-avoided' | 'holders-failed'
   /** Why the pull fails, for its error message. It never depends on the images in the cluster. */
   readonly failure?: string
-  /** For `private`: how an operator can let the pull succeed. No client sees it. */
-  readonly advice?: string | undefined
+  /** For `private`. No client sees it. */
+  readonly obstacle?: Obstacle | undefined
   /** The registry has just resolved the tag without credentials, so a HEAD request gets that response. */
   readonly resolved?: ManifestHead & { readonly digest: Digest }
   /** An explanation for the user, in one sentence. */

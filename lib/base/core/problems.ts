@@ -2,7 +2,7 @@
 // meaning. docs/reference/problems.md lists the same entries.
 
 import { advice } from './advice.ts'
-import { choice, object, type TypeOf, text } from './api/shape.ts'
+import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
 
 /** `error`: pulls, sharing or the protection of images fail now. `warning`: they are degraded or at risk. */
 export const severities = ['error', 'warning'] as const
@@ -152,7 +152,7 @@ export const problemCatalog = {
   EMBEDDED_MIRROR_NEEDED: warning('Apply the reported fix before you turn off the embedded mirror'),
   PROXY_IGNORED: warning('Upgrade to Node.js 24.5 or later'),
 
-  PULL_FAILING: warning("Check the image's name, the pod's imagePullSecrets and the registry"),
+  PULL_FAILING: warning((node) => `Run ${command('explain IMAGE', node)}`),
   OUTAGE_DECLARED: warning(() => `Once the registry works, run ${command('outage REGISTRY --end')}`),
   REGISTRY_UNREACHABLE: warning('Check the registry, and the network between it and the node'),
   REGISTRY_HOSTS_UNKNOWN: warning(
@@ -202,6 +202,14 @@ export type CodeOf<S extends Severity> = {
   [Code in ProblemCode]: (typeof problemCatalog)[Code]['severity'] extends S ? Code : never
 }[ProblemCode]
 
+/** The fields by which the views group problems with their cause. Absent up to 0.12.0. */
+export const problemSubjects = {
+  /** The registry whose outage causes the problem. */
+  registry: optional(text),
+  /** For `PULL_FAILING`: all images that fail for this reason. */
+  images: optional(list(text)),
+}
+
 export const problemSchema = object(
   {
     code: choice(...problemCodes),
@@ -209,6 +217,7 @@ export const problemSchema = object(
     /** One line with the actual values. Its wording may change with any version. */
     message: text,
     fix: text,
+    ...problemSubjects,
   },
   'Problem',
 )

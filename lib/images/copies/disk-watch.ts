@@ -82,14 +82,11 @@ function problemOf({ disk, path, freeBytes, sizeBytes, freeFiles }: DiskSpace): 
       ? ['pulls fail', 'remove unused images (crictl rmi --prune), or enlarge the disk']
       : ['the node cannot persist its members and catalog', 'free some disk space']
   if (freeFiles !== undefined && freeFiles < 16)
-    return problem('DISK_FULL', `the disk of ${path} has no free inodes (df -i), so ${effect}: ${remedy}`)
-  if (freeBytes < fullBytes)
-    return problem('DISK_FULL', `the disk of ${path} is full, so ${effect}: ${remedy}`)
+    return problem('DISK_FULL', `the disk of ${path} has no free inodes (df -i), so ${effect}`, remedy)
+  if (freeBytes < fullBytes) return problem('DISK_FULL', `the disk of ${path} is full, so ${effect}`, remedy)
   if (freeBytes >= Math.min(enoughBytes, sizeBytes * lowSpaceShare)) return undefined
-  return problem(
-    'DISK_LOW',
-    `the disk of ${path} has only ${formatSize(freeBytes)} left; when it is full, ${effect}: ${remedy}`,
-  )
+  const risk = disk === 'content' ? 'the pull of a larger image fails' : `when it is full, ${effect}`
+  return problem('DISK_LOW', `the disk of ${path} has only ${formatSize(freeBytes)} left; ${risk}`, remedy)
 }
 
 /** The data directory, and the content directory if the node reads it directly. */

@@ -100,13 +100,14 @@ export class DeclaredOutages implements Service {
   }
 
   problems(): Problem[] {
-    return this.list().map(({ registry, until }) =>
-      problem(
+    return this.list().map(({ registry, until }) => ({
+      ...problem(
         'OUTAGE_DECLARED',
         `${registry} is declared down until ${until}: if a pull fails there, a namespace gets the private builds that it has run`,
         `once the registry works, run ${advice.command(`outage ${registry} --end`)}`,
       ),
-    )
+      registry,
+    }))
   }
 
   /** 0 if there is none. */

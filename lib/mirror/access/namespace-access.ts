@@ -1,7 +1,7 @@
 import { advice } from '../../base/core/advice.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
-import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
+import type { BlobName, MirrorEntry, Obstacle } from '../../base/core/lookup.ts'
 import { type ListPods, type PodFacts, userIdOf } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
@@ -54,7 +54,7 @@ export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared'
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
- * - `no-pod`: no pod waits for a build that it has run.
+ * - `no-pod`: no pod waits for a build that it has run, and that a node can serve. `lacks` is set if a pod does wait.
  */
 export type NamespaceDecision =
   | {
@@ -64,7 +64,8 @@ export type NamespaceDecision =
       readonly namespaces: string[]
     }
   | { readonly state: Blocking; readonly pod: string }
-  | { readonly state: 'unproven' | 'no-pod' }
+  | { readonly state: 'unproven' }
+  | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build' }
 
 type Blocking = 'no-record' | 'other-build' | 'not-failing'
 
@@ -74,21 +75,52 @@ const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
   pod: `${namespace}/${name}`,
 })
 
-/** The operator's next step for a pull that the cluster has not served. */
-export function adviceOn({ registry }: PulledName, decision: NamespaceDecision): string | undefined {
-  const declare = `if the registry is broken, run ${advice.plugin(`outage ${registry}`)}`
+/** Why the cluster has not served a pull. Undefined if it has, or if no waiting pod is known. */
+export function obstacleOf({ registry }: PulledName, decision: NamespaceDecision): Obstacle | undefined {
+  const declare = `run ${advice.plugin(`outage ${registry}`)}`
+  const blocks = (pod: string, because: string) => ({
+    reason: `the pod ${pod} blocks it in an outage, because ${because}`,
+    fix: 'delete that pod',
+    ifBroken: `delete the pod ${pod}, which blocks it`,
+  })
   switch (decision.state) {
     case 'no-record':
-      return `the pod ${decision.pod} blocks it in an outage, because it has no record for the repository; delete that pod`
+      return blocks(decision.pod, 'it has no record for the repository')
     case 'other-build':
-      return `the pod ${decision.pod} blocks it in an outage, because no node serves its older build; delete that pod`
+      return blocks(decision.pod, 'no node serves its older build')
     case 'not-failing':
-      return `the pod ${decision.pod} blocks it, because its status has no server error; check that pod's secret, or ${declare}`
+      return {
+        reason: `the pod ${decision.pod} blocks it, because its status has no server error`,
+        fix: `check that pod's secret, or if the registry is broken, ${declare}`,
+        ifBroken: declare,
+      }
+    case 'unproven':
+      return {
+        reason: 'the image is private, and the outage is not confirmed',
+        fix: `check the pod's events for a refused secret; otherwise, if the registry is broken, ${declare}`,
+        ifBroken: declare,
+      }
+    case 'no-pod':
+      if (decision.lacks === 'build')
+        return {
+          reason: 'no node has all layers of the build that the namespace has run',
+          fix: `wait for the registry, or roll back to an image that ${advice.plugin('images')} lists as available offline`,
+        }
+      return (
+        decision.lacks && {
+          reason: "the pod's namespace has never run this private image with that pull secret",
+          fix: 'wait for the registry, or start the pod in a namespace that has run the image',
+        }
+      )
     default:
-      return decision.state === 'unproven'
-        ? `check the pod's events for a refused secret; otherwise, ${declare}`
-        : undefined
+      return undefined
   }
+}
+
+/** The operator's next step for a waiting pod that has a record. */
+export function adviceOn(name: PulledName, decision: NamespaceDecision): string | undefined {
+  const obstacle = decision.state === 'no-pod' ? undefined : obstacleOf(name, decision)
+  return obstacle && ('pod' in decision ? `${obstacle.reason}; ${obstacle.fix}` : obstacle.fix)
 }
 
 /** Gathers the facts for `public.duringOutage: namespaces`, and chooses the build. `imageAccess` decides. */
@@ -151,7 +183,9 @@ export class NamespaceAccess {
       name,
       users.map(({ wanted }) => wanted),
     )
-    if (digest === undefined) return noPod
+    if (digest === undefined && waiting.length === 0) return noPod
+    if (digest === undefined)
+      return { state: 'no-pod', lacks: users.some(({ wanted }) => wanted.length > 0) ? 'build' : 'record' }
     // A public build in the same repository needed no credentials.
     const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
     const podRecords = users.map(({ ran }) => ran.some((build) => build === digest || isPrivate(build)))

@@ -1,19 +1,11 @@
 // Derives the health of each node and of the cluster from the member list and the nodes' reports.
 
 import type { ClusterHealthView, NodeHealthView } from '../../base/core/activity-view.ts'
-import { advice } from '../../base/core/advice.ts'
-import type { ReadyView, StatusView } from '../../base/core/ops-view.ts'
 import { isReachable, type Member, type MemberState } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import {
-  capitalized,
-  fixIndexOf,
-  type ProblemCode,
-  problem,
-  problemCatalog,
-  problemsOf,
-} from '../../base/core/problems.ts'
-import type { NodeIdentity, NodeLoad, ProblemSummary } from './load.ts'
+import { problem } from '../../base/core/problems.ts'
+import type { NodeIdentity, NodeLoad } from './load.ts'
+import { cutMark, problemView } from './problem-reports.ts'
 import { type DatedRollCall, isDown, missingProblem, stillMissing } from './roll-call.ts'
 import { sumTraffic, type TrafficTotals } from './traffic.ts'
 import { clusterUpstreams } from './upstream-reports.ts'
@@ -23,7 +15,7 @@ const listOrder = [...worstFirst, 'left']
 
 type Findings = Pick<
   NodeHealthView,
-  'health' | 'unknownReason' | 'configRevision' | 'kept' | 'problems' | 'traffic'
+  'health' | 'unknownReason' | 'configRevision' | 'kept' | 'problems' | 'omittedCodes' | 'traffic'
 >
 
 export interface ClusterFacts {
@@ -38,25 +30,6 @@ export interface ClusterFacts {
   readonly nowMs: number
 }
 
-/** Summarizes a node's problems for its peers. A node that is not ready or shares nothing always has one. */
-export function summarizeProblems(
-  { problemDetails = [], sharing }: Pick<StatusView, 'problemDetails' | 'sharing'>,
-  { reasons }: ReadyView,
-): ProblemSummary[] {
-  const all = [...problemDetails]
-  if (!all.some(({ severity }) => severity === 'error')) {
-    if (sharing.active) all.push(...problemsOf('STORE_UNAVAILABLE', ...reasons))
-    else if (reasons.length === 0) all.push(problem('SHARING_OFF', sharing.reason))
-  }
-  return [...Map.groupBy(all, ({ code }) => code)]
-    .map(([code, { 0: first, length: count }]) => {
-      const fixIndex = first && fixIndexOf(first)
-      const { severity } = problemCatalog[code]
-      return { code, severity, count, message: first?.message ?? '', ...(fixIndex && { fixIndex }) }
-    })
-    .sort((a, b) => worstFirst.indexOf(a.severity) - worstFirst.indexOf(b.severity))
-}
-
 export function clusterHealthView(facts: ClusterFacts): ClusterHealthView {
   const { self, own, peers = [], responses, rollCall, nowMs } = facts
   const live = peers.filter(({ state }) => isReachable(state))
@@ -67,11 +40,11 @@ export function clusterHealthView(facts: ClusterFacts): ClusterHealthView {
     ...(isDownKnown ? ['PEER_DOWN'] : []),
     ...(rollCall?.unnamed === 0 ? ['NODE_MISSING'] : []),
   ]
-  nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(self.name, own, ignored) })
+  nodes.push({ ...self, self: true, state: 'alive', ...findingsOf(self, own, ignored) })
   for (const { record, state } of live)
-    nodes.push(peerEntry(record, state, findingsOf(record.name, responses.get(record.peerId), ignored)))
-  const ranked = rankNodes(nodes)
+    nodes.push(peerEntry(record, state, findingsOf(record, responses.get(record.peerId), ignored)))
   const loads = [own, ...live.map(({ record }) => responses.get(record.peerId))]
+  const ranked = rankNodes(withSymptoms(nodes, loads))
   const totals = loads.flatMap((load) => load?.health?.totals ?? [])
   const sinceMs = totals.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), nowMs)
   const names = [self.name, ...live.map(({ record }) => record.name)]
@@ -168,23 +141,37 @@ function unknown(unknownReason: NonNullable<Findings['unknownReason']>): Finding
   return { health: 'unknown', unknownReason, problems: [], traffic: null }
 }
 
-function findingsOf(node: string, load: NodeLoad | undefined, ignoredCodes: readonly string[]): Findings {
+/** Adds the nodes' own description of a failed peer. All viewers choose the same one. */
+function withSymptoms(nodes: readonly NodeHealthView[], loads: readonly (NodeLoad | undefined)[]) {
+  const messages = loads
+    .flatMap((load) => load?.health?.problems.filter(({ code }) => code === 'PEER_DOWN') ?? [])
+    .flatMap((first) => [first, ...(first.further ?? [])].map(({ message }) => message))
+    .filter((message) => !message.endsWith(cutMark))
+    .sort()
+  const bySubject = Map.groupBy(messages, (message) => message.split(' ', 1)[0])
+  return nodes.map((node) => {
+    const symptom = node.unknownReason === 'down' ? bySubject.get(node.name)?.[0] : undefined
+    return symptom === undefined ? node : { ...node, symptom }
+  })
+}
+
+function findingsOf(
+  { name, version }: NodeIdentity,
+  load: NodeLoad | undefined,
+  ignoredCodes: readonly string[],
+): Findings {
   if (load?.health === undefined) return unknown(load === undefined ? 'no-response' : 'unsupported')
-  const problems = load.health.problems
+  const { problems: listed, problemCodes = 0, upstreams = [] } = load.health
+  const problems = listed
     .filter(({ code }) => !ignoredCodes.includes(code))
-    .map(({ fixIndex, ...summary }) => ({
-      ...summary,
-      fix: fixIndex
-        ? capitalized(summary.message.slice(fixIndex))
-        : (problemCatalog[summary.code as ProblemCode]?.fixOn(node) ??
-          `On that node, run ${advice.command('status', node)}`),
-    }))
+    .map((summary) => problemView(summary, { name, version, upstreams }))
   return {
     health: problems[0]?.severity ?? 'healthy',
     ...(load.health.configRevision !== undefined && { configRevision: load.health.configRevision }),
     ...(load.health.kept && { kept: load.health.kept }),
     ...(load.health.prefetches && { prefetches: load.health.prefetches }),
     problems,
+    ...(problemCodes > listed.length && { omittedCodes: problemCodes - listed.length }),
     traffic: { ...totalsView(load.health.totals), uploadBytesPerSecond: load.uploadBytesPerSecond },
   }
 }

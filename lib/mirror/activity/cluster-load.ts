@@ -28,6 +28,8 @@ interface SurveyKind {
   readonly minCacheMs: number
   /** Identifies the details that only a stream carries, if the peer has any. One stream is opened for each distinct result. */
   readonly detailsOf?: (load: NodeLoad, peerId: PeerId) => unknown
+  /** Maximum number of those streams, if it is less than `maxStreams`. */
+  readonly maxDetails?: number
 }
 
 const loadSurvey: SurveyKind = {
@@ -37,10 +39,12 @@ const loadSurvey: SurveyKind = {
   minCacheMs: 10_000,
 }
 const healthSurvey: SurveyKind = {
-  query: { withHealth: true },
+  query: { withHealth: true, withDetails: true },
   maxPeers: 10_000,
   maxStreams: 256,
   minCacheMs: 1000,
+  detailsOf: ({ health }, peerId) => (health?.problemCodes ? peerId : undefined),
+  maxDetails: 64,
 }
 const pullSurvey: SurveyKind = {
   query: { withHealth: false, withPulls: true },
@@ -53,8 +57,10 @@ const idOf = (images: readonly UnlistedImage[]) =>
   1 + hash('sha256', JSON.stringify(images), 'buffer').readUIntBE(0, 5)
 const emptyId = idOf([])
 const unlistedSurvey: SurveyKind = {
-  ...healthSurvey,
   query: { withHealth: false, withUnlisted: true },
+  maxPeers: 10_000,
+  maxStreams: 256,
+  minCacheMs: 1000,
   detailsOf: ({ unlistedId }) => (unlistedId === emptyId ? undefined : unlistedId),
 }
 
@@ -69,6 +75,9 @@ const maxConcurrentStreams = 16
 const streamTimeoutMs = 1500
 /** Retries over streams start only within this time of a survey's start. */
 const streamDeadlineMs = 3000
+
+/** A larger report is shortened, because the limit of a response includes its framing. */
+const maxDetailsSizeBytes = maxPullsSizeBytes / 2
 
 /** Covers the peer's two probes of a port whose packets are dropped. */
 const portCheckTimeoutMs = 4000
@@ -119,7 +128,11 @@ export class ClusterLoad {
     this.#cache.clear()
     datagrams.onDatagram((from, body, replyTo) => {
       const message = decode(body)
-      if (message?.type === 'response') this.#running.get(message.id)?.set(from, message.load)
+      if (message?.type === 'response') {
+        const responses = this.#running.get(message.id)
+        // A late datagram must not replace the details that a stream has returned.
+        if (!responses?.has(from)) responses?.set(from, message.load)
+      }
       if (message?.type !== 'query') return
       this.#respond(from, message, false)
         .then((response) => datagrams.send(replyTo, response, from))
@@ -231,14 +244,19 @@ export class ClusterLoad {
       const untilMs = this.#clock.monotonicMs() + datagramWaitMs
       while (responses.size < peers.length && this.#clock.monotonicMs() < untilMs) await delay(batchGapMs)
     }
-    // A late datagram must not replace the details that a stream returns.
-    if (kind.detailsOf) this.#running.delete(id)
     const byDetails = Map.groupBy(peers, ({ record: { peerId } }) => {
       const load = responses.get(peerId)
       return load && kind.detailsOf?.(load, peerId)
     })
     byDetails.delete(undefined)
-    const detailed = new Set(byDetails.values().flatMap((same) => same.slice(0, 1)))
+    const codesOf = ({ record }: Member) => responses.get(record.peerId)?.health?.problemCodes ?? 0
+    // Every viewer selects the same peers: those with the most problems.
+    const detailed = new Set(
+      [...byDetails.values()]
+        .flatMap((same) => same.slice(0, 1))
+        .sort((a, b) => codesOf(b) - codesOf(a) || (a.record.name < b.record.name ? -1 : 1))
+        .slice(0, kind.maxDetails),
+    )
     const remaining = [...detailed, ...pending()].slice(0, kind.maxStreams)
     await forEachBounded(remaining, maxConcurrentStreams, async (peer) => {
       const { peerId } = peer.record
@@ -278,7 +296,10 @@ export class ClusterLoad {
       ...(pulls && { pullCount: pulls.length }),
       ...(pulls && isStream && { pulls: pulls.slice(0, maxPullsPerNode) }),
     }
-    return encodeLoadMessage({ type: 'response', id: query.id, load })
+    return encodeLoadMessage(
+      { type: 'response', id: query.id, load },
+      isStream && query.withDetails ? maxDetailsSizeBytes : undefined,
+    )
   }
 }
 

@@ -4,22 +4,12 @@ import type { UpstreamView } from '../../base/core/activity-view.ts'
 import { prefetchStates } from '../../base/core/api/enums.ts'
 import { maxDatagramBodySizeBytes } from '../../base/core/messaging.ts'
 import { type UnlistedImage, unlistedReasons } from '../../base/core/outage-readiness.ts'
-import type { Severity } from '../../base/core/problems.ts'
 import { type Field, FieldWriter, readVersioned } from '../../base/core/wire.ts'
+import { type ProblemSummary, readProblem, shortenedProblem, writeProblem } from './problem-reports.ts'
 import { type ImagePull, maxPullsPerNode, readPull, writePull } from './pull-codec.ts'
 import type { MissingNode, RollCall } from './roll-call.ts'
 import { noTraffic, type TrafficBytes, type TrafficTotals, trafficKinds } from './traffic.ts'
 import { readUpstream, reportedUpstreams, writeUpstream } from './upstream-reports.ts'
-
-/** All occurrences of one problem code on a node. */
-export interface ProblemSummary {
-  readonly code: string
-  readonly severity: Severity
-  readonly count: number
-  readonly message: string
-  /** Where the message's own fix begins. Absent if it has none or is truncated, and up to 0.11.0. */
-  readonly fixIndex?: number
-}
 
 export type NodeIdentity = Readonly<Record<(typeof identityFields)[number], string>>
 
@@ -37,6 +27,8 @@ export interface HealthReport {
   readonly prefetches?: readonly (typeof prefetchStates)[number][]
   /** Absent up to 0.11.0. */
   readonly upstreams?: readonly UpstreamView[]
+  /** Set if the report was shortened for a datagram: the number of problem codes in the complete one. Absent up to 0.12.0. */
+  readonly problemCodes?: number
 }
 
 export interface NodeLoad {
@@ -57,6 +49,8 @@ export interface NodeLoad {
 /** Versions up to 0.5.0 ignore the optional fields. */
 export interface LoadQuery {
   readonly withHealth: boolean
+  /** Requests the complete health report on a stream. Versions up to 0.12.0 ignore it, and cannot read such a report. */
+  readonly withDetails?: boolean
   readonly withPulls?: boolean
   /** Versions up to 0.9.0 ignore it. */
   readonly withUnlisted?: boolean
@@ -99,31 +93,44 @@ const field = {
   /** One digit for each prefetch: the index of its state. */
   prefetches: 50,
   upstream: 60,
+  withDetails: 70,
+  problemCodes: 71,
 } as const
 const unlistedField = { reference: 1, reason: 2 } as const
 export const maxUnlisted = 1_000
 const maxReferenceLength = 800
 const rollCallField = { source: 1, expected: 2, unnamed: 3, missing: 4 } as const
 const missingField = { name: 1, forMs: 2 } as const
-const problemField = { code: 1, isError: 2, count: 3, message: 4, fixIndex: 5 } as const
 /** Numbered from 1. */
 const identityFields = ['name', 'peerId', 'version', 'zone'] as const
 /** The list of failed peers is truncated like a message, with this length per entry. */
 const downPeerLength = 128
 /** This many codes fit into a datagram without their messages. */
-const maxProblems = 20
+const maxShortenedProblems = 20
+const maxProblems = 256
 const maxUpstreams = 256
 /** The latest time that a `Date` can hold. */
 const maxTimeMs = 8.64e15
 
-/** Encodes a message. Unless it lists pulls or images, its texts and lists of nodes are truncated until it fits into one datagram. */
-export function encodeLoadMessage(message: LoadMessage): Uint8Array {
-  for (let maxLength = maxDatagramBodySizeBytes; ; maxLength = Math.floor(maxLength * 0.8)) {
+/**
+ * Encodes a message. Unless it lists pulls or images, its texts and lists are truncated until it fits into one datagram.
+ * @param maxWholeBytes the size up to which a health report stays complete
+ */
+export function encodeLoadMessage(
+  message: LoadMessage,
+  maxWholeBytes = maxDatagramBodySizeBytes,
+): Uint8Array {
+  function encode(maxLength: number): Uint8Array {
     const writer = new FieldWriter().uint(field.type, messageType[message.type]).uint(field.id, message.id)
     if (message.type === 'query') writeQuery(writer, message, maxLength)
     else writeLoad(writer, message.load, maxLength)
-    const body = writer.finishVersioned(loadVersion)
-    if (message.type === 'response' && (message.load.pulls ?? message.load.unlisted)) return body
+    return writer.finishVersioned(loadVersion)
+  }
+  const whole = encode(Infinity)
+  if (whole.length <= maxWholeBytes) return whole
+  if (message.type === 'response' && (message.load.pulls ?? message.load.unlisted)) return whole
+  for (let maxLength = maxDatagramBodySizeBytes; ; maxLength = Math.floor(maxLength * 0.8)) {
+    const body = encode(maxLength)
     if (body.length <= maxDatagramBodySizeBytes || maxLength === 0) return body
   }
 }
@@ -131,7 +138,7 @@ export function encodeLoadMessage(message: LoadMessage): Uint8Array {
 function writeQuery(writer: FieldWriter, query: LoadQuery, maxNames: number): void {
   const { withHealth, withPulls, checkPort, rollCall } = query
   writer.bool(field.withHealth, withHealth).bool(field.withPulls, withPulls).bool(field.checkPort, checkPort)
-  writer.bool(field.withUnlisted, query.withUnlisted)
+  writer.bool(field.withUnlisted, query.withUnlisted).bool(field.withDetails, query.withDetails)
   writer.messages(
     field.rollCall,
     rollCall === undefined ? [] : [rollCall],
@@ -167,15 +174,14 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
   writer.messages(field.downPeer, downPeers, (entry, peer) => {
     for (const [index, key] of identityFields.entries()) entry.string(index + 1, peer[key])
   })
-  writer.messages(field.problem, health?.problems.slice(0, maxProblems) ?? [], (entry, problem) => {
-    const text = problem.message.slice(0, maxMessageLength)
-    entry
-      .string(problemField.code, problem.code)
-      .bool(problemField.isError, problem.severity === 'error')
-      .uint(problemField.count, problem.count)
-      .string(problemField.message, text === problem.message ? text : `${text}…`)
-      .uint(problemField.fixIndex, text === problem.message ? problem.fixIndex : undefined)
-  })
+  if (health === undefined) return
+  const { problems } = health
+  const isShortened = maxMessageLength < Infinity
+  const listed = isShortened
+    ? problems.slice(0, maxShortenedProblems).map((one) => shortenedProblem(one, maxMessageLength))
+    : problems
+  writer.messages(field.problem, listed, writeProblem)
+  if (isShortened) writer.uint(field.problemCodes, problems.length)
 }
 
 /**
@@ -191,7 +197,9 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const unlisted: UnlistedImage[] = []
   let rollCall: RollCall | undefined
   const optional: {
-    -readonly [Key in 'configRevision' | 'prefetches' | 'upstreams']?: NonNullable<HealthReport[Key]>
+    -readonly [Key in 'configRevision' | 'prefetches' | 'upstreams' | 'problemCodes']?: NonNullable<
+      HealthReport[Key]
+    >
   } = {}
   readVersioned(
     body,
@@ -201,6 +209,8 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
         (part.number >= field.withPulls && part.number <= field.pullCount) ||
         part.number === field.withUnlisted ||
         part.number === field.unlistedId ||
+        part.number === field.withDetails ||
+        part.number === field.problemCodes ||
         part.number === field.keptBytes ||
         part.number === field.keptBudgetBytes
       if (isNumber) numbers.set(part.number, part.uint())
@@ -234,6 +244,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       withPulls: read(field.withPulls) !== 0,
       checkPort: read(field.checkPort) !== 0,
       ...(numbers.has(field.withUnlisted) && { withUnlisted: true }),
+      ...(numbers.has(field.withDetails) && { withDetails: true }),
       ...(rollCall && { rollCall }),
     }
   if (read(field.type) !== messageType.response) return undefined
@@ -242,6 +253,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
     kept: { usedBytes: read(field.keptBytes), budgetBytes: read(field.keptBudgetBytes) },
   }
   if (upstreams.length > 0) optional.upstreams = upstreams
+  if (numbers.has(field.problemCodes)) optional.problemCodes = read(field.problemCodes)
   const load = {
     lastHour: readTraffic(field.lastHour),
     uploadBytesPerSecond: read(field.rate),
@@ -288,17 +300,4 @@ function readIdentity(entry: Field): NodeIdentity {
     if (key !== undefined) peer[key] = part.string()
   })
   return peer
-}
-
-function readProblem(entry: Field): ProblemSummary {
-  const problem = { code: '', severity: 'warning' as Severity, count: 1, message: '' }
-  const optional: { fixIndex?: number } = {}
-  entry.fields(maxDatagramBodySizeBytes, (part) => {
-    if (part.number === problemField.code) problem.code = part.string()
-    else if (part.number === problemField.isError) problem.severity = part.bool() ? 'error' : 'warning'
-    else if (part.number === problemField.count) problem.count = part.uint()
-    else if (part.number === problemField.message) problem.message = part.string()
-    else if (part.number === problemField.fixIndex) optional.fixIndex = part.uint()
-  })
-  return { ...problem, ...optional }
 }

@@ -2,10 +2,10 @@
 
 import type { ClusterUpstreamView, UpstreamView } from '../../base/core/activity-view.ts'
 import { upstreamStates } from '../../base/core/api/upstream.ts'
-import { maxDatagramBodySizeBytes } from '../../base/core/messaging.ts'
 import type { Field, FieldWriter } from '../../base/core/wire.ts'
+import { cutMark } from './problem-reports.ts'
+import { maxPullsSizeBytes } from './pull-codec.ts'
 
-export const maxFailingPulls = 20
 const field = {
   registry: 1,
   state: 2,
@@ -14,13 +14,14 @@ const field = {
   served: 5,
   servedPrivate: 6,
   failing: 7,
+  failsForContainerd: 8,
 } as const
 /** Lists are truncated like the report's texts, with these lengths per entry. */
 const entryLength = { failure: 8, other: 32, pull: 64 }
 /** The latest time that a `Date` can hold. */
 const maxSeconds = 8.64e12
 
-const byState = (a: UpstreamView, b: UpstreamView) =>
+const byState = (a: Pick<UpstreamView, 'state'>, b: Pick<UpstreamView, 'state'>) =>
   upstreamStates.indexOf(a.state) - upstreamStates.indexOf(b.state)
 
 /** The entries for a report whose texts have at most `maxLength` characters. Working registries are omitted first. */
@@ -31,7 +32,7 @@ export function reportedUpstreams(all: readonly UpstreamView[], maxLength: numbe
     .filter(({ reason }, index) => index < maxLength / (reason ? entryLength.failure : entryLength.other))
     .map(({ reason, failingPulls, ...rest }) => ({
       ...rest,
-      ...(reason && { reason: reason.length > maxLength ? `${reason.slice(0, maxLength)}…` : reason }),
+      ...(reason && { reason: reason.length > maxLength ? reason.slice(0, maxLength) + cutMark : reason }),
       failingPulls: failingPulls.slice(0, Math.ceil(maxLength / entryLength.pull)),
     }))
 }
@@ -41,13 +42,14 @@ export function writeUpstream(writer: FieldWriter, view: UpstreamView): void {
   if (view.since) writer.uint(field.sinceSeconds, Math.floor(Date.parse(view.since) / 1000))
   writer.string(field.reason, view.reason).strings(field.failing, view.failingPulls)
   writer.uint(field.served, view.servedPulls).uint(field.servedPrivate, view.servedPrivatePulls)
+  writer.bool(field.failsForContainerd, view.failsForContainerd)
 }
 
 /** @throws StarlingError WIRE_MALFORMED */
 export function readUpstream(entry: Field): UpstreamView {
   const view = { registry: '', state: 0, servedPulls: 0, servedPrivatePulls: 0, failingPulls: [] as string[] }
-  const optional: { since?: string; reason?: string } = {}
-  entry.fields(maxDatagramBodySizeBytes, (part) => {
+  const optional: { since?: string; reason?: string; failsForContainerd?: boolean } = {}
+  entry.fields(maxPullsSizeBytes, (part) => {
     if (part.number === field.registry) view.registry = part.string()
     else if (part.number === field.state) view.state = part.uint()
     else if (part.number === field.sinceSeconds)
@@ -55,32 +57,45 @@ export function readUpstream(entry: Field): UpstreamView {
     else if (part.number === field.reason) optional.reason = part.string()
     else if (part.number === field.served) view.servedPulls = part.uint()
     else if (part.number === field.servedPrivate) view.servedPrivatePulls = part.uint()
+    else if (part.number === field.failsForContainerd) optional.failsForContainerd = part.bool()
     else if (part.number === field.failing) view.failingPulls.push(part.string())
   })
   return { ...view, ...optional, state: upstreamStates[view.state] ?? 'unknown' }
 }
 
-/** A registry has the worst state of any node, with the time and the reason of the node that has observed it first. */
-export function clusterUpstreams(
-  reports: readonly (UpstreamView & { readonly node: string })[],
-): ClusterUpstreamView[] {
-  const sorted = reports.toSorted(
-    (a, b) => byState(a, b) || Date.parse(a.since ?? '') - Date.parse(b.since ?? ''),
-  )
-  return [...Map.groupBy(sorted, ({ registry }) => registry).values()]
-    .flatMap((all) => {
-      const nodesIn = (state: UpstreamView['state']) =>
-        all.flatMap((one) => (one.state === state ? one.node : [])).sort()
+type NodeReport = UpstreamView & { readonly node: string }
+
+/** An outage began when the first node saw it. A node that has missed an outage reports `up` since before it. */
+function bySince(a: NodeReport, b: NodeReport): number {
+  const laterMs = Date.parse(a.since ?? '') - Date.parse(b.since ?? '')
+  return a.state === 'up' ? -laterMs : laterMs
+}
+
+/** A registry has the worst state of any node. The result depends neither on the reports' order nor on which one is local. */
+export function clusterUpstreams(reports: readonly NodeReport[]): ClusterUpstreamView[] {
+  const sorted = reports
+    .map((one) => (one.since ? { ...one, since: one.since.replace(/\.\d+/, '.000') } : one))
+    .sort((a, b) => byState(a, b) || bySince(a, b) || (a.node < b.node ? -1 : 1))
+  return [...Map.groupBy(sorted, ({ registry }) => registry)]
+    .map(([registry, all]) => {
+      const { state = 'unknown', since } = all[0] ?? {}
+      const worst = all.filter((one) => one.state === state)
+      const confirmed = worst.filter(({ failsForContainerd }) => failsForContainerd)
+      const reason = [...confirmed, ...worst].find((one) => one.reason?.endsWith(cutMark) === false)?.reason
       // The count of a node without the outage belongs to an earlier one.
-      const counting = all.filter(({ state }) => state === 'down' || all[0]?.state !== 'down')
-      return all.slice(0, 1).map(({ node: _, ...first }) => ({
-        ...first,
+      const counting = state === 'down' ? worst : all
+      return {
+        registry,
+        state,
+        ...(since && { since }),
+        ...(reason && { reason }),
+        ...(confirmed.length > 0 && { failsForContainerd: true }),
         servedPulls: counting.reduce((sum, one) => sum + one.servedPulls, 0),
         servedPrivatePulls: counting.reduce((sum, one) => sum + one.servedPrivatePulls, 0),
-        failingPulls: [...new Set(all.flatMap((one) => one.failingPulls))].sort().slice(0, maxFailingPulls),
-        nodes: first.state === 'unknown' ? [] : nodesIn(first.state),
-        upNodes: nodesIn('up').length,
-      }))
+        failingPulls: [...new Set(all.flatMap((one) => one.failingPulls))].sort(),
+        nodes: state === 'unknown' ? [] : worst.map(({ node }) => node).sort(),
+        upNodes: all.filter((one) => one.state === 'up').length,
+      }
     })
     .sort((a, b) => byState(a, b) || (a.registry < b.registry ? -1 : 1))
 }

@@ -1,7 +1,10 @@
 import type { ManifestName } from '../../adapters/upstream/registry-client.ts'
+import type { RegistryHealth } from '../../adapters/upstream/registry-health.ts'
+import { advice } from '../../base/core/advice.ts'
 import type { TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
+import type { Miss } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
@@ -9,6 +12,7 @@ import type { OfferFilter } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
+import { diagnose, type FailureFacts } from './rules/pull-failure.ts'
 import { failureCause } from './rules/tag-decision.ts'
 import { type RequestedPart, retryMs, type TagPulls } from './tag-pulls.ts'
 
@@ -17,36 +21,55 @@ const causeMs = 3_500
 /** A successful retry stores nothing if the node has the image, so a failure ends unless the retry repeats it in this time. */
 const repeatMs = 15_000
 const maxFailures = 256
-const maxCauses = 5
+const maxCauses = 16
+const maxRegistries = 1_024
 
 export interface FailedPullsOptions {
   readonly pulls: Pick<TagPulls, 'unserved'>
   /** It must change no later pull. Never rejects. */
   readonly check: (name: TagName) => Promise<TagCheck>
+  /** Whether a live node holds the tag or digest. */
+  readonly isHeld: (name: ManifestName) => boolean
+  readonly health: Pick<RegistryHealth, 'list'>
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
 }
 
 interface Failure {
-  readonly registry: string
   readonly shown: string
   readonly cause: string
   readonly part?: Digest
-  /** For the operator. Unlike the cause, it may depend on the cluster's images and pods. */
-  readonly advice?: string | undefined
+  readonly facts: FailureFacts
+  /** Wall clock. */
+  readonly atMs: number
   untilMs: number
 }
 
 const textOf = ({ registry, repository, reference }: ManifestName) =>
   `${registry}/${repository}${isDigest(reference) ? '@' : ':'}${reference}`
 
+const namesOf = (failures: readonly Pick<Failure, 'shown'>[]) =>
+  [...new Set(failures.map(({ shown }) => shown))].sort()
+
 /** The pulls that neither the registry nor the cluster has served, as the mirror's second entry observes them. */
 export class FailedPulls {
   readonly #options: FailedPullsOptions
   readonly #failures = createLru<string, Failure>(maxFailures)
+  /** When containerd last failed at each registry, by the wall clock. */
+  readonly #registries = createLru<string, number>(maxRegistries)
 
   constructor(options: FailedPullsOptions) {
     this.#options = options
+  }
+
+  /** Call for each request that follows containerd's own attempt at the registry. */
+  registryFailed(registry: string): void {
+    this.#registries.set(registry, this.#options.clock.wallMs())
+  }
+
+  /** Whether containerd has failed at the registry since that time, or in the pull that may have led to an observation then. */
+  hasFailedSince(registry: string, sinceMs: number): boolean {
+    return (this.#registries.peek(registry) ?? -Infinity) > sinceMs - retryMs
   }
 
   /** Call when a pull begins. */
@@ -62,13 +85,18 @@ export class FailedPulls {
   }
 
   /** Records a name that no host has resolved. `isMissing` means that containerd's own "not found" is right. Never rejects. */
-  async unresolved(name: ManifestName, advice?: string): Promise<{ cause: string; isMissing: boolean }> {
+  async unresolved(
+    name: ManifestName,
+    { miss, obstacle }: Miss,
+  ): Promise<{ cause: string; isMissing: boolean }> {
     const { registry, repository, reference: tag } = name
     const check = await within(causeMs, this.#options.check({ registry, repository, tag })).catch(
       () => ({ state: 'down', problem: `${registry} does not respond in time` }) as const,
     )
     const cause = failureCause(registry, check)
-    this.#add(name, { cause, advice })
+    const isHeld = this.#options.isHeld(name)
+    const facts = { step: 'name', registry, check, isHeld, isPrivate: miss === 'private', obstacle } as const
+    this.#add(name, { cause, facts })
     return { cause, isMissing: check.state === 'missing' }
   }
 
@@ -76,8 +104,10 @@ export class FailedPulls {
   unserved(part: RequestedPart): string {
     const pull = this.#options.pulls.unserved(part)
     const cause = `${part.registry} does not serve ${part.isManifest ? 'the manifest, as after its rate limit' : 'a layer'}`
-    if (pull !== undefined || part.isManifest)
-      this.#add({ reference: pull?.name.tag ?? part.digest, ...part }, { cause, part: part.digest })
+    if (pull === undefined && !part.isManifest) return cause
+    const isHeld = this.#options.isHeld({ reference: part.digest, ...part })
+    const facts = { step: part.isManifest ? 'manifest' : 'layer', registry: part.registry, isHeld } as const
+    this.#add({ reference: pull?.name.tag ?? part.digest, ...part }, { cause, part: part.digest, facts })
     return cause
   }
 
@@ -92,20 +122,41 @@ export class FailedPulls {
 
   /** The failing images of a registry, sorted. */
   namesIn(registry: string): string[] {
-    return [...new Set(this.#current().flatMap((one) => (one.registry === registry ? one.shown : [])))].sort()
+    return namesOf(this.#current().filter(({ facts }) => facts.registry === registry))
   }
 
-  /** One problem for each cause. */
+  /** One problem for each cause. The last one has the images of all further causes. */
   problems(): Problem[] {
-    // Peers receive only the first message.
-    const advisedFirst = this.#current().sort((a, b) => Number(!a.advice) - Number(!b.advice))
-    return [...Map.groupBy(advisedFirst, ({ cause, advice }) => `${cause} ${advice}`).values()]
-      .slice(0, maxCauses)
-      .map((failures) => {
-        const { cause, advice } = failures[0] ?? {}
-        const names = [...new Set(failures.map(({ shown }) => shown))].sort()
-        return problem('PULL_FAILING', `containerd cannot pull ${someOf(names, 3)}: ${cause}`, advice)
-      })
+    const states = new Map(this.#options.health.list().map((view) => [view.registry, view]))
+    const diagnosed = this.#current().map(({ shown, facts, atMs }) => {
+      const { registry } = facts
+      const { state, since = '' } = states.get(registry) ?? {}
+      const hasRecovered = state === 'up' && Date.parse(since) > atMs
+      return {
+        shown,
+        registry,
+        ...diagnose(facts, state === 'down' ? state : hasRecovered ? 'recovered' : 'other'),
+      }
+    })
+    const causes = [...Map.groupBy(diagnosed, (one) => `${one.registry} ${one.reason} ${one.fix}`)]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([, same]) => same)
+    const problemOf = (failures: typeof diagnosed, reason: string, fix: string): Problem => {
+      const images = namesOf(failures)
+      return {
+        ...problem('PULL_FAILING', `containerd cannot pull ${someOf(images, 3)}: ${reason}`, fix),
+        images,
+      }
+    }
+    const problems = causes.slice(0, maxCauses).flatMap((same) =>
+      same.slice(0, 1).map(({ registry, reason, fix, needsRegistry }) => ({
+        ...problemOf(same, reason, fix),
+        ...(needsRegistry && { registry }),
+      })),
+    )
+    const others = causes.slice(maxCauses).flat()
+    if (others.length === 0) return problems
+    return [...problems, problemOf(others, 'the causes differ', `run ${advice.command('explain IMAGE')}`)]
   }
 
   #current() {
@@ -113,7 +164,7 @@ export class FailedPulls {
     return [...this.#failures.values()].filter(({ untilMs }) => nowMs < untilMs)
   }
 
-  #add(name: ManifestName, facts: Omit<Failure, 'registry' | 'shown' | 'untilMs'>): void {
+  #add(name: ManifestName, failure: Pick<Failure, 'cause' | 'part' | 'facts'>): void {
     const { filter, clock } = this.#options
     // Peers receive this node's problems.
     const isExcluded = filter.excludes(
@@ -123,9 +174,9 @@ export class FailedPulls {
     )
     const shown = isExcluded ? 'an excluded image' : textOf(name)
     this.#failures.set(textOf(name), {
-      registry: name.registry,
       shown,
-      ...facts,
+      ...failure,
+      atMs: clock.wallMs(),
       untilMs: clock.monotonicMs() + retryMs,
     })
   }

@@ -9,6 +9,7 @@ export async function observePull(
   { pulls, failures, pages }: TagServices,
 ): Promise<LookupAnswer> {
   const { repository } = target
+  if (entry === 'second') failures.registryFailed(registry)
   if (claim !== undefined && target.kind === 'digest') {
     const part = { registry, repository, digest: target.digest, isManifest: claim.isManifest === true }
     if (claim.isPage) pages?.requested(registry)
@@ -28,6 +29,6 @@ export async function observePull(
   const answer = await lookUp()
   if (answer.found) failures.resolved(name)
   if (answer.found || entry !== 'second') return answer
-  const { cause, isMissing } = await failures.unresolved(name, answer.advice)
+  const { cause, isMissing } = await failures.unresolved(name, answer)
   return { ...miss(registry, 'registry-failed', cause), ...(!isMissing && { failure: cause }) }
 }

@@ -1,12 +1,18 @@
 import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
 import type { CatalogService, TagName } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import { type LookupQuery, type ManifestHead, type Miss, miss } from '../../base/core/lookup.ts'
+import {
+  type LookupQuery,
+  type ManifestHead,
+  type Miss,
+  miss,
+  type Obstacle,
+} from '../../base/core/lookup.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { formatReference, type OfferFilter, type Reference } from '../../base/core/reference.ts'
 import type { TagRules } from '../../base/core/settings.ts'
 import { within } from '../../base/system/within.ts'
-import { adviceOn, type NamespaceAccess } from '../access/namespace-access.ts'
+import { type NamespaceAccess, obstacleOf } from '../access/namespace-access.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
@@ -109,12 +115,12 @@ export function createReferences(options: ReferencesOptions) {
       async leftToUpstream(): Promise<Miss | undefined> {
         const declined = await decline()
         if (declined === undefined) return undefined
-        const { digest, advice } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
+        const { digest, obstacle } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
         const detail = `${registry} is down, and the pod's namespace has run this build`
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
         if (current !== undefined) resolver.record(current.name, entry, decision)
-        return granted ? undefined : { ...declined, advice }
+        return granted ? undefined : { ...declined, obstacle }
       },
       async resolve(): Promise<Resolved | Miss> {
         const resolved =
@@ -128,11 +134,11 @@ export function createReferences(options: ReferencesOptions) {
     }
   }
 
-  /** The build that a private pull gets in an outage, or else any advice for the operator. */
+  /** The build that a private pull gets in an outage, or else any known obstacle. */
   async function forNamespaces(
     registry: string,
     { target, entry }: LookupQuery,
-  ): Promise<{ digest?: Digest; advice?: string | undefined }> {
+  ): Promise<{ digest?: Digest; obstacle?: Obstacle | undefined }> {
     const { namespaces } = options.tags
     const repository = soleOriginal(registry, target.repository)
     if (!namespaces || entry === undefined || repository === undefined) return {}
@@ -140,7 +146,7 @@ export function createReferences(options: ReferencesOptions) {
     if (filter.excludes(registry, repository, tag) || isBypassed(registry, target.repository, tag)) return {}
     const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
     const decision = await namespaces.authorize(name, entry)
-    return decision.state === 'served' ? decision : { advice: adviceOn(name, decision) }
+    return decision.state === 'served' ? decision : { obstacle: obstacleOf(name, decision) }
   }
 
   /** Undefined if the rewritten name stands for no repository, or for several. */

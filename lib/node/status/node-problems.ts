@@ -8,6 +8,7 @@ import {
 import { ownBlocksProblem } from '../../adapters/hosts-toml/registry-blocks.ts'
 import { unknownHostsProblem } from '../../adapters/hosts-toml/upstream-hosts.ts'
 import { pinProblem } from '../../adapters/stores/containerd/pins.ts'
+import type { UpstreamView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { CheckLine } from '../../base/core/check-line.ts'
 import type { ImportView } from '../../base/core/ops-view.ts'
@@ -42,6 +43,7 @@ export interface Findings {
   readonly containerd: readonly CheckLine[] | undefined
   readonly imports: ImportView
   readonly contacts: readonly Problem[]
+  readonly upstreams: readonly UpstreamView[]
 }
 
 export function nodeProblems(sources: StatusSources, findings: Findings): Problem[] {
@@ -57,7 +59,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   add('CONFIG_INEFFECTIVE', ...settings.warnings().slice(0, maxFileWarnings))
   problems.push(...diskProblems(sources.disks.diskSpaces()), ...costProblems(findings.containerd))
   problems.push(...longSilences(sources.registryClient.silentEndpoints(), config.blockedRegistries))
-  problems.push(...upstreamProblems(sources))
+  problems.push(...upstreamProblems(findings.upstreams))
   // A node that is still starting has yet to write the files, and the fix would restart it.
   if (!sources.isStarting())
     add(

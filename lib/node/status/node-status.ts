@@ -23,11 +23,12 @@ export function statusView(sources: StatusSources): StatusView {
   const containerd = containerdView(sources)
   const keep = keepView(config.node.name, sources.kept.state())
   const prefetches = sources.prefetch.views()
-  const misconfigured = privateProblems(settings.current(), network)
+  const upstreams = upstreamViews(sources)
+  const misconfigured = privateProblems(settings.current(), network, upstreams)
   const imports = sources.imports.view()
   const contacts = contactsOf(sources)
   const problems = [
-    ...nodeProblems(sources, { certificates, containerd, imports, contacts }),
+    ...nodeProblems(sources, { certificates, containerd, imports, contacts, upstreams }),
     ...misconfigured.map(({ problem }) => problem),
   ]
   return {
@@ -59,7 +60,7 @@ export function statusView(sources: StatusSources): StatusView {
     members: countStates(network?.membership.members() ?? []),
     connections: network?.host.connections().length ?? 0,
     registries: network?.catalog.summaries() ?? [],
-    upstreams: upstreamViews(sources),
+    upstreams,
     certificates: certificates.map(({ name, notAfterMs }) => ({
       name,
       notAfter: new Date(notAfterMs).toISOString(),

@@ -1,6 +1,7 @@
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import { ignoredProxyProblem } from '../../adapters/upstream/proxy-for.ts'
 import { findLikelyTypo, hashPrivate } from '../../base/config/private-names.ts'
+import type { UpstreamView } from '../../base/core/activity-view.ts'
 import { type CatalogService, isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
@@ -34,6 +35,7 @@ const found = (reason: PrivateProblem['reason'], finding: string, fix?: string):
 export function privateProblems(
   { config, mirrors }: Settings,
   network: Network | undefined,
+  upstreams: readonly UpstreamView[] = [],
 ): Misconfiguration[] {
   if (network === undefined) return []
   const { mode, listed: entries, outageAudience } = resolveConfig(config).access
@@ -44,11 +46,27 @@ export function privateProblems(
   add('proxy-ignored', ignoredProxyProblem(process.env, process.versions.node))
   for (const entry of entries) add('unmatched-entry', entryProblem(entry, entries, mirrors, network))
   if (mode !== 'list' || outageAudience === 'all')
-    problems.push(...unverifiedProblems(network.imageAccess.unverified()))
+    problems.push(...unverifiedProblems(network.imageAccess.unverified(), upstreams))
   return problems
 }
 
-function unverifiedProblems(unverified: ReturnType<ImageAccessService['unverified']>): Misconfiguration[] {
+type Unverified = ReturnType<ImageAccessService['unverified']>
+
+/** No setting of Starling helps with a registry that is down for containerd too. */
+function unverifiedProblems(unverified: Unverified, upstreams: readonly UpstreamView[]): Misconfiguration[] {
+  const { down = [], others = [] } = Object.groupBy(unverified, ({ registry, isUpForContainerd }) => {
+    const isDown = upstreams.some((view) => view.registry === registry && view.failsForContainerd)
+    return isDown && !isUpForContainerd ? 'down' : 'others'
+  })
+  const inOutage = down.map(({ registry }) => {
+    const finding = `cannot determine which images of ${registry} are public while it is down`
+    const { reason, problem } = found('unverified-registry', finding, 'wait for the registry')
+    return { reason, problem: { ...problem, registry } }
+  })
+  return [...obstructedProblems(others), ...inOutage]
+}
+
+function obstructedProblems(unverified: Unverified): Misconfiguration[] {
   const example = unverified.find(({ isUpForContainerd }) => isUpForContainerd) ?? unverified[0]
   if (example === undefined) return []
   const names = someOf(unverified.map(({ registry }) => registry))

@@ -6,7 +6,7 @@ import type { ClusterHealthView, NodeHealthView } from '../../base/core/activity
 import { StarlingError } from '../../base/core/errors.ts'
 import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 import { formatSize } from '../../base/core/units.ts'
-import { fixesOf, groupProblems, withoutColon, withoutOwnFix } from '../../node/ops/page/problem-groups.js'
+import { causeLines, incidentLine } from './cause-text.ts'
 import { outageLines } from './outage-text.ts'
 import { formatFacts, formatTable, listSome } from './output.ts'
 import type { Paint } from './terminal.ts'
@@ -68,15 +68,17 @@ export function clusterText(
   const { health, nodes } = cluster
   const members = nodes.filter((node) => node.health !== 'left' && node.version !== '')
   const versions = [...Map.groupBy(members, ({ version }) => version)]
-  const problems = problemLines(nodes)
+  const problems = causeLines(cluster)
   const facts = formatFacts([
     ['cluster', cause === undefined ? health : `${health} (${cause})`],
+    ['incident', incidentLine(cluster)],
     ['nodes', countsText(cluster)],
     ['versions', versions.map(([version, { length }]) => `${version} on ${length}`).join(', ')],
     ['saved', savedLines(cluster)],
     ['kept', keptLines(nodes)],
     ['prefetches', prefetchLines(nodes)],
-    ['registries', upstreamLines(cluster.upstreams)],
+    // A registry that is down has its entry among the problems.
+    ['registries', upstreamLines(cluster.upstreams?.filter(({ state }) => state !== 'down'))],
     ['in an outage', outageLines(cluster.outage)],
     ['problems', problems.length > 0 ? problems : 'none reported'],
   ])
@@ -136,33 +138,4 @@ function prefetchLines(nodes: readonly NodeHealthView[]): string[] {
   return [...Map.groupBy(all, ({ state }) => state)].map(
     ([state, some]) => `${some.length} ${state} on ${listSome([...new Set(some.map(({ name }) => name))])}`,
   )
-}
-
-/** States each problem once, with its nodes. */
-function problemLines(nodes: readonly NodeHealthView[]): string[] {
-  const all = nodes
-    .flatMap(({ name, problems }) => problems.map((problem) => ({ ...problem, name })))
-    .sort((a, b) => Number(b.severity === 'error') - Number(a.severity === 'error'))
-  const byCode = Map.groupBy(all, ({ code, severity }) => `${code} (${severity})`)
-  const namesOf = (reports: typeof all) => listSome(reports.map(({ name }) => name))
-  const alsoOn = (reports: typeof all) => (reports.length > 0 ? [`also on ${namesOf(reports)}`] : [])
-  const lineOf = (reports: typeof all, text: string) => {
-    const more = Math.max(...reports.map(({ count }) => count - 1))
-    const isEqual = reports.every(({ count }) => count === more + 1)
-    return `${namesOf(reports)}: ${text}${more > 0 ? ` (and ${isEqual ? '' : 'up to '}${more} more)` : ''}`
-  }
-  return [...byCode].flatMap(([heading, reports]) => {
-    const { groups, others } = groupProblems(reports.map(withoutOwnFix))
-    const lines = groups.flatMap(({ all: same, rest, cases, others }) =>
-      cases.length === 1
-        ? lineOf(same, `${cases[0]?.what}${rest}`)
-        : [
-            ...cases.map(({ what, reports }) => lineOf(reports, withoutColon(what))),
-            ...alsoOn(others),
-            ...(rest === '' ? [] : [`On each:${rest}`]),
-          ],
-    )
-    const fixes = fixesOf(groups.flatMap(({ cases }) => cases)).map((fix) => `Fix: ${fix}`)
-    return [heading, ...[...lines, ...alsoOn(others), ...fixes].map((line) => `  ${line}`)]
-  })
 }

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { problem, problemCatalog } from '../../../lib/base/core/problems.ts'
-import { summarizeProblems } from '../../../lib/mirror/activity/cluster-health.ts'
+import { problem } from '../../../lib/base/core/problems.ts'
 import { decodeLoadMessage, encodeLoadMessage } from '../../../lib/mirror/activity/load.ts'
+import { summarizeProblems } from '../../../lib/mirror/activity/problem-reports.ts'
 import { clusterText } from '../../../lib/tools/cli/cluster-status.ts'
 import { fakeMember } from '../../support/fake-cluster.ts'
 import { fakeClusterHealth, fakeLoad } from '../../support/fake-health.ts'
@@ -51,7 +51,7 @@ test('a node that is not ready or shares nothing reports a problem', () => {
   assert.deepEqual(codes(false, []), ['SHARING_OFF'])
 })
 
-test("each peer's own fix is shown once, and a truncated one gives way to the general fix", () => {
+test("each peer's own fix is shown once, and a truncated one refers to that peer's status", () => {
   const fixes = { a: 'Repair a.test', b: 'Repair b.test', c: `Repair ${'c'.repeat(2000)}` }
   const responses = Object.entries(fixes).map(([name, fix]) => {
     const problemDetails = [problem('PULL_FAILING', `cannot pull ${name}: refused`, fix.toLowerCase())]
@@ -67,7 +67,7 @@ test("each peer's own fix is shown once, and a truncated one gives way to the ge
   const cluster = fakeClusterHealth({ a: [], b: [], c: [] }, { responses: new Map(responses) })
   assert.deepEqual(
     cluster.nodes.flatMap(({ problems }) => problems.map(({ fix }) => fix)),
-    [fixes.a, fixes.b, problemCatalog.PULL_FAILING.fix],
+    [fixes.a, fixes.b, 'On c, run starling status'],
   )
   assert.deepEqual(clusterText(cluster).match(/\w\.test/g), ['a.test', 'b.test'])
 })

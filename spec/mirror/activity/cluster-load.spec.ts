@@ -14,6 +14,7 @@ import { ClusterLoad } from '../../../lib/mirror/activity/cluster-load.ts'
 import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../../lib/mirror/activity/load.ts'
 import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { fakeLoad } from '../../support/fake-health.ts'
+import { outageLoad } from '../../support/fake-outage.ts'
 import { fc } from '../../support/fast-check.ts'
 
 const loadOf = (uploaded: number): NodeLoad => ({
@@ -117,11 +118,9 @@ test('any health report fits into a datagram, and keeps its codes and totals', (
 })
 
 test('a corrupt response is decoded or rejected as malformed', () => {
-  const body = encodeLoadMessage({
-    type: 'response',
-    id: 1,
-    load: fakeLoad(['DISK_LOW'], 'low', [self.record]),
-  })
+  const { health, ...rest } = outageLoad([0, 1])
+  const load = { ...rest, health: { ...health!, downPeers: [self.record] } }
+  const body = encodeLoadMessage({ type: 'response', id: 1, load }, Infinity)
   const property = fc.property(fc.nat(body.length - 1), fc.nat(255), (at, byte) => {
     try {
       decodeLoadMessage(body.with(at, byte))
@@ -137,20 +136,18 @@ test('ignores messages of an unknown version or type', () => {
   assert.equal(decodeLoadMessage(Uint8Array.of(0xf2, 8, 9)), undefined)
 })
 
-test('collects each distinct list of unlisted images over one stream, and counts the nodes without one', async () => {
-  const local = { reference: 'localhost:30500/app:1', reason: 'loopback' } as const
-  const gone = { reference: 'r.test/app:1', reason: 'no-holder' } as const
-  const lists = [[local], [local], [gone, local], [], undefined]
-  const members = lists.map((_, index) => ({
+/** Connects this node to peers that run the real protocol, and counts the streams. */
+function connect(peers: readonly { load?: NodeLoad; unlisted?: readonly UnlistedImage[] | undefined }[]) {
+  const members = peers.map((_, index) => ({
     ...fakeMember(`node-${index}`),
     endpoints: [{ host: '127.0.0.2', port: index }],
   }))
   const listeners = new Map<PeerId, Parameters<DatagramTransport['onDatagram']>[0]>()
   const handlers = new Map<PeerId, Parameters<PeerRpc['handle']>[1]>()
   let streams = 0
-  function nodeOf({ record: { peerId } }: Member, unlisted: readonly UnlistedImage[] | undefined) {
+  function nodeOf({ record: { peerId } }: Member, { load = loadOf(0), unlisted }: (typeof peers)[number]) {
     const others = { rollCall() {}, checkPort: async () => {}, pulls: async () => [] }
-    const node = new ClusterLoad(systemClock, () => loadOf(0), {
+    const node = new ClusterLoad(systemClock, () => load, {
       ...others,
       ...(unlisted && { unlisted: () => unlisted }),
     })
@@ -171,7 +168,37 @@ test('collects each distinct list of unlisted images over one stream, and counts
     })
     return node
   }
-  for (const [index, member] of members.entries()) nodeOf(member, lists[index])
-  const { images, unreportedNodes } = await nodeOf(self, []).unlisted()
-  assert.deepEqual([images, unreportedNodes, streams], [[local, gone, local], 1, 2])
+  for (const [index, member] of members.entries()) nodeOf(member, peers[index] ?? {})
+  return { viewer: nodeOf(self, { unlisted: [] }), members, handlers, streams: () => streams }
+}
+
+test('collects each distinct list of unlisted images over one stream, and counts the nodes without one', async () => {
+  const local = { reference: 'localhost:30500/app:1', reason: 'loopback' } as const
+  const gone = { reference: 'r.test/app:1', reason: 'no-holder' } as const
+  const lists = [[local], [local], [gone, local], [], undefined]
+  const { viewer, streams } = connect(lists.map((unlisted) => ({ unlisted })))
+  const { images, unreportedNodes } = await viewer.unlisted()
+  assert.deepEqual([images, unreportedNodes, streams()], [[local, gone, local], 1, 2])
+})
+
+test('fetches a health report over a stream only if it exceeds a datagram, and from at most 64 peers', async () => {
+  const [small, large] = [fakeLoad(['DISK_LOW']), outageLoad([0, 1, 2, 3, 4, 5, 6])]
+  const { viewer, members, streams } = connect([small, large].map((load) => ({ load })))
+  const { responses } = await viewer.health()
+  assert.deepEqual(
+    [...members.map(({ record }) => responses.get(record.peerId)?.health?.problems), streams()],
+    [small.health?.problems, large.health?.problems, 1],
+  )
+  const many = connect(Array(70).fill({ load: large }))
+  const reports = [...(await many.viewer.health()).responses.values()]
+  assert.deepEqual([many.streams(), reports.filter(({ health }) => health?.problemCodes).length], [64, 6])
+})
+
+test('a stream carries no more than a datagram to a version that requests no details', async () => {
+  const { handlers, members } = connect([{ load: outageLoad([0, 1, 2]) }])
+  const query = encodeLoadMessage({ type: 'query', id: 1, withHealth: true })
+  const [body] = await Array.fromAsync(
+    handlers.get(members[0]!.record.peerId)?.(self.record.peerId, query) ?? [],
+  )
+  assert.ok(body !== undefined && body.length <= maxDatagramBodySizeBytes)
 })

@@ -76,7 +76,23 @@ it("shows the worst state since its first report, and the sum of all nodes' pull
   ])
   const cluster = { ...fakeClusterHealth({}), upstreams }
   const { level, nodes, traffic } = headline(fakeNodeView().status(), [], cluster)
-  assert.deepEqual([level, nodes.includes('r.test'), traffic.includes('r.test/app:2')], ['bad', true, true])
+  assert.deepEqual([level, `${nodes} ${traffic}`.match(/\d+/g)], ['bad', ['1', '1']])
   for (const value of ['b,c', 'responded 503', 'r.test/app:2'])
     assert.ok(clusterText(cluster).includes(value), value)
+})
+
+it('is not up since a time before the outage that only some nodes have seen', () => {
+  const reports = [up, { ...up, since: at(20) }].map((view, index) => ({ ...view, node: `${index}` }))
+  assert.equal(clusterUpstreams(reports)[0]?.since, at(20))
+})
+
+it('is the same in any order, although a local report has milliseconds', () => {
+  const [a, b] = ['a', 'b'].map((node) => ({ ...down, reason: node, node })) as [
+    typeof down & { node: string },
+    typeof down & { node: string },
+  ]
+  assert.deepEqual(
+    clusterUpstreams([{ ...a, since: at(9.5) }, b]),
+    clusterUpstreams([{ ...b, since: at(9.7) }, a]),
+  )
 })

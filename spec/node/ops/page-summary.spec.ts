@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { PeerView, StatusView } from '../../../lib/base/core/ops-view.ts'
-import { problem, problemCatalog } from '../../../lib/base/core/problems.ts'
-import { groupProblems } from '../../../lib/node/ops/page/problem-groups.js'
-import { attention, headline } from '../../../lib/node/ops/page/summary.js'
-import { commonDomain, someOf, withoutDomain } from '../../../lib/node/ops/page/words.js'
-import { clusterText } from '../../../lib/tools/cli/cluster-status.ts'
-import { fakeClusterHealth, fakeLoad } from '../../support/fake-health.ts'
+import { causesOf } from '../../../lib/node/ops/page/causes.js'
+import { headline } from '../../../lib/node/ops/page/summary.js'
+import { commonDomain, someOf, withLocalTimes, withoutDomain } from '../../../lib/node/ops/page/words.js'
+import { fakeClusterHealth } from '../../support/fake-health.ts'
+import { fakeOutage } from '../../support/fake-outage.ts'
 import { fakeNodeView } from './fake-node-view.ts'
 
 const view = fakeNodeView()
@@ -47,8 +46,8 @@ describe('the dashboard headline', () => {
       const cluster = fakeClusterHealth({ 'node-2': report, 'node-3': report })
       assert.equal(headline(status, [], cluster).level, level)
       assert.deepEqual(
-        attention(status, cluster).map(({ nodes }) => nodes),
-        Array(count).fill('node-2 and node-3'),
+        causesOf(cluster, String).map(({ nodes }) => nodes),
+        Array(count).fill(['node-2', 'node-3']),
       )
     }
   })
@@ -63,117 +62,20 @@ describe('the dashboard headline', () => {
     assert.match(say(calm, [], { savedBytes: 99_999, registryBytes: 1 }), /99 % of image data/)
   })
 
+  it('counts the registries that are down, and the failing images or else the served pulls, and names none', () => {
+    const { level, nodes, traffic } = headline({ ...view.status(), ...calm }, [], fakeOutage(3, 20))
+    assert.deepEqual([level, `${nodes} ${traffic}`.match(/\d+/g)], ['bad', ['3', '20', '3']])
+    const covered = headline({ ...view.status(), ...calm }, [], fakeOutage(3, 0))
+    assert.deepEqual([covered.level, covered.traffic.match(/\d+/g)], ['warning', ['36']])
+  })
+
   it('explains why sharing is inactive', () => {
     const sharing = { active: false, reason: 'no registry is mirrored' }
     assert.match(say({ sharing }, []), /^node-1 is not sharing images: no registry is mirrored\.$/)
   })
 })
 
-describe('the problem list', () => {
-  it('lists unreachable nodes first and splits each problem into summary and detail', () => {
-    const away = 'node-2 does not answer: start it'
-    const problems = [
-      'r.test cannot be reached (dns: no name): tags come from the cluster',
-      'all of it',
-      away,
-    ]
-    assert.deepEqual(attention({ ...view.status(), problems, contacts: [away] }), [
-      { level: 'bad', what: 'node-2 does not answer:', rest: ' start it' },
-      {
-        level: 'warning',
-        what: 'r.test cannot be reached (dns: no name):',
-        rest: ' tags come from the cluster',
-      },
-      { level: 'warning', what: 'all of it', rest: '' },
-    ])
-  })
-
-  it('lists errors first, with their codes and fixes', () => {
-    const problemDetails = [problem('DISK_LOW', 'low'), problem('LAYERS_DISCARDED', 'gone')]
-    const status = { ...view.status(), problems: ['low', 'gone'], problemDetails }
-    assert.deepEqual(
-      attention(status).map(({ level, code, fix }) => [level, code, fix]),
-      [
-        ['bad', 'LAYERS_DISCARDED', problemCatalog.LAYERS_DISCARDED.fix],
-        ['warning', 'DISK_LOW', problemCatalog.DISK_LOW.fix],
-      ],
-    )
-    const cluster = fakeClusterHealth({}, { own: fakeLoad(['DISK_LOW', 'LAYERS_DISCARDED']) })
-    assert.equal(headline(status, [], cluster).level, 'bad')
-  })
-
-  it('lists a problem that this node shares with its peers once', () => {
-    const own = problem('DISK_LOW', 'low')
-    const status = { ...view.status(), problems: [own.message], problemDetails: [own] }
-    const cluster = fakeClusterHealth(
-      { 'node-2': ['DISK_LOW'], 'node-3': ['DISK_LOW', 'CLOCK_SKEWED'] },
-      { own: fakeLoad(['DISK_LOW']) },
-    )
-    assert.deepEqual(
-      attention(status, cluster).map(({ code, nodes }) => [code, nodes]),
-      [
-        ['DISK_LOW', 'node-1, node-2 and node-3'],
-        ['CLOCK_SKEWED', 'node-3'],
-      ],
-    )
-  })
-
-  it('states each cause once and each image with its own nodes, as starling status does', () => {
-    const failing = (image: string, cause = 'outage: refused') =>
-      problem('PULL_FAILING', `cannot pull ${image}: ${cause}`)
-    const own = failing('r.test/one:1')
-    const reports = [
-      own,
-      failing('r.test/two:1'),
-      failing('r.test/two:1'),
-      failing('r.test/three:1', 'denied'),
-    ]
-    const healthy = fakeClusterHealth({ 'node-2': [], 'node-3': [], 'node-4': [] })
-    const nodes = healthy.nodes.map((node, index) => ({
-      ...node,
-      problems: [{ ...reports[index]!, count: 1 }],
-    }))
-    const cluster = { ...healthy, nodes }
-    const words = (text: string) => text.match(/node-\d|one|two|three|outage|denied/g)?.join(' ')
-    for (const problemDetails of [[own], []]) {
-      const status = {
-        ...view.status(),
-        problems: problemDetails.map(({ message }) => message),
-        problemDetails,
-      }
-      const seen =
-        problemDetails.length > 0
-          ? cluster
-          : { ...cluster, nodes: nodes.map((node) => ({ ...node, self: false })) }
-      assert.deepEqual(
-        attention(status, seen).map(({ nodes, what, rest }) => [words(nodes ?? ''), words(what + rest)]),
-        [
-          ['node-1 node-2 node-3', 'one node-1 two node-2 node-3 outage'],
-          ['node-4', 'three denied'],
-        ],
-      )
-    }
-    const [, problems = ''] = /PULL_FAILING(.*?)Fix/s.exec(clusterText(cluster)) ?? []
-    assert.equal(words(problems), 'node-1 one node-2 node-3 two outage node-4 three denied')
-  })
-
-  it('joins a truncated message with the complete one, and limits the explanations', () => {
-    const messages = ['a: it is do…', 'b: it is down', 'c: 1', 'c: 2', 'c: 3']
-    const { groups, others } = groupProblems(messages.map((message) => ({ message })))
-    assert.deepEqual(
-      [groups.map(({ all }) => all.length), groups[0]?.rest, others.length],
-      [[2, 1, 1], ' it is down', 1],
-    )
-  })
-
-  it('includes the reason for inactive sharing', () => {
-    const sharing = { active: false, reason: 'no registry is mirrored' }
-    assert.deepEqual(
-      attention({ ...view.status(), sharing, problems: [] }).map(({ what, rest }) => what + rest),
-      ['node-1 is not sharing images: no registry is mirrored'],
-    )
-  })
-
+describe('a message', () => {
   it('shows times in the local time zone', (t) => {
     const { TZ } = process.env
     t.after(() => {
@@ -182,9 +84,7 @@ describe('the problem list', () => {
     })
     process.env.TZ = 'Asia/Tokyo'
     const today = new Date().toISOString().slice(0, 10)
-    const problems = [`node-2 is away since ${today} 01:04:10 UTC: start it`]
-    const [first] = attention({ ...view.status(), problems })
-    assert.match(first?.what ?? '', / since (?:\d+ \w+, )?10:04:10:$/)
+    assert.match(withLocalTimes(`away since ${today} 01:04:10 UTC`), / since (?:\d+ \w+, )?10:04:10$/)
   })
 })
 

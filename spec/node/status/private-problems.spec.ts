@@ -41,6 +41,38 @@ describe('misconfiguration of private images', () => {
     assert.deepEqual([reasons([], 'auto'), reasons('auto', [])], [['node-differs'], ['peer-differs']])
   })
 
+  it('advises a proxy unless containerd has failed at the registry too', () => {
+    const registry = 'r.test'
+    const network = {
+      membership: { members: () => [] },
+      catalog: fakeCatalog({ registries: [] }),
+      imageAccess: {
+        unverified: () => [{ registry, problem: 'refused', isUpForContainerd: false }],
+        neverResponded: () => false,
+      },
+    }
+    const settings = { config: { private: 'auto' } as NodeConfig, mirrors: { names: [], wildcard: true } }
+    const found = [false, true].flatMap((failsForContainerd) =>
+      privateProblems(settings, network, [
+        {
+          registry,
+          state: 'down',
+          failsForContainerd,
+          servedPulls: 0,
+          servedPrivatePulls: 0,
+          failingPulls: [],
+        },
+      ]),
+    )
+    assert.deepEqual(
+      found.map(({ problem }) => [problem.registry, problem.fix.includes('HTTPS_PROXY')]),
+      [
+        [undefined, true],
+        [registry, false],
+      ],
+    )
+  })
+
   it('suggests a missing port, but not a name that is already private', () => {
     assert.equal(findLikelyTypo('a.io', ['a.io'], ['a.io:5000/app']), 'a.io:5000')
     assert.equal(findLikelyTypo('a.io/team1', ['a.io/team1', 'a.io/team2'], ['a.io/team2/app']), undefined)

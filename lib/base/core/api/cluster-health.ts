@@ -1,4 +1,4 @@
-import { severities } from '../problems.ts'
+import { problemSubjects, severities } from '../problems.ts'
 import { memberState, prefetchStates } from './enums.ts'
 import { choice, flag, list, nullable, number, object, optional, text, time } from './shape.ts'
 import { clusterUpstream } from './upstream.ts'
@@ -29,6 +29,8 @@ export const nodeHealth = object(
     health: choice('healthy', 'warning', 'error', 'unknown', 'left'),
     /** Why the health is unknown. `unsupported`: the node's version does not report it. */
     unknownReason: optional(choice('down', 'no-response', 'unsupported')),
+    /** For a node that is down: its peers' observation, and the next step. */
+    symptom: optional(text),
     /** Identifies the chart values that the node has loaded. Absent without the chart, and up to 0.6.0. */
     configRevision: optional(text),
     /** The space of its kept copies. Absent without `keep` and `keepUsed`, and up to 0.8.0. */
@@ -43,11 +45,18 @@ export const nodeHealth = object(
         severity: choice(...severities),
         /** The number of occurrences. */
         count: number,
-        /** Describes the first occurrence, and may be truncated. */
+        /** Describes the first occurrence, unless all are omitted. */
         message: text,
         fix: text,
+        ...problemSubjects,
+        /** The other occurrences. */
+        further: optional(list(object({ message: text, fix: text, ...problemSubjects }))),
+        /** The number of occurrences that the report of an older or unresponsive node does not describe, or that exceed 32. */
+        omitted: optional(number),
       }),
     ),
+    /** The number of further codes, which did not fit into the node's report. */
+    omittedCodes: optional(number),
     /** Null if the node did not report. */
     traffic: nullable(object({ ...totals, uploadBytesPerSecond: number })),
   },

@@ -1,4 +1,4 @@
-import { choice, list, number, object, optional, text, time } from './shape.ts'
+import { choice, flag, list, number, object, optional, text, time } from './shape.ts'
 
 /** From the worst to the best known. The order is on the wire. */
 export const upstreamStates = ['down', 'containerd-only', 'up', 'unknown'] as const
@@ -11,11 +11,13 @@ const fields = {
   since: optional(time),
   /** The error of the last failed request, unless the state is `up` or `unknown`. */
   reason: optional(text),
+  /** With `down`: containerd has failed there too, so Starling's own proxy is not the cause. Absent up to 0.12.0. */
+  failsForContainerd: optional(flag),
   /** The pulls that the cluster has served because the registry failed, or while it was down. A node counts from the start of the last outage. */
   servedPulls: number,
   /** The private images among them, whose pull secrets were not checked. */
   servedPrivatePulls: number,
-  /** Some of the images that neither the registry nor the cluster has served recently. */
+  /** The images that neither the registry nor the cluster has served recently. */
   failingPulls: list(text),
 }
 

@@ -1,5 +1,7 @@
 import { answer } from './answer.js'
 import { ApiError, getIfSupported, getJson } from './api.js'
+import { attention } from './attention.js'
+import { causesOf, clusterOf } from './causes.js'
 import { byId, h, update } from './dom.js'
 import { flock, versionsText } from './flock.js'
 import { copiesOf, imageTable, isSingleCopy } from './images.js'
@@ -8,7 +10,7 @@ import { follow } from './live.js'
 import { orders, prefetches } from './orders.js'
 import { outageCount } from './outage.js'
 import { pulls } from './pulls.js'
-import { attention, headline } from './summary.js'
+import { headline } from './summary.js'
 import { sharesBar, trafficChart } from './traffic.js'
 import { upstreamTable } from './upstreams.js'
 import { commonDomain, counted, shortDigests, timeText, withoutDomain } from './words.js'
@@ -37,18 +39,26 @@ function show(next) {
   const { status, peers, cluster, history, spread } = next
   document.body.classList.remove('lost')
   update(byId('live'), h('span.dot', { 'aria-hidden': 'true' }), `live from ${status.name}`)
-  const { level, nodes, traffic } = headline(status, peers.items, cluster)
+  const health = cluster ?? clusterOf(status)
+  const { level, nodes, traffic } = headline(status, peers.items, health)
   document.title = `${nodes} Starling`
   byId('headline').className = level
   update(
     byId('headline'),
     h('span.nodes', {}, nodes),
     ' ',
-    traffic.split(figures).map((part, index) => (index % 2 === 0 ? part : h('strong', {}, part))),
+    h(
+      'span',
+      {},
+      traffic.split(figures).map((part, index) => (index % 2 === 0 ? part : h('strong', {}, part))),
+    ),
   )
+  const domain = commonDomain(peers.items.map(({ name }) => name))
+  const causes = causesOf(health, (time) => timeText(time, true))
+  byId('attention-part').hidden = causes.length === 0
+  update(byId('attention'), attention(causes, domain))
   update(byId('shares'), cluster === null ? null : sharesBar(cluster))
   update(byId('outage'), outageCount(next.outage))
-  showAttention(next)
   showEvents(next)
   update(byId('traffic-title'), `Pull traffic on ${status.name}`)
   update(
@@ -57,31 +67,10 @@ function show(next) {
       ? h('p.empty', {}, 'No traffic history is available for this node.')
       : trafficChart(history, status.name),
   )
-  const domain = commonDomain(peers.items.map(({ name }) => name))
   update(byId('upstreams'), upstreamTable(cluster?.upstreams ?? [], domain))
   const now = [...orders(spread), ...prefetches(status), ...pulls(next.pulls, domain)]
   update(byId('pulls'), now.length === 0 ? h('p.empty', {}, 'No pulls in progress.') : now)
   showLists()
-}
-
-/** @param {Seen} seen */
-function showAttention({ status, cluster }) {
-  const items = attention(status, cluster)
-  update(
-    byId('attention'),
-    items.length === 0
-      ? h('li.good', {}, h('b', {}, 'No problems detected.'))
-      : items.map(({ level, what, rest, code, fix, nodes }) =>
-          h(
-            `li.${level}`,
-            { 'data-key': `${nodes} ${what}` },
-            nodes === undefined ? null : h('p.affected', {}, nodes),
-            h('b', {}, what),
-            rest,
-            code === undefined ? null : h('p.quiet', {}, h('code', {}, code), ` ${fix}`),
-          ),
-        ),
-  )
 }
 
 /** @param {Seen} seen */
@@ -99,7 +88,7 @@ function showEvents({ events, status }) {
   })
   update(
     byId('events'),
-    lines.length === 0 ? null : [h('h3', {}, 'Recent events'), h('ul.events', {}, lines)],
+    lines.length === 0 ? h('p.empty', {}, 'No recent events.') : h('ul.events', {}, lines),
   )
 }
 
@@ -189,6 +178,8 @@ async function find(asked) {
   }
 }
 
+// The table has no control, so the keyboard could not scroll it otherwise.
+byId('upstreams').tabIndex = 0
 imagesNode.addEventListener('change', showLists)
 byId('find').addEventListener('submit', (event) => {
   event.preventDefault()

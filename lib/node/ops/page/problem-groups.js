@@ -1,4 +1,4 @@
-// The dashboard and `starling status` both group the nodes' problems with this module.
+// Splits the messages of problems, and groups those that repeat each other.
 
 /**
  * @template T
@@ -9,7 +9,7 @@
  * @property {T[]} others the reports of further summaries
  */
 
-const maxGroups = 3
+const maxGroups = 5
 const maxCases = 5
 
 /**
@@ -19,13 +19,7 @@ const maxCases = 5
  * @returns {{ groups: ProblemGroup<T>[], others: T[] }} the first groups, and the reports of all further ones
  */
 export function groupProblems(reports) {
-  const rests = [...new Set(reports.map(({ message }) => restOf(message)))].sort(
-    (a, b) => b.length - a.length,
-  )
-  // A node with many problems truncates their messages to fit into a datagram.
-  const completed = (/** @type {string} */ rest) =>
-    (rest.endsWith('…') && rests.find((other) => other.startsWith(rest.slice(0, -1)))) || rest
-  const byRest = [...Map.groupBy(reports, ({ message }) => completed(restOf(message)))]
+  const byRest = [...Map.groupBy(reports, ({ message }) => restOf(message))]
   const groups = byRest.slice(0, maxGroups).map(([rest, all]) => {
     const byWhat = [...Map.groupBy(all, ({ message }) => message.slice(0, endOfWhat(message)))]
     const cases = byWhat.slice(0, maxCases).map(([what, same]) => ({ what, reports: same }))

@@ -1,6 +1,6 @@
 import { h, titledTable } from './dom.js'
 import { reasonOf, stateLabels } from './upstream-words.js'
-import { counted, shortDigests, someOf, timeText, withoutDomain } from './words.js'
+import { counted, someOf, timeText, withoutDomain } from './words.js'
 
 /** @import { ClusterUpstreamView } from '../../../base/core/activity-view.ts' */
 
@@ -23,19 +23,13 @@ export function upstreamTable(upstreams, domain) {
  * @param {string} domain
  */
 function row(view, domain) {
-  const { registry, state, since, nodes, upNodes, failingPulls } = view
+  const { registry, state, since, nodes, upNodes } = view
   const note = (/** @type {string | false} */ text) => (text ? h('div.quiet.small', {}, text) : null)
   return h(
     'tr',
     { 'data-key': registry },
     h('th', { scope: 'row' }, registry),
-    h(
-      'td',
-      {},
-      h(`span.${state}`, {}, stateLabels[state]),
-      note(reasonOf(view)),
-      note(failingPulls.length > 0 && `Failing: ${someOf(failingPulls.map(shortDigests), 6)}`),
-    ),
+    h('td', {}, h(`span.${state}`, {}, stateLabels[state]), note(reasonOf(view))),
     h('td', {}, since === undefined ? '' : timeText(since, true)),
     h(
       'td',

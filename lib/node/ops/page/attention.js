@@ -1,0 +1,72 @@
+import { isUrgent } from './causes.js'
+import { h } from './dom.js'
+import { counted, shortDigests, someOf, withLocalTimes, withoutDomain } from './words.js'
+
+/** @import { Cause, Failure } from './causes.js' */
+
+/** The entries share this many rows, which fit on one screen. Further reasons are collapsed. */
+const maxOpenFailures = 6
+
+/**
+ * One list item for each cause.
+ * @param {readonly Cause[]} causes
+ * @param {string} domain the suffix common to all node names
+ */
+export function attention(causes, domain) {
+  const onNodes = (/** @type {readonly string[]} */ nodes, most = 3) => {
+    const names =
+      nodes.length > most
+        ? counted(nodes.length, 'node')
+        : someOf(nodes.map((node) => withoutDomain(node, domain)))
+    return nodes.length > 0 && h('span.quiet', { title: someOf(nodes, 100) }, `on ${names} `)
+  }
+  const rowIn =
+    (/** @type {Cause} */ { registry }) =>
+    (/** @type {Failure} */ { images, nodes, reason, fix }) =>
+      h(
+        'div.failure',
+        { 'data-key': reason },
+        imageList(
+          images.map((image) => (registry ? image.replace(`${registry}/`, '') : image)),
+          onNodes(nodes, images.length > 1 ? 1 : 2),
+        ),
+        h('p', {}, h('b', {}, 'Reason: '), reason),
+        fixLine(fix),
+      )
+  const open = Math.floor(maxOpenFailures / causes.filter(({ failures }) => failures.length > 0).length) || 1
+  return causes.map((cause) => {
+    const { code, title, nodes, details, fixes, failures } = cause
+    const row = rowIn(cause)
+    const rest = failures.slice(open)
+    const more = `${counted(rest.flatMap(({ images }) => images).length, 'more image')}, for ${counted(rest.length, 'other reason')}`
+    return h(
+      `li.${isUrgent(cause) ? 'bad' : 'warning'}`,
+      { 'data-key': `${code} ${title} ${details[0]}` },
+      h('div', {}, h('h2', {}, withLocalTimes(title)), ' ', onNodes(nodes), h('code.code', {}, code)),
+      details.length > 0 && h('p', {}, withLocalTimes(details.join('; '))),
+      fixes.map(fixLine),
+      failures.slice(0, open).map(row),
+      rest.length > 0 && h('details', {}, h('summary', {}, more), rest.map(row)),
+    )
+  })
+}
+
+/** @param {string} fix */
+const fixLine = (fix) => h('p', {}, h('b', {}, 'Fix: '), fix)
+
+/**
+ * Shows the first image, and the others on request.
+ * @param {readonly string[]} images
+ * @param {Element | false} where
+ */
+function imageList(images, where) {
+  const [first, ...others] = images.map(shortDigests)
+  if (others.length === 0) return h('div', {}, h('b.images', {}, first), h('div', {}, where))
+  const list = h(
+    'ul',
+    {},
+    others.map((image) => h('li', {}, image)),
+  )
+  const summary = h('summary', {}, `and ${others.length.toLocaleString('en')} more `, where)
+  return h('div', {}, h('b.images', {}, first), h('details', {}, summary, list))
+}

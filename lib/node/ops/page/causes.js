@@ -1,0 +1,292 @@
+// The dashboard and `starling status --cluster` both show one entry for each cause, with this module.
+
+import { endOfWhat, fixesOf, groupProblems, restOf, withoutColon, withoutOwnFix } from './problem-groups.js'
+import { reasonOf } from './upstream-words.js'
+import { counted, someOf } from './words.js'
+
+/** @import { ClusterHealthView, ClusterUpstreamView, NodeHealthView } from '../../../base/core/activity-view.ts' */
+/** @import { StatusView } from '../../../base/core/ops-view.ts' */
+
+/**
+ * @typedef {object} Failure the images that fail for one reason
+ * @property {string[]} images
+ * @property {string[]} nodes
+ * @property {string} reason
+ * @property {string} fix
+ */
+
+/**
+ * @typedef {object} Cause
+ * @property {string} code a problem code, or empty
+ * @property {'error' | 'warning'} severity
+ * @property {string} title
+ * @property {string} [registry] the registry that is down
+ * @property {readonly string[]} nodes the nodes that report it
+ * @property {string[]} details
+ * @property {string[]} fixes
+ * @property {Failure[]} failures
+ */
+
+/** @typedef {Omit<NodeHealthView['problems'][number], 'count' | 'further' | 'omitted'> & { name: string }} Report */
+
+/** An outage's entry states these in its own words. */
+const impliedCodes = ['REGISTRY_UNREACHABLE', 'PRIVATE_UNVERIFIED', 'PULL_FAILING']
+
+const unknownTexts = {
+  'no-response': ['no response to the health query', 'Check the CPU load and the Starling log there'],
+  unsupported: ['this version does not report its health', 'Upgrade Starling there'],
+}
+
+/** @param {Pick<Cause, 'title'> & Partial<Cause>} given @returns {Cause} */
+const cause = (given) => ({
+  code: '',
+  severity: 'warning',
+  nodes: [],
+  details: [],
+  fixes: [],
+  failures: [],
+  ...given,
+})
+
+/** @param {Iterable<string>} texts */
+const distinct = (texts) => [...new Set(texts)].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+const namesOf = (/** @type {readonly { name: string }[]} */ all) => distinct(all.map(({ name }) => name))
+const capitalized = (/** @type {string} */ text) => text.replace(/^./, (first) => first.toUpperCase())
+const isDown = (/** @type {NodeHealthView} */ node) => node.unknownReason === 'down'
+const downIn = (/** @type {ClusterHealthView} */ { upstreams = [] }) =>
+  upstreams.filter(({ state }) => state === 'down')
+
+/**
+ * Every problem of the cluster, grouped by its cause. Errors and causes that fail pulls come first.
+ * @param {ClusterHealthView} cluster
+ * @param {(time: string) => string} timeText
+ * @returns {Cause[]}
+ */
+export function causesOf(cluster, timeText) {
+  const { nodes } = cluster
+  const down = downIn(cluster)
+  const byOutage = Map.groupBy(reportsOf(nodes), (one) =>
+    down.find(({ registry }) => registry === one.registry),
+  )
+  const { failing = [], others = [] } = Object.groupBy(byOutage.get(undefined) ?? [], ({ images }) =>
+    images ? 'failing' : 'others',
+  )
+  return [
+    ...down.map((view) => outageCause(view, byOutage.get(view) ?? [], failing, timeText)),
+    ...downCauses(nodes.filter(isDown)),
+    ...pullCauses(failuresOf(failing)),
+    ...[...Map.groupBy(others, ({ code }) => code).values()].flatMap(causesOfCode),
+    ...unknownCauses(nodes),
+  ].sort((a, b) => Number(isUrgent(b)) - Number(isUrgent(a)))
+}
+
+/** @param {Cause} cause */
+export const isUrgent = ({ severity, failures }) => severity === 'error' || failures.length > 0
+
+/**
+ * The occurrences that the live nodes describe.
+ * @param {readonly NodeHealthView[]} nodes
+ * @returns {Report[]}
+ */
+function reportsOf(nodes) {
+  return nodes
+    .filter((node) => !isDown(node))
+    .flatMap(({ name, problems }) =>
+      problems.flatMap(({ code, severity, count, omitted = 0, further = [], ...first }) =>
+        (omitted < count ? [first, ...further] : []).map((one) =>
+          withoutOwnFix({ code, severity, name, ...one }),
+        ),
+      ),
+    )
+}
+
+/**
+ * @param {ClusterUpstreamView} view
+ * @param {readonly Report[]} reports the problems that follow from the outage
+ * @param {readonly Report[]} elsewhere the failing pulls that have another cause
+ * @param {(time: string) => string} timeText
+ */
+function outageCause(view, reports, elsewhere, timeText) {
+  const { registry, since, nodes, upNodes, reason = '', servedPulls, servedPrivatePulls } = view
+  const failures = failuresOf(reports.filter(({ images }) => images))
+  const explained = new Set([...reports, ...elsewhere].flatMap(({ images = [] }) => images))
+  const images = view.failingPulls.filter((image) => !explained.has(image))
+  if (images.length > 0)
+    failures.push({
+      images,
+      nodes: [],
+      reason: 'a shortened report omits the reason',
+      fix: "Run status on the pod's node",
+    })
+  const notes = reports.filter(({ code }) => !impliedCodes.includes(code))
+  const privately =
+    servedPrivatePulls > 0 ? `, ${servedPrivatePulls.toLocaleString('en')} of them private` : ''
+  // Until containerd has failed too, the cause may be Starling's own route.
+  const proxyAdvice = view.failsForContainerd ? '' : reason.slice(reasonOf(view).length)
+  return cause({
+    code: 'REGISTRY_UNREACHABLE',
+    registry,
+    title: `${registry} is down${since === undefined ? '' : ` since ${timeText(since)}`}`,
+    nodes,
+    details: [
+      ...(reason === '' ? [] : [reasonOf(view)]),
+      ...(upNodes > 0 ? [`${counted(upNodes, 'other node')} last saw it up`] : []),
+      `the cluster has served ${counted(servedPulls, 'pull')} without it${privately}`,
+      ...distinct(notes.map(({ message }) => message)),
+    ],
+    fixes: [
+      `Restore the registry, or the network to it${proxyAdvice}`,
+      ...distinct(notes.map(({ fix }) => fix)),
+    ],
+    failures,
+  })
+}
+
+/**
+ * @param {readonly Report[]} reports of `PULL_FAILING`
+ * @returns {Failure[]} those with the most images first
+ */
+function failuresOf(reports) {
+  return [...Map.groupBy(reports, ({ message }) => restOf(message).trim())]
+    .map(([reason, same]) => ({
+      images: distinct(same.flatMap(({ images = [] }) => images)),
+      nodes: namesOf(same),
+      reason,
+      // The nodes' fixes differ at most in the node that a command names.
+      fix: same[0]?.fix ?? '',
+    }))
+    .sort((a, b) => b.images.length - a.images.length)
+}
+
+/** @param {Failure[]} failures */
+function pullCauses(failures) {
+  const { size } = new Set(failures.flatMap(({ images }) => images))
+  const title = `${counted(size, 'image')} cannot be pulled`
+  return size === 0 ? [] : [cause({ code: 'PULL_FAILING', title, failures })]
+}
+
+/**
+ * One entry for each next step.
+ * @param {readonly NodeHealthView[]} down
+ */
+function downCauses(down) {
+  const described = down.map(({ name, symptom = '', problems: [missing] }) => ({
+    name,
+    code: missing?.code ?? 'PEER_DOWN',
+    finding: withoutColon(symptom.slice(0, endOfWhat(symptom))) || missing?.message,
+    fix:
+      [capitalized(restOf(symptom).trim()), missing?.fix].filter((text) => text).join('. ') ||
+      'Check that machine and its Starling log',
+  }))
+  return [...Map.groupBy(described, ({ fix }) => fix)].map(([fix, same]) => {
+    const findings = same.flatMap(({ finding }) => finding ?? [])
+    return cause({
+      code: same[0]?.code ?? '',
+      severity: 'error',
+      title:
+        same.length === 1 ? `The node ${same[0]?.name} is down` : `${counted(same.length, 'node')} are down`,
+      nodes: same.length === 1 ? [] : namesOf(same),
+      details: findings.length > 2 ? [] : findings,
+      fixes: [fix],
+    })
+  })
+}
+
+/**
+ * One entry for each explanation. If the nodes' summaries differ, each names its nodes.
+ * @param {readonly Report[]} reports with the same code
+ */
+function causesOfCode(reports) {
+  const { code = '', severity = 'warning' } = reports[0] ?? {}
+  const { groups, others } = groupProblems(reports)
+  const causes = groups.map(({ all, rest, cases, others }) => {
+    const [title = '', ...summaries] = cases.map(({ what, reports }) =>
+      cases.length === 1 ? withoutColon(what) : `${withoutColon(what)} (${someOf(namesOf(reports))})`,
+    )
+    const similar = others.length > 0 ? [`${others.length} more on ${someOf(namesOf(others))}`] : []
+    const details = [...summaries, ...similar, ...(rest === '' ? [] : [rest.trim()])]
+    return cause({ code, severity, title, nodes: namesOf(all), details, fixes: fixesOf(cases) })
+  })
+  if (others.length === 0) return causes
+  const title = `${counted(others.length, 'similar problem')} with other details`
+  return [
+    ...causes,
+    cause({ code, severity, title, nodes: namesOf(others), fixes: ['Run status on those nodes'] }),
+  ]
+}
+
+/**
+ * States what the reports lack.
+ * @param {readonly NodeHealthView[]} nodes
+ */
+function unknownCauses(nodes) {
+  const silent = Object.entries(unknownTexts).flatMap(([reason, [text, fix = '']]) => {
+    const names = namesOf(nodes.filter(({ unknownReason }) => unknownReason === reason))
+    return names.length === 0 ? [] : cause({ title: `Health unknown: ${text}`, nodes: names, fixes: [fix] })
+  })
+  const omissions = nodes.flatMap(({ name, problems, omittedCodes = 0 }) => [
+    ...problems.flatMap(({ code, severity, omitted }) => (omitted ? { name, code, severity, omitted } : [])),
+    ...(omittedCodes > 0 ? [{ name, code: 'others', severity: 'warning', omitted: omittedCodes }] : []),
+  ])
+  const [first] = omissions
+  if (first === undefined) return silent
+  const total = omissions.reduce((sum, { omitted }) => sum + omitted, 0)
+  const shortened = cause({
+    severity: omissions.some(({ severity }) => severity === 'error') ? 'error' : 'warning',
+    title: `Shortened reports omit the details of ${counted(total, 'problem')}`,
+    nodes: namesOf(omissions),
+    details: [distinct(omissions.map(({ code }) => code)).join(', ')],
+    fixes: [
+      `Run starling status on each of those nodes, or in Kubernetes kubectl starling status --node ${first.name}`,
+    ],
+  })
+  return [...silent, shortened]
+}
+
+/**
+ * Two sentences that only count: which registries are down, which is empty if none is, and whether pulls work.
+ * @param {ClusterHealthView} cluster
+ */
+export function incidentWords(cluster) {
+  const down = downIn(cluster)
+  const images = new Set([
+    ...(cluster.upstreams ?? []).flatMap(({ failingPulls }) => failingPulls),
+    ...reportsOf(cluster.nodes).flatMap(({ images = [] }) => images),
+  ])
+  const countWith = (/** @type {string} */ code) =>
+    cluster.nodes.filter(({ problems }) => problems.some((one) => one.code === code)).length
+  const [failing, full] = [countWith('PULL_FAILING'), countWith('DISK_FULL')]
+  const served = down.reduce((sum, { servedPulls }) => sum + servedPulls, 0)
+  const what = images.size > 0 ? `${counted(images.size, 'image')} cannot be pulled` : 'Pulls fail'
+  const isFailing = images.size + failing > 0
+  // Starling does not see a pull that fails inside containerd.
+  const otherwise =
+    full > 0 ? `Pulls may fail on ${counted(full, 'node')} with a full disk.` : 'No failing pull is known.'
+  const state = isFailing ? `${what}${failing > 0 ? ` on ${counted(failing, 'node')}` : ''}.` : otherwise
+  return {
+    registries: down.length === 0 ? '' : `${counted(down.length, 'registry is', 'registries are')} down.`,
+    pulls:
+      served > 0 && !isFailing && full === 0
+        ? `${state} The cluster has served ${counted(served, 'pull')}.`
+        : state,
+    isFailing,
+  }
+}
+
+/**
+ * Presents a node that has no view of the cluster as a cluster of one.
+ * @param {StatusView} status
+ * @returns {ClusterHealthView}
+ */
+export function clusterOf({ name, peerId, version, zone, startedAt, problemDetails = [], upstreams = [] }) {
+  const problems = problemDetails.map((problem) => ({ ...problem, count: 1 }))
+  const health =
+    problems.find(({ severity }) => severity === 'error')?.severity ?? problems[0]?.severity ?? 'healthy'
+  return {
+    health,
+    counts: { healthy: 0, warning: 0, error: 0, unknown: 0, left: 0, [health]: 1 },
+    traffic: { since: startedAt, savedBytes: 0, registryBytes: 0, localBytes: 0, uploadedBytes: 0 },
+    upstreams: upstreams.map((view) => ({ ...view, nodes: [name], upNodes: 0 })),
+    nodes: [{ name, peerId, version, zone, self: true, state: 'alive', health, problems, traffic: null }],
+  }
+}

@@ -1,0 +1,41 @@
+// The problems in `starling status --cluster`. The dashboard shows the same entries.
+
+import type { ClusterHealthView } from '../../base/core/activity-view.ts'
+import { causesOf, incidentWords } from '../../node/ops/page/causes.js'
+import { listSome } from './output.ts'
+
+const maxImages = 10
+
+/** The dashboard's texts have non-breaking spaces, which `grep` would not match. */
+const plain = (text: string) => text.replaceAll('\u00a0', ' ')
+const indented = (lines: readonly string[]) => lines.map((line) => `  ${line}`)
+const nodesLine = (nodes: readonly string[]) => (nodes.length > 0 ? [`Nodes: ${listSome(nodes)}`] : [])
+
+/** Counts the registries that are down and the failing images. Empty if there are none. */
+export function incidentLine(cluster: ClusterHealthView): string[] {
+  const { registries, pulls, isFailing } = incidentWords(cluster)
+  return registries === '' && !isFailing ? [] : [plain(`${registries} ${pulls}`.trim())]
+}
+
+export function causeLines(cluster: ClusterHealthView): string[] {
+  return causesOf(cluster, (time) => time.replace(/\.\d+/, ''))
+    .flatMap(({ code, severity, title, nodes, details, fixes, failures }) => [
+      code === '' ? title : `${code} (${severity}): ${title}`,
+      ...indented([
+        ...details,
+        ...nodesLine(nodes),
+        ...fixes.map((fix) => `Fix: ${fix}`),
+        ...failures.flatMap(({ images, nodes, reason, fix }) => [
+          ...imageLines(images),
+          ...indented([`Reason: ${reason}`, ...nodesLine(nodes), `Fix: ${fix}`]),
+        ]),
+      ]),
+    ])
+    .map(plain)
+}
+
+function imageLines(images: readonly string[]): string[] {
+  const lines = images.slice(0, maxImages).map((image) => `Failing: ${image}`)
+  const more = images.length - lines.length
+  return more > 0 ? [...lines, `and ${more} more; --output json lists all images`] : lines
+}

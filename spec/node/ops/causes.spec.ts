@@ -1,0 +1,174 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { ClusterHealthView } from '../../../lib/base/core/activity-view.ts'
+import { problem, problemCatalog } from '../../../lib/base/core/problems.ts'
+import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../../lib/mirror/activity/load.ts'
+import { causesOf, clusterOf } from '../../../lib/node/ops/page/causes.js'
+import { groupProblems } from '../../../lib/node/ops/page/problem-groups.js'
+import { clusterText } from '../../../lib/tools/cli/cluster-status.ts'
+import { fakeMember } from '../../support/fake-cluster.ts'
+import { fakeClusterHealth, fakeLoad } from '../../support/fake-health.ts'
+import { clusterWith, fakeOutage, loadWith, outageLoad } from '../../support/fake-outage.ts'
+import { fakeNodeView } from './fake-node-view.ts'
+
+const causes = (cluster: ClusterHealthView) => causesOf(cluster, String)
+
+function inDatagram(load: NodeLoad): NodeLoad {
+  const received = decodeLoadMessage(encodeLoadMessage({ type: 'response', id: 1, load }))
+  assert.equal(received?.type, 'response')
+  return received.load
+}
+
+describe('an outage', () => {
+  it('has one entry for each registry, with its nodes, its served pulls and every failing image', () => {
+    const cluster = fakeOutage(3, 20)
+    const entries = causes(cluster)
+    assert.deepEqual(
+      entries.map(({ code, nodes, failures }) => [code, nodes.length, failures.length]),
+      Array(3).fill(['REGISTRY_UNREACHABLE', 3, 3]),
+    )
+    const images = entries.flatMap(({ failures }) => failures.flatMap(({ images }) => images))
+    assert.deepEqual([images.length, new Set(images).size], [20, 20])
+    assert.match(entries[0]?.details.join() ?? '', /\b12\spulls.*\b3\b/)
+    const text = clusterText(cluster)
+    for (const image of images) assert.equal(text.split(`${image}\n`).length, 2, image)
+    assert.equal(text.match(/refuses connections/g)?.length, 3)
+  })
+
+  it('suggests a proxy only until containerd has failed on any node', () => {
+    const { health } = outageLoad([])
+    const reports = [false, true].map((failsForContainerd) =>
+      loadWith([], [{ ...health!.upstreams![0]!, reason: 'refused; set HTTPS_PROXY', failsForContainerd }]),
+    )
+    assert.match(clusterText(clusterWith(reports.slice(0, 1))), /HTTPS_PROXY/)
+    assert.doesNotMatch(clusterText(clusterWith(reports)), /HTTPS_PROXY/)
+  })
+
+  it('keeps the fix of a declaration, and leaves other problems their own entries', () => {
+    const { upstreams = [] } = outageLoad([]).health ?? {}
+    const declared = { ...problem('OUTAGE_DECLARED', 'declared', 'end it'), registry: 'ghcr.io' }
+    const refused = { ...problem('PULL_FAILING', 'a: refused', 'renew it'), images: ['r.test/a:1'] }
+    const entries = causes(
+      clusterWith([loadWith([problem('DISK_LOW', 'low'), declared, refused], upstreams)]),
+    )
+    assert.deepEqual(
+      entries.map(({ code, fixes }) => `${code} ${fixes.length}`),
+      [
+        'PULL_FAILING 0',
+        'REGISTRY_UNREACHABLE 1',
+        'REGISTRY_UNREACHABLE 2',
+        'REGISTRY_UNREACHABLE 1',
+        'DISK_LOW 1',
+      ],
+    )
+  })
+})
+
+describe('a report that was shortened for a datagram', () => {
+  it('shows no cut text and no guessed fix, and counts what it omits', () => {
+    const { upstreams } = outageLoad([0, 1]).health ?? {}
+    const long = (index: number) =>
+      problem('COPIES_MISSING', `${'x'.repeat(900)} ${index}`, 'fetch the layers')
+    const cluster = clusterWith([fakeLoad(), inDatagram(loadWith([long(1), long(2)], upstreams))])
+    assert.partialDeepStrictEqual(cluster.nodes[0]?.problems, [
+      { code: 'COPIES_MISSING', count: 2, omitted: 2 },
+    ])
+    const shown = JSON.stringify(cluster) + clusterText(cluster)
+    for (const text of ['…', 'xxx', problemCatalog.COPIES_MISSING.fix]) assert.ok(!shown.includes(text), text)
+    assert.match(causes(cluster).at(-1)?.title ?? '', /\b2\sproblems/)
+  })
+
+  it("still joins its registries' outages, with its failing images", () => {
+    const entries = causes(clusterWith([outageLoad([]), inDatagram(outageLoad([0, 1]))]))
+    assert.deepEqual(
+      entries.map(({ code, nodes, failures }) => [code, nodes.length, failures.length]),
+      [
+        ['REGISTRY_UNREACHABLE', 2, 1],
+        ['REGISTRY_UNREACHABLE', 2, 1],
+        ['REGISTRY_UNREACHABLE', 2, 0],
+        ['', 1, 0],
+      ],
+    )
+  })
+
+  it('counts the codes that did not fit', () => {
+    const codes = Object.keys(problemCatalog).slice(0, 30) as (keyof typeof problemCatalog)[]
+    const [node] = clusterWith([fakeLoad(), inDatagram(fakeLoad(codes, 'x'.repeat(100)))]).nodes
+    assert.deepEqual([node?.problems.length, node?.omittedCodes], [20, 10])
+  })
+})
+
+describe('other problems', () => {
+  it('come after a node that is down, which has the description of its peers', () => {
+    const down = problem('PEER_DOWN', 'node-2 has not responded since noon: start it')
+    const own = loadWith([problem('DISK_LOW', 'low'), down])
+    assert.partialDeepStrictEqual(causes(fakeClusterHealth({ 'node-2': 'dead' }, { own })), [
+      {
+        code: 'PEER_DOWN',
+        severity: 'error',
+        details: ['node-2 has not responded since noon'],
+        fixes: ['Start it'],
+      },
+      { code: 'DISK_LOW' },
+    ])
+  })
+
+  it('have errors first, with their codes and fixes, also without a view of the cluster', () => {
+    const problemDetails = [problem('DISK_LOW', 'low'), problem('LAYERS_DISCARDED', 'gone')]
+    for (const cluster of [
+      clusterOf({ ...fakeNodeView().status(), problemDetails }),
+      clusterWith([loadWith(problemDetails)]),
+    ])
+      assert.deepEqual(
+        causes(cluster).map(({ severity, code, fixes }) => [severity, code, fixes]),
+        [
+          ['error', 'LAYERS_DISCARDED', [problemCatalog.LAYERS_DISCARDED.fix]],
+          ['warning', 'DISK_LOW', [problemCatalog.DISK_LOW.fix]],
+        ],
+      )
+  })
+
+  it('appear once if several nodes have them', () => {
+    const loads = [fakeLoad(['DISK_LOW']), fakeLoad(['DISK_LOW']), fakeLoad(['DISK_LOW', 'CLOCK_SKEWED'])]
+    assert.deepEqual(
+      causes(clusterWith(loads)).map(({ code, nodes }) => [code, nodes.join()]),
+      [
+        ['DISK_LOW', 'node-1,node-2,node-3'],
+        ['CLOCK_SKEWED', 'node-3'],
+      ],
+    )
+  })
+
+  it('state each explanation once, and each summary with its own nodes', () => {
+    const messages = [
+      'one: outage (dns: no name)',
+      'two: outage (dns: no name)',
+      'two: outage (dns: no name)',
+      'three: denied',
+    ]
+    const cluster = clusterWith(messages.map((message) => loadWith([problem('IMPORT_FAILED', message)])))
+    const words = (text: string) => text.match(/node-\d|\b(?:one|two|three|outage|denied)/g)?.join(' ')
+    assert.deepEqual(
+      causes(cluster).map(({ nodes, title, details }) => [nodes.join(' '), words(`${title} ${details}`)]),
+      [
+        ['node-1 node-2 node-3', 'one node-1 two node-2 node-3 outage'],
+        ['node-4', 'three denied'],
+      ],
+    )
+  })
+
+  it('have a limited number of explanations', () => {
+    const { groups, others } = groupProblems([0, 0, 1, 2, 3, 4, 5].map((rest) => ({ message: `a: ${rest}` })))
+    assert.deepEqual([groups.map(({ all }) => all.length), others.length], [[2, 1, 1, 1, 1], 1])
+  })
+
+  it("get no general fix from a version that does not mark a message's own", () => {
+    const old = fakeMember('old')
+    const peers = [{ ...old, record: { ...old.record, version: '0.11.0' } }]
+    const responses = new Map([[old.record.peerId, fakeLoad(['COPIES_MISSING'])]])
+    assert.match(
+      causes(fakeClusterHealth({}, { peers, responses }))[0]?.fixes.join() ?? '',
+      /starling status/,
+    )
+  })
+})
