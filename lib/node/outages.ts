@@ -86,6 +86,11 @@ export function createOutages(
     records,
     silence,
     listPods,
+    async listSandboxes() {
+      if (config.store.type !== 'containerd') throw new Error('the store is not containerd')
+      const { listPodSandboxes } = await import('../adapters/stores/containerd/pod-sandboxes.ts')
+      return listPodSandboxes(config.store.socket)
+    },
     log: log.child({ part: 'registry' }),
     isDeclared: (registry) => declarations.has(registry),
     newestOf: (name, digests) =>

@@ -24,12 +24,14 @@ interface Pod {
     readonly namespace: string
     readonly name: string
     readonly uid: string
+    /** Counts the versions of the spec, from Kubernetes 1.33. */
+    readonly generation?: number
     readonly deletionTimestamp?: string
     readonly annotations?: Readonly<Record<string, string>>
   }
   readonly spec: Lists<'containers' | 'initContainers' | 'ephemeralContainers', Container> &
     Lists<'imagePullSecrets', { readonly name?: string }> &
-    Lists<'volumes', { readonly image?: { readonly reference?: string } }> & {
+    Lists<'volumes', { readonly image?: { readonly reference?: string; readonly pullPolicy?: string } }> & {
       readonly restartPolicy?: string
     }
   readonly status?: { readonly phase?: string } & Lists<
@@ -88,15 +90,25 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
   const isAwaited = containers.some((container) => container.isAwaited)
   // A volume has no status, so the kubelet reports its failure on the container.
   const hasFailed = containers.some((container) => container.hasFailed)
-  const volumes = (spec.volumes ?? []).flatMap(({ image }) =>
-    image?.reference ? { name: image.reference, isAwaited, ...(hasFailed && { hasFailed }) } : [],
-  )
+  const volumes = (spec.volumes ?? []).flatMap(({ image }) => {
+    if (!image?.reference) return []
+    const isRefreshed = isActive && image.pullPolicy === 'Always'
+    return {
+      name: image.reference,
+      isAwaited,
+      ...(hasFailed && { hasFailed }),
+      ...(isRefreshed && { isRefreshed }),
+    }
+  })
+  const staticUid = metadata.annotations?.['kubernetes.io/config.mirror']
   return {
     namespace: metadata.namespace,
     name: metadata.name,
-    uid: metadata.annotations?.['kubernetes.io/config.mirror'] ?? metadata.uid,
+    uid: staticUid ?? metadata.uid,
     pullSecrets: (spec.imagePullSecrets ?? []).flatMap(({ name }) => name || []),
     isFinished,
+    // Any author can set the annotation, and so claim the UID of a deleted pod.
+    isUnchanged: metadata.generation === 1 && staticUid === undefined,
     images: [...containers, ...volumes],
     pullErrors: states.flatMap(({ state: { waiting } = {} }) =>
       pullFailures.includes(waiting?.reason) ? (waiting?.message ?? '') : [],

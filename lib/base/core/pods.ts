@@ -6,6 +6,8 @@ interface PodImage {
   readonly isAwaited: boolean
   /** Its last pull has failed. */
   readonly hasFailed?: boolean
+  /** The kubelet pulls it again at each sync of the running pod, as it does a volume with the policy `Always`. */
+  readonly isRefreshed?: boolean
 }
 
 /** The facts about a Kubernetes pod that decide its access to private images in an outage. */
@@ -17,6 +19,8 @@ export interface PodFacts {
   /** Only their names. */
   readonly pullSecrets: readonly string[]
   readonly isFinished: boolean
+  /** Its spec is known to be the original one, so it has never named another image. */
+  readonly isUnchanged?: boolean
   /** The images of all containers and volumes, as written. */
   readonly images: readonly PodImage[]
   /** The messages of the containers whose last pull has failed. They contain text that the pod's author controls. */
@@ -25,6 +29,9 @@ export interface PodFacts {
 
 /** Lists this node's pods, or only the one with this name. Throws if the API server does not respond. */
 export type ListPods = (only?: { readonly namespace: string; readonly name: string }) => Promise<PodFacts[]>
+
+/** A pod of the API server that containerd has on this node. It outlasts a force deletion for as long as its kubelet pulls for it. */
+export type PodSandbox = Pick<PodFacts, 'namespace' | 'uid'>
 
 /** Identifies a namespace with one set of pull secrets. It has 96 bits, because a pod's author chooses the names. */
 export function userIdOf({ namespace, pullSecrets }: Pick<PodFacts, 'namespace' | 'pullSecrets'>): string {

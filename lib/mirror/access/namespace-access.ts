@@ -2,13 +2,13 @@ import { advice } from '../../base/core/advice.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry, Obstacle } from '../../base/core/lookup.ts'
-import { type ListPods, type PodFacts, userIdOf } from '../../base/core/pods.ts'
+import { type ListPods, type PodFacts, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
 import type { OpenImages } from './open-images.ts'
 import type { ImageAccess } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
-import { isRetry, type PulledName, pullingPods } from './rules/pulling-pods.ts'
+import { isRetry, mayHidePull, type PulledName, pullingPods, refreshingPods } from './rules/pulling-pods.ts'
 import type { SilentRegistries } from './silent-registries.ts'
 import { byDigest, type HeldImage } from './verdict.ts'
 
@@ -35,8 +35,13 @@ export interface NamespaceAccessOptions {
   readonly manifestUrl: (name: PulledName) => Promise<URL | undefined>
   /** Undefined outside a pod. */
   readonly listPods: ListPods | undefined
+  /** Rejects if containerd does not respond. */
+  readonly listSandboxes: () => Promise<readonly PodSandbox[]>
   readonly log: Logger
 }
+
+/** See `pullingPods`. With `isRefresh`, no pod waits, and `waiting` has the running pods that repeat the pull. */
+type Pullers = ReturnType<typeof pullingPods> & { readonly isRefresh?: true }
 
 /**
  * How Starling knows that a registry is down:
@@ -173,7 +178,7 @@ export class NamespaceAccess {
       proof = found === 'silent' ? 'confirmed' : found
     }
 
-    const { naming, waiting } = listed ?? (await this.#pods(name))
+    const { naming, waiting, isRefresh } = listed ?? (await this.#pods(name))
     const users = [...Map.groupBy(naming, userIdOf)].map(([id, pods]) => {
       const ran = builds.filter((digest) => records.hasRun({ digest, ...name }, id))
       const waiter = pods.find((pod) => waiting.includes(pod))
@@ -186,6 +191,8 @@ export class NamespaceAccess {
     if (digest === undefined && waiting.length === 0) return noPod
     if (digest === undefined)
       return { state: 'no-pod', lacks: users.some(({ wanted }) => wanted.length > 0) ? 'build' : 'record' }
+    // No container depends on a refresh, so it justifies no build that a namespace has not run.
+    if (isRefresh && !users.every(({ ran }) => ran.includes(digest))) return noPod
     // A public build in the same repository needed no credentials.
     const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
     const podRecords = users.map(({ ran }) => ran.some((build) => build === digest || isPrivate(build)))
@@ -228,15 +235,23 @@ export class NamespaceAccess {
     return (records.taggedMs(name, a) ?? 0) - (records.taggedMs(name, b) ?? 0)
   }
 
-  async #pods(name: PulledName): Promise<ReturnType<typeof pullingPods>> {
-    const { listPods, log } = this.#options
-    const all = await within(listingMs, listPods?.() ?? Promise.resolve([])).catch((error: unknown) => {
-      log.warn(
+  #pods(name: PulledName): Promise<Pullers> {
+    return within(listingMs, this.#listPullers(name)).catch((error: unknown) => {
+      this.#options.log.warn(
         { error: describeError(error) },
         "cannot list this node's pods, so a private image is not served",
       )
-      return []
+      return { naming: [], waiting: [] }
     })
-    return pullingPods(all, name)
+  }
+
+  async #listPullers(name: PulledName): Promise<Pullers> {
+    const { listPods, listSandboxes } = this.#options
+    const all = (await listPods?.()) ?? []
+    const { naming, waiting } = pullingPods(all, name)
+    const refreshing = waiting.length === 0 ? refreshingPods(naming, name) : []
+    return refreshing.length === 0 || mayHidePull(await listSandboxes(), all, naming)
+      ? { naming, waiting }
+      : { naming, waiting: refreshing, isRefresh: true }
   }
 }

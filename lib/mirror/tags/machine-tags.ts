@@ -46,6 +46,11 @@ export interface MachineTagOptions {
   readonly isOwn?: (digest: Digest) => boolean
   /** Whether any pod may pull the build. It decides only between manifests of the same image. */
   readonly isOpen?: (digest: Digest) => boolean
+  /**
+   * Whether the build came from a registry. Containerd pulls such a manifest on any platform unless it is in an index, for an image volume
+   * or an emulator. It resolves the tag if no other build suits the platform.
+   */
+  readonly isPulled?: ((digest: Digest) => boolean) | undefined
   /** Ignores the tag's other targets. */
   readonly only?: readonly Digest[] | undefined
   /** Replaces the tag's targets, for builds that have lost the tag. */
@@ -162,8 +167,8 @@ export class MachineTags {
   }
 
   /** Reads the facts by which different manifests for one platform are compared. Never rejects. */
-  async #readRivals(context: TagName, found: TagLookup, { platform }: MachineTagOptions): Promise<void> {
-    const manifests = [...new Set(this.#sidesFor(found, platform).map(({ manifest }) => manifest))]
+  async #readRivals(context: TagName, found: TagLookup, options: MachineTagOptions): Promise<void> {
+    const manifests = [...new Set(this.#sidesFor(found, options).map(({ manifest }) => manifest))]
     if (manifests.length < 2) return
     await Promise.allSettled(
       manifests.flatMap((one) => [
@@ -173,13 +178,17 @@ export class MachineTags {
     )
   }
 
-  #sidesFor(found: TagLookup, platform = this.#options.machine): Side[] {
-    const hasNative = sidesOf(found).some(({ digest }) => bestFor(this.#known.get(digest) ?? [], platform))
-    return sidesOf(found).flatMap(({ digest, holders }) => {
-      const images = this.#known.get(digest) ?? []
-      const own = hasNative ? bestFor(images, platform) : images.find(isPortable)
-      return own === undefined ? [] : { digest, holders, manifest: own.digest }
-    })
+  #sidesFor(found: TagLookup, { platform = this.#options.machine, isPulled }: MachineTagOptions): Side[] {
+    const select = (pick: (images: readonly MachineImage[], root: Digest) => MachineImage | undefined) =>
+      sidesOf(found).flatMap(({ digest, holders }) => {
+        const own = pick(this.#known.get(digest) ?? [], digest)
+        return own === undefined ? [] : { digest, holders, manifest: own.digest }
+      })
+    const native = select((images) => bestFor(images, platform))
+    if (native.length > 0) return native
+    const portable = select((images) => images.find(isPortable))
+    if (portable.length > 0) return portable
+    return select((images, root) => images.find(({ digest }) => digest === root && isPulled?.(root)))
   }
 
   /**
@@ -209,7 +218,7 @@ export class MachineTags {
     const isHeld = (digest: Digest) => isInCluster(catalog, registry, digest)
     const isComplete = ({ manifest }: Side) =>
       isHeld(manifest) && this.#blobs.get(manifest)?.every(isHeld) === true
-    const sides = this.#sidesFor(found, platform)
+    const sides = this.#sidesFor(found, options)
     const images = this.#distinctImages(sides, [isComplete, ({ digest }) => isOpen?.(digest) ?? true])
     if (majority && images.length > 1) {
       const builds = images.map((image) => {

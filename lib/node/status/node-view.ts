@@ -33,6 +33,7 @@ export interface ViewSources {
   readonly catalog: CatalogService
   /** If absent, tags are resolved without regard to the platform. */
   readonly machineTags?: Pick<MachineTags, 'known'>
+  readonly tags?: Pick<PeerNetwork['tags'], 'builds'>
   readonly connector: PeerConnector
   readonly quarantine?: Pick<QuarantineService, 'current' | 'has'>
   readonly avoidedOf?: PeerNetwork['avoidedOf']
@@ -188,11 +189,14 @@ function whereReference(query: string, reference: Reference, sources: ViewSource
     } as const
     return unresolved(query, waitsForCatalog([registry], sources) ?? noHolders)
   }
-  if (found.state === 'foreign')
+  if (found.state === 'foreign') {
+    const pulled = sources.tags?.builds.known({ registry, repository, tag }).digest
+    if (pulled !== undefined) return whereDigest(query, registry, pulled, sources)
     return unresolved(query, {
       code: 'nobody',
       verdict: `${found.detail}; containerd falls back to the registry`,
     })
+  }
   const verdict = `live nodes disagree on ${name}: containerd falls back to the registry`
   return unresolved(query, { code: 'disputed', verdict }, found.sides)
 }

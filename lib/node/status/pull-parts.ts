@@ -45,7 +45,7 @@ export class PullParts {
     this.#known.delete(nameOf(image))
   }
 
-  async read(image: HeldImage, { manifests, machineTags, imageAccess }: PeerNetwork): Promise<void> {
+  async read(image: HeldImage, { manifests, tags, imageAccess }: PeerNetwork): Promise<void> {
     const { registry, repository, reference } = image
     const known = this.#known.get(nameOf(image))
     if (known !== undefined && (known.parts.length > 0 || this.#clock.monotonicMs() - known.atMs < retryMs))
@@ -57,7 +57,7 @@ export class PullParts {
     })
     const isForeign = async () =>
       !isDigest(reference) &&
-      (await machineTags.find({ registry, repository, tag: reference })).state === 'foreign'
+      (await tags.builds.choose({ registry, repository, tag: reference })).found.state === 'foreign'
     const isServed = found.some(({ kind }) => kind === 'config') && !(await isForeign())
     this.#known.set(nameOf(image), {
       parts: isServed ? found.map(({ digest }) => digest) : [],

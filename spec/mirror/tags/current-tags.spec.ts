@@ -158,3 +158,29 @@ describe('resolveTags: current', () => {
     assert.deepEqual(find('other.test'), { state: 'unknown' })
   })
 })
+
+describe('an image for another architecture, such as a volume', () => {
+  for (const [origin, carriesGrants, expected] of [
+    ['pulled', true, a],
+    ['imported', true, undefined],
+    ['built', true, undefined],
+    ['pulled', false, undefined],
+  ] as const)
+    it(`is ${expected ? '' : 'not '}served in an outage if it was ${origin}${carriesGrants ? '' : ', but its origin is not announced'}`, async () => {
+      const { state, start, architectures } = createCluster()
+      state.carriesGrants = carriesGrants
+      architectures.set(a, 'riscv64')
+      await start(0, { digest: a, origin })
+      assert.deepEqual(await (await start(1)).pull(), ['unchecked', expected])
+    })
+
+  it('yields to the registry, and to a native image', async () => {
+    const { state, start, architectures } = createCluster()
+    architectures.set(a, 'riscv64').set(b, 'amd64')
+    await start(0, { digest: a, origin: 'pulled', updatedMs: 2e12 })
+    state.registry = serves(b)
+    assert.deepEqual(await (await start(1)).pull(), ['moved', b])
+    state.registry = down
+    assert.deepEqual(await (await start(2)).pull(), ['unchecked', b])
+  })
+})

@@ -74,6 +74,18 @@ describe('tag resolution by platform', () => {
     assert.equal((await tagsFor(amd64).find(name, asked)).state, 'agreed', 'it is asked for arm64')
   })
 
+  it('accepts a pulled image of another platform, but not an index of it, which containerd would reject', async () => {
+    const single = await imageFor(arm64)
+    const index = await buildIndex([{ image: single, platform: arm64 }])
+    const stateOf = async (image: TestImage) =>
+      (
+        await setUp([{ image, nodes: ['node-2'] }])
+          .tagsFor(amd64)
+          .find(name, { isPulled: () => true })
+      ).state
+    assert.deepEqual([await stateOf(single), await stateOf(index)], ['agreed', 'foreign'])
+  })
+
   for (const [os, architecture] of [
     ['wasip1', 'wasm'],
     ['wasip2', 'wasm'],

@@ -26,7 +26,7 @@ function resolverWith(known: readonly TagNote[], { isUnrestricted = false, depen
   const clock = { monotonicMs: () => 0, wallMs: () => 0 }
   return new TagResolver({
     builds: new ClusterBuilds({
-      catalog: { findTag: () => ({ state: 'disputed', sides: sides() }) },
+      catalog: { findTag: () => ({ state: 'disputed', sides: sides() }), carriesGrants: () => true },
       machineTags: { known: last, find: async (...query) => last(...query) },
       notes,
       images: { accessOf: () => ({ isOpen: true, reason: 'public' }) },

@@ -39,7 +39,8 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
   const announced = new Map<number, readonly TagNote[]>()
   const saved = new Map<number, SavedNotes>()
   const created = new Map<Digest, string>()
-  const state = { registry: down as TagCheck, checks: 0, wallMs: 1e12 }
+  const architectures = new Map<Digest, string>()
+  const state = { registry: down as TagCheck, checks: 0, wallMs: 1e12, carriesGrants: true }
 
   async function start(
     index: number,
@@ -50,6 +51,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
     const catalog: CatalogService = {
       ...fakeCatalog({ registries: [name.registry] }),
       hasLocal: () => true,
+      carriesGrants: () => state.carriesGrants,
       findTag() {
         const sides = [...Map.groupBy(builds.values(), (digest) => digest)].map(([digest, all]) => ({
           digest,
@@ -91,6 +93,8 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
             layers: [],
             config: { digest, size: 1, mediaType: 'application/json' },
             created: created.get(digest),
+            os: 'linux',
+            architecture: architectures.get(digest),
           }),
         ),
     })
@@ -158,5 +162,5 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       },
     }
   }
-  return { state, start, announced, created }
+  return { state, start, announced, created, architectures }
 }

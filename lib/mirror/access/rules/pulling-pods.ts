@@ -1,4 +1,4 @@
-import type { PodFacts } from '../../../base/core/pods.ts'
+import type { PodFacts, PodSandbox } from '../../../base/core/pods.ts'
 import { tryParseReference } from '../../../base/core/reference.ts'
 import type { RepositoryName } from './image-access.ts'
 
@@ -32,6 +32,26 @@ export function pullingPods(
   const naming = pods.filter(({ isFinished, images }) => !isFinished && images.some(isRequested))
   const waiting = naming.filter(({ images }) => images.some((image) => image.isAwaited && isRequested(image)))
   return { naming, waiting }
+}
+
+/** The running pods whose kubelet pulls the image again and again. */
+export const refreshingPods = (naming: readonly PodFacts[], name: PulledName): PodFacts[] =>
+  naming.filter(({ images }) => images.some((image) => image.isRefreshed && isSameName(image.name, name)))
+
+/**
+ * Whether a pod outside the namespaces that are `naming` an image may be pulling it, because it has been changed or force-deleted since.
+ * A refreshing pod never stops pulling, so it would otherwise cover such a pull at any time.
+ */
+export function mayHidePull(
+  sandboxes: readonly PodSandbox[],
+  pods: readonly PodFacts[],
+  naming: readonly PodFacts[],
+): boolean {
+  return !sandboxes.every(
+    ({ namespace, uid }) =>
+      naming.some((pod) => pod.namespace === namespace) ||
+      pods.some((pod) => pod.uid === uid && pod.isUnchanged),
+  )
 }
 
 /** Whether the pull has already failed for every waiting pod. */

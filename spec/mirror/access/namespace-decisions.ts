@@ -1,0 +1,114 @@
+// The real decision on a private pull in an outage, for pods as the API server lists them.
+
+import assert from 'node:assert/strict'
+import { podLister } from '../../../lib/adapters/kubernetes/pods.ts'
+import { parseConfig } from '../../../lib/base/config/config-file.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
+import { type PodSandbox, userIdOf } from '../../../lib/base/core/pods.ts'
+import { NamespaceAccess } from '../../../lib/mirror/access/namespace-access.ts'
+import { type ImageFacts, imageAccess } from '../../../lib/mirror/access/rules/image-access.ts'
+import { resolvedAccess } from '../../support/access-settings.ts'
+import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
+
+export const digest = fakeDigest('api')
+export const held = { registry: 'docker.io', repository: 'shop/api', reference: 'latest', digest }
+export const image = 'shop/api'
+export const configOf = (value: string) =>
+  parseConfig(`{private: credentials, public: {duringOutage: ${value}}}`, 'config.yaml', { hostname: 'node' })
+export const idOf = (namespace: string) => userIdOf({ namespace, pullSecrets: ['a', 'b'] })
+
+export const pod = (
+  namespace: string,
+  spec: object = { containers: [{ name: 'app', image }] },
+  status = {},
+) => ({
+  metadata: { namespace, name: 'api', uid: `uid-${namespace}` },
+  spec: { imagePullSecrets: [{ name: 'b' }, { name: 'a' }], ...spec },
+  status,
+})
+export const listing = (items: () => readonly object[] | undefined) =>
+  podLister(
+    async () => ({ status: items() ? 200 : 403, text: JSON.stringify({ items: items() }) }),
+    'node',
+    new AbortController().signal,
+  )
+
+export const [older, newer, untagged] = [fakeDigest('older'), fakeDigest('newer'), fakeDigest('untagged')]
+/** In the order of their age. */
+const tagged: Digest[] = [older, digest, newer]
+const manifestUrl = 'https://registry-1.docker.io/v2/shop/api/manifests/latest'
+
+export interface Situation {
+  readonly isDown?: boolean
+  readonly mode?: string
+  readonly facts?: ImageFacts
+  /** The builds that each namespace has run. */
+  readonly ran?: Readonly<Record<string, readonly Digest[]>>
+  readonly entry?: MirrorEntry
+  readonly reference?: string
+  readonly isDeclared?: boolean
+  readonly silence?: 'silent' | 'page'
+  readonly publicBuild?: Digest
+  /** No holder serves its manifest. */
+  readonly unreadable?: Digest
+  readonly sandboxes?: readonly PodSandbox[] | undefined
+}
+
+export function decide(pods: readonly object[] | undefined, situation: Situation = {}) {
+  const {
+    isDown = true,
+    mode = 'namespaces',
+    facts,
+    ran = { shop: [digest] },
+    reference = held.reference,
+  } = situation
+  return new NamespaceAccess({
+    images: {
+      accessOf: (name, registryState, more) =>
+        name.digest === situation.publicBuild
+          ? { isOpen: true, reason: 'public' }
+          : imageAccess(resolvedAccess(configOf(mode)), name, {
+              hasNeverResponded: false,
+              registryState,
+              ...more,
+              ...facts,
+            }),
+    },
+    records: {
+      hasRun: (build, id) =>
+        Object.entries(ran).some(
+          ([name, builds]) => (id ?? idOf(name)) === idOf(name) && builds.includes(build.digest),
+        ),
+      buildsIn: () => [...tagged, untagged],
+      taggedMs: (name, build) =>
+        name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
+    },
+    newestOf: async (_, builds) =>
+      tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
+    silence: { find: async () => situation.silence, isDown: async () => isDown },
+    isDeclared: () => situation.isDeclared === true,
+    manifestUrl: async () => new URL(manifestUrl),
+    listPods: listing(() => pods),
+    listSandboxes: async () => situation.sandboxes ?? assert.fail(),
+    log: recordingLog(),
+  }).authorize(
+    { registry: held.registry, repository: held.repository, reference },
+    situation.entry ?? 'second',
+  )
+}
+
+export const allows = async (...args: Parameters<typeof decide>) => (await decide(...args)).state === 'served'
+
+/** A pod whose last pull has failed with this status of the registry. */
+export function failed(namespace: string, status: number) {
+  const name = 'docker.io/shop/api:latest'
+  const message = `failed to pull and unpack image "${name}": failed to resolve reference "${name}": unexpected status from HEAD request to ${manifestUrl}: ${status}`
+  return pod(namespace, undefined, {
+    containerStatuses: [{ name: 'app', state: { waiting: { reason: 'ErrImagePull', message } } }],
+  })
+}
+export const running = (namespace: string) =>
+  pod(namespace, undefined, { containerStatuses: [{ name: 'app', state: { running: {} } }] })
+export const both = { shop: [older, digest], bank: [newer] }
+export const isUp = { isDown: false, ran: both }
