@@ -16,7 +16,7 @@ import { type ImagePlan, type KeepFacts, planImage, shownTags } from './plan/ima
 import { changedInputs, recordInputs } from './plan/inputs.ts'
 import { isForeign, type MaskRule, maskRule, masksOf } from './plan/masks.ts'
 import { firstMemory, type ImageMemory } from './plan/memory.ts'
-import type { KeepResponse } from './plan/placement.ts'
+import { contentFacts, type KeepResponse } from './plan/placement.ts'
 import { expiryOf, type KeepTerms, resolutionMs } from './plan/policy.ts'
 import { type ImageRequests, KeepRequests } from './requests.ts'
 import { combine, holds, type Result } from './results.ts'
@@ -52,6 +52,9 @@ interface Round extends KeepFacts {
   readonly requests: KeepRequests
   readonly found: Record<'release' | 'spare', string[]>
 }
+
+/** Its view of the cluster records the inputs of the plan. */
+type SearchPlan = ImagePlan & { readonly terms: KeepTerms; readonly cluster: KeepCluster }
 
 /** Maintains the copies that `keepUsed` and `keep` require of this node's images. It has no timer: its owner calls `step`. */
 export class KeepReconciler {
@@ -320,7 +323,7 @@ export class KeepReconciler {
     if (wanted !== undefined && plan.outdated.length > 0)
       round.requests.report(tracked, wanted, plan.outdated)
     if (plan.isShort && terms !== undefined) {
-      result.dueMs = Math.min(result.dueMs, this.#search(tracked, image, { ...plan, terms }, round))
+      result.dueMs = Math.min(result.dueMs, this.#search(tracked, image, { ...plan, terms, cluster }, round))
       if (keepers.length < terms.copies)
         result.short = { image, terms, copies: keepers.length, shortage: tracked.search?.shortage }
     }
@@ -333,14 +336,14 @@ export class KeepReconciler {
   }
 
   /** Returns the time of the search's next step. */
-  #search(tracked: Tracked, image: KeptImage, plan: ImagePlan & { terms: KeepTerms }, round: Round): number {
+  #search(tracked: Tracked, image: KeptImage, plan: SearchPlan, round: Round): number {
     const { local, isDamaged, isPrivate } = this.#options
     const { terms, keepers, memory, standing, isRunning } = plan
     const { cluster, nowMs, wallMs, requests } = round
     const isMove = tracked.isMoving === true && standing.role === 'last'
     if (nowMs < memory.waitsUntilMs && !isMove) return memory.waitsUntilMs
-    const blobs = isDamaged(image) ? undefined : local.contentOf(image).blobs
-    const facts = { image, terms, keepers, blobs, isPrivate: isPrivate(image), cluster, wallMs }
+    const content = contentFacts(image, local, isDamaged(image), plan.cluster)
+    const facts = { image, terms, keepers, ...content, isPrivate: isPrivate(image), cluster, wallMs }
     // A move that displaced a last copy could wait for the move of that one.
     const flags = {
       isRunning,

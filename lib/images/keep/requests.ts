@@ -38,7 +38,8 @@ export class KeepRequests {
     nowMs: number,
   ): number {
     const { image, cluster } = facts
-    state.search ??= new KeeperSearch()
+    if (state.search?.isOutdated(facts)) state.search = undefined
+    state.search ??= new KeeperSearch(facts)
     const { search } = state
     const isDue = !search.isPaused(nowMs, cluster.nodes(image.registry).length)
     const next =

@@ -55,6 +55,23 @@ describe('the placement of kept copies', () => {
     assert.deepEqual(copiesOf(image), [2])
   })
 
+  for (const place of ['its node', 'a peer'])
+    it(`copies an incomplete image within a minute of its last layer's arrival on ${place}`, async () => {
+      const { cluster, first, copiesOf } = start(3)
+      const image = cluster.build('app:1')
+      first.discarded.add(image.blobs.at(-1)?.digest ?? assert.fail())
+      first.run(image)
+      await cluster.pass(22 * minuteMs, 10_000)
+      assert.deepEqual([copiesOf(image), shortages(cluster)], [[0], ['incomplete']])
+      if (place === 'a peer') cluster.nodes[1]?.pull(cluster.build('other:1'))
+      else {
+        first.discarded.clear()
+        first.storeChanged()
+      }
+      await cluster.pass(minuteMs)
+      assert.deepEqual([copiesOf(image), shortages(cluster)], [[2], []])
+    })
+
   it('copies nothing for a restart of 30 s, replaces a lost copy within a minute, and releases the surplus', async () => {
     const { cluster, first, job, copiesOf } = start(4)
     const image = await job(cluster.build('app:1'))

@@ -11,6 +11,7 @@ import { memberFeatures } from '../../../base/core/peer.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import { longLivedAmong } from '../../copies/plan/long-lived.ts'
 import type { KeepCluster, KeepNode } from './cluster.ts'
+import type { LocalImages } from './local-images.ts'
 import type { KeepTerms } from './policy.ts'
 
 /**
@@ -33,9 +34,23 @@ export interface PlacementFacts {
   readonly keepers: readonly KeepNode[]
   /** Undefined if this node lacks one of them. */
   readonly blobs: readonly StoredBlob[] | undefined
+  /** Set without `blobs`. It grows when a blob arrives on this node, or on its first node of the cluster. */
+  readonly sources?: number
   readonly isPrivate: boolean
   readonly cluster: KeepCluster
   readonly wallMs: number
+}
+
+export function contentFacts(
+  image: KeptImage,
+  local: Pick<LocalImages, 'contentOf' | 'partsOf'>,
+  isDamaged: boolean,
+  cluster: KeepCluster,
+): Pick<PlacementFacts, 'blobs' | 'sources'> {
+  const { blobs } = local.contentOf(image)
+  if (!isDamaged) return { blobs }
+  const held = local.partsOf(image).filter((digest) => cluster.holders(image, [digest]).length > 0)
+  return { blobs: undefined, sources: blobs.length + held.length }
 }
 
 /** Rendezvous hashing: every node computes the same order, and a new member changes little of it. */
@@ -115,7 +130,19 @@ export class KeeperSearch {
   #current: NextKeeper | undefined
   #left = refusalsPerRound
   #pauses = 0
+  #sources: number
   #paused = { untilMs: -Infinity, nodes: 0 }
+
+  constructor({ sources = Infinity }: PlacementFacts) {
+    this.#sources = sources
+  }
+
+  /** Whether a missing blob has arrived since the last call. The earlier refusals then say nothing about the next request. */
+  isOutdated({ sources = Infinity }: PlacementFacts): boolean {
+    const before = this.#sources
+    this.#sources = sources
+    return sources > before
+  }
 
   /** A new member ends the pause, because it has space. */
   isPaused(nowMs: number, nodes: number): boolean {

@@ -68,6 +68,8 @@ export class SimulatedNode {
   readonly copies = new Map<string, { copy: KeptCopy; tags: readonly string[] }>()
   /** The start of each running image's container. */
   readonly running = new Map<Digest, number>()
+  /** The layers that the images of `names` lack. */
+  readonly discarded = new Set<Digest>()
   /** Logs, volumes and the operating system. */
   otherBytes = 0
   isUp = false
@@ -130,6 +132,7 @@ export class SimulatedNode {
   storeChanged(): void {
     const images = this.images()
     this.stored = new Map(this.#blobsOf(images).map((blob) => [blob.digest, blob]))
+    for (const digest of this.discarded) this.stored.delete(digest)
     const snapshot = { type: 'snapshot', images, blobs: [...this.stored.values()] } as const
     const before = this.released ? undefined : this.#reported
     this.#reported = new StoreView()
@@ -200,6 +203,7 @@ export class SimulatedNode {
     const missing = this.#blobsOf([{ target: copy.digest }]).filter(({ digest }) => !this.stored.has(digest))
     if (!missing.every(({ digest }) => cluster.reachableFrom(this).some(({ stored }) => stored.has(digest))))
       throw new Error('no peer has the blobs')
+    for (const { digest } of missing) this.discarded.delete(digest)
     if (missing.length > 0) cluster.counts.downloads += 1
     cluster.counts[this.copies.has(keptName(copy)) ? 'renewals' : 'copies'] += 1
     for (const other of this.copies.values())
