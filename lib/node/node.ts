@@ -25,6 +25,7 @@ import { createListPuller } from '../images/import/list-puller.ts'
 import { createKeptImages } from '../images/keep/keep.ts'
 import { LazyCopies } from '../images/lazy/lazy-copies.ts'
 import { NodePrefetch } from '../images/prefetch/prefetch.ts'
+import { createNodeRepair } from '../images/repair/repair.ts'
 import { createNodeSpread } from '../images/spread/spread.ts'
 import { peerActions } from '../mirror/routing/quarantine/release.ts'
 import { RecentRequests } from '../mirror/routing/recent-requests.ts'
@@ -188,11 +189,8 @@ export async function startNode(
       prefetch,
       registryClient,
     })
-    const lazyCopies = new LazyCopies({
-      ...common,
-      config: () => settings.current().config,
-      network: () => network(),
-    })
+    const lazyCopies = new LazyCopies({ ...copying, config: () => settings.current().config })
+    const repair = createNodeRepair({ ...copying, config: () => settings.current().config, registryClient })
     const pulls = new PullDiagnostics({
       clock,
       mirrors: () => settings.current().mirrors,
@@ -235,6 +233,7 @@ export async function startNode(
         importedBuild: (name) => clusterImports.reconciler.buildOf(name),
         trustChanged: () => settings.reload(),
         keepsLayers: containerd.keepsLayers,
+        carriers: repair.carriers,
         unfinished: () => prefetch.unfinished(),
         observer: combineObservers(
           [priority, kept.observer, prefetch],
@@ -304,6 +303,7 @@ export async function startNode(
         ...outageActions(() => network()),
         ...spread.admin,
         ...kept.admin,
+        ...repair.admin,
         ...clusterImports.admin,
       },
       log,
@@ -325,7 +325,7 @@ export async function startNode(
       void containerd.look()
     })
     await running.start(mirror, hosts, containerd, disks, cpu, imports, spread, lazyCopies, pod)
-    await running.start(prefetch, kept)
+    await running.start(prefetch, kept, repair)
     isStarting = false
     await agent?.start()
     log.info({ name: config.node.name, role, peerId: credentials.current().peerId }, 'node started')

@@ -40,6 +40,7 @@ import { watchOffline } from '../mirror/routing/offline.ts'
 import { createQuarantine } from '../mirror/routing/quarantine/service.ts'
 import { withLatestTags } from '../mirror/tags/latest-tags.ts'
 import { avoidedView } from '../mirror/wiring/avoided-peers.ts'
+import { carrierHooks, withoutCarriers } from '../mirror/wiring/carriers.ts'
 import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
 import { createPortRecheck } from '../mirror/wiring/port-recheck.ts'
 import { createSources, type NodeSources } from '../mirror/wiring/sources.ts'
@@ -227,11 +228,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
     metrics,
     // After a restart, peers still list this node's blobs and request them immediately.
     isListing: () => !hasInventory && clock.monotonicMs() - createdMs < maxListingMs,
-    requested(report) {
-      tagSource.requested(report)
-      options.observer.requested(report)
-    },
-    answering: options.observer.answering,
+    ...carrierHooks(options.carriers, imageAccess.requests, [tagSource, options.observer]),
     onMissing: () => audit(),
     onDamaged: (digest) => integrity.damaged(digest),
     onVerified: (digest) => integrity.verified(digest),
@@ -317,7 +314,7 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
       await services.start(attestations, quarantine, revocations, host, udp, membership, catalog, integrity)
       await services.start(imageAccess, tags.notes, tags.hints, tags.declarations, sources.rates)
       await services.start(readAhead.spools, portRecheck, {
-        start: () => store.start(onStoreChange),
+        start: () => store.start(withoutCarriers(options.carriers, onStoreChange)),
         stop: () => store.stop(),
       })
       // Flights stop first, because they would take the store's closed files for cancelled downloads.

@@ -48,6 +48,7 @@ const layers: readonly (readonly string[])[] = [
     'images/lazy',
     'images/retain',
   ],
+  ['images/repair'],
   ['node'],
   ['tools/check', 'tools/host-installer'],
   ['tools/cluster-installer'],
@@ -73,6 +74,7 @@ const pureFolders = [
   'lib/images/prefetch/plan/',
   'lib/adapters/kubernetes/pre-pull/',
   'lib/tools/cluster-installer/plan/',
+  'lib/tools/cluster-installer/repair/plan/',
 ]
 
 /** `base/core`, …, `node`, `bin`. Undefined for lib/index.ts and for files outside the product. */

@@ -135,6 +135,12 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     "A peer's tag does not override an entry": ['integration/cluster-import'],
     'Only the chosen node supplies entries': ['tools/cli/kubectl-plugin'],
   },
+  repairs: {
+    'A carrier grants nothing, and only its own node gets it': [
+      'images/repair/carriers',
+      'integration/repair',
+    ],
+  },
   'with-join-tokens': {
     'A revoked node cannot return': ['integration/revocation', 'integration/ways-back'],
   },

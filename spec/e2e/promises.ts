@@ -1,5 +1,6 @@
 // The README's promises about a running installation. Each check uses its own images, so it can run alone or after a failed one.
 
+import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { createTempDir } from '../../lib/base/system/temp-dir.ts'
 import { sourcePolicy } from '../../lib/mirror/routing/ranking/policy.ts'
@@ -7,6 +8,7 @@ import { writeOciArchive } from '../support/oci-files.ts'
 import { linkBytesPerSecond } from './pod/registry.ts'
 import {
   assertCopies,
+  type Build,
   duringOutage,
   newBuild,
   push,
@@ -15,9 +17,11 @@ import {
   waitUntilOffered,
 } from './scene.ts'
 
-interface ProductPromise {
+export interface ProductPromise {
   readonly title: string
-  check(scene: Scene): Promise<void>
+  /** Runs before the installation. `check` gets its result. */
+  prepare?(scene: Scene): Promise<Build>
+  check(scene: Scene, prepared?: Build): Promise<void>
 }
 
 const withSecret = { hasSecret: true }
@@ -107,6 +111,23 @@ export const promises = {
         await pods.run(other, build, withSecret)
         await otherPods.refuse(other, build, withSecret)
       })
+    },
+  },
+
+  repair: {
+    title: 'after a repair, a private image from before the installation starts during an outage',
+    async prepare(scene) {
+      const build = await push(scene, scene.privateRegistry, 'team/earlier:1')
+      await scene.pods.run(scene.nodes[0], build, withSecret)
+      return build
+    },
+    async check(scene, build = assert.fail()) {
+      const { cluster, pods, privateRegistry } = scene
+      const [holder, other] = scene.nodes
+      await cluster.plugin('repair', '--yes', build.reference)
+      for (const node of [holder, other]) await pods.refuse(node, build)
+      await waitUntilOffered(scene, other, build)
+      await duringOutage(privateRegistry, () => pods.run(other, build, withSecret))
     },
   },
 

@@ -4,8 +4,8 @@ import { saveDiagnostics } from './diagnostics.ts'
 import { Installation } from './installation.ts'
 import { namespaces } from './names.ts'
 import { examineCluster, manualCleanup } from './preflight.ts'
-import { type PromiseName, promises } from './promises.ts'
-import type { Scene } from './scene.ts'
+import { type ProductPromise, type PromiseName, promises } from './promises.ts'
+import type { Build, Scene } from './scene.ts'
 
 export interface SuiteOptions {
   readonly context: string
@@ -19,6 +19,7 @@ export interface SuiteOptions {
   print(line: string): void
 }
 
+const promiseOf = (name: PromiseName): ProductPromise => promises[name]
 const indented = (text: string) => text.trimEnd().replace(/^/gm, '      ')
 
 /**
@@ -70,9 +71,12 @@ export async function runSuite({
     }
   }
 
+  const builds = new Map<PromiseName, Build | undefined>()
   let prepared: Scene | undefined
   await step('prepare', 'the installer accepts the nodes, and the test registries start', async () => {
-    prepared = await installation.prepare()
+    const scene = await installation.prepare()
+    for (const name of selected) builds.set(name, await promiseOf(name).prepare?.(scene))
+    prepared = scene
   })
   const isInstalled = await step(
     'install',
@@ -81,7 +85,7 @@ export async function runSuite({
   )
   const scene = isInstalled ? prepared : undefined
   for (const name of selected)
-    await step(name, promises[name].title, scene && (() => promises[name].check(scene)))
+    await step(name, promises[name].title, scene && (() => promiseOf(name).check(scene, builds.get(name))))
   await step(
     'uninstall',
     'an uninstallation restores every hosts.toml',

@@ -63,7 +63,7 @@ describe('the acceptance suite on a containerd that discards layers', { skip }, 
   })
 
   it('fails without retainLayers', async (test) => {
-    const { code, FAIL } = await lab.run(test, ['--set=retainLayers=false', ...only('peer')])
-    assert.deepEqual([code, FAIL], [1, ['peer']])
+    const { code, FAIL } = await lab.run(test, ['--set=retainLayers=false', ...only('peer', 'repair')])
+    assert.deepEqual([code, FAIL], [1, ['peer', 'repair']])
   })
 })

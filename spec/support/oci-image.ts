@@ -1,6 +1,6 @@
 import { createCipheriv, createHash } from 'node:crypto'
 import { Readable } from 'node:stream'
-import { createGzip } from 'node:zlib'
+import { createGzip, createZstdCompress } from 'node:zlib'
 import type { Digest } from '../../lib/base/core/digest.ts'
 import { mediaTypes } from '../../lib/base/core/media-types.ts'
 import { type TarFile, tarOf } from './tar.ts'
@@ -41,6 +41,8 @@ export interface LayerSpec {
   readonly content?: 'random' | 'zeros'
   /** `stored` writes valid gzip without compressing (RFC 1951, 3.2.4), which takes almost no CPU time. */
   readonly gzip?: boolean | 'stored'
+  /** Instead of gzip. */
+  readonly zstd?: true
   /** Instead of the one file. */
   readonly files?: readonly TarFile[]
 }
@@ -86,7 +88,12 @@ export async function buildImage(spec: ImageSpec): Promise<PlatformImage> {
       )
     const diff = await blobOf(layerType, produce)
     const level = layer.gzip === 'stored' ? 0 : 1
-    const blob = layer.gzip ? await blobOf(`${layerType}+gzip`, () => gzipOf(diff.bytes(), level)) : diff
+    const zstd =
+      layer.zstd &&
+      (await blobOf(`${layerType}+zstd`, () => Readable.from(diff.bytes()).pipe(createZstdCompress())))
+    const blob = layer.gzip
+      ? await blobOf(`${layerType}+gzip`, () => gzipOf(diff.bytes(), level))
+      : (zstd ?? diff)
     diffs.push(diff)
     layers.push(blob.descriptor)
     blobs.set(blob.descriptor.digest, blob)

@@ -2,7 +2,7 @@ import type { TypeOf } from './api/shape.ts'
 import type { registrySummary } from './api/store.ts'
 import type { Changed } from './changes.ts'
 import type { StoreChange } from './content-store.ts'
-import type { Digest } from './digest.ts'
+import { type Digest, isDigest } from './digest.ts'
 import type { BlobName } from './lookup.ts'
 import type { Endpoint, Member, MemberChange } from './peer.ts'
 import type { PeerId } from './peer-id.ts'
@@ -271,6 +271,18 @@ export interface PeerConnector {
   disconnect(peerId: PeerId, minAgeMs?: number): Promise<void>
   connections(): readonly ClusterConnection[]
   onConnection(listener: (peerId: PeerId, state: 'open' | 'closed') => void): () => void
+}
+
+/** Whether one live node holds every part of an image. A node that has the image only under another tag may refuse its layers. */
+export function hasCompleteHolder(
+  catalog: Pick<CatalogService, 'completeHolders' | 'tagHolders'>,
+  { registry, repository, reference, digest }: BlobName & { readonly reference: string },
+  parts: readonly Digest[],
+): boolean {
+  const complete = catalog.completeHolders(registry, digest, parts) ?? []
+  if (isDigest(reference)) return complete.length > 0
+  const named = new Set(catalog.tagHolders(registry, repository, reference).flatMap(({ holders }) => holders))
+  return complete.some((peerId) => named.has(peerId))
 }
 
 /** Whether this node or a peer holds the blob. */

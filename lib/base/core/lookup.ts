@@ -2,6 +2,7 @@ import type { Digest } from './digest.ts'
 import type { LeaveReason } from './leave-reason.ts'
 import type { PeerId } from './peer-id.ts'
 import type { Platform } from './platform.ts'
+import type { GeneratedContent } from './repair.ts'
 import type { RequestReason } from './request-reason.ts'
 import type { SpentTime } from './spent-time.ts'
 import type { Spool } from './spool.ts'
@@ -37,14 +38,6 @@ export interface Candidate {
   readonly roundTripMs?: number
   /** The node may have the start of the blob, which it has not verified: see `UnfinishedLayers`. */
   readonly unfinishedOn?: 'self' | 'peer'
-}
-
-/** The layers that prefetches are downloading. A pull continues where they have stopped, so that no byte crosses a link twice. */
-export interface UnfinishedLayers {
-  /** The node, possibly this one, that a download should read first. */
-  sourceOf(blob: BlobName, includesPeers: boolean): PeerId | undefined
-  /** The data that this node has received under this very name. Never rejects. */
-  spoolOf(blob: BlobName): Promise<Spool | undefined>
 }
 
 export type LookupTarget =
@@ -188,6 +181,8 @@ export interface Miss {
   readonly obstacle?: Obstacle | undefined
   /** The registry has just resolved the tag without credentials, so a HEAD request gets that response. */
   readonly resolved?: ManifestHead & { readonly digest: Digest }
+  /** A part of a repair's carrier, which a client on this host gets instead. */
+  readonly generated?: GeneratedContent
   /** An explanation for the user, in one sentence. */
   readonly detail: string
 }

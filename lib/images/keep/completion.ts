@@ -3,7 +3,7 @@ import type { CatalogMark } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { type KeptImage, keptName } from '../../base/core/kept-image.ts'
 import { unavailable } from '../copies/download.ts'
-import { claimMark, type KeepCluster } from './plan/cluster.ts'
+import { claimMark, type KeepCluster, repairClaim } from './plan/cluster.ts'
 
 /** Lets a concurrent claim reach this node. */
 const settleMs = 3000
@@ -17,7 +17,7 @@ export interface ClaimOptions {
 /**
  * Every node that runs an incomplete image wants its missing layers, and other images may lack the same ones. This elects one node
  * to download them from the registry. A node has one claim at a time, which lasts until it is disposed.
- * @throws StarlingError NOT_FOUND if another node has claimed one of the blobs
+ * @throws StarlingError NOT_FOUND if another node or a repair has claimed one of the blobs
  */
 export async function claimBlobs(
   image: KeptImage,
@@ -29,7 +29,10 @@ export async function claimBlobs(
   function yieldTo(precedes: (rival: string, own: string) => boolean): void {
     const view = cluster()
     const claims = marks.flatMap((mark) => view?.marked(mark) ?? [])
-    if (view === undefined || claims.some(({ node }) => precedes(node.peerId, view.self.peerId)))
+    if (
+      view === undefined ||
+      claims.some(({ node, value }) => value === repairClaim || precedes(node.peerId, view.self.peerId))
+    )
       throw unavailable(keptName(image), 'another node is downloading its missing layers')
   }
   yieldTo((rival, own) => rival !== own)

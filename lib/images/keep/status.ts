@@ -6,6 +6,7 @@ import { type KeptImage, type LossCause, type Shortage, shortages } from '../../
 import type { KeepView } from '../../base/core/ops-view.ts'
 import type { Metrics } from '../../base/core/ports.ts'
 import { type Problem, problem, problemsOf } from '../../base/core/problems.ts'
+import { missingLayersFix } from '../../base/core/repair.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { Loss, LostBuild } from '../copies/lost-images.ts'
 import type { BacklogState } from './backlog.ts'
@@ -47,10 +48,7 @@ const shortageTexts = (name: string): Record<Exclude<Shortage, 'other-zones'>, E
     'no further node has space',
     `raise keepUsed.budget or ${advice.key('keepBudget')}, or free disk space`,
   ],
-  incomplete: [
-    'no node has all layers',
-    `run ctr -n k8s.io content fetch --user USER ${name} on a node that uses it`,
-  ],
+  incomplete: ['no node has all layers', missingLayersFix(name)],
   'no-node': ['no further node accepts a copy', `add nodes, or lower the copies in ${advice.key('keep')}`],
 })
 

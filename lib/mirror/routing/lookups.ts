@@ -31,6 +31,8 @@ export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions, 
   readonly flights: LookupFlights
   /** Whether the first scan of the store is still running. */
   readonly isListing: () => boolean
+  /** A miss that it returns ends the lookup, which nothing else then observes. */
+  readonly intercept?: (registry: string, query: LookupQuery) => Miss | undefined
   /** Observes each lookup in a mirrored registry, and may delay it. */
   readonly beforeLookup?: (registry: string, query: LookupQuery) => Promise<void> | undefined
 }
@@ -44,6 +46,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   async function lookup(asked: LookupQuery): Promise<LookupAnswer> {
     const registry = registryOfQuery(asked)
     if (typeof registry !== 'string') return counted(registry)
+    const intercepted = options.intercept?.(registry, asked)
+    if (intercepted !== undefined) return intercepted
     const delay = options.beforeLookup?.(registry, asked)
     if (delay !== undefined) await delay
     const lookUp = () => lookupIn(registry, asked)

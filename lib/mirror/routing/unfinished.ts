@@ -1,8 +1,18 @@
 import { toCandidate } from '../../base/core/candidate.ts'
 import type { MembershipService } from '../../base/core/cluster.ts'
-import type { BlobName, Found, UnfinishedLayers } from '../../base/core/lookup.ts'
+import type { BlobName, Found } from '../../base/core/lookup.ts'
 import type { Endpoint } from '../../base/core/peer.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import type { Spool } from '../../base/core/spool.ts'
 import type { PeerRanking } from './peer-ranking.ts'
+
+/** The layers that prefetches are downloading. A pull continues where they have stopped, so that no byte crosses a link twice. */
+export interface UnfinishedLayers {
+  /** The node, possibly this one, that a download should read first. */
+  sourceOf(blob: BlobName, includesPeers: boolean): PeerId | undefined
+  /** The data that this node has received under this very name. Never rejects. */
+  spoolOf(blob: BlobName): Promise<Spool | undefined>
+}
 
 export interface UnfinishedOptions {
   /** Undefined while `prefetch` is off. */

@@ -6,7 +6,7 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ContentStore, StoreChange } from '../../base/core/content-store.ts'
 import type { Credentials } from '../../base/core/credentials.ts'
-import type { RegistryControl, UnfinishedLayers } from '../../base/core/lookup.ts'
+import type { RegistryControl } from '../../base/core/lookup.ts'
 import type { Endpoint, Member, MemberChange } from '../../base/core/peer.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Rng, Service } from '../../base/core/ports.ts'
@@ -28,10 +28,12 @@ import type { RegistryService } from '../registry/threads/registry-service.ts'
 import type { LastSeen } from '../routing/last-seen.ts'
 import type { QuarantineService } from '../routing/quarantine/service.ts'
 import type { SilenceView } from '../routing/ranking/peer-records.ts'
+import type { UnfinishedLayers } from '../routing/unfinished.ts'
 import type { MachineTags } from '../tags/machine-tags.ts'
 import type { TagServices } from '../tags/references.ts'
 import type { TagNotes } from '../tags/tag-notes.ts'
 import type { AvoidedOf } from './avoided-peers.ts'
+import type { CarrierRules } from './carriers.ts'
 import type { ManifestReader } from './manifest-reader.ts'
 
 export interface PeerNetworkOptions {
@@ -60,6 +62,7 @@ export interface PeerNetworkOptions {
   readonly unfinished?: () => UnfinishedLayers | undefined
   /** Whether containerd is known to keep layers after unpacking. */
   readonly keepsLayers: () => boolean
+  readonly carriers?: CarrierRules
   readonly observer: NetworkObserver
   readonly flightMemory: FlightMemory
   /** The registry API, which receives the content's location and requests to verify blobs. */

@@ -49,7 +49,7 @@ export interface RoutesOptions {
 
 /** Agents support only these actions. All others require a server. */
 function isAgentAction(action: string): boolean {
-  return /^(?:peers|spread|imports|keep|outage)-/.test(action)
+  return /^(?:peers|spread|imports|keep|outage|repair)-/.test(action)
 }
 
 function errorBody(code: string, message: string): object {

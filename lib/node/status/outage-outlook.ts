@@ -134,6 +134,7 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
           remedy: remedyOf(obstacle, settings.current().config, {
             reference: item.reference,
             hasSecondEntry: hasSecondEntry(image, sources),
+            isUnserved: parts.isUnserved(image),
             problem: unverified.find(({ registry }) => registry === item.registry)?.problem,
           }),
         }),

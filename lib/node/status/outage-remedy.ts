@@ -2,12 +2,15 @@ import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts
 import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
+import { missingLayersFix } from '../../base/core/repair.ts'
 import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 
 interface Facts {
   readonly reference: string
   readonly hasSecondEntry: boolean
+  /** See `PullParts.isUnserved`. */
+  readonly isUnserved?: boolean
   /** Why Starling's own requests to the registry fail, if that is known. */
   readonly problem: string | undefined
 }
@@ -16,7 +19,7 @@ interface Facts {
 export function remedyOf(
   reason: NonNullable<ImageView['withoutRegistry']>['reason'],
   config: NodeConfig,
-  { reference, hasSecondEntry, problem }: Facts,
+  { reference, hasSecondEntry, isUnserved, problem }: Facts,
 ): string {
   switch (reason) {
     case 'import-not-shared':
@@ -32,7 +35,7 @@ export function remedyOf(
     case 'tag-disputed':
       return 'name the image by its digest'
     case 'incomplete':
-      return 'pull it on another node of this platform'
+      return isUnserved ? 'pull it on another node of this platform' : missingLayersFix(reference)
     default:
       return deploymentKind() === 'pod'
         ? namespacesRemedy(config, hasSecondEntry)

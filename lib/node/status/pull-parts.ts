@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { imageParts } from '../../base/archive/image-parts.ts'
+import { hasCompleteHolder } from '../../base/core/cluster.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { hasExternalUrls } from '../../base/core/external-urls.ts'
 import type { Clock } from '../../base/core/ports.ts'
@@ -30,15 +31,12 @@ export class PullParts {
   isComplete(image: HeldImage, { catalog }: PeerNetwork): boolean | undefined {
     const parts = this.#known.get(nameOf(image))?.parts
     if (parts === undefined || parts.length === 0) return parts && false
-    const { registry, repository, reference, digest } = image
-    const complete = catalog.completeHolders(registry, digest, parts) ?? []
-    // A node that has the image only under another name may refuse its layers.
-    const named = new Set(
-      isDigest(reference)
-        ? complete
-        : catalog.tagHolders(registry, repository, reference).flatMap(({ holders }) => holders),
-    )
-    return complete.some((peerId) => named.has(peerId))
+    return hasCompleteHolder(catalog, image, parts)
+  }
+
+  /** Whether the mirror has no manifest of the image for this platform. */
+  isUnserved(image: HeldImage): boolean {
+    return this.#known.get(nameOf(image))?.parts.length === 0
   }
 
   forget(image: HeldImage): void {

@@ -6,9 +6,11 @@ import { formatTable } from './output.ts'
 export function outageLines(outage: OutageReadiness | undefined): string[] {
   if (outage === undefined) return []
   const { inUse, ready, unknown, neededAtStartup, notReady, unreportedNodes = 0 } = outage
+  const [fix, ...others] = new Set(notReady.map((one) => one.fix))
   return [
     inUse > 0 && `${ready} of ${inUse} images in use can start on another node without their registry`,
-    notReady.length > 0 && `${notReady.length} cannot; the command images lists the fixes`,
+    notReady.length > 0 &&
+      `${notReady.length} cannot; ${others.length === 0 ? fix : 'the command images lists the fixes'}`,
     unknown > 0 && `${unknown} not examined yet`,
     unreportedNodes > 0 &&
       `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,

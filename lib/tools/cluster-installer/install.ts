@@ -3,6 +3,7 @@ import { type Dependents, findDependents } from './dependents.ts'
 import { createNamespace, hasNamespace } from './namespace.ts'
 import { finishPause, reportPaused } from './pause.ts'
 import type { HelmRelease, InstallFacts, InstallPlan } from './plan/facts.ts'
+import { retainLayersOf } from './plan/layer-values.ts'
 import { manualChanges } from './plan/manual-changes.ts'
 import { shareAllOption } from './plan/mirror-values.ts'
 import type { DaemonSetObject, KubeEvent, PodObject } from './plan/objects.ts'
@@ -27,6 +28,7 @@ import {
   renderRelease,
 } from './release.ts'
 import { removeLeftovers } from './remove-leftovers.ts'
+import { reportMissingLayers } from './repair/repair.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import type { ClusterTools } from './tools.ts'
 import { deliverSettings, verifyHealth, verifyTransfer } from './verify.ts'
@@ -238,4 +240,5 @@ async function verifyRollout(
   // A kubelet under pressure deletes unused images, such as the one for this test.
   const calm = ready.filter(({ node }) => nodes.find(({ name }) => name === node)?.pressure === undefined)
   await verifyTransfer(session, calm.length > 1 ? calm : ready, peerPortsText(plan.effective))
+  if (retainLayersOf(plan.effective) === true) await reportMissingLayers(session)
 }

@@ -25,6 +25,18 @@ export class ClusterTools {
     return new ClusterTools(this.namespace, this.#target)
   }
 
+  inNamespace(namespace: string): ClusterTools {
+    return new ClusterTools(namespace, this.#target, this.#signal)
+  }
+
+  get isInterrupted(): boolean {
+    return this.#signal?.aborted === true
+  }
+
+  throwIfInterrupted(): void {
+    this.#signal?.throwIfAborted()
+  }
+
   run(program: string, args: readonly string[], options: ToolOptions = {}): Promise<string> {
     return runTool(program, args, { ...options, signal: this.#signal })
   }

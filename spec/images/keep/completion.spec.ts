@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import type { CatalogMark } from '../../../lib/base/core/cluster.ts'
 import type { PeerId } from '../../../lib/base/core/peer-id.ts'
 import { claimBlobs } from '../../../lib/images/keep/completion.ts'
+import { repairClaim } from '../../../lib/images/keep/plan/cluster.ts'
 import { acceptsDownload } from '../../../lib/images/keep/plan/policy.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
@@ -32,6 +33,13 @@ it('one node at a time downloads a missing layer, also for different images', as
   claims[1]?.[Symbol.dispose]()
   await setImmediate()
   assert.ok(await claim('e', 'base', 'top'))
+})
+
+it('a node leaves a missing layer to its own repair', async (t) => {
+  const self = { peerId: 'a' as PeerId, name: 'a', zone: '' }
+  const cluster = () => ({ self, marked: () => [{ node: self, value: repairClaim }] })
+  const claim = claimBlobs(keptCopy({}), [fakeDigest('base')], { cluster, announce: () => {} }, t.signal)
+  await assert.rejects(claim, { code: 'NOT_FOUND' })
 })
 
 it('a node downloads no copy across a metered link, or if it accepts no orders', () => {

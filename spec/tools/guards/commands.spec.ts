@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { Command } from 'commander'
 import { host, hostFacts, imageName, main, removalStep } from './fake-host.ts'
-import { onCluster } from './fake-kubernetes.ts'
+import { objectOf, onCluster } from './fake-kubernetes.ts'
 import { type Outcome, runInProcess, type Scene, typeAtPrompts } from './scene.ts'
 
 const restart = 'systemctl try-restart containerd'
@@ -12,6 +12,11 @@ const uninstall = onCluster('uninstall', { installedBy: 'helm' })
 const pause = onCluster('pause', { installedBy: 'helm' })
 const resume = onCluster('resume', { installedBy: 'helm', isPaused: true })
 const rollback = onCluster('rollback', { installedBy: 'helm' })
+const workload = objectOf('Pod', 'app', 'app', {
+  spec: { nodeName: 'a', containers: [{ name: 'app', image: 'app' }] },
+  status: { containerStatuses: [{ name: 'app', imageID: 'app' }] },
+})
+const repair = onCluster('repair', { installedBy: 'helm', objects: [workload], countsTemporary: true })
 
 /** A command, its scene, its further options, and changes that it makes without `--dry-run`. */
 const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
@@ -49,6 +54,7 @@ const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
   ['kubectl starling pause', pause, ['--yes'], ['helm upgrade']],
   ['kubectl starling resume', resume, ['--yes'], ['helm upgrade']],
   ['kubectl starling rollback', rollback, ['--yes'], ['helm upgrade']],
+  ['kubectl starling repair', repair, ['--yes'], ['repair-start']],
 ]
 
 /** A command, its scene, the option that skips its prompts, their number, and the change that they guard. */
@@ -61,6 +67,7 @@ const prompts: readonly (readonly [string, Scene, string, number, string])[] = [
   ['kubectl starling pause', pause, '--yes', 1, 'helm upgrade'],
   ['kubectl starling resume', resume, '--yes', 1, 'helm upgrade'],
   ['kubectl starling rollback', rollback, '--yes', 1, 'helm upgrade'],
+  ['kubectl starling repair', repair, '--yes', 1, 'repair-start'],
 ]
 
 function assertUnchanged({ code, changes, output }: Outcome, expectedCode = 0): void {

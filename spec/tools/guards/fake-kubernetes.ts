@@ -3,11 +3,13 @@
 import { mkdir, readdir } from 'node:fs/promises'
 import { gzipSync } from 'node:zlib'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
+import type { RepairActions } from '../../../lib/base/core/repair.ts'
 import { version } from '../../../lib/base/system/version.ts'
 import type { NodeInspection } from '../../../lib/tools/cluster-installer/plan/facts.ts'
 import { type KubeObject, nameLabel } from '../../../lib/tools/cluster-installer/plan/objects.ts'
 import type { ToolOptions } from '../../../lib/tools/cluster-installer/run-tool.ts'
 import { ClusterTools } from '../../../lib/tools/cluster-installer/tools.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 import { runInProcess, type Scene, scratchDir } from './scene.ts'
 
 export interface Setup {
@@ -133,6 +135,7 @@ class FakeKubernetes {
         return JSON.stringify(names.length === 1 ? items[0] : { items }) ?? ''
       }
       case 'exec':
+        if (args.includes('repair-step')) return JSON.stringify(this.#repair(args.at(-2)))
         if (!args.includes('status')) break
         if (this.#setup.problems === null) return ''
         return JSON.stringify({
@@ -150,6 +153,16 @@ class FakeKubernetes {
         return ''
     }
     throw new Error(`unexpected: kubectl ${args.join(' ')}`)
+  }
+
+  /** Every image lacks a layer, which arrives as soon as the command waits for it. */
+  #repair(action: string | undefined): RepairActions[keyof RepairActions][1] {
+    const layers = [{ digest: fakeDigest('layer'), sizeBytes: 1, source: 'registry' }] as const
+    if (action === 'repair-survey') return [{ state: 'incomplete', build: 'app', layers }]
+    this.changes.push(String(action))
+    return action === 'repair-start'
+      ? { phase: 'carrier', carrier: fakeDigest('carrier'), restored: [], receivedBytes: 0 }
+      : { phase: 'done', restored: layers, receivedBytes: 1 }
   }
 
   #create(items: readonly KubeObject[]): string {
@@ -185,7 +198,7 @@ class FakeKubernetes {
 }
 
 export function onCluster(
-  command: 'install' | 'uninstall' | 'pause' | 'resume' | 'rollback',
+  command: 'install' | 'uninstall' | 'pause' | 'resume' | 'rollback' | 'repair',
   setup: Setup = {},
 ): Scene {
   return async (t, ...options) => {

@@ -29,7 +29,7 @@ const referencedLayers = ({ labels }: ContentInfo) =>
   )
 
 /** Containerd writes all of a manifest's references in one update, so this is false for every pull that keeps its layers. */
-const lacksReferences = (info: ContentInfo) =>
+export const lacksReferences = (info: ContentInfo) =>
   configLabel in info.labels && referencedLayers(info).length === 0
 
 /** Starling's references from CRI's manifests to their layers. Each method can be repeated, and throws StarlingError STORE_UNAVAILABLE. */

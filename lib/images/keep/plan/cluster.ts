@@ -60,9 +60,11 @@ export const reportingMark = (registry: string): CatalogMark => ({
   text: 'reports its use',
   value: 1,
 })
+/** The value of a repair's `claimMark`. It precedes the claims of all kept copies, also on its own node. */
+export const repairClaim = 2
 /** The node is downloading a blob that no node has from the registry. */
-export const claimMark = (registry: string, digest: Digest): CatalogMark => ({
-  value: 1,
+export const claimMark = (registry: string, digest: Digest, value = 1): CatalogMark => ({
+  value,
   ...mark({ registry, repository: '*', digest }, 'claimed'),
 })
 

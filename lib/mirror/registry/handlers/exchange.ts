@@ -10,6 +10,7 @@ import type {
   RequestSource,
 } from '../../../base/core/lookup.ts'
 import { isPageType } from '../../../base/core/media-types.ts'
+import type { GeneratedContent } from '../../../base/core/repair.ts'
 import type { RequestReason } from '../../../base/core/request-reason.ts'
 import { isContainerd, isContainerd21OrLater, streamsWithoutLength } from '../../../base/core/user-agent.ts'
 import type { ClientResponse } from '../http/client-response.ts'
@@ -96,6 +97,7 @@ export class Exchange {
     this.registry = answer.registry
     this.local = answer.found && answer.source === 'store'
     if (answer.found && answer.source !== 'requeue') return answer
+    if (!answer.found && answer.generated && this.out.isToThisHost) return void this.#send(answer.generated)
     if (wanted && subject === 'blob' && answer.registry !== undefined)
       await untilOnline(services.control, answer.registry, this.out.signal)
     if (answer.found) return void this.requeue()
@@ -114,6 +116,13 @@ export class Exchange {
     const isPeer = answer.miss === 'still-listing' && this.headers[hopHeader] === '1'
     this.fail(isPeer ? { ...failure, ...askAgain } : failure)
     return undefined
+  }
+
+  #send({ digest, mediaType, bytes }: GeneratedContent): void {
+    this.source = 'memory'
+    this.reason = { code: 'cached', text: 'the carrier of a repair' }
+    this.contentHead(digest, mediaType, bytes.length)
+    this.out.finishWith(bytes)
   }
 
   /** The offset of the first requested byte, or 0 if the request states none. */

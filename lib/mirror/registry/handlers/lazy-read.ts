@@ -31,8 +31,7 @@ export async function serveSnapshotter(
   const kind = snapshotterRequestOf(exchange.request, exchange.headers)
   if (kind === undefined) return false
   // Starling's own commands read in this way when they cannot fall back to the registry.
-  const isOwnRead = kind === 'read' && exchange.request.exact
-  if (deps.limits.transfer.lazyPulls !== true && !isOwnRead) {
+  if (deps.limits.transfer.lazyPulls !== true && !exchange.request.exact) {
     if (kind === 'read') return false
     const message =
       'lazy mounts are declined, so that no running container depends on this mirror; see transfer.lazyPulls'

@@ -1,4 +1,5 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import { isLoopback } from '../../../base/core/peer.ts'
 import type { FlowSlot } from '../transfer/plan/transfer-limiter.ts'
 import { closeGracefully } from './close-gracefully.ts'
 
@@ -64,6 +65,12 @@ export class ClientResponse {
   /** Aborts an unfinished response because the node is stopping. */
   shutDown(): void {
     if (!this.#response.writableEnded) this.#abort.abort('shutdown')
+  }
+
+  /** Whether the client runs in this node's network namespace. */
+  get isToThisHost(): boolean {
+    const { remoteAddress = '', localAddress } = this.#response.socket ?? {}
+    return remoteAddress === localAddress || isLoopback(remoteAddress.replace(/^::ffff:/, ''))
   }
 
   get status(): number {

@@ -28,6 +28,7 @@ export function createInstaller(context: CliContext): Command {
   addUninstall(program, context)
   addPauseAndResume(program, context)
   addRollback(program, context)
+  addRepair(program, context)
   addPodSteps(program, context)
   return program
 }
@@ -38,7 +39,7 @@ export function main(argv: readonly string[], context: CliContext): Promise<void
 }
 
 /** The plugin passes kubectl's options as arguments, after `--`. */
-function addCommand(program: Command, name: string, description: string): Command {
+function addCommand(program: Command, name: string, description: string, awaited = 'the next node'): Command {
   return program
     .command(name)
     .description(description)
@@ -46,7 +47,7 @@ function addCommand(program: Command, name: string, description: string): Comman
     .argument('[kubectl-option...]')
     .option('-n, --namespace <name>', "Starling's namespace", 'starling')
     .option('-y, --yes', 'do not prompt on a terminal')
-    .option('--timeout <duration>', 'longest wait for the next node', '10m')
+    .option('--timeout <duration>', `longest wait for ${awaited}`, '10m')
 }
 
 function addInstall(program: Command, context: CliContext): void {
@@ -203,5 +204,46 @@ function addRollback(program: Command, context: CliContext): void {
           showPlan: (rollback) => session.report(`\n${rollbackText(rollback, options.namespace)}`),
         }),
       )
+    })
+}
+
+function addRepair(program: Command, context: CliContext): void {
+  addCommand(
+    program,
+    'repair',
+    "Restore the layers that containerd has discarded or skipped, for the images of all pods or for the named ones. A temporary pod in each workload's namespace downloads them with that workload's credentials, and runs none of its code.",
+    "an image's next data",
+  )
+    .usage('[options] [image...]')
+    .option('--dry-run', 'only list the images, bytes and pods')
+    .addHelpText(
+      'after',
+      examples(
+        ['kubectl starling repair --dry-run', 'List the images that lack layers'],
+        ['kubectl starling repair ghcr.io/shop/api', 'Repair the builds of one repository'],
+      ),
+    )
+    .action(async (words: readonly string[], options: PlanOptions) => {
+      const { runInstaller } = await import('./run.ts')
+      const { repairPlanText, repairSummary, unrepairedLines } = await import('./repair-text.ts')
+      const { repairCluster } = await import('../../cluster-installer/repair/repair.ts')
+      // The plugin joins each of kubectl's options with its value.
+      const kubectlOptions = words.filter((word) => word.startsWith('-'))
+      const images = words.filter((word) => !word.startsWith('-')).map((name) => parseReference(name))
+      await runInstaller(context, kubectlOptions, { ...options, usesHelm: false }, async (session) => {
+        let hadPlan = false
+        const result = await repairCluster(session, {
+          images,
+          dryRun: options.dryRun === true,
+          showPlan(incomplete) {
+            hadPlan = true
+            session.report(`\n${repairPlanText(incomplete)}`)
+          },
+        })
+        session.progress('')
+        for (const line of repairSummary(result, hadPlan)) session.report(line)
+        for (const line of result.failed.flatMap(unrepairedLines)) context.note(line)
+        if (result.failed.length > 0) context.setExitCode(1)
+      })
     })
 }

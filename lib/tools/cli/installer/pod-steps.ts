@@ -2,6 +2,9 @@ import type { Command } from 'commander'
 import { hostRoot } from '../../cluster-installer/plan/task-pods.ts'
 import { type CliContext, defaultConfigFile } from '../context.ts'
 
+/** A survey reads from peers, which may be slow. */
+const repairTimeoutMs = 150_000
+
 /** The commands that the installer and the chart run in pods. */
 export function addPodSteps(program: Command, context: CliContext): void {
   const step = (usage: string) => program.command(usage, { hidden: true })
@@ -27,6 +30,11 @@ export function addPodSteps(program: Command, context: CliContext): void {
   step('pull-test-image <digest>').action(async (digest: string) => {
     const { pullTestImage } = await import('../../cluster-installer/pod/test-pull.ts')
     context.write(JSON.stringify(await pullTestImage(await config(), digest)))
+  })
+  step('repair-step <action> <request>').action(async (action: string, request: string) => {
+    const { findNode } = await import('../find-node.ts')
+    const node = await findNode({}, repairTimeoutMs)
+    context.write(JSON.stringify(await node.admin(action, JSON.parse(request))))
   })
   step('remove-test-image').action(async () => (await transfer()).removeTestImage(await config()))
 }

@@ -12,6 +12,8 @@ export interface InstallerOptions {
   readonly namespace: string
   readonly yes?: true
   readonly timeout: string
+  /** False for a command that needs only kubectl. */
+  readonly usesHelm?: boolean
 }
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
@@ -38,7 +40,8 @@ export async function runInstaller(
   try {
     const cluster = await connect(options.namespace, kubectlOptions, controller.signal)
     context.write(`Context: ${printable(cluster.context)}\n`)
-    await cluster.verify()
+    const verify = async () => (options.usesHelm === false ? undefined : cluster.verify())
+    await verify()
     await work({
       tools: cluster.tools,
       timeoutMs,
@@ -56,7 +59,7 @@ export async function runInstaller(
       },
       async confirm(question) {
         if (options.yes || !process.stdin.isTTY) return
-        if (await confirm(question)) return cluster.verify()
+        if (await confirm(question)) return verify()
         throw new StarlingError('INSTALL_FAILED', 'cancelled; nothing was changed')
       },
     })

@@ -1,3 +1,4 @@
+import { advice } from '../../../base/core/advice.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { InstallFacts } from './facts.ts'
 import type { ChartValues } from './values.ts'
@@ -15,12 +16,14 @@ export const retainLayersOf = (values: ChartValues): unknown =>
 export const detectedLayerValues = (inspections: Inspections): ChartValues =>
   discardingNodes(inspections).length > 0 ? { retainLayers: true } : {}
 
-/** Describes `retainLayers` and its disk cost in the plan. Empty if it is off. */
+/** Describes `retainLayers` with its disk cost and its limit in the plan. Empty if it is off. */
 export function layersText(values: ChartValues, inspections: Inspections): string[] {
   if (retainLayersOf(values) !== true) return []
   const nodes = someOf(discardingNodes(inspections))
+  const missing = `layers from before Starling retained them are missing, also for later builds on the same bases, until you run ${advice.plugin('repair')}`
   return [
     `retained ${nodes ? `on ${nodes}, where` : 'if'} containerd would discard them`,
     'each new image then also takes its download size on the disk, until the kubelet removes it',
+    ...(nodes ? [missing] : []),
   ]
 }

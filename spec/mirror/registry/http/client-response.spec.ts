@@ -74,3 +74,14 @@ test('writes a large buffer in one call to a fast client, and in steps under a r
     assert.equal(written[0], piece / 4, 'the first bytes tell how fast it is')
   }
 })
+
+test("only a loopback address or the listener's own one counts as this host", () => {
+  const isToThisHost = (remoteAddress: string | undefined) => {
+    const response = Object.assign(new EventEmitter(), {
+      socket: { remoteAddress, localAddress: '10.0.0.1' },
+    })
+    return new ClientResponse(response as unknown as ServerResponse, 5000).isToThisHost
+  }
+  const own = ['127.0.0.1', '::ffff:127.0.0.1', '::1', '10.0.0.1']
+  assert.deepEqual([...own, '10.0.0.2', '::ffff:10.0.0.2', undefined].filter(isToThisHost), own)
+})

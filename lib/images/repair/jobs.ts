@@ -1,0 +1,165 @@
+import { sharesCriImages } from '../../adapters/containerd-config/containerd-check.ts'
+import { LayerReferences } from '../../adapters/stores/containerd/layer-references.ts'
+import { RepairStore } from '../../adapters/stores/containerd/layer-repair.ts'
+import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
+import { forEachBounded } from '../../base/core/bounded.ts'
+import type { CatalogMark } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { isObject } from '../../base/core/is-object.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import {
+  type LayerSurvey,
+  maxSurveyed,
+  type RepairActions,
+  type RepairProgress,
+  type RepairTarget,
+} from '../../base/core/repair.ts'
+import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import { claimMark, repairClaim } from '../keep/plan/cluster.ts'
+import type { Carriers } from './carriers.ts'
+import { RepairJob } from './job.ts'
+import { findBuild, surveyBuild } from './survey.ts'
+
+const waitMs = 3000
+/** A repair ends this long after the command's last request. Admission webhooks can delay a pod for half a minute. */
+const abandonedAfterMs = 120_000
+const maxJobs = 4
+const concurrentSurveys = 4
+
+export interface RepairJobsOptions {
+  readonly config: () => NodeConfig
+  readonly network: () => PeerNetwork | undefined
+  readonly carriers: Carriers
+  readonly registryClient: RegistryClient
+  readonly log: Logger
+}
+
+interface Running {
+  readonly job: RepairJob
+  readonly store: RepairStore
+  readonly expiry: NodeJS.Timeout
+  claims: readonly CatalogMark[]
+}
+
+const invalid = (field: string) => new StarlingError('USAGE', `the repair request has no valid ${field}`)
+const isDigestText = (value: unknown): value is Digest => typeof value === 'string' && isDigest(value)
+
+function parseTarget(value: unknown): RepairTarget {
+  const { name, digest } = isObject(value) ? value : {}
+  if (typeof name !== 'string' || (digest !== undefined && !isDigestText(digest))) throw invalid('image')
+  return { name, digest }
+}
+
+/** Handles the `RepairActions` of one node. */
+export class RepairJobs {
+  readonly #options: RepairJobsOptions
+  readonly #running = new Map<string, Running>()
+
+  constructor(options: RepairJobsOptions) {
+    this.#options = options
+  }
+
+  /** @throws StarlingError USAGE, NOT_FOUND, STORE_UNAVAILABLE */
+  async handle(action: keyof RepairActions, body: unknown): Promise<RepairActions[typeof action][1]> {
+    const { id, image, images, restored, phase, pullError } = isObject(body) ? body : {}
+    if (action === 'repair-survey') {
+      if (!Array.isArray(images) || images.length > maxSurveyed) throw invalid('list of images')
+      return this.#survey(images.map(parseTarget))
+    }
+    if (typeof id !== 'string') throw invalid('id')
+    if (action === 'repair-end') return this.#end(id, typeof pullError === 'string' ? pullError : undefined)
+    if (action === 'repair-start') {
+      if (!Array.isArray(restored) || !restored.every(isDigestText)) throw invalid('list of layers')
+      if (!this.#running.has(id)) this.#start(id, parseTarget(image), restored)
+    }
+    const running = this.#running.get(id)
+    if (running === undefined)
+      throw new StarlingError('NOT_FOUND', 'the repair has ended, for example because Starling has restarted')
+    running.expiry.refresh()
+    return running.job.wait(phase === 'carrier' ? phase : 'preparing', waitMs)
+  }
+
+  #socket(): string {
+    const { store } = this.#options.config()
+    if (store.type === 'containerd' && sharesCriImages(store)) return store.socket
+    throw new StarlingError('USAGE', "the node does not share the images of containerd's namespace k8s.io")
+  }
+
+  #sources() {
+    const network = this.#options.network()
+    if (!network?.hasInventory())
+      throw new StarlingError('USAGE', 'the node mirrors no registry, or has not listed its images yet')
+    return { config: this.#options.config(), network }
+  }
+
+  async #survey(targets: readonly RepairTarget[]): Promise<LayerSurvey[]> {
+    using store = new RepairStore(this.#socket())
+    const sources = { store, ...this.#sources() }
+    const surveys: LayerSurvey[] = []
+    await forEachBounded(targets.entries(), concurrentSurveys, async ([index, target]) => {
+      surveys[index] = await surveyBuild(await findBuild(target, sources), sources)
+    })
+    return surveys
+  }
+
+  #start(id: string, target: RepairTarget, restored: readonly Digest[]): void {
+    if (this.#running.size >= maxJobs)
+      throw new StarlingError('USAGE', `${maxJobs} other repairs are running on the node; try again later`)
+    const [socket, sources] = [this.#socket(), this.#sources()]
+    const store = new RepairStore(socket)
+    const job = new RepairJob(target, restored, {
+      ...this.#options,
+      ...sources,
+      store,
+      async retain(manifest) {
+        using references = new LayerReferences(socket)
+        await references.retain(manifest)
+      },
+      claim: (registry, layers) => {
+        running.claims = layers.map((digest) => claimMark(registry, digest, repairClaim))
+        this.#announceClaims()
+      },
+    })
+    const expiry = setTimeout(() => void this.#end(id), abandonedAfterMs).unref()
+    const running: Running = { job, store, expiry, claims: [] }
+    this.#running.set(id, running)
+  }
+
+  #announceClaims(): void {
+    const claims = [...this.#running.values()].flatMap((one) => one.claims)
+    this.#options.network()?.catalog.setMarks(claims, 'repair-claims')
+  }
+
+  /** Never rejects. */
+  async #end(id: string, pullError?: string): Promise<RepairProgress | null> {
+    const running = this.#running.get(id)
+    if (running === undefined) return null
+    this.#running.delete(id)
+    clearTimeout(running.expiry)
+    using store = running.store
+    const progress = await running.job.end(pullError)
+    this.#announceClaims()
+    await store.removeNames(this.#options.carriers.leftovers()).catch((error) => this.#failed(error))
+    return progress
+  }
+
+  /** Removes the carriers that containerd has stored after their end, or before a restart. Never rejects. */
+  async removeLeftovers(): Promise<void> {
+    try {
+      using store = new RepairStore(this.#socket())
+      await store.removeNames(this.#options.carriers.leftovers())
+    } catch (error) {
+      this.#failed(error)
+    }
+  }
+
+  #failed(error: unknown): void {
+    this.#options.log.warn({ error: describeError(error) }, 'cannot remove the carrier of a repair')
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#running.keys()].map((id) => this.#end(id)))
+  }
+}

@@ -1,0 +1,165 @@
+// `kubectl starling repair`: restores the layers that no node has.
+
+import { advice } from '../../../base/core/advice.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
+import type { ImageView } from '../../../base/core/ops-view.ts'
+import { outageReadiness } from '../../../base/core/outage-readiness.ts'
+import { formatReference, parseReference, type Reference } from '../../../base/core/reference.ts'
+import { bytesOf, type MissingLayer, type RepairFailure } from '../../../base/core/repair.ts'
+import { formatSize } from '../../../base/core/units.ts'
+import type { PodObject } from '../plan/objects.ts'
+import type { InstallerSession } from '../session.ts'
+import type { ClusterTools } from '../tools.ts'
+import { type Agents, findAgents } from './agents.ts'
+import { runAttempt } from './attempt.ts'
+import { podEnd } from './plan/carrier-pod.ts'
+import { carrierPodLabel, isSelected, nameOf, type PodImage } from './plan/pod-images.ts'
+import { type IncompleteImage, type RepairAttempt, RepairQueue } from './plan/queue.ts'
+import { listPodImages, surveyCluster } from './survey.ts'
+
+export interface RepairOptions {
+  /** Empty for the images of all pods. */
+  readonly images: readonly Reference[]
+  readonly dryRun: boolean
+  showPlan(images: readonly IncompleteImage[]): void
+}
+
+export interface UnrepairedImage {
+  readonly name: string
+  readonly failure: RepairFailure
+  /** Absent if no node has examined the image. */
+  readonly attempt?: RepairAttempt
+}
+
+export interface RepairResult {
+  readonly repaired: number
+  readonly restored: readonly MissingLayer[]
+  readonly failed: readonly UnrepairedImage[]
+  /** Incomplete images that were in use recently, and whose credentials no pod supplies. */
+  readonly withoutPod: readonly string[]
+}
+
+/**
+ * Each run starts from the cluster's state, so it continues an interrupted one.
+ * @throws StarlingError INSTALL_FAILED
+ */
+export async function repairCluster(
+  session: InstallerSession,
+  options: RepairOptions,
+): Promise<RepairResult> {
+  const { tools } = session
+  const agents = await findAgents(tools)
+  if (agents.size === 0)
+    throw new StarlingError(
+      'INSTALL_FAILED',
+      `no Starling pod is ready in the namespace ${tools.namespace}`,
+      {
+        hint: `run ${advice.plugin('status')}`,
+      },
+    )
+  const all = await listPodImages(tools)
+  const isNamed = options.images.length > 0
+  const selected = all.filter((image) => !isNamed || options.images.some((one) => isSelected(image, one)))
+  const [{ incomplete, skipped, unknown }, withoutPod] = await Promise.all([
+    surveyCluster(session, agents, selected),
+    isNamed ? [] : incompleteWithoutPod(tools, agents, all),
+  ])
+  const failed: UnrepairedImage[] = [
+    ...options.images
+      .filter((one) => !all.some((image) => isSelected(image, one)))
+      .map((one) => ({
+        name: formatReference(one),
+        failure: { code: 'NO_POD', detail: 'no pod uses it' } as const,
+      })),
+    ...[...unknown, ...(isNamed ? skipped : [])].map(({ image, failure }) => ({
+      name: nameOf(image),
+      failure,
+    })),
+  ]
+  if (incomplete.length > 0) options.showPlan(incomplete)
+  if (options.dryRun) return { repaired: 0, restored: [], failed, withoutPod }
+  if (incomplete.length > 0) await session.confirm('Repair these images?')
+  await deleteAbandonedPods(tools)
+  const result = await repairAll(session, agents, incomplete)
+  return { ...result, failed: [...failed, ...result.failed], withoutPod }
+}
+
+async function repairAll(session: InstallerSession, agents: Agents, images: readonly IncompleteImage[]) {
+  const queue = new RepairQueue(images)
+  const running = new Map<RepairAttempt, { readonly ended: Promise<void>; receivedBytes: number }>()
+  const restored: MissingLayer[] = []
+  let repaired = 0
+
+  function showProgress(): void {
+    const bytes = running.values().reduce((sum, one) => sum + one.receivedBytes, bytesOf(restored))
+    session.progress(`Images repaired: ${repaired} of ${images.length}, ${formatSize(bytes)} received`)
+  }
+
+  async function run(attempt: RepairAttempt): Promise<void> {
+    const result = await runAttempt(session, attempt, {
+      agent: agents.get(attempt.user.node) ?? '',
+      restored: queue.restoredOf(attempt.image),
+      onProgress(receivedBytes) {
+        Object.assign(running.get(attempt) ?? {}, { receivedBytes })
+        showProgress()
+      },
+    })
+    running.delete(attempt)
+    queue.finish(attempt, result.restored, result.failure)
+    restored.push(...result.restored)
+    if (result.failure === undefined) repaired += 1
+    showProgress()
+  }
+
+  for (;;) {
+    const attempt = session.tools.isInterrupted ? undefined : queue.take()
+    if (attempt !== undefined) running.set(attempt, { ended: run(attempt), receivedBytes: 0 })
+    else if (running.size > 0) await Promise.race(running.values().map(({ ended }) => ended))
+    else break
+  }
+  session.tools.throwIfInterrupted()
+  const failed = queue.failures.map((attempt) => ({
+    name: nameOf(attempt.image),
+    failure: attempt.failure,
+    attempt,
+  }))
+  return { repaired, restored, failed }
+}
+
+/** Deletes the pods of a killed run. Those of a concurrent run have then brought all that they can. */
+async function deleteAbandonedPods(tools: ClusterTools): Promise<void> {
+  const pods = await tools.listNamed<PodObject>('pods', carrierPodLabel, '--all-namespaces')
+  for (const { metadata } of pods.filter((pod) => podEnd(pod) !== undefined))
+    await tools.inNamespace(metadata.namespace ?? '').delete('pod', [metadata.name], '--wait=false')
+}
+
+async function incompleteWithoutPod(tools: ClusterTools, agents: Agents, used: readonly PodImage[]) {
+  const [agent = ''] = agents.values()
+  const images: ImageView[] = await tools
+    .starling(agent, ['images', '--output=json'])
+    .then(JSON.parse)
+    .catch(() => [])
+  return outageReadiness(images).notReady.flatMap(({ reference, reason }) =>
+    reason === 'incomplete' && !used.some((image) => isSelected(image, parseReference(reference)))
+      ? reference
+      : [],
+  )
+}
+
+/** The installer's last lines. Never rejects, because the installation has succeeded. */
+export async function reportMissingLayers(session: InstallerSession): Promise<void> {
+  const { tools, report } = session
+  const survey = await Promise.all([findAgents(tools), listPodImages(tools)])
+    .then(([agents, images]) => surveyCluster(session, agents, images))
+    .catch(() => undefined)
+  const count = survey?.incomplete.length ?? 0
+  if (count > 0) {
+    const images = count === 1 ? '1 image in use lacks' : `${count} images in use lack`
+    report(
+      `${images} layers that containerd has discarded. In an outage, neither these nor later builds on the same bases can start on another node. To restore the layers, run:\n  ${advice.plugin('repair')}`,
+    )
+  } else if (survey === undefined || survey.unknown.length > 0)
+    report(
+      `Some images in use could not be examined for discarded layers. To list them, run:\n  ${advice.plugin('repair --dry-run')}`,
+    )
+}
