@@ -131,6 +131,19 @@ for (const release of skipLab ? [] : await testedReleases()) {
       await call(one, 'repair-end', { id })
     })
 
+    it('finds no image for a pod that names one and runs another', async () => {
+      const { root, config } = imageOf(first)
+      const other = imageOf(manual)
+      const digests = [root, config, other.root, other.config].map(({ digest }) => digest)
+      const found = await call(one, 'repair-survey', {
+        images: digests.map((digest) => ({ name: first, digest })),
+      })
+      assert.deepEqual(
+        found.map(({ state }) => state),
+        ['incomplete', 'incomplete', 'absent', 'absent'],
+      )
+    })
+
     it('gives a carrier only to its own containerd, and no layer without credentials', async () => {
       const before = await stored(one)
       const { id, carrier } = await start(one, failing)

@@ -15,7 +15,7 @@ export interface GeneratedContent {
 export interface RepairTarget {
   /** As the pod spells it. */
   readonly name: string
-  /** The build that the kubelet reports. An image volume has none. */
+  /** The build or the image ID that the kubelet reports for the container. An image volume has none. */
   readonly digest?: Digest | undefined
 }
 

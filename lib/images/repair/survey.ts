@@ -42,7 +42,7 @@ export interface StoredBuild {
   readonly blobs: readonly ImagePart[]
 }
 
-/** Undefined if the node lacks the image. */
+/** Undefined if the node lacks the image, or if the pod runs another one. */
 export async function findBuild(
   target: RepairTarget,
   { store }: Pick<SurveySources, 'store'>,
@@ -56,9 +56,16 @@ export async function findBuild(
     (target.digest && (await targetOf(target.digest))) ??
     (await targetOf(named.digest, named.tag ?? 'latest'))
   if (digest === undefined) return undefined
-  const { manifests, blobs } = await readPlatformParts({ digest }, hostPlatform(), (one) => store.read(one))
+  const partsOf = (root: Digest) =>
+    readPlatformParts({ digest: root }, hostPlatform(), (one) => store.read(one))
+  const { manifests, blobs } = await partsOf(digest)
   const manifest = manifests.at(-1)?.digest
   if (manifest === undefined || blobs.length === 0) return undefined
+  // A running pod can be edited to name any image, and the error of its carrier's pull would reveal the digest of a layer.
+  if (target.digest !== undefined && target.digest !== digest) {
+    const imageId = (await partsOf(target.digest)).blobs[0]?.digest ?? target.digest
+    if (imageId !== blobs[0]?.digest) return undefined
+  }
   return { reference: { ...named, digest }, manifests, manifest, blobs: distinctParts(blobs) }
 }
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { Command } from 'commander'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 import { host, hostFacts, imageName, main, removalStep } from './fake-host.ts'
 import { objectOf, onCluster } from './fake-kubernetes.ts'
 import { type Outcome, runInProcess, type Scene, typeAtPrompts } from './scene.ts'
@@ -14,7 +15,7 @@ const resume = onCluster('resume', { installedBy: 'helm', isPaused: true })
 const rollback = onCluster('rollback', { installedBy: 'helm' })
 const workload = objectOf('Pod', 'app', 'app', {
   spec: { nodeName: 'a', containers: [{ name: 'app', image: 'app' }] },
-  status: { containerStatuses: [{ name: 'app', imageID: 'app' }] },
+  status: { containerStatuses: [{ name: 'app', imageID: fakeDigest('app') }] },
 })
 const repair = onCluster('repair', { installedBy: 'helm', objects: [workload], countsTemporary: true })
 

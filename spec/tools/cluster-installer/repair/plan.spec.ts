@@ -49,13 +49,16 @@ function incomplete(name: string, layers: readonly string[], ...places: string[]
 }
 
 describe('the images of pods', () => {
-  it('include init containers and volumes, but nothing unpulled and no carrier', () => {
+  it('include init containers and mounted volumes, but nothing unpulled and no carrier', () => {
     const web = pod('web:1', 'a', 'shop', {
       initContainers: [
-        { name: 'init', image: 'init:1' },
-        { name: 'waiting', image: 'unpulled:1' },
+        { name: 'init', image: 'init:1', volumeMounts: [{ name: 'model' }, { name: 'empty' }] },
+        { name: 'waiting', image: 'unpulled:1', volumeMounts: [{ name: 'awaited' }] },
       ],
-      volumes: [{ image: { reference: 'model:1' } }, {}],
+      volumes: [
+        ...['model', 'awaited', 'unmounted'].map((name) => ({ name, image: { reference: `${name}:1` } })),
+        { name: 'empty' },
+      ],
     })
     const initContainerStatuses = [
       { name: 'init', imageID: fakeDigest('init') },
@@ -66,6 +69,10 @@ describe('the images of pods', () => {
     assert.deepEqual(
       images.map(nameOf),
       ['init:1', 'model:1', 'web:1'].map((name) => `docker.io/library/${name}`),
+    )
+    assert.deepEqual(
+      images.map(({ users }) => users[0]?.target.digest),
+      [fakeDigest('init'), undefined, fakeDigest('web:1')],
     )
   })
 

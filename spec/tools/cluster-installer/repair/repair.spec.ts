@@ -15,7 +15,7 @@ const agent = {
 const workloads = ['bank', 'shop'].map((namespace) => ({
   metadata: { name: 'web', namespace },
   spec: { nodeName: 'a', containers: [{ name: 'app', image: `${namespace}/web:1` }] },
-  status: { containerStatuses: [{ name: 'app', imageID: 'id' }] },
+  status: { containerStatuses: [{ name: 'app', imageID: fakeDigest(namespace) }] },
 }))
 
 interface Script {

@@ -1,6 +1,6 @@
 // The images that a cluster's pods use, each with the pods whose credentials and nodes could restore it.
 
-import { isDigest } from '../../../../base/core/digest.ts'
+import { type Digest, isDigest } from '../../../../base/core/digest.ts'
 import { formatReference, type Reference, tryParseReference } from '../../../../base/core/reference.ts'
 import type { RepairTarget } from '../../../../base/core/repair.ts'
 import { type KubeContainerStatus, type KubeObject, nameLabel, type PodObject } from '../../plan/objects.ts'
@@ -10,6 +10,7 @@ export const carrierPodLabel = 'starling-repair'
 interface Container {
   readonly name: string
   readonly image?: string
+  readonly volumeMounts?: readonly { readonly name: string }[]
 }
 
 type Statuses = readonly (Pick<KubeContainerStatus, 'name'> & { readonly imageID?: string })[]
@@ -22,7 +23,7 @@ export interface ListedPod extends Pick<KubeObject, 'metadata'> {
     readonly tolerations?: readonly object[]
     readonly containers: readonly Container[]
     readonly initContainers?: readonly Container[]
-    readonly volumes?: readonly { readonly image?: { readonly reference?: string } }[]
+    readonly volumes?: readonly { readonly name: string; readonly image?: { readonly reference?: string } }[]
   }
   readonly status: Pick<PodObject['status'], 'phase'> & {
     readonly containerStatuses?: Statuses
@@ -47,16 +48,24 @@ export interface PodImage {
 export const credentialsOf = ({ pod: { metadata, spec } }: ImageUser): string =>
   JSON.stringify([metadata.namespace, spec.serviceAccountName, spec.imagePullSecrets])
 
-function targetsOf({ spec, status }: ListedPod): RepairTarget[] {
+/** `build` is the digest of a manifest or an index, if the kubelet reports one. */
+function pulledImages({ spec, status }: ListedPod): { target: RepairTarget; build?: Digest | undefined }[] {
   const statuses = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])]
-  const pulled = [...(spec.initContainers ?? []), ...spec.containers].flatMap(({ name, image }) => {
-    const id = statuses.find((one) => one.name === name)?.imageID
-    const digest = id?.split('@')[1] ?? ''
-    return image && id ? { name: image, digest: isDigest(digest) ? digest : undefined } : []
+  const created = [...(spec.initContainers ?? []), ...spec.containers].flatMap((container) => {
+    const id = statuses.find(({ name }) => name === container.name)?.imageID ?? ''
+    const digest = id.split('@').at(-1) ?? ''
+    return isDigest(digest) ? { digest, build: id === digest ? undefined : digest, ...container } : []
   })
-  // The kubelet pulls a pod's volumes before its containers.
-  const volumes = pulled.length > 0 ? (spec.volumes ?? []) : []
-  return [...pulled, ...volumes.flatMap(({ image }) => (image?.reference ? { name: image.reference } : []))]
+  // A failed pull of a volume stops only the containers that mount it.
+  const mounted = new Set(created.flatMap(({ volumeMounts = [] }) => volumeMounts.map(({ name }) => name)))
+  return [
+    ...created.flatMap(({ image, digest, build }) =>
+      image ? { target: { name: image, digest }, build } : [],
+    ),
+    ...(spec.volumes ?? []).flatMap(({ name, image }) =>
+      image?.reference && mounted.has(name) ? { target: { name: image.reference } } : [],
+    ),
+  ]
 }
 
 /** One entry for each build in each repository. It prefers running pods, and the nodes with the most images, which share their bases. */
@@ -64,11 +73,9 @@ export function podImages(pods: readonly ListedPod[]): PodImage[] {
   const all = pods.flatMap((pod) => {
     const node = pod.spec.nodeName
     if (node === undefined || pod.metadata.labels?.[nameLabel] === carrierPodLabel) return []
-    return targetsOf(pod).flatMap((target) => {
+    return pulledImages(pod).flatMap(({ target, build }) => {
       const named = tryParseReference(target.name)
-      return named
-        ? { node, target, pod, reference: { ...named, digest: target.digest ?? named.digest } }
-        : []
+      return named ? { node, target, pod, reference: { ...named, digest: build ?? named.digest } } : []
     })
   })
   const byNode = Map.groupBy(all, ({ node }) => node)
