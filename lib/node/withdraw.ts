@@ -1,10 +1,7 @@
 // Removes the mirror from hosts.toml while this node cannot serve pulls: while it waits for a server at startup, or after a failed start.
 
-import {
-  type ConfigureResult,
-  configureHosts,
-  hasBrokenMirrorEntry,
-} from '../adapters/hosts-toml/configure.ts'
+import { type ConfigureResult, configureHosts } from '../adapters/hosts-toml/configure.ts'
+import { hasBrokenMirrorEntry } from '../adapters/hosts-toml/mirror-access.ts'
 import { removeDefaultCopies } from '../adapters/hosts-toml/stopped-hosts.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import { describeError } from '../base/core/errors.ts'

@@ -149,6 +149,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   'keys-and-credentials': {
     'Containerd sends no pull secret to Starling': ['integration/private-images'],
+    'The key in hosts.toml works only on its own node': ['mirror/registry/http/loopback-certificate'],
     'Secrets appear in no output': ['node/secrets', 'integration/join'],
     'Revocation and expiry apply to open connections': [
       'mirror/registry/http/tls',

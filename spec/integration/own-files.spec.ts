@@ -100,10 +100,12 @@ describe("pulls on a node with the chart's settings", { skip: skipLab }, () => {
       await cp(at('certs.d', name), at('copied', name), { recursive: true })
       await symlink(at('certs.d', name), at('links', name))
     }
+    await cp(at('certs.d', registry, 'hosts.toml'), at('alone', registry, 'hosts.toml'))
     await pullThrough('links')
     await pullThrough('copied')
     await starling().stop()
     await pullThrough('copied')
+    await pullThrough('alone')
     await rename(at('copied'), at('moved'))
     await symlink(at('moved'), at('linked'))
     await pullThrough('moved')
@@ -144,7 +146,7 @@ describe("pulls on a node with the chart's settings", { skip: skipLab }, () => {
   it('succeed after a start on a full disk, and use the mirror once there is space', {
     skip: skipWithout('unshare'),
   }, async () => {
-    await rm(at('certs.d', '.starling.client.pem'))
+    await rm(at('certs.d'), { recursive: true })
     await mkdir(at('data'))
     isDiskFull = true
     starling().launch()

@@ -42,6 +42,7 @@ function warnIfUnverified(version: string | undefined): void {
   )
 }
 
+const { compare } = new Intl.Collator('en', { numeric: true })
 const cacheDir = testCache('containerd')
 
 /** `PATH` with the programs of a release in front; containerd looks there for its shim, too. */
@@ -142,6 +143,10 @@ async function releaseOf(
 export async function containerdReleases(): Promise<readonly ContainerdRelease[]> {
   const installed = await versionIn(undefined)
   const releases = await Promise.all(suites.map(([series, suite]) => releaseOf(series, suite, installed)))
+  const series = installed?.split('.', 2).join('.')
+  if (series !== undefined && !releases.some((release) => release.series === series))
+    releases.push({ series, version: installed, binDir: undefined, skip: false })
+  releases.sort((a, b) => compare(a.series, b.series))
   for (const { version } of releases) warnIfUnverified(version)
   return releases
 }
@@ -164,7 +169,6 @@ export async function installedContainerd(): Promise<Programs> {
 
 async function findNewest(): Promise<Programs> {
   const installed = await installedContainerd()
-  const { compare } = new Intl.Collator('en', { numeric: true })
   for (const [series, suite] of suites.toReversed()) {
     const release = await releaseOf(series, suite, installed.version)
     if (release.version === undefined) continue

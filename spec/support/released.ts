@@ -107,3 +107,5 @@ export const release090 = '79ecf6ef'
 export const release0100 = 'ce4ce1fd'
 /** Version 0.11.0, the last one with absolute paths in hosts.toml. */
 export const release0110 = '52a11e0d'
+/** Version 0.12.0, the last one with TLS files beside hosts.toml. */
+export const release0120 = 'a73cf0fb'

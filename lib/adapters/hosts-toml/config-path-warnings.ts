@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { advice } from '../../base/core/advice.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { readHosts } from './hosts-folder.ts'
-import { effectiveHosts, foldersOf, hostOfFolder, isForeign } from './hosts-lookup.ts'
+import { effectiveHosts, foldersOf, hostOfFolder } from './hosts-lookup.ts'
 
 /** One warning for each registry whose configuration in `folders` is lost when `config_path` becomes `certsDir`. */
 export async function lostHostsWarnings(folders: readonly string[], certsDir: string): Promise<string[]> {
@@ -34,7 +34,7 @@ export async function lostHostsWarnings(folders: readonly string[], certsDir: st
  */
 export async function activatedHostsWarning(certsDir: string): Promise<string | undefined> {
   const hosts = (await readHosts(certsDir)).flatMap((state) => {
-    const theirs = state.kept ?? (isForeign(state.hosts) ? state.hosts : 'absent')
+    const theirs = state.original ?? 'absent'
     const { hosts, server } = effectiveHosts({ ...state, hosts: theirs, files: [] })
     return hosts.length > 0 || server.url !== undefined ? [hostOfFolder(state.folder)] : []
   })

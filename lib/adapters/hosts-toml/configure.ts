@@ -1,53 +1,38 @@
-// Generates containerd's hosts.toml files. The steps are: read `certs.d` (hosts-folder.ts), determine what containerd
-// would do without Starling (hosts-lookup.ts), merge that with registries.yaml (wanted-hosts.ts), plan the file
-// operations (hosts-plan.ts) and apply them.
+// Generates containerd's hosts.toml files. The steps are: read `certs.d` (hosts-folder.ts), recover the operator's files
+// (hosts-originals.ts), merge them with registries.yaml (wanted-hosts.ts), plan the changes (hosts-plan.ts) and apply them (hosts-apply.ts).
 
-import { access, constants } from 'node:fs/promises'
-import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { registryUrl } from './configured-hosts.ts'
-import { dockerPaths } from './docker-daemon.ts'
 import { withFreshTags } from './fresh-tags.ts'
 import { hasSettings, type RegistryHosts, usesReferrers, withoutReferrers } from './host-entry.ts'
-import { type HostsDisk, nodeHostsDisk } from './hosts-disk.ts'
-import { visiblePaths, withoutBadFiles } from './hosts-files.ts'
-import {
-  applyHosts,
-  clearScratch,
-  mirrorLinkNames,
-  readHosts,
-  removeEmptyCertsDir,
-  updateLinks,
-} from './hosts-folder.ts'
-import { separateLinked, withLinkedOriginals } from './hosts-links.ts'
-import { effectiveHosts, type FoundFolder, hostOfFolder, originalHosts } from './hosts-lookup.ts'
-import { badFileNotes, bypassNotes, type HostsNote, linkNotes } from './hosts-notes.ts'
-import {
-  type HostsOperation,
-  type HostsPlan,
-  planCleanup,
-  planHosts,
-  type RefusedFolder,
-} from './hosts-plan.ts'
+import { applyHosts } from './hosts-apply.ts'
+import { diskError, type HostsDisk, nodeHostsDisk } from './hosts-disk.ts'
+import { filesDirOf, visiblePaths, withoutBadFiles } from './hosts-files.ts'
+import { readHosts } from './hosts-folder.ts'
+import { separateLinked } from './hosts-links.ts'
+import { type FoundFolder, hostOfFolder, originalHosts } from './hosts-lookup.ts'
+import { badFileNotes, bypassNotes, type HostsNote, lostEditNotes } from './hosts-notes.ts'
+import { type HostsOperation, type HostsPlan, planHosts, type RefusedFolder } from './hosts-plan.ts'
+import { removeEmptyCertsDir } from './hosts-scratch.ts'
 import type { HostsSupport } from './hosts-support.ts'
-import { ownerOf } from './hosts-toml.ts'
-import {
-  mirrorFilesOf,
-  mirrorFilesProblem,
-  removeUnusedCopies,
-  updateCopies,
-  withRelativeCopies,
-} from './mirror-files.ts'
-import { nerdctlDir, portAliases } from './nerdctl-rules.ts'
+import { prepareHosts, tidyHosts } from './hosts-tidy.ts'
+import { fileName, recordOf, tlsOf } from './hosts-toml.ts'
+import { loopbackTls } from './loopback-tls.ts'
+import { checkMirrorFiles, mirrorAccess } from './mirror-access.ts'
+import { copyNames, embedded, mirrorFilesOf, updateCopies, withOwnFile } from './mirror-files.ts'
+import { portAliases } from './nerdctl-rules.ts'
 import { removeProbeDirs } from './probe-hosts.ts'
 import { hostsWarnings } from './registries-limits.ts'
 import type { MirrorAccess } from './registry-hosts.ts'
 import { hasSecondEntry, withSecondEntry } from './second-entry.ts'
 import { wantedHosts } from './wanted-hosts.ts'
 import { wildcardCopies } from './wildcard-copies.ts'
+
+/** The number of plans for a directory that keeps changing. A node's next poll continues. */
+const maxPlans = 3
 
 export interface ConfigureOptions {
   readonly config: NodeConfig
@@ -89,72 +74,125 @@ export interface ConfigureResult {
 export interface HostsChange {
   readonly result: ConfigureResult
   readonly notes: readonly HostsNote[]
-  /** @throws StarlingError CONFIG_INVALID, DISK_FULL */
+  readonly operations: readonly HostsOperation[]
+  /** Other nodes that have generated files in the directory. See `nodeIdOf`. */
+  readonly otherNodes: readonly string[]
+  /**
+   * Changes every directory that it can.
+   * @throws StarlingError CONFIG_INVALID, DISK_FULL for the first one that it cannot
+   */
   apply(): Promise<void>
 }
+
+/** Distinguishes the nodes that share a `certs.d`, which can have the same name or the same data directory. */
+export const nodeIdOf = ({ node, dataDir }: NodeConfig) => `${node.name} (${dataDir})`
 
 /**
  * Plans how containerd's `hosts.toml` files have to change to match registries.yaml. Hosts that containerd could ask before stay
  * available.
  * @throws StarlingError CONFIG_INVALID, TRUST_FILE_INVALID, DISK_FULL
  */
-export async function planHostsChange(options: ConfigureOptions): Promise<HostsChange> {
+export async function planHostsChange(options: ConfigureOptions, plansLeft = maxPlans): Promise<HostsChange> {
   const { registries, disk = nodeHostsDisk, dryRun = false } = options
   const certsDir = options.certsDir ?? options.config.certsDir
-  // A node renews the TLS copies only in its configured `certsDir`, so hosts.toml files elsewhere must name the originals.
+  // A node maintains only its configured `certsDir`.
   const config =
     certsDir === options.config.certsDir ? options.config : { ...options.config, manageHosts: false }
-  if (!dryRun) await clearScratch(certsDir, disk)
-  const current = withLinkedOriginals(await readHosts(certsDir))
+  const earlyErrors = dryRun ? [] : await prepareHosts(certsDir, disk)
+  const current = await readHosts(certsDir)
   const sharesNothing = registries.mirrors.names.length === 0 && !registries.mirrors.wildcard
-  const mirror = sharesNothing ? undefined : mirrorAccess(config)
-  const { desired, notes, needsAliases, previous } = await wantedHosts(
-    { ...options, certsDir, mirror },
+  const tlsFiles = mirrorFilesOf(config)
+  const mirror = sharesNothing ? undefined : mirrorAccess(config, tlsFiles)
+  const { files, notes, previous, asksMirror } = await completeHosts(
+    { ...options, config, certsDir },
+    mirror,
     current,
   )
-  const files = mirrorFilesOf(config)
-  const asksMirror = desired.some(({ hosts, server }) =>
-    [...hosts, server].some((host) => host?.ca?.includes(files.serverCa) === true),
+
+  const node = nodeIdOf(config)
+  const written = current.flatMap(({ hosts, isReplaced }) =>
+    isReplaced && typeof hosts === 'object'
+      ? { node: recordOf(hosts.text)?.node, tls: tlsOf(hosts.text) }
+      : [],
   )
-  const usesCopies = asksMirror && files !== config.trust
-  if (asksMirror && options.withoutMirror !== true) await checkTrustFiles(config, usesCopies)
+  const usesCopies = asksMirror && ![embedded, config.trust].includes(tlsFiles)
+  if (asksMirror && tlsFiles !== embedded && !options.withoutMirror) await checkMirrorFiles(config, tlsFiles)
+  const existing = written.flatMap((file) => (file.node === node && file.tls) || [])
+  const tls =
+    asksMirror && tlsFiles === embedded
+      ? // Removing the mirror must always be possible.
+        await loopbackTls(config.trust, existing).catch((error) =>
+          options.withoutMirror ? undefined : Promise.reject(error),
+        )
+      : undefined
+  const named = files.map((file) => withOwnFile(file, tls && fileName))
+  const plan = planHosts(named, current, { previous, mirrorUrl: mirror?.url, tls, node })
+  return {
+    result: resultOf(certsDir, plan),
+    notes,
+    operations: plan.operations,
+    otherNodes: [...new Set(written.flatMap((file) => (file.node !== node && file.node) || []))],
+    async apply() {
+      // The operator's own files may name the copies too.
+      const isNamed = current.some(({ original }) => copyNames.some((name) => original?.text.includes(name)))
+      if (usesCopies || (isNamed && config.manageHosts)) await updateCopies(config, disk)
+      const { errors, isOutdated } = await applyHosts(certsDir, plan.operations, disk)
+      if (isOutdated && plansLeft > 1) return (await planHostsChange(options, plansLeft - 1)).apply()
+      throwFirst([
+        ...errors,
+        ...earlyErrors,
+        ...(await tidyHosts(certsDir, disk, { keepsCopies: usesCopies })),
+      ])
+    },
+  }
+}
+
+/** The content of every file that must be generated. */
+async function completeHosts(
+  options: ConfigureOptions & { readonly certsDir: string },
+  mirror: MirrorAccess | undefined,
+  current: readonly FoundFolder[],
+) {
+  const { config, registries, certsDir } = options
+  const { desired, notes, needsAliases, previous } = await wantedHosts({ ...options, mirror }, current)
   const isMachinePath = await visiblePaths(certsDir, registries, current)
-  // The copies do not exist until `apply`, so they are not checked. The originals have the same path on the host as in a container.
+  // Embedded material and copies do not exist until `apply`. Trust files have the same path on the host as in a container.
   const isVisible = (path: string) =>
-    [files.serverCa, files.clientCert].includes(path) && asksMirror ? !usesCopies : isMachinePath(path)
+    [mirror?.ca, mirror?.clientCert].includes(path)
+      ? mirror?.ca === config.trust.serverCa
+      : isMachinePath(path)
   const isNew = desired.some(usesReferrers) && (await options.askHostsSupport?.())?.referrers === true
   const usable = isNew ? desired : desired.map(withoutReferrers)
-  const { hosts, bad } = await withoutBadFiles(usable, certsDir, isVisible)
-  const { files: needed, linked } = separateLinked(hosts.filter(isNeeded), current, previous, mirror?.url)
-  const untouched = await withoutBadFiles(
-    unmanagedHosts(current, planHosts(needed, current)),
-    certsDir,
-    isVisible,
-  )
+  const dirOf = (folder: string) => filesDirOf(certsDir, folder, current)
+  const { hosts, bad } = await withoutBadFiles(usable, dirOf, isVisible)
+  const needed = separateLinked(hosts.filter(isNeeded), current, registries, previous)
+  const untouched = await withoutBadFiles(unmanagedHosts(current, needed), dirOf, isVisible)
   const aliases = needsAliases ? portAliases([...needed, ...untouched.hosts]) : []
-  const complete = withSecondEntries([...needed, ...aliases], current, { ...options, config }, mirror)
-  const otherDirs = [options.dockerDir ?? dockerPaths.certsDir, nerdctlDir]
-  const plan = planHosts(
-    usesCopies ? await withRelativeCopies(complete, certsDir, otherDirs) : complete,
-    current,
-  )
   return {
-    result: resultOf(certsDir, plan, current),
+    files: withSecondEntries([...needed, ...aliases], current, options, mirror),
+    previous,
+    asksMirror: desired.some(({ hosts, server }) =>
+      [...hosts, server].some((host) => mirror !== undefined && host?.ca?.includes(mirror.ca) === true),
+    ),
     notes: [
       ...notes,
       ...badFileNotes(bad, registries, certsDir, true),
       ...badFileNotes(untouched.bad, registries, certsDir, false),
-      ...linkNotes(linked, { ...config, certsDir }),
+      ...lostEditNotes(current, certsDir),
       ...bypassNotes(desired, current, certsDir),
       ...hostsWarningsOf(config, registries).map((error) => ({ verdict: 'warning', error }) as const),
     ],
-    async apply() {
-      if (usesCopies) await updateCopies(config, disk)
-      await applyHosts(certsDir, plan.operations, disk)
-      await updateLinks(certsDir, disk)
-      if (!usesCopies) await removeUnusedCopies(certsDir, disk)
-    },
   }
+}
+
+function throwFirst([first, ...others]: readonly StarlingError[]): void {
+  if (first === undefined) return
+  const count = new Set(others.map(({ position }) => position?.file)).difference(
+    new Set([first.position?.file]),
+  ).size
+  if (count === 0) throw first
+  const { code, message, hint, position } = first
+  throw new StarlingError(code, `${message}, and ${count} more`, { hint, position, cause: first })
 }
 
 /**
@@ -178,8 +216,7 @@ function withSecondEntries(
   if (mirror === undefined || withoutMirror === true) return files
   const extend = (file: RegistryHosts) => {
     const mode = resolveTagsOf(config, file.registry)
-    const defaultUrl =
-      file.registry === '*' || file.isShared ? undefined : registryUrl(hostOfFolder(file.folder))
+    const defaultUrl = file.registry === '*' ? undefined : registryUrl(hostOfFolder(file.folder))
     if (mode === 'fresh') return withFreshTags(file, mirror.url, defaultUrl)
     return mode === 'current' ? withSecondEntry(file, mirror.url, defaultUrl) : file
   }
@@ -190,16 +227,20 @@ function withSecondEntries(
   return [...extended, ...copies.filter(({ hosts }) => hasSecondEntry(hosts))]
 }
 
-/** The host configuration of directories that the plan does not manage. */
-function unmanagedHosts(current: readonly FoundFolder[], plan: HostsPlan): RegistryHosts[] {
-  const touched = new Set([...plan.operations.map(({ folder }) => folder), ...plan.unchanged])
+/** The host configuration of the operator's directories that get no generated file. */
+function unmanagedHosts(
+  current: readonly FoundFolder[],
+  generated: readonly RegistryHosts[],
+): RegistryHosts[] {
   return current
-    .filter(({ folder, hosts }) => !touched.has(folder) && hosts !== 'unusable')
+    .filter(
+      ({ folder, hosts, isCreated }) =>
+        hosts !== 'unusable' && !isCreated && !generated.some((file) => file.folder === folder),
+    )
     .map((state) => ({
       registry: hostOfFolder(state.folder),
       folder: state.folder,
-      // A linked directory shows a file that this plan may change.
-      ...(state.link === undefined ? effectiveHosts(state) : originalHosts(state)),
+      ...originalHosts(state),
       // Only a copy for nerdctl uses this. The original may be protected by its directory.
       secret: true,
     }))
@@ -211,26 +252,27 @@ function isNeeded({ hosts, server }: RegistryHosts): boolean {
 }
 
 /**
- * Removes the generated files and restores the originals.
- * @throws StarlingError CONFIG_INVALID, DISK_FULL
+ * Removes Starling's part of every file. The operator's edits stay.
+ * @throws StarlingError CONFIG_INVALID, DISK_FULL for the first directory that it cannot clean
  */
-export async function cleanupHosts(options: {
-  readonly certsDir: string
-  readonly dryRun?: boolean
-  readonly disk?: HostsDisk
-}): Promise<ConfigureResult> {
+export async function cleanupHosts(
+  options: { readonly certsDir: string; readonly dryRun?: boolean; readonly disk?: HostsDisk },
+  plansLeft = maxPlans,
+): Promise<ConfigureResult> {
   const { certsDir, disk = nodeHostsDisk, dryRun = false } = options
-  if (!dryRun) await clearScratch(certsDir, disk)
-  const current = withLinkedOriginals(await readHosts(certsDir))
-  const plan = planCleanup(current)
-  if (!dryRun) {
-    await applyHosts(certsDir, plan.operations, disk)
-    await updateLinks(certsDir, disk)
+  const earlyErrors = dryRun ? [] : await prepareHosts(certsDir, disk)
+  const plan = planHosts([], await readHosts(certsDir))
+  if (dryRun) return resultOf(certsDir, plan)
+  const { errors, isOutdated } = await applyHosts(certsDir, plan.operations, disk)
+  if (isOutdated && plansLeft > 1) await cleanupHosts(options, plansLeft - 1)
+  else {
     await removeProbeDirs(certsDir)
-    await removeUnusedCopies(certsDir, disk)
-    await removeEmptyCertsDir(certsDir, disk)
+    throwFirst([...errors, ...earlyErrors, ...(await tidyHosts(certsDir, disk))])
+    await removeEmptyCertsDir(certsDir, disk).catch((error: unknown) =>
+      Promise.reject(diskError(error, certsDir)),
+    )
   }
-  return resultOf(certsDir, plan, current)
+  return resultOf(certsDir, plan)
 }
 
 /** Warnings for settings that some versions of containerd ignore. */
@@ -239,73 +281,19 @@ function hostsWarningsOf(config: NodeConfig, registries: RegistriesPlan): Starli
   return hostsWarnings(registries, { mirror: mirrorAccess(config), disableDefaultEndpoint })
 }
 
-/** How containerd reaches the mirror of this node. @throws StarlingError CONFIG_INVALID */
-export function mirrorAccess(config: NodeConfig): MirrorAccess {
-  const url = mirrorUrl(config.registry.listen)
-  if (url === undefined) {
-    throw new StarlingError('CONFIG_INVALID', 'registry.listen has no fixed port to write to hosts.toml', {
-      hint: 'set a port other than 0',
-    })
-  }
-  const { serverCa: ca, clientCert, clientKey } = mirrorFilesOf(config)
-  return { url, ca, clientCert, clientKey }
-}
-
-function resultOf(certsDir: string, plan: HostsPlan, current: readonly FoundFolder[]): ConfigureResult {
-  const textOf = new Map(
-    current.map(({ folder, hosts }) => [folder, typeof hosts === 'object' ? hosts.text : undefined]),
-  )
+function resultOf(certsDir: string, { operations, unchanged, refused }: HostsPlan): ConfigureResult {
   const foldersOf = (type: HostsOperation['type']) =>
-    plan.operations.filter((operation) => operation.type === type).map((operation) => operation.folder)
+    operations.filter((operation) => operation.type === type).map((operation) => operation.folder)
   return {
     certsDir,
     written: foldersOf('write'),
-    unchanged: plan.unchanged,
+    unchanged,
     removed: foldersOf('remove'),
-    refused: plan.refused,
-    changes: plan.operations.map((operation) => ({
+    refused,
+    changes: operations.map((operation) => ({
       folder: operation.folder,
-      before: textOf.get(operation.folder),
-      after: operation.type === 'write' ? operation.text : undefined,
+      before: typeof operation.state?.hosts === 'object' ? operation.state.hosts.text : undefined,
+      after: operation.type === 'write' ? operation.file.text : operation.state.original?.text,
     })),
-  }
-}
-
-/** Whether a generated hosts.toml names TLS files of this node, or their copies, that containerd cannot load. */
-export async function hasBrokenMirrorEntry(config: NodeConfig): Promise<boolean> {
-  const texts = (await readHosts(config.certsDir)).flatMap(({ hosts }) =>
-    typeof hosts === 'object' && ownerOf(hosts.text) === 'ours' ? [hosts.text] : [],
-  )
-  for (const files of new Set([config.trust, mirrorFilesOf(config)])) {
-    const names = [files.clientKey, ...(files === config.trust ? [] : [mirrorLinkNames.client])]
-    const isNamed = texts.some((text) => names.some((name) => text.includes(name)))
-    if (isNamed && (await mirrorFilesProblem(files)) !== undefined) return true
-  }
-  return false
-}
-
-/** A hosts.toml that names a file which is not there makes every pull of its registry fail. */
-async function checkTrustFiles(config: NodeConfig, usesCopies: boolean): Promise<void> {
-  const { trust } = config
-  if (usesCopies) {
-    // Existing copies remain usable while the node restores its data directory.
-    const problem = (await mirrorFilesProblem(mirrorFilesOf(config))) && (await mirrorFilesProblem(trust))
-    if (problem === undefined) return
-    throw new StarlingError('TRUST_FILE_INVALID', `containerd cannot connect to the mirror: ${problem}`, {
-      hint: 'a running node generates this file if it can write to its data directory',
-    })
-  }
-  for (const file of [trust.serverCa, trust.clientCert, trust.clientKey]) {
-    await access(file, constants.R_OK).catch((error: unknown) => {
-      throw new StarlingError(
-        'TRUST_FILE_INVALID',
-        'cannot read this file, which containerd needs to connect to the mirror',
-        {
-          hint: 'create it with starling trust init, or correct the trust paths in the configuration',
-          position: { file },
-          cause: error,
-        },
-      )
-    })
   }
 }

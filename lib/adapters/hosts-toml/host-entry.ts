@@ -36,8 +36,8 @@ export interface RegistryHosts {
   readonly secret: boolean
   /** The `k3sHeader` of a file that replaces none of K3s's own. */
   readonly header?: string
-  /** Other registries read the file through a symbolic link, so it must not name its own. */
-  readonly isShared?: boolean
+  /** The registry whose file this one repeats under another name. */
+  readonly copyOf?: string
 }
 
 /** Whether the entry has any non-default setting besides its URL. */
@@ -49,13 +49,16 @@ export function usesReferrers({ hosts, server }: RegistryHosts): boolean {
   return [...hosts, server].some((host) => host?.capabilities?.includes('referrers') === true)
 }
 
-/** Removes the `referrers` capability, for containerd before 2.2. */
+/**
+ * Removes the `referrers` capability, for containerd before 2.2. A host that has no other one is dropped, because an empty list means
+ * all capabilities. Such a `server` becomes the registry itself, which containerd uses while it ignores the file.
+ */
 export function withoutReferrers(entry: RegistryHosts): RegistryHosts {
-  const known = (host: HostEntry): HostEntry =>
-    host.capabilities?.includes('referrers') === true
-      ? { ...host, capabilities: host.capabilities.filter((capability) => capability !== 'referrers') }
-      : host
-  return { ...entry, hosts: entry.hosts.map(known), server: entry.server && known(entry.server) }
+  const known = (host: HostEntry | undefined): HostEntry[] => {
+    const capabilities = host?.capabilities?.filter((capability) => capability !== 'referrers')
+    return host === undefined || capabilities?.length === 0 ? [] : [{ ...host, capabilities }]
+  }
+  return { ...entry, hosts: entry.hosts.flatMap(known), server: known(entry.server)[0] }
 }
 
 export function hasCredentials({ headers, url }: HostEntry): boolean {

@@ -13,7 +13,7 @@ import { ownMirror, readConfiguredHosts } from './configured-hosts.ts'
 import { isReadByDocker, readDockerSettings } from './docker-daemon.ts'
 import { visiblePaths, withoutBadFiles } from './hosts-files.ts'
 import { readHosts } from './hosts-folder.ts'
-import { effectiveHosts, type FoundFolder, hostOfFolder, isCreatedByStarling } from './hosts-lookup.ts'
+import { effectiveHosts, type FoundFolder, hostOfFolder } from './hosts-lookup.ts'
 import { ownerOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
@@ -41,7 +41,11 @@ export async function refusedPulls(
       ...effectiveHosts(state),
       secret: false,
     }))
-  const { bad } = await withoutBadFiles(hosts, certsDir, await visiblePaths(certsDir, registries, found))
+  const { bad } = await withoutBadFiles(
+    hosts,
+    (folder) => join(certsDir, folder),
+    await visiblePaths(certsDir, registries, found),
+  )
   const [first] = bad
   if (first === undefined) return missingFallback(certsDir, found)
   const { registry, folder, problem } = first
@@ -50,12 +54,7 @@ export async function refusedPulls(
   const { mirrors } = registries
   const isWritten = registry === '*' ? mirrors.wildcard : isMirrored(mirrors, registry)
   const isForeign = owner === 'foreign' && !isWritten
-  const remedy =
-    owner === 'modified'
-      ? `the file was edited manually: move it elsewhere and ${advice.configure()}`
-      : isForeign
-        ? 'restore the file, or correct its path'
-        : advice.configure()
+  const remedy = isForeign ? 'restore the file, or correct its path' : advice.configure()
   const others = new Set(bad.map((one) => one.registry)).size - 1
   const which = registry === '*' ? 'registries that use _default' : registry
   const more = others > 0 ? ` and ${others} more` : ''
@@ -67,11 +66,10 @@ export async function refusedPulls(
 function missingFallback(certsDir: string, found: readonly FoundFolder[]): RefusedPulls | undefined {
   for (const state of found) {
     const owner = typeof state.hosts === 'object' ? ownerOf(state.hosts.text) : 'foreign'
-    const isK3s = state.isK3s === true || k3sHeader(state.kept?.text ?? '') !== ''
+    const isK3s = state.isK3s === true || k3sHeader(state.original?.text ?? '') !== ''
     if (owner === 'foreign' || effectiveHosts({ ...state, isK3s }).isFallbackDisabled !== true) continue
     const file = join(certsDir, state.folder, 'hosts.toml')
-    const remedy = owner === 'ours' ? advice.configure() : 'add server = "" above its first table'
-    const reason = `${file} has no server key, so K3s and RKE2 never fall back to the registry and pulls of new images fail; ${remedy}`
+    const reason = `${file} has no server key, so K3s and RKE2 never fall back to the registry and pulls of new images fail; ${advice.configure()}`
     return { reason, isForeign: false }
   }
   return undefined
@@ -92,7 +90,7 @@ export async function wildcardGaps(
   const isOwn = ownMirror(config)
   const others = found.filter((state) => {
     const { hosts, server } = effectiveHosts(state)
-    const isAlias = state.folder.endsWith(':443') && isCreatedByStarling(state)
+    const isAlias = state.folder.endsWith(':443') && state.isCreated
     return !isAlias && ![...hosts, server].some(isOwn)
   })
   const names = others.map(({ folder }) => hostOfFolder(folder))

@@ -1,5 +1,6 @@
-import { link, mkdir, open, rename, rm, rmdir, unlink } from 'node:fs/promises'
+import { link, mkdir, open, rename, rm, rmdir, symlink, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { syncFolder } from '../../base/system/replace-file.ts'
 
@@ -10,6 +11,7 @@ export interface HostsDisk {
   writeNew(path: string, text: string, mode: number): Promise<void>
   /** Creates a hard link. */
   link(from: string, to: string): Promise<void>
+  symlink(text: string, path: string): Promise<void>
   rename(from: string, to: string): Promise<void>
   removeFile(path: string): Promise<void>
   removeTree(path: string): Promise<void>
@@ -17,7 +19,12 @@ export interface HostsDisk {
   removeEmpty(path: string): Promise<void>
   /** Fsyncs a directory. */
   sync(path: string): Promise<void>
+  /** Waits until a pull that has read an earlier hosts.toml has also read its TLS files. */
+  settle(): Promise<void>
 }
+
+/** Containerd reads those files right after hosts.toml, within milliseconds unless the node is overloaded. */
+const settleMs = 500
 
 export const nodeHostsDisk: HostsDisk = {
   async makeFolder(path) {
@@ -38,6 +45,7 @@ export const nodeHostsDisk: HostsDisk = {
     await handle.sync()
   },
   link,
+  symlink,
   rename,
   removeFile: unlink,
   removeTree: (path) => rm(path, { recursive: true, force: true }),
@@ -47,6 +55,7 @@ export const nodeHostsDisk: HostsDisk = {
     })
   },
   sync: syncFolder,
+  settle: () => delay(settleMs),
 }
 
 /** Converts a file system error into a user-facing error with a hint. */

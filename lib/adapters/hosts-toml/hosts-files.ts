@@ -6,7 +6,7 @@ import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { systemErrorCode } from '../../base/core/errors.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import type { HostEntry, RegistryHosts } from './host-entry.ts'
-import { type FoundFolder, originalHosts } from './hosts-lookup.ts'
+import { type FoundFolder, finalTarget, originalHosts } from './hosts-lookup.ts'
 import { filesOf } from './registry-hosts.ts'
 
 /** An unusable TLS file. Containerd fails every pull from a registry whose hosts.toml references one. */
@@ -30,7 +30,7 @@ export interface CheckedHosts {
  */
 export async function withoutBadFiles(
   registries: readonly RegistryHosts[],
-  certsDir: string,
+  dirOf: (folder: string) => string,
   isVisible: (path: string) => boolean,
 ): Promise<CheckedHosts> {
   const bad: BadFile[] = []
@@ -45,7 +45,7 @@ export async function withoutBadFiles(
       if (problem !== undefined) bad.push({ registry: entry.registry, folder: entry.folder, path, problem })
       return problem === undefined
     }
-    const full = (path: string) => (isAbsolute(path) ? path : join(certsDir, entry.folder, path))
+    const full = (path: string) => (isAbsolute(path) ? path : join(dirOf(entry.folder), path))
     const checked = async (host: HostEntry): Promise<HostEntry> => {
       const ca = await kept(host.ca, (path) => check([full(path)], ([file]) => caProblem(file)))
       const client = await kept(host.client, (pair) =>
@@ -58,6 +58,14 @@ export async function withoutBadFiles(
   }
   return { hosts, bad }
 }
+
+/** The directory with the files that a hosts.toml names. A link that is about to change may not lead there yet. */
+export const filesDirOf = (certsDir: string, folder: string, found: readonly FoundFolder[]) =>
+  join(
+    certsDir,
+    (found.find((state) => state.folder === folder)?.link?.isDirectory && finalTarget(found, folder)) ||
+      folder,
+  )
 
 /** Filters asynchronously. Returns the original array if nothing was removed, and undefined if everything was. */
 async function kept<T>(

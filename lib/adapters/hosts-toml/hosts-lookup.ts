@@ -1,4 +1,5 @@
 import { isAbsolute, join } from 'node:path'
+import type { StarlingError } from '../../base/core/errors.ts'
 import { isRegistryHost } from '../../base/core/reference.ts'
 import { type HostEntry, mapPaths } from './host-entry.ts'
 import {
@@ -8,28 +9,47 @@ import {
   readHostsToml,
   registryOnly,
 } from './hosts-read.ts'
-import { beforeOf, ownerOf } from './hosts-toml.ts'
+import { ownerOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
 export interface HostsText {
   readonly text: string
   /** Permission bits. */
-  readonly mode?: number
+  readonly mode?: number | undefined
 }
 
-/** The current state of one subdirectory of `certs.d`. */
+/** A symbolic link. */
+export interface HostsLink {
+  readonly text: string
+  /** The first subdirectory of `certs.d` that it leads to, if any. */
+  readonly target: string | undefined
+}
+
+/** One subdirectory of `certs.d`: its current state, and what it has without Starling. */
 export interface FoundFolder {
   readonly folder: string
-  /** `unusable` means that hosts.toml is not a regular file or is too large, or that its parent is not a directory. */
+  /** The file that containerd reads. `unusable` means that it is not a regular file or is too large, or that its parent is not a directory. */
   readonly hosts: HostsText | 'absent' | 'unusable'
-  /** The backup of the original file, which `cleanup` restores. */
-  readonly kept?: HostsText | undefined
+  /** Why the directory cannot be read. */
+  readonly problem?: StarlingError | undefined
+  /** The operator's file, which `cleanup` restores. */
+  readonly original?: HostsText | undefined
   /** Names of the other files. */
-  readonly files?: readonly string[]
-  /** The directory is a symbolic link. Starling never writes through one. */
-  readonly isLink?: boolean
-  /** The directory, its hosts.toml or the backup of that file is a symbolic link into this other subdirectory. */
-  readonly link?: { readonly target: string; readonly isBackup?: boolean }
+  readonly files?: readonly string[] | undefined
+  /** Without Starling, the directory does not exist. */
+  readonly isCreated?: boolean | undefined
+  /** `hosts` is not the operator's file, so `cleanup` must change it. */
+  readonly isReplaced?: boolean | undefined
+  /** `original` comes from a change in a stand-in, which this directory does not have yet. */
+  readonly isBehind?: boolean | undefined
+  /** The operator's directory or hosts.toml is a symbolic link, with this text. */
+  readonly link?: (HostsLink & { readonly isDirectory: boolean }) | undefined
+  /** The current text of the directory's link, or of a hosts.toml that is still a link. */
+  readonly liveLink?: string | undefined
+  /** The text of the backup, unless it is a link. */
+  readonly backup?: string | undefined
+  /** See `OperatorText.hasLostEdit`. */
+  readonly hasLostEdit?: boolean | undefined
   /** The containerd fork of K3s and RKE2 reads this directory. */
   readonly isK3s?: boolean
 }
@@ -73,6 +93,9 @@ export function hostsFolder(host: string): string {
 /** Keyed by directory name. */
 export type FoundFolders = ReadonlyMap<string, FoundFolder>
 
+export const byFolder = (found: readonly FoundFolder[]): FoundFolders =>
+  new Map(found.map((state) => [state.folder, state]))
+
 /** A read-only second directory that containerd searches if `certs.d` has no match. */
 export interface FallbackFolders {
   readonly dir: string
@@ -104,19 +127,9 @@ export function hostsInDockerDir(found: FoundFolders, further: FallbackFolders):
     .filter((host) => isRegistryHost(host) && firstFolder(host, found) === undefined)
 }
 
-/** Registries that have their own pre-existing directory, which Starling can update. */
-export function hostsWithOwnDir(found: readonly FoundFolder[]): string[] {
-  return found
-    .filter((state) => state.isLink !== true && state.hosts !== 'unusable' && !isCreatedByStarling(state))
-    .map(({ folder }) => hostOfFolder(folder))
-    .filter((host) => isRegistryHost(host))
-}
-
 /** Whether Starling wrote the file, even if someone has edited it since. */
 export const isGenerated = (file: FoundFolder['hosts'] | undefined) =>
   typeof file === 'object' && ownerOf(file.text) !== 'foreign'
-
-export const isForeign = (file: FoundFolder['hosts']) => typeof file === 'object' && !isGenerated(file)
 
 /** The directories that a directory's links lead through, in order. A loop ends the list. */
 export function targetsOf(found: readonly FoundFolder[], folder: string): string[] {
@@ -125,10 +138,17 @@ export function targetsOf(found: readonly FoundFolder[], folder: string): string
   return [...path].slice(1)
 }
 
+/** The regular subdirectory that a linked directory leads to, which need not exist. Undefined if it leads elsewhere or in a loop. */
+export function finalTarget(found: readonly FoundFolder[], folder: string): string | undefined {
+  return targetsOf(found, folder).find(
+    (name) => found.find((state) => state.folder === name)?.link?.isDirectory !== true,
+  )
+}
+
 function firstFolder(host: string, found: FoundFolders): FoundFolder | undefined {
   return foldersOf(host)
     .map((folder) => found.get(folder))
-    .find((state) => state !== undefined && !isCreatedByStarling(state))
+    .find((state) => state !== undefined && !state.isCreated)
 }
 
 /** The hosts that containerd currently tries according to this directory. */
@@ -137,19 +157,9 @@ export function effectiveHosts({ hosts, files = [], isK3s }: FoundFolder): Confi
   return read === undefined || 'problem' in read ? readCertificates(files) : read
 }
 
-export function isCreatedByStarling({ hosts, files = [] }: FoundFolder): boolean {
-  return (
-    typeof hosts === 'object' &&
-    ownerOf(hosts.text) === 'ours' &&
-    beforeOf(hosts.text) === 'nothing' &&
-    readCertificates(files) === registryOnly
-  )
-}
-
 /** The directory's configuration without Starling. */
 export function originalHosts(state: FoundFolder): Omit<PreviousHosts, 'folder' | 'from'> {
-  const { hosts, kept, files = [] } = state
-  const userFile = typeof hosts === 'object' && ownerOf(hosts.text) !== 'ours' ? hosts : kept
+  const { original: userFile, files = [] } = state
   if (userFile === undefined || userFile.text === '') return { ...readCertificates(files), secret: false }
   const read = readHostsToml(userFile.text, state.isK3s)
   const certificates = readCertificates(files)

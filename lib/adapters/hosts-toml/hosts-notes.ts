@@ -1,6 +1,5 @@
 import { join, resolve } from 'node:path'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
-import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { CheckLine } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
@@ -10,7 +9,6 @@ import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import type { DockerSettings } from './docker-rules.ts'
 import type { RegistryHosts } from './host-entry.ts'
 import type { BadFile } from './hosts-files.ts'
-import type { LinkedDirectory } from './hosts-links.ts'
 import { type FoundFolder, hostOfFolder, type PreviousHosts } from './hosts-lookup.ts'
 import { passedBy } from './hosts-plan.ts'
 import { blockSettingsOf, blocksOverriddenByK3s, filesOf } from './registry-hosts.ts'
@@ -102,22 +100,18 @@ export function bypassNotes(
   })
 }
 
-/** Reports what a linked directory costs its own registry or its target's. */
-export function linkNotes(linked: readonly LinkedDirectory[], config: NodeConfig): HostsNote[] {
-  return linked.flatMap(({ folder, target: { registry, server, isShared } }) => {
-    const note = (verdict: HostsNote['verdict'], effect: string) =>
+/** Warns about edits that the next update discards. */
+export function lostEditNotes(found: readonly FoundFolder[], certsDir: string): HostsNote[] {
+  return found
+    .filter(({ hasLostEdit }) => hasLostEdit)
+    .map(({ folder }) =>
       noteOf(
-        verdict,
-        `this symbolic link shares the directory of ${registry}, so ${effect}`,
-        'replace the link with a copy of that entire directory (cp -a)',
-        { file: join(config.certsDir, folder) },
-      )
-    if (!isShared) return note('wrong', `its pulls can use the hosts, credentials and block of ${registry}`)
-    const losesEntry = server?.url === undefined && typeof resolveTagsOf(config, registry) === 'string'
-    return losesEntry
-      ? note('warning', 'a pull can get an old build if only Starling fails at the registry')
-      : []
-  })
+        'warning',
+        "an edit of Starling's own lines in this file is discarded",
+        `change such a value under ${advice.key('mirrors')} or ${advice.key('configs')}`,
+        { file: join(certsDir, folder, 'hosts.toml') },
+      ),
+    )
 }
 
 /**

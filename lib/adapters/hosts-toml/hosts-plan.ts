@@ -1,30 +1,43 @@
-import { advice } from '../../base/core/advice.ts'
 import { isShareable } from '../../base/core/cluster.ts'
+import type { StarlingError } from '../../base/core/errors.ts'
 import { isRegistryHost } from '../../base/core/reference.ts'
 import type { RegistryHosts } from './host-entry.ts'
-import { type FoundFolder, hostOfFolder, targetsOf } from './hosts-lookup.ts'
-import { beforeOf, type HostsBefore, ownerOf, renderHostsToml } from './hosts-toml.ts'
-import { k3sHeader } from './k3s-rules.ts'
+import {
+  byFolder,
+  type FoundFolder,
+  finalTarget,
+  type HostsText,
+  hostOfFolder,
+  type PreviousHosts,
+  previousHosts,
+  rebasePaths,
+  targetsOf,
+} from './hosts-lookup.ts'
+import { standInOf } from './hosts-originals.ts'
+import { hostsContent, inheritedText, renderContent, tlsOf } from './hosts-toml.ts'
+import { standInName } from './link-paths.ts'
+import { entriesOf, namesItself, namesOwnFile, withoutMirror } from './operator-text.ts'
+import { parseToml, type TomlTable } from './toml-overlay.ts'
+
+interface Operation {
+  readonly folder: string
+  /** The directory as it was read. Undefined if it did not exist. */
+  readonly state: FoundFolder | undefined
+  /** The directory that gets the file of a linked directory. */
+  readonly standIn: string | undefined
+  /**
+   * The file that comes first if the current one names TLS material that is about to disappear. It still contains that material, because
+   * containerd reads it after the entry.
+   */
+  readonly interim: HostsText | undefined
+  /** Directories whose operations must have succeeded, so that no link leads to another registry's file. */
+  readonly after: readonly string[]
+}
 
 export type HostsOperation =
-  | {
-      readonly type: 'write'
-      readonly folder: string
-      readonly text: string
-      /** Permission bits. */
-      readonly mode: number
-      readonly createFolder: boolean
-      /** Back up the existing file first, because Starling did not generate it. */
-      readonly keep: boolean
-    }
-  | {
-      readonly type: 'remove'
-      readonly folder: string
-      /** The state to restore. */
-      readonly leave: HostsBefore
-      /** Back up the generated file first, because it was edited. */
-      readonly keep: boolean
-    }
+  | (Operation & { readonly type: 'write'; readonly file: HostsText })
+  /** Restores the state without Starling. */
+  | (Operation & { readonly type: 'remove'; readonly state: FoundFolder })
 
 export interface RefusedFolder {
   readonly folder: string
@@ -40,118 +53,170 @@ export interface HostsPlan {
   readonly refused: readonly RefusedFolder[]
 }
 
+export interface HostsPlanOptions {
+  /** Default: the configuration in `current`. */
+  readonly previous?: (host: string) => PreviousHosts
+  readonly mirrorUrl?: string | undefined
+  /** The TLS material for the entries that name their own file. */
+  readonly tls?: string | undefined
+  /** Identifies the node in its files. */
+  readonly node?: string | undefined
+}
+
 const secretMode = 0o600
 const openMode = 0o644
 
-/**
- * Plans the operations that make `certs.d` match `desired`. Foreign files are backed up before they are replaced.
- * Obsolete generated files are removed, and edited ones are never touched.
- */
-export function planHosts(desired: readonly RegistryHosts[], current: readonly FoundFolder[]): HostsPlan {
-  const found = new Map(current.map((entry) => [entry.folder, entry]))
+/** Plans the operations that make `certs.d` match `desired`. All other directories return to their state without Starling. */
+export function planHosts(
+  desired: readonly RegistryHosts[],
+  current: readonly FoundFolder[],
+  options: HostsPlanOptions = {},
+): HostsPlan {
+  const found = byFolder(current)
+  const context = { previous: (host: string) => previousHosts(host, found), ...options, current }
   const operations: HostsOperation[] = []
   const unchanged: string[] = []
   const refused: RefusedFolder[] = []
-  const wanted = new Set<string>()
   for (const entry of desired) {
-    const { folder } = entry
-    wanted.add(folder)
-    const step = planWrite(entry, found.get(folder))
-    if (step === undefined) unchanged.push(folder)
+    const state = found.get(entry.folder)
+    const step = refusalOf(state, current, desired) ?? planWrite(entry, state, context)
+    if (step === undefined) unchanged.push(entry.folder)
     else if ('type' in step) operations.push(step)
     else refused.push(step)
   }
-  for (const { folder, hosts, isLink } of current) {
-    if (wanted.has(folder) || typeof hosts !== 'object' || isLink === true) continue
-    const owner = ownerOf(hosts.text)
-    if (owner === 'ours')
-      operations.push({ type: 'remove', folder, leave: beforeOf(hosts.text), keep: false })
-    else if (owner === 'modified') {
-      refused.push({
-        folder,
-        reason: 'its hosts.toml is no longer needed, but was edited manually',
-        hint: `move the file elsewhere`,
-      })
-    }
+  const kept = new Set([...unchanged, ...operations.map(({ folder }) => folder)])
+  for (const state of current) {
+    if (state.isReplaced && !kept.has(state.folder)) operations.push(planRemoval(state, context))
+    else if (state.problem && desired.length === 0) refused.push(unreadable(state.folder, state.problem))
   }
   return { operations: inLinkOrder(operations, current), unchanged, refused }
 }
 
-/** Replaces links before their targets and restores them afterwards, so that no link leads to a file that was not made for it. */
-function inLinkOrder(operations: readonly HostsOperation[], found: readonly FoundFolder[]): HostsOperation[] {
-  const rank = ({ type, folder }: HostsOperation) =>
-    targetsOf(found, folder).length * (type === 'write' ? -1 : 1)
-  return operations.toSorted((a, b) => rank(a) - rank(b))
+const unreadable = (folder: string, { message, hint = '' }: StarlingError) => ({
+  folder,
+  reason: message,
+  hint,
+})
+
+/** Why the directory cannot get a generated file. */
+export function refusalOf(
+  state: FoundFolder | undefined,
+  found: readonly FoundFolder[],
+  desired: readonly RegistryHosts[],
+): RefusedFolder | undefined {
+  if (state === undefined) return undefined
+  const { folder, hosts, link, original, problem } = state
+  if (problem !== undefined) return unreadable(folder, problem)
+  const target = finalTarget(found, folder)
+  const isBroken = state.isCreated && !desired.some((entry) => entry.folder === target)
+  if (link?.isDirectory && (target === undefined || isBroken)) {
+    const hint = 'to mirror the registry, replace the link with a directory containing the same files'
+    return { folder, reason: 'the directory is a symbolic link that is broken or leads out of certs.d', hint }
+  }
+  if (hosts === 'unusable' || (link?.isDirectory === false && original === undefined)) {
+    const reason = 'its hosts.toml is not a regular file of at most 1 MiB'
+    return { folder, reason, hint: 'move it elsewhere and retry' }
+  }
+  if (entriesOf(parseToml(original?.text ?? '') ?? {}).some(namesItself)) {
+    const reason = 'its hosts.toml contains TLS material of its own'
+    return { folder, reason, hint: 'to mirror the registry, move that material to a separate file' }
+  }
+  return undefined
 }
+
+type Context = HostsPlanOptions &
+  Required<Pick<HostsPlanOptions, 'previous'>> & { readonly current: readonly FoundFolder[] }
 
 function planWrite(
   entry: RegistryHosts,
   state: FoundFolder | undefined,
-): HostsOperation | RefusedFolder | undefined {
+  context: Context,
+): HostsOperation | undefined {
   const { folder } = entry
-  const { hosts = 'absent', kept, isLink = false } = state ?? {}
-  if (isLink) {
-    const hint = 'to mirror the registry, replace the link with a directory containing the same files'
-    return { folder, reason: 'the directory is a symbolic link', hint }
-  }
-  if (hosts === 'unusable') {
-    return {
-      folder,
-      reason: 'its hosts.toml is not a regular file of at most 1 MiB',
-      hint: 'move it elsewhere and retry',
-    }
-  }
-  const mode = entry.secret ? secretMode : openMode
-  const base = { type: 'write', folder, mode, createFolder: state === undefined } as const
-  const original = hosts !== 'absent' && ownerOf(hosts.text) === 'foreign' ? hosts : kept
-  // K3s recognizes its directories by this line. Without it, a mirror removed from its registries.yaml would stay in use.
-  const header = entry.header ?? k3sHeader(original?.text ?? '')
-  const write = (before: HostsBefore, keep: boolean) => ({
-    ...base,
-    text: `${header}${renderHostsToml(entry, before)}`,
-    keep,
-  })
-  if (hosts === 'absent') {
-    // The backup is still the original, even though the generated file has been deleted.
-    if (kept !== undefined) return write('file', false)
-    return write(state === undefined ? 'nothing' : 'folder', false)
-  }
-  const owner = ownerOf(hosts.text)
-  if (owner === 'foreign') return write('file', true)
-  if (owner === 'modified') {
-    return {
-      folder,
-      reason: 'its hosts.toml was edited manually',
-      hint: `move the file elsewhere and ${advice.configure()}, or keep maintaining it manually`,
-    }
-  }
-  const next = write(kept === undefined ? beforeOf(hosts.text) : 'file', false)
-  const isOpen = entry.secret && ((hosts.mode ?? secretMode) & 0o077) !== 0
-  return next.text === hosts.text && !isOpen ? undefined : next
+  const content = hostsContent(entry)
+  const tls = entriesOf(content).some(namesItself) ? context.tls : undefined
+  const file = render(entry, content, tls, state, context)
+  const target = state?.link?.isDirectory ? finalTarget(context.current, folder) : undefined
+  const standIn = target && standInName(folder, target)
+  const live = typeof state?.hosts === 'object' ? state.hosts : undefined
+  const isCurrent =
+    state?.isReplaced === true &&
+    live?.text === file.text &&
+    (file.mode === openMode || ((live.mode ?? secretMode) & 0o077) === 0) &&
+    standInOf(state) === standIn &&
+    (state.link !== undefined || state.backup === state.original?.text)
+  if (isCurrent) return undefined
+  const oldTls = tls === undefined && names(state, namesItself) ? tlsOf(live?.text ?? '') : undefined
+  const interim = oldTls === undefined ? undefined : render(entry, content, oldTls, state, context)
+  return { type: 'write', folder, state, standIn, file, interim, after: [] }
 }
 
-/** Plans the removal of generated files and the restoration of the originals. Edited files are backed up. */
-export function planCleanup(current: readonly FoundFolder[]): HostsPlan {
-  const operations = current.flatMap(({ folder, hosts, kept, isLink }): HostsOperation[] => {
-    if (hosts === 'unusable' || isLink === true) return []
-    const owner = hosts === 'absent' ? 'foreign' : ownerOf(hosts.text)
-    // Another tool deleted the generated file, or wrote the original again.
-    const isRestorable = kept !== undefined && (hosts === 'absent' || kept.text === hosts.text)
-    if (owner === 'foreign')
-      return isRestorable ? [{ type: 'remove', folder, leave: 'file', keep: false }] : []
-    const leave = kept !== undefined || hosts === 'absent' ? 'file' : beforeOf(hosts.text)
-    return [{ type: 'remove', folder, leave, keep: owner === 'modified' }]
+function planRemoval(state: FoundFolder, context: Context): HostsOperation {
+  const { folder, hosts } = state
+  const operation = { type: 'remove', folder, state, standIn: standInOf(state), after: [] } as const
+  if (typeof hosts !== 'object' || !names(state, namesOwnFile)) return { ...operation, interim: undefined }
+  const live = parseToml(hosts.text) ?? {}
+  // A blocked registry has the mirror as `server`, and stays blocked.
+  const content = { ...withoutMirror(live, namesOwnFile), server: live.server ?? '' }
+  return {
+    ...operation,
+    interim: render({ folder, secret: true }, content, tlsOf(hosts.text), state, context),
+  }
+}
+
+/** Whether the current file has such an entry. */
+const names = (state: FoundFolder | undefined, isNamed: (entry: TomlTable) => boolean) =>
+  typeof state?.hosts === 'object' && entriesOf(parseToml(state.hosts.text) ?? {}).some(isNamed)
+
+function render(
+  { folder, secret, header = '', copyOf }: Pick<RegistryHosts, 'folder' | 'secret' | 'header' | 'copyOf'>,
+  content: TomlTable,
+  tls: string | undefined,
+  state: FoundFolder | undefined,
+  { previous, mirrorUrl, node }: Context,
+): HostsText {
+  const { original, link, isCreated } = state ?? { isCreated: true }
+  const source = previous(copyOf ?? hostOfFolder(folder))
+  const inherited = copyOf === undefined ? source : rebasePaths(`../${copyOf}`, source)
+  const record = original
+    ? { mode: original.mode, isLink: link?.isDirectory === false || undefined }
+    : { from: source.from }
+  const text = renderContent(content, original ? 'file' : isCreated ? 'nothing' : 'folder', {
+    base: original?.text ?? header + inheritedText(inherited),
+    record: { directory: folder, node, ...record },
+    mirrorUrl,
+    tls,
+    isHiddenFromOldVersions: link?.isDirectory === true,
   })
-  return { operations: inLinkOrder(operations, current), unchanged: [], refused: [] }
+  const isSecret = secret || tls !== undefined || ((original?.mode ?? openMode) & 0o004) === 0
+  return { text, mode: isSecret ? secretMode : openMode }
+}
+
+/**
+ * Gives a link its own file before its target gets one, and restores it after its target. A stand-in is updated after its target too,
+ * because it may hold the only copy of a change.
+ */
+function inLinkOrder(operations: readonly HostsOperation[], found: readonly FoundFolder[]): HostsOperation[] {
+  const isEarly = ({ type, state }: HostsOperation) => type === 'write' && state?.isReplaced !== true
+  const early = operations.filter(isEarly)
+  const rankOf = (operation: HostsOperation) =>
+    targetsOf(found, operation.folder).length * (isEarly(operation) ? -1 : 1)
+  const afterOf = (operation: HostsOperation) => [
+    ...early.flatMap(({ folder }) => (targetsOf(found, folder).includes(operation.folder) ? folder : [])),
+    ...(isEarly(operation) ? [] : targetsOf(found, operation.folder)),
+  ]
+  return operations
+    .map((operation) => ({ ...operation, after: afterOf(operation) }))
+    .sort((a, b) => rankOf(a) - rankOf(b))
 }
 
 /** Unmanaged registry directories, which override `_default` and so bypass the `"*"` mirror. */
 export function passedBy(desired: readonly RegistryHosts[], current: readonly FoundFolder[]): string[] {
   if (!desired.some(({ registry }) => registry === '*')) return []
   const wanted = new Set(desired.map(({ folder }) => folder))
-  return current.flatMap(({ folder, hosts }) => {
+  return current.flatMap(({ folder, isCreated }) => {
     const host = hostOfFolder(folder)
-    const isOwn = !wanted.has(folder) && isRegistryHost(host) && isShareable(host)
-    return isOwn && !(typeof hosts === 'object' && ownerOf(hosts.text) === 'ours') ? [folder] : []
+    const isCovered = [folder, ...targetsOf(current, folder)].some((name) => wanted.has(name))
+    return !isCovered && !isCreated && isRegistryHost(host) && isShareable(host) ? [folder] : []
   })
 }

@@ -23,6 +23,9 @@ export interface InvalidHosts {
   readonly column?: number
 }
 
+/** The table in which a generated file has its TLS material. Containerd ignores it. */
+export const tlsTable = 'starling'
+
 /** Containerd's behaviour without any configuration. */
 export const registryOnly: ConfiguredHosts = { hosts: [], server: { url: undefined } }
 
@@ -42,7 +45,7 @@ const goDuration = /^[+-]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|[uµμ]s|ms|s|m|h
  */
 export function readHostsToml(text: string, isK3s = false): ConfiguredHosts | InvalidHosts {
   try {
-    const { server, host, ...settings } = parse(text.replace(/^\ufeff/, '')) as Table
+    const { server, host, [tlsTable]: _tls, ...settings } = parse(text.replace(/^\ufeff/, '')) as Table
     if (server !== undefined && typeof server !== 'string')
       throw new InvalidHostsError('server is not a string')
     const hosts = Object.entries(tableOf(host ?? {}, 'host'))

@@ -1,22 +1,26 @@
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { mirrorBypassed, type Verdict, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { describeError } from '../../base/core/errors.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { type HostsSnapshot, unknownHosts } from '../../base/core/hosts-snapshot.ts'
-import type { Logger, Metrics, Service } from '../../base/core/ports.ts'
+import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
+import { systemClock } from '../../base/system/clock.ts'
 import { Poll } from '../../base/system/poll.ts'
 import {
   type ConfigureOptions,
   cleanupHosts,
   configureHosts,
   type HostsChange,
-  hasBrokenMirrorEntry,
+  nodeIdOf,
   planHostsChange,
 } from './configure.ts'
 import { dockerPaths, isReadByDocker } from './docker-daemon.ts'
 import { missingMirrorEntries, refusedPulls, wildcardGaps } from './hosts-coverage.ts'
+import { lostEditNotes } from './hosts-notes.ts'
 import { readHostsSnapshot } from './hosts-snapshot.ts'
 import type { HostsSupport } from './hosts-support.ts'
+import { hasBrokenMirrorEntry } from './mirror-access.ts'
+import { SharedDirectory } from './shared-directory.ts'
 import { removeDefaultCopies } from './stopped-hosts.ts'
 
 /** Limits how long the mirror is missing after K3s or RKE2 regenerates `certs.d`. */
@@ -43,6 +47,7 @@ export interface HostsTomlSync extends Service {
 export interface HostsTomlSyncOptions {
   readonly log: Logger
   readonly metrics: Metrics
+  readonly clock?: Clock
   /** See `ConfigureOptions.usedRegistries`. */
   readonly usedRegistries?: () => readonly string[]
   /** See `ConfigureOptions.askHostsSupport`. */
@@ -59,6 +64,8 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   let keptDir: string | undefined
   let support: Promise<HostsSupport | undefined> | undefined
   let lastSupport: HostsSupport | undefined
+  const { clock = systemClock } = options
+  const shared = new SharedDirectory()
   const poll = new Poll(pollIntervalMs, keep, () => {
     if (wanted === undefined) return []
     const { manageHosts, certsDir, trust } = wanted.config
@@ -113,11 +120,21 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
       if (keptDir !== undefined && keptDir !== config.certsDir) await cleanupHosts({ certsDir: keptDir })
       keptDir = config.certsDir
       usedRegistries = options.usedRegistries?.() ?? []
-      const { result, notes } = await applyOrWithdraw({ config, registries, usedRegistries, askHostsSupport })
+      const change = await planOrWithdraw({ config, registries, usedRegistries, askHostsSupport })
+      const { result, notes, otherNodes } = change
+      const { conflict, yields } = shared.observe(nodeIdOf(config), otherNodes, clock.monotonicMs())
       const { certsDir, written, removed, refused } = result
+      if (!yields) await change.apply().then(() => shared.updated(clock.monotonicMs()))
+      if (conflict !== undefined)
+        return `the node ${conflict} also manages ${certsDir}, so only one of the two mirrors is used; give each node its own certsDir`
       if (written.length > 0 || removed.length > 0) {
         metrics.count('starling_hosts_rewrites_total')
         log.info({ certsDir, written, removed }, "updated containerd's hosts.toml files")
+        for (const { error } of lostEditNotes(
+          change.operations.flatMap(({ state }) => state ?? []),
+          certsDir,
+        ))
+          log.warn({ problem: error.format() }, 'discarded an edit in hosts.toml')
       }
       const [first] = refused
       if (first !== undefined) return `${certsDir}/${first.folder}: ${first.reason}; ${first.hint}`
@@ -158,14 +175,14 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   }
 }
 
-/** If the files cannot be updated, and those on disk make pulls fail, the mirror is removed from them before the error is thrown. */
-async function applyOrWithdraw(options: ConfigureOptions): Promise<HostsChange> {
+/** Without usable TLS material, the mirror is removed before the error is thrown. The operator's changes then still apply. */
+async function planOrWithdraw(options: ConfigureOptions): Promise<HostsChange> {
   try {
-    const change = await planHostsChange(options)
-    await change.apply()
-    return change
+    return await planHostsChange(options)
   } catch (error) {
-    if (await hasBrokenMirrorEntry(options.config)) await configureHosts({ ...options, withoutMirror: true })
+    const lacksTls = error instanceof StarlingError && error.code === 'TRUST_FILE_INVALID'
+    if (lacksTls || (await hasBrokenMirrorEntry(options.config)))
+      await configureHosts({ ...options, withoutMirror: true })
     throw error
   }
 }

@@ -1,75 +1,53 @@
-// Containerd fails every pull from a registry whose hosts.toml names an unusable TLS file. The data directory can be deleted or
-// damaged while no node is running to notice, so generated files name copies that are kept beside them, in `certs.d`.
+// Containerd fails every pull from a registry whose hosts.toml names an unusable TLS file. A file that a node maintains is therefore its
+// own TLS file. Two cases need the node's client certificate instead, and name files.
 
-import { existsSync } from 'node:fs'
-import { lstat, readdir, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { readClientTls } from '../../base/config/pem-files.ts'
 import type { NodeConfig, TrustFiles } from '../../base/core/config.ts'
 import { mapPaths, type RegistryHosts } from './host-entry.ts'
-import type { HostsDisk } from './hosts-disk.ts'
-import {
-  mirrorFileNames,
-  mirrorLinkNames,
-  readHosts,
-  removeFromCertsDir,
-  writeToCertsDir,
-} from './hosts-folder.ts'
+import { diskError, type HostsDisk } from './hosts-disk.ts'
+import { readHostsFile } from './hosts-folder.ts'
+import { makeCertsDir, writeAtomically } from './hosts-scratch.ts'
 
 /** The TLS files with which containerd connects to the mirror. */
 export type MirrorFiles = Pick<TrustFiles, 'serverCa' | 'clientCert' | 'clientKey'>
 
-/** Certificate and key share a file, so that containerd never reads one of them before a renewal and the other after it. */
-function copiesIn(certsDir: string): MirrorFiles {
-  const client = join(certsDir, mirrorFileNames.client)
-  return { serverCa: join(certsDir, mirrorFileNames.ca), clientCert: client, clientKey: client }
+/** Copies of the server CA, and of the client certificate with its key. One file for both keeps a renewal atomic. */
+export const copyNames = ['.starling.ca.pem', '.starling.client.pem'] as const
+/** Version 0.12.0 put these hard links to the copies beside each hosts.toml. */
+export const oldLinkNames = ['.starling-ca.pem', '.starling-client.pem'] as const
+
+/** Stands for the hosts.toml itself during planning. It is absolute, so that a copy for another directory keeps it. */
+export const ownFile = '/.starling/hosts.toml'
+export const embedded: MirrorFiles = { serverCa: ownFile, clientCert: ownFile, clientKey: ownFile }
+
+export function copiesIn(certsDir: string): MirrorFiles {
+  const [serverCa, client] = [join(certsDir, copyNames[0]), join(certsDir, copyNames[1])]
+  return { serverCa, clientCert: client, clientKey: client }
 }
 
 /**
- * Returns the TLS files that hosts.toml names. These are copies only if the node generates the originals in its data directory and
- * has `manageHosts`, because only a running node renews copies.
+ * Returns the TLS files that hosts.toml names.
+ * - Without `manageHosts`, nothing would renew embedded material, so it names the trust files.
+ * - After a redirect, containerd connects to a peer, which refuses a loopback certificate. The data directory can be deleted while no node
+ *   is running, so trust files from there are copied to `certs.d`.
  */
-export function mirrorFilesOf({ trust, dataDir, certsDir, manageHosts }: NodeConfig): MirrorFiles {
+export function mirrorFilesOf({ trust, dataDir, certsDir, manageHosts, transfer }: NodeConfig): MirrorFiles {
+  if (manageHosts !== true) return trust
+  if ((transfer?.mode ?? 'proxy') === 'proxy') return embedded
   const areGenerated = [trust.serverCa, trust.clientCert, trust.clientKey].some((file) =>
     file.startsWith(join(dataDir, '/')),
   )
-  return manageHosts === true && areGenerated ? copiesIn(certsDir) : trust
+  return areGenerated ? copiesIn(certsDir) : trust
 }
 
-/**
- * Names the links beside each file instead of the copies, so that a moved, copied or linked directory stays usable. A file keeps
- * absolute paths if another hosts directory has a link to that file alone.
- * @param otherDirs the hosts directories that may have such links
- */
-export async function withRelativeCopies(
-  files: readonly RegistryHosts[],
-  certsDir: string,
-  otherDirs: readonly string[],
-): Promise<RegistryHosts[]> {
-  const resolved = (path: string) => realpath(path).catch(() => path)
-  const ownDir = await resolved(certsDir)
-  const linked = new Set<string>()
-  for (const dir of otherDirs) {
-    if ((await resolved(dir)) === ownDir) continue
-    for (const name of await readdir(dir).catch(() => []))
-      if ((await lstat(join(dir, name, 'hosts.toml')).catch(() => undefined))?.isSymbolicLink())
-        linked.add(await resolved(join(dir, name, 'hosts.toml')))
+/** Replaces `ownFile` with a name. Undefined removes the TLS settings that name it. */
+export function withOwnFile(file: RegistryHosts, name: string | undefined): RegistryHosts {
+  const change = (host: RegistryHosts['hosts'][number]) => {
+    if (host.ca?.includes(ownFile) !== true) return host
+    return name === undefined ? { ...host, ca: undefined, client: undefined } : mapPaths(host, () => name)
   }
-  const { serverCa, clientCert } = copiesIn(certsDir)
-  const links = new Map([
-    [serverCa, mirrorLinkNames.ca],
-    [clientCert, mirrorLinkNames.client],
-  ])
-  const relative = (path: string) => links.get(path) ?? path
-  return files.map((file) =>
-    linked.has(join(ownDir, file.folder, 'hosts.toml'))
-      ? file
-      : {
-          ...file,
-          hosts: file.hosts.map((host) => mapPaths(host, relative)),
-          server: file.server && mapPaths(file.server, relative),
-        },
-  )
+  return { ...file, hosts: file.hosts.map(change), server: file.server && change(file.server) }
 }
 
 /** Returns why containerd could not load the files, or undefined if it can. */
@@ -85,19 +63,18 @@ export async function mirrorFilesProblem(files: MirrorFiles): Promise<string | u
 export async function updateCopies({ trust, certsDir }: NodeConfig, disk: HostsDisk): Promise<void> {
   const wanted = await readClientTls(trust)
   if ('problem' in wanted) return
-  await writeToCertsDir(certsDir, mirrorFileNames.ca, wanted.ca, disk)
-  await writeToCertsDir(certsDir, mirrorFileNames.client, `${wanted.cert.trimEnd()}\n${wanted.key}`, disk)
-}
-
-/**
- * Removes the copies, unless a hosts.toml still names them.
- * @throws StarlingError CONFIG_INVALID
- */
-export async function removeUnusedCopies(certsDir: string, disk: HostsDisk): Promise<void> {
-  const names = Object.values(mirrorFileNames).filter((name) => existsSync(join(certsDir, name)))
-  if (names.length === 0) return
-  const areNamed = (await readHosts(certsDir)).some(
-    ({ hosts }) => typeof hosts === 'object' && names.some((name) => hosts.text.includes(name)),
-  )
-  if (!areNamed) for (const name of names) await removeFromCertsDir(certsDir, name, disk)
+  const { serverCa, clientCert } = copiesIn(certsDir)
+  try {
+    for (const [path, text] of [
+      [serverCa, wanted.ca],
+      [clientCert, `${wanted.cert.trimEnd()}\n${wanted.key}`],
+    ] as const) {
+      const current = await readHostsFile(path)
+      if (typeof current === 'object' && current.text === text && current.mode === 0o600) continue
+      await makeCertsDir(certsDir, disk)
+      await writeAtomically(path, { text }, disk)
+    }
+  } catch (error) {
+    throw diskError(error, certsDir)
+  }
 }

@@ -8,9 +8,6 @@ import type { HostEntry, RegistryHosts } from './host-entry.ts'
 import { hostOfFolder, type PreviousHosts, rebasePaths } from './hosts-lookup.ts'
 import { hostsContent } from './hosts-toml.ts'
 
-/** Nerdctl reads this directory, whatever containerd's `config_path` is. */
-export const nerdctlDir = '/etc/containerd/certs.d'
-
 /**
  * Keeps `nerdctl login` and `--insecure-registry` working. Both need an empty `server`, because nerdctl then chooses its port and scheme.
  * A login succeeds at the first host that responds to `/v2/`, so a header makes the mirror decline. It is omitted if the file names the
@@ -48,6 +45,12 @@ export function portAliases(files: readonly RegistryHosts[]): RegistryHosts[] {
     const folder = `${host}:443`
     if (host === 'docker.io' || !isRegistryHost(folder) || byHost.has(folder)) return []
     if (isDeepStrictEqual(hostsContent(file), hostsContent(wildcard))) return []
-    return [{ ...rebasePaths(`../${host}`, { ...file, server: file.server ?? { url: undefined } }), folder }]
+    return [
+      {
+        ...rebasePaths(`../${host}`, { ...file, server: file.server ?? { url: undefined } }),
+        folder,
+        copyOf: host,
+      },
+    ]
   })
 }

@@ -7,13 +7,7 @@ import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isEmbeddedMirror } from './embedded-mirror.ts'
 import { addressOf, type RegistryHosts } from './host-entry.ts'
-import {
-  effectiveHosts,
-  type FoundFolder,
-  hostOfFolder,
-  isCreatedByStarling,
-  previousHosts,
-} from './hosts-lookup.ts'
+import { byFolder, effectiveHosts, type FoundFolder, hostOfFolder, previousHosts } from './hosts-lookup.ts'
 import type { ConfiguredHosts } from './hosts-read.ts'
 import { type BlockSettings, defaultUrlOf, desiredHosts } from './registry-hosts.ts'
 
@@ -45,12 +39,10 @@ export function registryFileOf(
 export function registryFilesOf(dirs: readonly FoundFolder[]): RegistryFile[] {
   const found = byFolder(dirs)
   return dirs
-    .filter((dir) => dir.hosts !== 'unusable' && !isCreatedByStarling(dir))
+    .filter((dir) => dir.hosts !== 'unusable' && !dir.isCreated)
     .map(({ folder }) => hostOfFolder(folder))
     .map((name) => registryFileOf(name, previousHosts(name, found)))
 }
-
-const byFolder = (dirs: readonly FoundFolder[]) => new Map(dirs.map((dir) => [dir.folder, dir]))
 
 /** Whether containerd can contact the registry itself, as its default endpoint or as a listed one. */
 function reachesRegistry(name: string, { hosts, server }: Pick<RegistryHosts, 'hosts' | 'server'>): boolean {

@@ -1,11 +1,7 @@
 import { dirname, isAbsolute, join } from 'node:path'
 import { type EndpointUrl, parseEndpointUrl, withPath } from '../../base/config/endpoint-url.ts'
 import type { HostSettings } from '../../base/config/host-settings.ts'
-import {
-  emptyRegistries,
-  type RegistriesPlan,
-  type RegistryEntry,
-} from '../../base/config/registries-file.ts'
+import type { RegistriesPlan, RegistryEntry } from '../../base/config/registries-file.ts'
 import { prefixOf } from '../../base/config/rewrite.ts'
 import { isMirror } from '../../base/config/rewritten-names.ts'
 import { isMirrored, isShareable } from '../../base/core/cluster.ts'
@@ -164,12 +160,12 @@ export function desiredHosts(plan: RegistriesPlan, options: HostsOptions): Regis
   ]
 }
 
-/** A file that only repeats a directory's existing configuration. */
-export function unchangedHosts(previous: PreviousHosts): RegistryHosts {
+/** A file that only repeats a directory's existing configuration, with the `configs` of the hosts that it names. */
+export function unchangedHosts(plan: RegistriesPlan, previous: PreviousHosts): RegistryHosts {
   const host = hostOfFolder(previous.folder)
   const wanted = { hosts: [], itself: registryOnly.server }
   const options = { mirror: undefined, disableDefaultEndpoint: false, previous: () => previous }
-  return mergeWithPrevious(emptyRegistries(''), canonicalRegistry(host), wanted, host, options)
+  return mergeWithPrevious(plan, canonicalRegistry(host), wanted, host, options)
 }
 
 /** The hosts that registries.yaml specifies for one registry. */

@@ -11,9 +11,9 @@ import { isObject } from '../../base/core/is-object.ts'
 import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
-import { mirrorAccess } from './configure.ts'
 import { findHostsToml, registryUrl, upstreamEntries } from './configured-hosts.ts'
 import { addressOf, type HostEntry, hasCredentials } from './host-entry.ts'
+import { mirrorAccess } from './mirror-access.ts'
 import { blockSettingsOf, desiredHosts, settingsOf } from './registry-hosts.ts'
 
 /**

@@ -12,11 +12,12 @@ import {
 } from './docker-rules.ts'
 import type { RegistryHosts } from './host-entry.ts'
 import { readHosts } from './hosts-folder.ts'
+import { hostsWithOwnDir } from './hosts-links.ts'
 import {
+  byFolder,
   type FoundFolder,
   hostOfFolder,
   hostsInDockerDir,
-  hostsWithOwnDir,
   originalHosts,
   type PreviousHosts,
   previousHosts,
@@ -45,8 +46,6 @@ interface WantedFiles {
   readonly needsAliases: boolean
   readonly previous: (host: string) => PreviousHosts
 }
-
-const byFolder = (found: readonly FoundFolder[]) => new Map(found.map((state) => [state.folder, state]))
 
 /**
  * Merges registries.yaml with the settings that containerd, Docker and nerdctl would use without Starling.

@@ -4,14 +4,8 @@
 import { isShareable } from '../../base/core/cluster.ts'
 import { isRegistryHost } from '../../base/core/reference.ts'
 import type { RegistryHosts } from './host-entry.ts'
-import {
-  type FoundFolder,
-  hostOfFolder,
-  hostsFolder,
-  isCreatedByStarling,
-  rebasePaths,
-} from './hosts-lookup.ts'
-import { planHosts } from './hosts-plan.ts'
+import { type FoundFolder, hostOfFolder, hostsFolder, rebasePaths } from './hosts-lookup.ts'
+import { refusalOf } from './hosts-plan.ts'
 import { k3sHeaderIn } from './k3s-rules.ts'
 
 /** Any pod can name a new registry. Further ones use `_default`. */
@@ -29,14 +23,14 @@ export function wildcardCopies(
   certsDir: string,
 ): RegistryHosts[] {
   const wildcard = files.find(({ registry }) => registry === '*')
-  // A copy would hide the changes in a `_default` that was edited manually.
-  const isRefused = planHosts(files, found).refused.some(({ folder }) => folder === wildcard?.folder)
-  if (wildcard === undefined || isRefused) return []
+  const state = found.find(({ folder }) => folder === wildcard?.folder)
+  // A copy would hide the changes in a `_default` that Starling cannot follow.
+  if (wildcard === undefined || refusalOf(state, found, files) !== undefined) return []
   const hostsOf = (list: readonly { readonly folder: string }[]) =>
     list.map(({ folder }) => hostOfFolder(folder))
-  const taken = new Set(hostsOf([...files, ...found.filter((dir) => !isCreatedByStarling(dir))]))
+  const taken = new Set(hostsOf([...files, ...found.filter((dir) => !dir.isCreated || dir.link)]))
   // A link would show the copy to another registry.
-  for (const { link } of found) if (link !== undefined) taken.add(hostOfFolder(link.target))
+  for (const { link } of found) if (link?.target !== undefined) taken.add(hostOfFolder(link.target))
   const content = rebasePaths(`../${wildcard.folder}`, {
     ...wildcard,
     server: wildcard.server ?? { url: undefined },

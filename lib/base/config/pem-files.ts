@@ -73,7 +73,8 @@ async function readPem(path: string): Promise<{ readonly text: string } | Proble
   }
 }
 
-function certificatesOf(text: string): X509Certificate[] {
+/** The valid certificates among the blocks of a PEM file. */
+export function certificatesOf(text: string): X509Certificate[] {
   return (text.match(certificate) ?? []).flatMap((block) => {
     try {
       return [new X509Certificate(block)]

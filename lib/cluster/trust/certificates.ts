@@ -10,8 +10,8 @@ import {
 } from 'node:crypto'
 import * as x509 from '@peculiar/x509'
 import type { KeyPair } from '../../base/core/credentials.ts'
-import { StarlingError } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
+import { signingAlgorithmOf } from '../../base/system/signing-algorithm.ts'
 import { loopbackNames, peerUriPrefix } from './attestation.ts'
 import { makeCertificateKey } from './certificate-key.ts'
 import { serverRoleUri } from './certificate-role.ts'
@@ -246,21 +246,6 @@ function parse(pem: string): x509.X509Certificate {
 
 export function spkiOf(key: KeyObject): Uint8Array {
   return key.export({ type: 'spki', format: 'der' })
-}
-
-export function signingAlgorithmOf(key: KeyObject): { name: string; hash: string; namedCurve?: string } {
-  const curve = { prime256v1: 'P-256', secp384r1: 'P-384', secp521r1: 'P-521' }[
-    key.asymmetricKeyDetails?.namedCurve ?? ''
-  ]
-  if (key.asymmetricKeyType === 'rsa') return { name: 'RSASSA-PKCS1-v1_5', hash: 'SHA-256' }
-  if (curve !== undefined) return { name: 'ECDSA', hash: 'SHA-256', namedCurve: curve }
-  throw new StarlingError(
-    'TRUST_FILE_INVALID',
-    `CA keys of type ${key.asymmetricKeyType} are not supported`,
-    {
-      hint: 'use an EC (P-256, P-384, P-521) or RSA key',
-    },
-  )
 }
 
 function isAddress(host: string): boolean {

@@ -1,8 +1,10 @@
-import type { X509Certificate } from 'node:crypto'
+import { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import type { Revocation } from '../../base/core/credentials.ts'
-import { clientAuthUsage, readCertificates } from './certificate-chain.ts'
+import { loopbackCommonName } from '../../base/core/loopback-name.ts'
+import { clientAuthUsage, readCertificates, subjectOf } from './certificate-chain.ts'
 import { isServerCertificate } from './certificate-role.ts'
+import { bearerNameOf } from './common-name.ts'
 import { kubeletOf } from './kubelet-names.ts'
 import { type Bearer, bearerOf, isRevokedBearer } from './revocation-list.ts'
 
@@ -15,6 +17,8 @@ export type ClientVerdict =
       readonly isServer: boolean
       /** True if the client was not required to present a certificate. */
       readonly isAnonymous?: boolean
+      /** True for a loopback certificate, which no other node accepts. `bearer` is then this node. */
+      readonly isLoopback?: boolean
     }
   | { readonly ok: false; readonly reason: string; readonly isRevoked?: boolean }
 
@@ -41,6 +45,8 @@ interface Known {
  */
 export class ClientCheck {
   readonly #known = new WeakMap<TLSSocket, Known>()
+  /** The client certificate that has signed a socket's loopback certificate. */
+  readonly #signers = new WeakMap<TLSSocket, X509Certificate>()
   readonly #trust: () => ClientTrust
   readonly #now: () => number
   #caPem = ''
@@ -71,6 +77,25 @@ export class ClientCheck {
       : { ok: false, reason: 'the client certificate is expired or not valid yet' }
   }
 
+  /**
+   * Accepts a loopback certificate that a valid client certificate of this node has signed, also one from before a renewal. Later checks
+   * of the socket judge that signer. The caller must know that the client runs on this node.
+   * @param ownCertPem this node's current client certificate
+   */
+  admitLoopback(socket: TLSSocket, ownCertPem: string): boolean {
+    const leaf = socket.getPeerX509Certificate()
+    const signer = leaf?.issuerCertificate
+    try {
+      if (signer === undefined || leaf === undefined || subjectOf(leaf) !== loopbackCommonName) return false
+      const isOwn = bearerNameOf(signer) === bearerNameOf(new X509Certificate(ownCertPem))
+      if (!isOwn || !leaf.verify(signer.publicKey)) return false
+    } catch {
+      return false
+    }
+    this.#signers.set(socket, signer)
+    return this.check(socket).ok
+  }
+
   #follow(): void {
     const { clientCaPem, revocations } = this.#trust()
     if (clientCaPem === this.#caPem && revocations === this.#revocations) return
@@ -87,7 +112,8 @@ export class ClientCheck {
       fromMs: 0,
       toMs: 0,
     })
-    const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
+    const signer = this.#signers.get(socket)
+    const certificate = signer ?? (socket.authorized ? socket.getPeerX509Certificate() : undefined)
     if (certificate === undefined) return refuse('a client certificate issued by this cluster is required')
     if (!(certificate.keyUsage ?? []).includes(clientAuthUsage)) {
       return refuse('the certificate lacks the extended key usage clientAuth')
@@ -103,7 +129,10 @@ export class ClientCheck {
     }
     return {
       generation: this.#generation,
-      verdict: { ok: true, bearer, isServer: isServerCertificate(certificate.raw) },
+      verdict:
+        signer === undefined
+          ? { ok: true, bearer, isServer: isServerCertificate(certificate.raw) }
+          : { ok: true, bearer, isServer: false, isLoopback: true },
       fromMs: bearer.notBeforeMs,
       toMs: certificate.validToDate.getTime(),
     }

@@ -1,3 +1,4 @@
+import { withoutTls } from '../../adapters/hosts-toml/hosts-toml.ts'
 import { redactHostsLines } from './hosts-text.ts'
 import { diffLines } from './line-diff.ts'
 
@@ -14,6 +15,6 @@ export function hostsDiff(path: string, before: string | undefined, after: strin
 }
 
 function linesOf(text: string | undefined): string[] {
-  const lines = (text ?? '').split(/\r?\n/)
+  const lines = withoutTls(text ?? '').split(/\r?\n/)
   return lines.at(-1) === '' ? lines.slice(0, -1) : lines
 }

@@ -1,3 +1,5 @@
+import { withoutTls } from '../../adapters/hosts-toml/hosts-toml.ts'
+
 /** Keys whose values are safe to show. Other values and multi-line values are redacted. */
 const safeKeys = /^(?:server|capabilities|ca|client|skip_verify|override_path|dial_timeout)$/
 const ownComment = /^# (?:Written by starling|sha256:|Here before: )/
@@ -15,21 +17,23 @@ const wholeValue = new RegExp(`^(?:${text}|[\\w.+-]+|\\[(?:[\\s,[\\]]|${text})*\
  */
 export function redactHostsLines(toml: string): string[] {
   let table = ''
-  return toml.split('\n').map((line) => {
-    const trimmed = line.trim()
-    if (trimmed === '' || ownComment.test(line)) return trimmed
-    if (trimmed.startsWith('#')) return '# …'
-    const [, head, path] = tableLine.exec(line) ?? []
-    if (head !== undefined && path !== undefined) {
-      table = path
-      return redactUrls(head)
-    }
-    const [start = '', indent = '', key = ''] = pairLine.exec(line) ?? []
-    if (start === '') return '…'
-    const [value] = wholeValue.exec(line.slice(start.length)) ?? []
-    const isShown = !/\bheader\b/.test(table) && (/\brewrite$/.test(table) || safeKeys.test(key))
-    return redactUrls(`${indent}${key} = ${isShown && value !== undefined ? value : '…'}`)
-  })
+  return withoutTls(toml)
+    .split('\n')
+    .map((line) => {
+      const trimmed = line.trim()
+      if (trimmed === '' || ownComment.test(line)) return trimmed
+      if (trimmed.startsWith('#')) return '# …'
+      const [, head, path] = tableLine.exec(line) ?? []
+      if (head !== undefined && path !== undefined) {
+        table = path
+        return redactUrls(head)
+      }
+      const [start = '', indent = '', key = ''] = pairLine.exec(line) ?? []
+      if (start === '') return '…'
+      const [value] = wholeValue.exec(line.slice(start.length)) ?? []
+      const isShown = !/\bheader\b/.test(table) && (/\brewrite$/.test(table) || safeKeys.test(key))
+      return redactUrls(`${indent}${key} = ${isShown && value !== undefined ? value : '…'}`)
+    })
 }
 
 /** Redacts the user info and query of URLs, which may contain credentials. */

@@ -13,8 +13,8 @@ import { waitForAgents } from './wait-for-agents.ts'
 
 /** Earlier charts render the cluster's keys. */
 const oldestTarget = '0.3.0'
-/** Earlier versions delete `mirrorLinkNames`, and do not rewrite an edited hosts.toml that names them. */
-const firstWithLinks = '0.12.0'
+/** Only this version's files name `oldLinkNames`. Earlier versions delete those, and do not rewrite an edited hosts.toml. */
+const versionWithLinks = '0.12.0'
 
 export interface Rollback {
   readonly from: HelmRecord
@@ -47,7 +47,8 @@ export async function rollBackCluster(session: InstallerSession, options: Rollba
   // A failed `helm rollback` has recorded the earlier settings, although the pods still have the later ones.
   const from = (last.description.startsWith(rollbackMark) && history.findLast(wasApplied)) || last
   options.showPlan({ from, to, staysPaused: paused })
-  if (isOlder(to.version, firstWithLinks)) await warnOfEditedFiles(session)
+  if (isOlder(to.version, versionWithLinks) && !isOlder(versionWithLinks, from.version))
+    await warnOfEditedFiles(session)
   if (options.dryRun) return
   await session.confirm('Roll back?')
   await applyRecord(tools, release, to, { paused, description: `${rollbackMark} to ${to.number}` })

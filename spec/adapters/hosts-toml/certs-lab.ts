@@ -96,7 +96,7 @@ export async function startCertsLab() {
 
 export type CertsLab = Awaited<ReturnType<typeof startCertsLab>>
 
-/** The type, mode, mtime and content of every entry under a directory. */
+/** The type, mode and content of every entry under a directory, and the mtime of each file. */
 export async function tree(dir: string): Promise<Record<string, string>> {
   const found: Record<string, string> = {}
   for (const path of (await readdir(dir, { recursive: true })).sort()) {
@@ -105,7 +105,7 @@ export async function tree(dir: string): Promise<Record<string, string>> {
     const kind = mode & 0o170000
     const content =
       kind === 0o040000 ? '' : kind === 0o120000 ? await readlink(full) : await readFile(full, 'utf8')
-    found[path] = `${mode.toString(8)} ${kind === 0o040000 ? '' : mtimeMs} ${content}`
+    found[path] = `${mode.toString(8)} ${kind === 0o100000 ? mtimeMs : ''} ${content}`
   }
   return found
 }

@@ -158,26 +158,25 @@ describe('configure and cleanup after a crash between any two writes', () => {
     )
   })
 
-  it('a second cleanup completes an interrupted one and backs up manual edits', async () => {
+  it('a second cleanup completes an interrupted one and keeps manual edits', async () => {
     const state: Foreigners = { 'docker.io': 'file', 'quay.io': 'certificate', 'ghcr.io': 'empty folder' }
     const prepare = async () => {
       await lay(state)
       const original = await tree()
       await configure(['docker.io', 'quay.io', 'ghcr.io', 'r.example.com:5000', '*'])
       const changed = join(certsDir, 'ghcr.io', 'hosts.toml')
-      const text = `${await readFile(changed, 'utf8')}# mine\n`
-      await writeFile(changed, text)
-      return { original, text }
+      await writeFile(changed, '# mine\n', { flag: 'a' })
+      return original
     }
     await prepare()
     const steps = await dying(undefined, (disk) => cleanup(disk))
     assert.ok(steps > 10)
     for (let failAt = 1; failAt <= steps; failAt += 1) {
-      const { original, text } = await prepare()
+      const original = await prepare()
       await dying(failAt, (disk) => cleanup(disk))
       await cleanup()
-      const { 'certs.d/ghcr.io/hosts.toml.changed-by-hand': kept, ...rest } = await tree()
-      assert.ok(kept?.endsWith(text), `when killed at ${failAt}`)
+      const { 'certs.d/ghcr.io/hosts.toml': kept, ...rest } = await tree()
+      assert.equal(kept, '100644 server = ""\n[host]\n# mine\n', `when killed at ${failAt}`)
       assert.deepEqual(rest, original, `when killed at ${failAt}`)
     }
   })

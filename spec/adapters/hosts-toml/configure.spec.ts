@@ -75,15 +75,11 @@ describe('configure', () => {
     await run(mirrorsOf('docker.io', 'quay.io'))
     await mkdir(join(certsDir, 'ghcr.io'))
     await writeFile(join(certsDir, 'ghcr.io', 'hosts.toml'), 'server = "https://mine"\n')
-    const changed = `${await hostsOf('docker.io')}# mine\n`
-    await writeFile(join(certsDir, 'docker.io', 'hosts.toml'), changed)
+    await writeFile(join(certsDir, 'docker.io', 'hosts.toml'), '# mine\n', { flag: 'a' })
     await writeFile(join(certsDir, 'quay.io', 'ca.crt'), 'mine')
     const result = await run(mirrorsOf('docker.io', 'ghcr.io'))
-    assert.deepEqual(
-      result.refused.map((refusal) => refusal.folder),
-      ['docker.io'],
-    )
-    assert.equal(await hostsOf('docker.io'), changed)
+    assert.deepEqual(result.refused, [])
+    assert.match(await hostsOf('docker.io'), /^# mine$/m)
     const kept = await readFile(join(certsDir, 'ghcr.io', 'hosts.toml.kept-by-starling'), 'utf8')
     assert.equal(kept, 'server = "https://mine"\n')
     assert.deepEqual(await readdir(join(certsDir, 'quay.io')), ['ca.crt'])
@@ -138,7 +134,7 @@ describe('configure', () => {
       assert.deepEqual(await snapshot(), fresh)
       const everything = await readdir(certsDir, { recursive: true })
       assert.deepEqual(
-        everything.filter((name) => name.includes('.starling-')),
+        everything.filter((name) => /\.starling-\d/.test(name)),
         [],
       )
     }

@@ -14,11 +14,13 @@ export function dyingDisk(failAt: number): { readonly disk: HostsDisk; steps(): 
     makeFolder: guard(nodeHostsDisk.makeFolder),
     writeNew: guard(nodeHostsDisk.writeNew),
     link: guard(nodeHostsDisk.link),
+    symlink: guard(nodeHostsDisk.symlink),
     rename: guard(nodeHostsDisk.rename),
     removeFile: guard(nodeHostsDisk.removeFile),
     removeTree: guard(nodeHostsDisk.removeTree),
     removeEmpty: guard(nodeHostsDisk.removeEmpty),
     sync: guard(nodeHostsDisk.sync),
+    settle: guard(async () => {}),
   }
   return { disk, steps: () => step }
 }

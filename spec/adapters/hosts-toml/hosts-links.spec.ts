@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { cp, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/promises'
+import { mkdir, readlink, stat, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { parse } from 'smol-toml'
@@ -38,8 +38,8 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     ['an unlisted chain', chain, ['a.test'], ['b.test', 'c.test']],
     ['a linked directory', dirLink, ['*']],
     ['a capability that containerd lacks', { ...dirLink, 'a.test/hosts.toml': withReferrers }, ['*']],
-    ['a directory with only a CA', { 'a.test/ca.crt': 'CA', 'b.test': '-> a.test/' }, ['a.test']],
-    ['a linked _default', { ...original, _default: '-> a.test' }, ['a.test']],
+    ['a directory with only a CA', { 'a.test/ca.crt': 'CA', 'b.test': '-> a.test/' }, ['a.test'], ['b.test']],
+    ['a linked _default', { ...original, _default: '-> a.test' }, ['a.test'], ['_default']],
     ['links to _default', toDefault, ['*']],
   ]
   const modes = [
@@ -84,28 +84,26 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     const configure = async (files: Files) =>
       lab.configure(await lab.lay(files), registries, `${current}\n${more}`)
 
-    it(`do not pass on their ${name} through a linked file`, async () => {
-      const { read, notes } = await configure(fileLink)
-      assert.deepEqual(await read('a.test'), await (await configure(original)).read('a.test'))
-      assert.deepEqual([await read('b.test'), count(notes, 'wrong')], [structuredClone(parse(shared)), 0])
-    })
-
-    it(`keep their ${name} beside a linked directory, which is an error`, async () => {
-      const { read, notes } = await configure(dirLink)
-      assert.deepEqual(await read('a.test'), await (await configure(original)).read('a.test'))
-      assert.equal(count(notes, 'wrong'), 1)
-    })
+    for (const [kind, files] of Object.entries({ file: fileLink, directory: dirLink }))
+      it(`do not pass on their ${name} through a linked ${kind}`, async () => {
+        const { read, notes } = await configure(files)
+        assert.deepEqual(await read('a.test'), await (await configure(original)).read('a.test'))
+        assert.deepEqual([await read('b.test'), notes], [structuredClone(parse(shared)), []])
+      })
   }
 
   it('keep their own fallback if the target is also their cache', async () => {
     const text = shared.replace(cache, 'https://a.test')
-    for (const [registries, more] of Object.values(ownSettings)) {
-      const configure = async (files: Files) =>
-        lab.configure(await lab.lay({ ...files, 'a.test/hosts.toml': text }), registries, more)
-      const { host = {}, ...fallback } = await (await configure(fileLink)).read('b.test')
-      assert.deepEqual([Object.keys(host), fallback], [['https://a.test'], { server: '' }])
-      assert.equal(count((await configure(dirLink)).notes, 'wrong'), 1)
-    }
+    for (const [registries, more] of Object.values(ownSettings))
+      for (const files of [fileLink, dirLink]) {
+        const { read } = await lab.configure(
+          await lab.lay({ ...files, 'a.test/hosts.toml': text }),
+          registries,
+          more,
+        )
+        const { host = {}, ...fallback } = await read('b.test')
+        assert.deepEqual([Object.keys(host), fallback], [['https://a.test'], { server: '' }])
+      }
   })
 
   it('share the credentials of their common cache', async () => {
@@ -146,24 +144,22 @@ describe('registries that share a hosts.toml through symbolic links', () => {
     assert.deepEqual(await read('b.test'), structuredClone(parse(text)))
   })
 
-  it('get a warning for a lost second entry, until the directory is a copy', async () => {
-    const certsDir = await lab.lay(dirLink)
-    const warnings = async (mode: string) =>
-      count((await lab.configure(certsDir, mirroring('a.test'), mode)).notes, 'warning')
-    assert.deepEqual([await warnings(''), await warnings(current)], [0, 1])
-    await rm(join(certsDir, 'b.test'))
-    await cp(join(certsDir, 'a.test'), join(certsDir, 'b.test'), { recursive: true })
-    assert.equal(await warnings(current), 0)
-    assert.equal(await readFile(join(certsDir, 'b.test/hosts.toml'), 'utf8'), shared)
+  it('each get their own second entry', async () => {
+    const { read } = await lab.configure(await lab.lay(dirLink), mirroring('*'), current)
+    for (const name of ['a.test', 'b.test'])
+      assert.deepEqual(Object.keys((await read(name)).host ?? {}).slice(2), [
+        `https://${name}#attempt-1`,
+        `https://${name}#attempt-2`,
+        `${mirror}/after`,
+      ])
   })
 
   const aliases: [string, string, Files][] = [
     ['docker.io', 'registry-1.docker.io', { 'docker.io/hosts.toml': shared }],
     ['a.test', 'a.test:443', original],
-    ['a.test', 'b.test', { 'a.test/hosts.toml': shared.replace('""', '"https://a.test"') }],
   ]
   for (const [registry, alias, files] of aliases)
-    it(`keep the second entry if ${alias} has the server of ${registry} anyway`, async () => {
+    it(`keep the second entry if ${alias} is only another name of ${registry}`, async () => {
       for (const link of [
         { [alias]: `-> ${registry}` },
         { [`${alias}/hosts.toml`]: `-> ../${registry}/hosts.toml` },

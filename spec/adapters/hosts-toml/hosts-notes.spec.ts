@@ -72,6 +72,18 @@ configs:
     }
   })
 
+  it('omits a host with only the referrers capability if containerd does not support it', async () => {
+    const text = 'server = "https://r.test"\n[host."https://c.test"]\ncapabilities = ["referrers"]\n'
+    const { read } = await lab.configure(
+      await lab.lay({ 'r.test/hosts.toml': text }),
+      shared,
+      '',
+      '/nowhere',
+      false,
+    )
+    assert.deepEqual(await read('r.test'), { server: 'https://r.test', host: lab.entry })
+  })
+
   it('reports a registry that bypasses "*" through a symbolic link', async () => {
     const elsewhere = await lab.lay({ 'ca.crt': 'CA' })
     const certsDir = await lab.lay({ 'r.test': `-> ${elsewhere}` })

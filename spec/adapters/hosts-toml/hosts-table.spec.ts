@@ -282,7 +282,9 @@ describe('the complete hosts.toml', () => {
       disableDefaultEndpoint: false,
     })
     assert.ok(file)
-    const order = [...renderHostsToml(file, 'nothing').matchAll(/^\[host\."(.*)"\]$/gm)].map(([, url]) => url)
+    const order = [...renderHostsToml(file, 'nothing').matchAll(/^\[host\."(.*)"\] #/gm)].map(
+      ([, url]) => url,
+    )
     assert.deepEqual(order, [access.url, 'https://z/v2', 'https://b/v2', 'https://y/v2'])
   })
 })

@@ -127,9 +127,10 @@ describe('files from Starling 0.1', () => {
     assert.equal(await problem(certsDir), '')
   })
 
-  it('names the line to add if the file was edited', async () => {
+  it('repairs a missing server key in an edited file too', async () => {
     const certsDir = await lab.lay({ '_default/hosts.toml': `${withoutServer}# mine\n` }, k3sDir)
-    assert.match(await problem(certsDir), /add server = ""/)
+    await lab.configure(certsDir, wildcard)
+    assert.deepEqual([await route(certsDir), await problem(certsDir)], [[mirror, 'registry'], ''])
   })
 
   it('reports no failing pulls under upstream containerd', async () => {

@@ -1,27 +1,16 @@
 import assert from 'node:assert/strict'
+import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import {
-  appendFile,
-  cp,
-  mkdir,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  stat,
-  symlink,
-  writeFile,
-} from 'node:fs/promises'
+import { appendFile, cp, mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { parse } from 'smol-toml'
 import { cleanupHosts, configureHosts } from '../../../lib/adapters/hosts-toml/configure.ts'
 import { refusedPulls } from '../../../lib/adapters/hosts-toml/hosts-coverage.ts'
-import { nodeHostsDisk } from '../../../lib/adapters/hosts-toml/hosts-disk.ts'
-import { updateLinks } from '../../../lib/adapters/hosts-toml/hosts-folder.ts'
 import { createHostsTomlSync } from '../../../lib/adapters/hosts-toml/hosts-toml-sync.ts'
 import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
+import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { initTrust } from '../../../lib/cluster/trust/init.ts'
 import { createMetrics } from '../../../lib/node/ops/metrics.ts'
 import { withdrawIfBroken } from '../../../lib/node/withdraw.ts'
@@ -45,9 +34,9 @@ describe('the TLS files that hosts.toml names', () => {
   after(() => folder[Symbol.asyncDispose]())
 
   /** By default, the trust files are in the data directory. */
-  async function setUp(trustDir = 'data/issued') {
+  async function setUp(trustDir = 'data/issued', mode = 'proxy') {
     const dir = join(folder.path, String(++count))
-    const text = `{dataDir: data, certsDir: certs.d, registries: ../registries.yaml, manageHosts: true, trust: {dir: ${trustDir}}}`
+    const text = `{dataDir: data, certsDir: certs.d, registries: ../registries.yaml, manageHosts: true, transfer: {mode: ${mode}}, trust: {dir: ${trustDir}}}`
     const config = parseConfig(text, 'c.yaml', { hostname: 'h', folder: dir })
     const { certsDir } = config
     const issue = (name: string) =>
@@ -70,8 +59,44 @@ describe('the TLS files that hosts.toml names', () => {
     }
   }
 
-  it('are private copies that follow a renewal and outlive the data directory', async () => {
-    const { config, issue, poll, sync, refused, hostsOf, client } = await setUp()
+  it("are the file itself, which is private, follows a renewal and lacks the node's key", async () => {
+    const { config, certsDir, issue, poll, sync, refused, hostsOf } = await setUp()
+    const file = join(certsDir, 'a.test/hosts.toml')
+    await poll()
+    await issue('renewed')
+    await poll()
+    const text = await readFile(file, 'utf8')
+    const read = (path: string) => readFile(path, 'utf8')
+    assert.ok(text.includes(await read(config.trust.clientCert)))
+    assert.ok(
+      new X509Certificate(text).verify(new X509Certificate(await read(config.trust.clientCert)).publicKey),
+    )
+    assert.ok(!createPrivateKey(text).equals(createPrivateKey(await read(config.trust.clientKey))))
+    assert.equal((await stat(file)).mode & 0o777, 0o600)
+    assert.deepEqual(
+      (await readdir(certsDir, { recursive: true })).filter((name) => name.endsWith('.pem')),
+      [],
+    )
+    await rm(config.dataDir, { recursive: true })
+    await poll()
+    assert.deepEqual(
+      [await refused(), sync.problem(), await hostsOf('a.test'), await read(file)],
+      [undefined, undefined, ['https://127.0.0.1:6443'], text],
+    )
+  })
+
+  it('are restored if the material in the file is damaged', async () => {
+    const { certsDir, poll, refused } = await setUp()
+    await poll()
+    for (const file of ['a.test', 'b.test'].map((name) => join(certsDir, name, 'hosts.toml')))
+      await writeFile(file, (await readFile(file, 'utf8')).replace(/KEY-----\n.*/, 'KEY-----'))
+    assert.notEqual(await refused(), undefined)
+    await poll()
+    assert.equal(await refused(), undefined)
+  })
+
+  it('with redirects, are private copies that follow a renewal and outlive the data directory', async () => {
+    const { config, issue, poll, sync, refused, hostsOf, client } = await setUp('data/issued', 'redirect')
     await poll()
     await issue('renewed')
     await poll()
@@ -85,29 +110,6 @@ describe('the TLS files that hosts.toml names', () => {
     )
   })
 
-  it('are renewed beside each file, and leave a directory that existed before', async () => {
-    const { certsDir, poll, issue, client } = await setUp()
-    await mkdir(join(certsDir, 'a.test'), { recursive: true })
-    await poll()
-    await issue('renewed')
-    await poll()
-    for (const name of ['a.test', 'b.test'])
-      assert.deepEqual(await readFile(join(certsDir, name, '.starling-client.pem')), await readFile(client))
-    await cleanupHosts({ certsDir })
-    assert.deepEqual(await readdir(certsDir, { recursive: true }), ['a.test'])
-  })
-
-  it('are renewed in the other directories if one is deleted meanwhile', async () => {
-    const { certsDir, poll } = await setUp()
-    await poll()
-    const links = ['a.test', 'b.test'].map((name) => join(certsDir, name, '.starling-client.pem'))
-    for (const path of links) await rm(path)
-    const link = (from: string, to: string) =>
-      rm(join(certsDir, 'a.test'), { recursive: true, force: true }).then(() => nodeHostsDisk.link(from, to))
-    await updateLinks(certsDir, { ...nodeHostsDisk, link })
-    assert.deepEqual(links.map(existsSync), [false, true])
-  })
-
   it('stay usable in a moved certs.d', async () => {
     const { certsDir, poll } = await setUp()
     await poll()
@@ -115,19 +117,26 @@ describe('the TLS files that hosts.toml names', () => {
     assert.equal(await refusedPulls(`${certsDir}.moved`, registries), undefined)
   })
 
-  it("have absolute paths only for a file that is linked from Docker's directory", async () => {
-    const { config, certsDir, poll, client } = await setUp()
+  it("stay and are renewed while the operator's file names them", async () => {
+    const { config, certsDir, issue, poll, refused, client } = await setUp('data/issued', 'redirect')
     await poll()
-    const dockerDir = `${certsDir}.docker`
-    await mkdir(join(dockerDir, 'a.test'), { recursive: true })
-    await symlink(join(certsDir, 'a.test/hosts.toml'), join(dockerDir, 'a.test/hosts.toml'))
-    await symlink(join(certsDir, 'b.test'), join(dockerDir, 'b.test'))
-    assert.deepEqual((await configureHosts({ config, registries, dockerDir })).written, ['a.test'])
-    assert.ok((await readFile(join(dockerDir, 'a.test', 'hosts.toml'), 'utf8')).includes(client))
+    await mkdir(join(certsDir, 'own.test'))
+    await writeFile(
+      join(certsDir, 'own.test/hosts.toml'),
+      `[host."https://127.0.0.1:6443"]\nclient = "${client}"\n`,
+    )
+    await issue('renewed')
+    await configureHosts({
+      config: { ...config, transfer: { mode: 'proxy' } } as NodeConfig,
+      registries,
+    })
+    assert.ok((await readFile(client, 'utf8')).includes(await readFile(config.trust.clientKey, 'utf8')))
+    await cleanupHosts({ certsDir })
+    assert.equal(await refused(), undefined)
   })
 
   it('are restored if a copy is damaged', async () => {
-    const { poll, refused, client } = await setUp()
+    const { poll, refused, client } = await setUp('data/issued', 'redirect')
     await poll()
     await writeFile(client, '')
     await poll()
@@ -135,7 +144,7 @@ describe('the TLS files that hosts.toml names', () => {
   })
 
   it("are no longer named while a user's own file is missing, and endpoints stay", async () => {
-    const { config, issue, poll, sync, refused, hostsOf, client } = await setUp('etc')
+    const { config, issue, poll, sync, refused, hostsOf, client } = await setUp('etc', 'redirect')
     await poll()
     assert.equal(existsSync(client), false)
     await rm(config.trust.clientKey)
@@ -158,29 +167,34 @@ describe('the TLS files that hosts.toml names', () => {
     assert.equal(await refused(), undefined)
   })
 
-  it('stay at shutdown while an edited file names them', async () => {
+  it('are removed from an edited file too', async () => {
     const { config, certsDir, poll, refused } = await setUp()
     await poll()
     await appendFile(join(certsDir, 'a.test', 'hosts.toml'), '# edited\n')
     await configureHosts({ config, registries, withoutMirror: true })
     assert.equal(await refused(), undefined)
+    assert.equal(
+      await readFile(join(certsDir, 'a.test', 'hosts.toml'), 'utf8'),
+      'server = ""\n[host]\n# edited\n',
+    )
     await cleanupHosts({ certsDir })
     assert.deepEqual(await readdir(certsDir), ['.made-by-starling', 'a.test'])
   })
 
-  it('are usable after a crash between any two writes', async () => {
-    const { config, certsDir, refused } = await setUp()
-    for (let step = 1, isDone = false; !isDone; step++) {
-      const { disk } = dyingDisk(step)
-      isDone = await configureHosts({ config, registries, disk })
-        .then(() => cleanupHosts({ certsDir, disk }))
-        .then(
-          () => true,
-          () => false,
-        )
-      assert.equal(await refused(), undefined, `step ${step}`)
-      await cleanupHosts({ certsDir })
-      assert.equal(existsSync(certsDir), false, `step ${step}`)
-    }
-  })
+  for (const mode of ['proxy', 'redirect'])
+    it(`are usable after a crash between any two writes in the mode ${mode}`, async () => {
+      const { config, certsDir, refused } = await setUp('data/issued', mode)
+      for (let step = 1, isDone = false; !isDone; step++) {
+        const { disk } = dyingDisk(step)
+        isDone = await configureHosts({ config, registries, disk })
+          .then(() => cleanupHosts({ certsDir, disk }))
+          .then(
+            () => true,
+            () => false,
+          )
+        assert.equal(await refused(), undefined, `step ${step}`)
+        await cleanupHosts({ certsDir })
+        assert.equal(existsSync(certsDir), false, `step ${step}`)
+      }
+    })
 })

@@ -44,7 +44,7 @@ describe('certs.d on a read-only file system', () => {
     assert.equal(code, 0, stderr)
     assert.match(stdout, /^docker\.io +written$/m)
     const written = await readFile(join(etc, 'open', 'docker.io', 'hosts.toml'), 'utf8')
-    assert.match(written, /^ca = "\/etc\/company\.pem"$/m)
+    assert.match(written, /^ca = "\/etc\/company\.pem" #/m)
   })
 
   it('the systemd unit allows writes to the default directory', async () => {

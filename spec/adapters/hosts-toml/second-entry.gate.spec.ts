@@ -8,6 +8,7 @@ import {
   cleanupHosts,
   configureHosts,
 } from '../../../lib/adapters/hosts-toml/configure.ts'
+import { withoutTls } from '../../../lib/adapters/hosts-toml/hosts-toml.ts'
 import { createHostsTomlSync } from '../../../lib/adapters/hosts-toml/hosts-toml-sync.ts'
 import { upstreamHosts } from '../../../lib/adapters/hosts-toml/upstream-hosts.ts'
 import { maxWildcardCopies } from '../../../lib/adapters/hosts-toml/wildcard-copies.ts'
@@ -176,12 +177,16 @@ for (const [mirrors, hasOwnDefault, remaining] of [
     assert.deepEqual([await readdir(certsDir), sync.problem()], [remaining, undefined])
   })
 
-it('removes the copies of a _default that was edited manually', async (t) => {
-  const { certsDir, configure } = await setUp(t, 'mirrors: {"*": {}}')
+it('updates the copies of a _default that was edited manually', async (t) => {
+  const { certsDir, configure, read } = await setUp(t, 'mirrors: {"*": {}}')
   await configure({ usedRegistries: ['a.test'] })
   await writeFile(join(certsDir, '_default/hosts.toml'), '[host."https://cache.test"]\n', { flag: 'a' })
   await configure({ usedRegistries: ['a.test'] })
-  assert.deepEqual(await readdir(certsDir), ['_default'])
+  assert.deepEqual(Object.keys((await read('a.test')).host), [
+    mirror,
+    'https://cache.test',
+    ...attempts('https://a.test'),
+  ])
 })
 
 for (const settings of [{ resolveTags: true }, { manageHosts: false }, { blockedRegistries: ['*'] }])
@@ -247,8 +252,10 @@ for (const [dir, files] of [
     const original = await tree(certsDir)
     // The release's command rewrites an existing copy of `_default`, but only its node would create one.
     const { written } = await configure({ usedRegistries: ['copy.test'] })
-    const texts = () =>
-      Promise.all(written.map((folder) => readFile(join(certsDir, folder, 'hosts.toml'), 'utf8')))
+    // Each conversion issues a new loopback certificate.
+    const textIn = async (folder: string) =>
+      withoutTls(await readFile(join(certsDir, folder, 'hosts.toml'), 'utf8')).replace(/^# sha256:.*/m, '')
+    const texts = () => Promise.all(written.map(textIn))
     const names = [...Object.keys(operatorFiles), 'docker.io', 'port.test:5000', 'copy.test']
     const [wanted, endpoints] = [await texts(), await Promise.all(names.map(upstream))]
 

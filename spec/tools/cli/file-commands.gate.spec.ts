@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { parse } from 'smol-toml'
 import { parse as parseYaml } from 'yaml'
 import { type TempFolder, tempFolder } from '../../support/temp-folder.ts'
 import { runCli } from './run-cli.ts'
@@ -42,8 +43,8 @@ describe('commands that need no running node', () => {
     const file = join(folder.path, 'certs.d', 'docker.io', 'hosts.toml')
     await writeFile(file, `${text}# mine\n`)
     const third = await runCli('configure', '--config', config)
-    assert.equal(third.code, 1)
-    assert.match(third.stderr, /certs\.d\/docker\.io: its hosts\.toml was edited manually; move the file/)
+    assert.equal(third.code, 0, third.stderr)
+    assert.match(await readFile(file, 'utf8'), /^# mine$/m)
 
     const mine = 'server = "https://mine"\n'
     await writeFile(file, mine)
@@ -55,14 +56,12 @@ describe('commands that need no running node', () => {
     assert.equal(await readFile(file, 'utf8'), mine)
     assert.equal((await runCli('configure', '--config', config)).code, 0)
     assert.equal((await runCli('configure', '--config', config, '--check')).code, 0)
-    assert.equal(
-      await readFile(file, 'utf8'),
-      text
-        .replace(/^# sha256:.*$/m, (await readFile(file, 'utf8')).split('\n')[1] ?? '')
-        .replace('before: nothing', 'before: file')
-        .replace('server = ""', 'server = "https://registry-1.docker.io"')
-        .replace(/\[host\.\S+\.header\].*/s, '[host."https://mine"]\n'),
-    )
+    const { host } = structuredClone(parse(text)) as { host: Record<string, { header: unknown }> }
+    const { header: _header, ...mirror } = host['https://127.0.12.1:7443'] ?? {}
+    assert.deepEqual(structuredClone(parse(await readFile(file, 'utf8'))), {
+      server: 'https://registry-1.docker.io',
+      host: { 'https://127.0.12.1:7443': mirror, 'https://mine': {} },
+    })
     const cleanup = await runCli('cleanup', '--config', config)
     assert.deepEqual([cleanup.code, cleanup.stderr], [0, ''])
     assert.equal(await readFile(file, 'utf8'), mine)

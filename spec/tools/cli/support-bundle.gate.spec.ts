@@ -81,6 +81,16 @@ configs:
 `,
     )
     await put(
+      at('managed.yaml'),
+      'manageHosts: true\ntrust: {dir: data/trust}\ncertsDir: certs.d\nregistries: mirrors.yaml\n',
+    )
+    await put(at('mirrors.yaml'), 'mirrors: {generated.test: {}}\n')
+    const configured = await runCli('configure', '--config', at('managed.yaml'))
+    const generated = await readFile(at('certs.d', 'generated.test', 'hosts.toml'), 'utf8')
+    const [, key = ''] = /BEGIN PRIVATE KEY-----\n.*\n(.+)/.exec(generated) ?? []
+    assert.ok(key !== '' && !`${configured.stdout}${configured.stderr}`.includes(key))
+    secrets.add(key)
+    await put(
       at('containerd.toml'),
       `version = 2
 imports = []
@@ -142,6 +152,7 @@ imports = []
       'config.yaml': /^dataDir: /m,
       'mirrors.json': /"hasPassword": true/,
       'certs.d/r.test/hosts.toml': /^ {2}capabilities = \["pull"\]$/m,
+      'certs.d/generated.test/hosts.toml': /^client = "hosts\.toml"$/m,
       [`containerd${at('containerd.toml')}`]: /^sandbox_image = "registry\.test\/pause:3"$/m,
       'log.txt': /"msg":"starts"[\s\S]*somebody ran/,
     })) {

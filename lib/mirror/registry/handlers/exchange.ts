@@ -42,6 +42,8 @@ export class Exchange {
   readonly request: RegistryRequest
   readonly headers: IncomingHttpHeaders
   readonly out: ClientResponse
+  /** The client has a loopback certificate, which peers refuse. */
+  readonly isLoopback: boolean
   source: RequestSource = 'none'
   /** The latest decision about the request. */
   reason: Reason = { code: 'pending', text: '' }
@@ -55,7 +57,13 @@ export class Exchange {
   /** `requeue` has sent the response. */
   isRequeued = false
 
-  constructor(request: RegistryRequest, headers: IncomingHttpHeaders, out: ClientResponse) {
+  constructor(
+    request: RegistryRequest,
+    headers: IncomingHttpHeaders,
+    out: ClientResponse,
+    isLoopback = false,
+  ) {
+    this.isLoopback = isLoopback
     this.request = request
     this.headers = headers
     this.out = out

@@ -86,11 +86,15 @@ export class RegistryHandler {
     )
     const isAnonymous = client.ok && client.isAnonymous === true
     const parsed = parseRequest(request.method ?? '', request.url ?? '', request.headers, isAnonymous)
+    const isLoopback = client.ok && client.isLoopback === true
     const exchange =
-      client.ok && 'value' in parsed ? new Exchange(parsed.value, request.headers, out) : undefined
+      client.ok && 'value' in parsed
+        ? new Exchange(parsed.value, request.headers, out, isLoopback)
+        : undefined
     let refusal: OciFailure | undefined
     if (!client.ok) refusal = refusedClient(client.reason)
     else if ('failure' in parsed) refusal = parsed.failure
+    else if (isLoopback && parsed.value.fromPeer) refusal = refusedClient('a loopback certificate is no peer')
     const content = 'value' in parsed ? requestedContent(parsed.value) : undefined
     this.#reportAtEnd({ request, response, client, startedMs, out, exchange, content, refusal })
     if (refusal !== undefined || exchange === undefined) {

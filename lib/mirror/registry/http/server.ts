@@ -15,6 +15,7 @@ import type { RegistryCredentials, RegistryLimits } from '../limits.ts'
 import { bindAddress } from './bind-address.ts'
 import { closeGracefully } from './close-gracefully.ts'
 import { ServerConnections } from './connections.ts'
+import { admitLocalClients } from './local-clients.ts'
 import { errorBody } from './oci-error.ts'
 
 export type RequestListener = (
@@ -97,7 +98,7 @@ export class RegistryServer {
     try {
       const bound: Endpoint[] = []
       for (const endpoint of endpoints) {
-        const server = endpoint.plain === true ? this.#createPlainServer() : this.#createServer()
+        const server = endpoint.plain === true ? this.#createPlainServer() : this.#createServer(endpoint.host)
         this.#servers.push(server)
         bound.push(
           await bindAddress(server, endpoint, { ...options, ipv6Only: needsIpv6Only(endpoint, endpoints) }),
@@ -149,7 +150,7 @@ export class RegistryServer {
     }
   }
 
-  #createServer(): Server {
+  #createServer(host: string): Server {
     const options: ServerOptions = {
       ...httpOptions,
       ...secureContextOf(this.#credentials),
@@ -161,7 +162,13 @@ export class RegistryServer {
     const server = createServer(options, (request, response) => this.#accept(request, response))
     this.#guard.watch(server)
     this.#serveOn(server)
-    server.on('secureConnection', (socket) => this.#connections.established(socket))
+    admitLocalClients(server, host, (socket) =>
+      this.#clients.admitLoopback(socket, this.#credentials.client.certPem),
+    )
+    server.on('secureConnection', (socket) => {
+      if (socket.authorized) this.#connections.established(socket)
+      else this.#handshakeFailed(new Error('the certificate was refused'), socket)
+    })
     server.on('tlsClientError', (error, socket) => this.#handshakeFailed(error, socket))
     return server
   }

@@ -21,7 +21,7 @@ export function addCleanupCommand(program: Command, context: CliContext): void {
   program
     .command('cleanup')
     .description(
-      "Remove Starling's changes from containerd's certs.d directory and configuration, and restore the previous files. Also remove the labels of retainLayers.\n\nA generated file that was edited manually is saved as hosts.toml.changed-by-hand.",
+      "Remove Starling's changes from containerd's certs.d directory and configuration, and restore the previous files. Also remove the labels of retainLayers.\n\nYour own edits in a generated file stay.",
     )
     .option('--config <file>', 'node configuration file', defaultConfigFile)
     .option(

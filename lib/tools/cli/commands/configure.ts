@@ -22,7 +22,7 @@ export function addConfigureCommand(program: Command, context: CliContext): void
   program
     .command('configure')
     .description(
-      'Generate containerd\'s hosts.toml files from registries.yaml, with the local mirror as the first host.\n\nExisting hosts remain as fallbacks, and "starling cleanup" restores the original files. Generated files that were edited manually are not overwritten.',
+      'Generate containerd\'s hosts.toml files from registries.yaml, with the local mirror as the first host.\n\nExisting hosts remain as fallbacks, and "starling cleanup" restores the original files. Your own edits in a generated file stay.',
     )
     .option('--config <file>', 'node configuration file', defaultConfigFile)
     .option('--certs-d <dir>', 'containerd hosts directory (default: certsDir)')

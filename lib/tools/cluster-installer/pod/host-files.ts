@@ -1,12 +1,7 @@
 import { readlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { readHosts } from '../../../adapters/hosts-toml/hosts-folder.ts'
-import {
-  hostOfFolder,
-  isCreatedByStarling,
-  type PreviousHosts,
-  previousHosts,
-} from '../../../adapters/hosts-toml/hosts-lookup.ts'
+import { hostOfFolder, type PreviousHosts, previousHosts } from '../../../adapters/hosts-toml/hosts-lookup.ts'
 import { isK3sCertsDir } from '../../../adapters/hosts-toml/k3s-rules.ts'
 
 /** Linux's limit for one path. */
@@ -45,7 +40,7 @@ export async function readHostRegistries(
   certsDir: string,
 ): Promise<Map<string, PreviousHosts>> {
   const dirs = (await readHosts(onHost(root, certsDir))).filter(
-    (dir) => dir.hosts !== 'unusable' && !isCreatedByStarling(dir),
+    (dir) => dir.hosts !== 'unusable' && !dir.isCreated,
   )
   const found = new Map(dirs.map((dir) => [dir.folder, { ...dir, isK3s: isK3sCertsDir(certsDir) }]))
   return new Map(

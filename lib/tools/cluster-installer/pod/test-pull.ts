@@ -2,8 +2,8 @@
 // shared registry. It therefore contacts no registry, even if containerd ignores that file.
 
 import { sharesCriImages } from '../../../adapters/containerd-config/containerd-check.ts'
-import { mirrorAccess } from '../../../adapters/hosts-toml/configure.ts'
 import { addressOf } from '../../../adapters/hosts-toml/host-entry.ts'
+import { mirrorAccess } from '../../../adapters/hosts-toml/mirror-access.ts'
 import { withProbeName } from '../../../adapters/hosts-toml/probe-hosts.ts'
 import { ContainerdClient } from '../../../adapters/stores/containerd/client.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
-import { randomBytes } from 'node:crypto'
+import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto'
 import { after, before, test } from 'node:test'
 import { checkServerIdentity } from 'node:tls'
+import { issueLoopbackCertificate } from '../../../../lib/adapters/hosts-toml/loopback-certificate.ts'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import type { Candidate } from '../../../../lib/base/core/lookup.ts'
 import { defaultRegistryLimits, type RegistryLimits } from '../../../../lib/mirror/registry/limits.ts'
@@ -65,6 +66,24 @@ async function meet(): Promise<void> {
   const answer = await fetchFrom(requester.endpoint, node('asking'), path)
   assert.ok(answer.body.equals(bytes), 'another client than containerd gets the bytes themselves')
 }
+
+test('serves a client with a loopback certificate itself, because the holder would refuse it', async () => {
+  await meet()
+  const bytes = randomBytes(3_000_000)
+  const { client } = node('asking')
+  const { certPem, keyPem } = await issueLoopbackCertificate(
+    new X509Certificate(client.certPem),
+    createPrivateKey(client.keyPem),
+  )
+  const options = { headers: containerd, cert: certPem + client.certPem, key: keyPem }
+  const answer = await fetchFrom(
+    requester.endpoint,
+    node('asking'),
+    blobPath(await holder.put(bytes)),
+    options,
+  )
+  assert.ok(answer.body.equals(bytes))
+})
 
 test('redirects containerd to a holder whose certificate is valid for the address', async () => {
   await meet()

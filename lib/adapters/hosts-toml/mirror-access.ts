@@ -1,0 +1,67 @@
+import { access, constants } from 'node:fs/promises'
+import { join } from 'node:path'
+import { mirrorUrl } from '../../base/config/mirror-url.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { StarlingError } from '../../base/core/errors.ts'
+import { readHosts } from './hosts-folder.ts'
+import { effectiveHosts } from './hosts-lookup.ts'
+import { copiesIn, type MirrorFiles, mirrorFilesProblem, oldLinkNames } from './mirror-files.ts'
+import type { MirrorAccess } from './registry-hosts.ts'
+
+/**
+ * How a client on this node reaches its mirror.
+ * @param files default: the node's trust files
+ * @throws StarlingError CONFIG_INVALID
+ */
+export function mirrorAccess(config: NodeConfig, files: MirrorFiles = config.trust): MirrorAccess {
+  const url = mirrorUrl(config.registry.listen)
+  if (url === undefined) {
+    throw new StarlingError('CONFIG_INVALID', 'registry.listen has no fixed port to write to hosts.toml', {
+      hint: 'set a port other than 0',
+    })
+  }
+  return { url, ca: files.serverCa, clientCert: files.clientCert, clientKey: files.clientKey }
+}
+
+/** Whether a generated hosts.toml names TLS files of this node, or their copies, that containerd cannot load. */
+export async function hasBrokenMirrorEntry({ certsDir, trust }: NodeConfig): Promise<boolean> {
+  const ownKeys = [trust.clientKey, copiesIn(certsDir).clientKey, oldLinkNames[1]]
+  for (const state of await readHosts(certsDir)) {
+    const { hosts, server } = effectiveHosts(state)
+    for (const { ca: [ca = ''] = [], client: [[cert = '', key = cert] = []] = [] } of [...hosts, server]) {
+      if (!state.isReplaced || !ownKeys.includes(key)) continue
+      const full = (path: string) => (path.startsWith('/') ? path : join(certsDir, state.folder, path))
+      if (await mirrorFilesProblem({ serverCa: full(ca), clientCert: full(cert), clientKey: full(key) }))
+        return true
+    }
+  }
+  return false
+}
+
+/**
+ * A hosts.toml that names a missing file makes every pull of its registry fail.
+ * @throws StarlingError TRUST_FILE_INVALID
+ */
+export async function checkMirrorFiles({ trust }: NodeConfig, files: MirrorFiles): Promise<void> {
+  if (files !== trust) {
+    // Existing copies remain usable while the node restores its data directory.
+    const problem = (await mirrorFilesProblem(files)) && (await mirrorFilesProblem(trust))
+    if (problem === undefined) return
+    throw new StarlingError('TRUST_FILE_INVALID', `containerd cannot connect to the mirror: ${problem}`, {
+      hint: 'a running node generates this file if it can write to its data directory',
+    })
+  }
+  for (const file of [trust.serverCa, trust.clientCert, trust.clientKey]) {
+    await access(file, constants.R_OK).catch((error: unknown) => {
+      throw new StarlingError(
+        'TRUST_FILE_INVALID',
+        'cannot read this file, which containerd needs to connect to the mirror',
+        {
+          hint: 'create it with starling trust init, or correct the trust paths in the configuration',
+          position: { file },
+          cause: error,
+        },
+      )
+    })
+  }
+}

@@ -1,0 +1,228 @@
+// Recovers the operator's text from a generated hosts.toml, with every edit made since. It reverses `renderContent`.
+
+import { isDeepStrictEqual } from 'node:util'
+import { isObject } from '../../base/core/is-object.ts'
+import { addressOf } from './host-entry.ts'
+import { tlsTable } from './hosts-read.ts'
+import {
+  droppedPrefix,
+  encodedPrefix,
+  fileName,
+  linesOf,
+  markOf,
+  markPattern,
+  ownerOf,
+  patchToml,
+  recordOf,
+  textOf,
+  withoutHeader,
+  withoutPem,
+} from './hosts-toml.ts'
+import { k3sHeader } from './k3s-rules.ts'
+import { isRepeatedHost } from './second-entry.ts'
+import { headerPath, type Pair, pairOf, parseToml, type TablePath, type TomlTable } from './toml-overlay.ts'
+
+export interface OperatorText {
+  readonly text: string
+  /** An edit concerned only the mirror's entry or a value from registries.yaml, and is not in `text`. */
+  readonly hasLostEdit: boolean
+}
+
+/** A table of the generated file, with the changes to Starling's part of it. */
+interface Section {
+  readonly path: TablePath
+  /** The header's mark. Undefined for the operator's own tables. */
+  readonly mark: string | undefined
+  /** Marked pairs, with their marks. */
+  readonly added: (readonly [Pair, mark: string])[]
+  /** Unmarked lines in a marked table. As text, they would end up in another host's table. */
+  readonly typed: string[]
+}
+
+type Entry = Record<string, unknown>
+
+/** @param defaultUrl the host that an empty `server` stands for */
+export function operatorText(generated: string, defaultUrl: string): OperatorText {
+  const { lines, sections } = separate(withoutHeader(linesOf(generated.replace(/^\ufeff/, ''))))
+  const text = textOf(lines)
+  const record = recordOf(generated)
+  const before = parseToml(text)
+  const content = withoutMirror(structuredClone(before ?? {}), namesItself)
+  const hasLostEdit = before !== undefined && !adoptEdits(content, sections, defaultUrl)
+  const patched = before === undefined || isDeepStrictEqual(content, before) ? text : patchToml(text, content)
+  const ended = record?.lacksFinalNewline ? patched.replace(/\n$/, '') : patched
+  return { text: record?.hasByteOrderMark ? `\ufeff${ended}` : ended, hasLostEdit }
+}
+
+/**
+ * The operator's text for an edited file without marks, as versions up to 0.12.0 generate it. The file does not show which settings came
+ * from registries.yaml, so all but the mirror become the operator's.
+ */
+export function unmarkedText(generated: string, backup: string | undefined): string {
+  const lines = linesOf(generated.slice(k3sHeader(generated).length))
+  const comments = withoutHeader(lines).filter((line) => isComment(line) && line.trim() !== '')
+  const isSame = ownerOf(textOf(lines.filter((line) => !comments.includes(line)))) === 'ours'
+  const base = linesOf(backup ?? k3sHeader(generated))
+  const added = textOf(comments.filter((line) => !base.includes(line)))
+  if (isSame && backup !== undefined) return textOf(base) + added
+  const content = parseToml(generated)
+  if (content === undefined) return textOf(withoutHeader(linesOf(generated)))
+  // Version 0.1 omitted `server`, which K3s takes for a disabled registry.
+  const complete = backup === undefined ? { server: '', ...content } : content
+  return patchToml(textOf(base), withoutMirror(complete, mirrorEntryIn(complete, backup))) + added
+}
+
+const isComment = (line: string) => /^\s*(?:#|$)/.test(line)
+const filesOf = (entry: TomlTable) => [entry.ca, entry.client].flat(2).map(String)
+
+/** Whether the entry takes TLS material from its own hosts.toml. */
+export const namesItself = (entry: TomlTable) => filesOf(entry).includes(fileName)
+
+/** Whether the entry names a TLS file that Starling keeps in `certs.d`. */
+export const namesOwnFile = (entry: TomlTable) =>
+  namesItself(entry) || filesOf(entry).some((path) => /\.starling[.-](?:ca|client)\.pem$/.test(path))
+
+/**
+ * Recognizes the mirror's entries in a file without marks. With `manageHosts` off they name the trust files, and only they combine a
+ * client certificate with this timeout. The first releases set no timeout, and listed the mirror first.
+ */
+function mirrorEntryIn(content: TomlTable, backup = ''): (entry: TomlTable) => boolean {
+  const isMirror = (entry: TomlTable) =>
+    namesOwnFile(entry) || (entry.client !== undefined && entry.dial_timeout === '1s')
+  if (entriesOf(content).some(isMirror)) return isMirror
+  const [url = '', first] = Object.entries(hostsOf(content))[0] ?? []
+  const isAdded = /^https:\/\/(?:127\.|\[::1\])/.test(url) && !backup.includes(url)
+  return (entry) => isAdded && entry === first
+}
+
+const hostsOf = (content: TomlTable) => (isObject(content.host) ? content.host : {}) as Record<string, Entry>
+
+export const entriesOf = (content: TomlTable): TomlTable[] =>
+  [content, ...Object.values(hostsOf(content))].filter(isObject)
+
+/** Removes the mirror's entries, the repetitions of other hosts, and the TLS table. */
+export function withoutMirror(
+  { [tlsTable]: _tls, ...content }: TomlTable,
+  isMirror: (entry: TomlTable) => boolean,
+): Entry {
+  const hosts = Object.entries(hostsOf(content)).filter(
+    ([url, entry]) => !isRepeatedHost({ url }) && !(isObject(entry) && isMirror(entry)),
+  )
+  return {
+    ...(isMirror(content) ? { server: '' } : content),
+    ...(isObject(content.host) && { host: Object.fromEntries(hosts) }),
+  }
+}
+
+/** Splits the file into the operator's lines and Starling's. It parses single lines, so that it works despite a syntax error. */
+function separate(generated: readonly string[]): { lines: string[]; sections: Section[] } {
+  const lines: (string | undefined)[] = []
+  const sections: Section[] = []
+  const open = (path: TablePath, mark: string | undefined): Section => {
+    sections.push({ path, mark, added: [], typed: [] })
+    return sections.at(-1) as Section
+  }
+  let section = open([], undefined)
+  let seen = new Map<string, { readonly index: number; readonly isDropped: boolean }>()
+  /** A line that the operator has typed over a marked one replaces the dropped line with the same key. */
+  const push = (line: string, isDropped: boolean) => {
+    if (headerPath(line) !== undefined) seen = new Map()
+    const [key] = isComment(line) ? [] : (pairOf(line) ?? [])
+    const other = key === undefined ? undefined : seen.get(key)
+    if (other !== undefined && other.isDropped !== isDropped) {
+      if (isDropped) return
+      lines[other.index] = undefined
+    }
+    if (key !== undefined) seen.set(key, { index: lines.length, isDropped })
+    lines.push(line)
+  }
+  for (const line of withoutPem(generated).filter((line) => !/^\s*tls = '''/.test(line))) {
+    const mark = markPattern.exec(line)?.[1]
+    // A header with a typo still ends the previous table.
+    const path = headerPath(line) ?? (/^\s*\[\s*h(?:ost|eader)\b/.test(line) ? ['host', ''] : undefined)
+    if (line.startsWith(droppedPrefix.trimEnd())) push(line.slice(droppedPrefix.length), true)
+    else if (line.startsWith(encodedPrefix)) lines.push(decoded(line.slice(encodedPrefix.length)))
+    else if (path !== undefined) {
+      section = open(path, path[0] === tlsTable ? undefined : mark)
+      if (mark === undefined && path[0] !== tlsTable) push(line, false)
+    } else if (mark !== undefined) {
+      const pair = pairOf(line)
+      if (pair !== undefined) section.added.push([pair, mark])
+    } else if (section.mark === undefined || isComment(line)) push(line, false)
+    else section.typed.push(line)
+  }
+  return { lines: lines.filter((line) => line !== undefined), sections }
+}
+
+function decoded(json: string): string {
+  try {
+    return String(JSON.parse(json))
+  } catch {
+    return json
+  }
+}
+
+/**
+ * Applies the edits among Starling's lines to the operator's entry for the same host. A changed line counts only if it was a copy of the
+ * operator's, so that no value of registries.yaml becomes theirs.
+ * @returns whether all edits have been applied
+ */
+function adoptEdits(content: Entry, sections: readonly Section[], defaultUrl: string): boolean {
+  const serverUrl = () => String(content.server || defaultUrl)
+  const urlMark = (url: string) => markOf(['server', url])
+  const keyOf = (mark: string) => Object.keys(hostsOf(content)).find((url) => urlMark(url) === mark)
+  const entryOf = (url: string) =>
+    hostsOf(content)[keyOf(urlMark(url)) ?? ''] ??
+    (addressOf({ url }) === addressOf({ url: serverUrl() }) ? content : undefined)
+  const addHost = (url: string): Entry => {
+    content.host = { ...hostsOf(content), [url]: {} }
+    return hostsOf(content)[url] as Entry
+  }
+  const rename = (mark: string, url: string) => {
+    const key = keyOf(mark)
+    if (key !== undefined)
+      content.host = Object.fromEntries(
+        Object.entries(hostsOf(content)).map(([name, entry]) => [name === key ? url : name, entry]),
+      )
+    else if ([urlMark(serverUrl()), urlMark('')].includes(mark)) content.server = url
+  }
+  const [[, liveServer = content.server] = [], serverMark] =
+    sections[0]?.added.find(([[key]]) => key === 'server') ?? []
+  const urlOf = ({ path }: Section) =>
+    path[0] === 'host' ? (path[1] ?? '').replace(/#attempt-\d$/, '') : String(liveServer || defaultUrl)
+  const intact = new Set(sections.flatMap((one) => (one.mark === urlMark(urlOf(one)) ? one.mark : [])))
+
+  let isComplete = true
+  for (const section of sections) {
+    const url = urlOf(section)
+    const typed = Object.entries(parseToml(textOf(section.typed)) ?? {})
+    const mark = section.path.length === 0 ? serverMark : section.mark
+    if (mark === 'mirror' || url === '') {
+      isComplete &&= section.typed.length === 0
+      continue
+    }
+    const isRenamed =
+      mark !== undefined && mark !== markOf(['server', section.path[0] === 'host' ? url : (liveServer ?? '')])
+    // The table was duplicated as a template if the one with its mark is still there.
+    const isDuplicate = isRenamed && intact.has(mark) && !isRepeatedHost({ url: section.path[1] })
+    if (isRenamed && !isDuplicate && entryOf(url) === undefined) rename(mark, url)
+    const entry = entryOf(url) ?? (isDuplicate || typed.length > 0 ? addHost(url) : undefined)
+    const [subtable] = section.path.slice(section.path[0] === 'host' ? 2 : 0)
+    const table = subtable === undefined ? entry : entry?.[subtable]
+    const current = (key: string) => markOf([key, isObject(table) ? table[key] : undefined])
+    const changed = section.added.filter(
+      ([pair, old]) =>
+        pair[0] !== 'server' && (isDuplicate || ![old, current(pair[0])].includes(markOf(pair))),
+    )
+    const adopted = changed.filter(([[key], old]) => isDuplicate || old === current(key))
+    isComplete &&= adopted.length === changed.length && !(isRenamed && entry === undefined)
+    isComplete &&= typed.length > 0 || section.typed.length === 0
+    const pairs = Object.fromEntries([...adopted.map(([pair]) => pair), ...typed])
+    if (entry === undefined || Object.keys(pairs).length === 0) continue
+    Object.assign(
+      entry,
+      subtable === undefined ? pairs : { [subtable]: { ...(table as TomlTable), ...pairs } },
+    )
+  }
+  return isComplete
+}

@@ -1,0 +1,44 @@
+import type { Step } from './steps.ts'
+
+const update: Step = { do: 'update', node: 0, killAt: undefined }
+const cache: Step = { do: 'write', in: 'a.test', text: 'cache', inPlace: false }
+const mirrorAll: Step = { do: 'change registries.yaml', to: 'all' }
+const begin = [cache, mirrorAll, update]
+const link: Step = { do: 'link the directory', from: 'a.test', in: 'b.test' }
+
+/** Histories that have failed before. */
+export const samples: Readonly<Record<string, readonly Step[]>> = {
+  'a backup without hidden files is restored': [...begin, { do: 'back up' }, { do: 'restore' }, update],
+  'a file alone is copied': [...begin, { do: 'copy the file', from: 'a.test', in: 'b.test' }, update],
+  'one directory is read-only during a renewal': [
+    ...begin,
+    { do: 'make read-only', in: 'a.test' },
+    { do: 'renew', node: 0 },
+    { do: 'write', in: 'b.test', text: 'two caches', inPlace: false },
+    update,
+  ],
+  'a comment is appended': [...begin, { do: 'append a comment', in: 'a.test' }, update],
+  'a cache is retired by deleting its file': [...begin, { do: 'delete the file', in: 'a.test' }, update],
+  'sed changes an address and a password': [
+    ...begin,
+    { do: 'change the address', in: 'a.test' },
+    update,
+    { do: 'change the password', in: 'a.test' },
+    { do: 'pause', node: 0, killAt: undefined },
+  ],
+  'a playbook keeps rewriting a file': [...begin, cache, update, cache, update, cache, update],
+  'a directory links to one with credentials': [
+    cache,
+    link,
+    { do: 'change registries.yaml', to: 'a with credentials' },
+    update,
+  ],
+  'a file is changed through a linked directory': [
+    ...begin,
+    link,
+    update,
+    { do: 'change the password', in: 'b.test' },
+    update,
+  ],
+  'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
+}

@@ -1,0 +1,294 @@
+// An operator's changes to `certs.d` beside running nodes, with the installer's settings and pulls through CRI.
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { existsSync, globSync, readFileSync, readlinkSync, statSync } from 'node:fs'
+import { appendFile, cp, mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { createServer, type IncomingHttpHeaders } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { after, before, beforeEach, describe, it } from 'node:test'
+import { parse, stringify } from 'yaml'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import { eventually } from '../support/eventually.ts'
+import { installedSettings, managedHosts } from '../support/installed.ts'
+import { buildImage } from '../support/oci-image.ts'
+import { hasProblem, problemCodesOf } from '../support/problems.ts'
+import { runOrFail } from '../support/processes.ts'
+import { release0110, release0120, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { testedReleases } from '../support/scope.ts'
+import { starlingBin } from '../support/starling-program.ts'
+import { type Lab, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
+import { pull } from './private-lab.ts'
+
+const waits = { timeoutMs: 60_000 }
+
+for (const release of skipLab === false ? await testedReleases() : []) {
+  describe(`with containerd ${release.series}`, { skip: release.skip }, () => {
+    let lab: Lab
+    let images = 0
+    let cacheUrl = ''
+    /** A cache without images, so every pull continues to the registry. */
+    const cacheRequests: IncomingHttpHeaders[] = []
+    const cache = createServer(({ headers }, response) => {
+      cacheRequests.push(headers)
+      response.writeHead(404).end()
+    })
+    const starling = () => lab.node(0).starling
+    const at = (...names: string[]) => join(starling().dir, 'certs.d', ...names)
+    const file = () => at(registry, 'hosts.toml')
+    const textAt = (path: string) => (existsSync(path) ? readFileSync(path, 'utf8') : '')
+    const hasMirror = (path = file()) => textAt(path).includes(starling().registryUrl)
+    const ownFile = (password: string) =>
+      `server = "https://${registry}"\n\n[host."${cacheUrl}"]\ncapabilities = ["pull", "resolve"]\n[host."${cacheUrl}".header]\nx-token = "${password}"\n`
+    const allText = () =>
+      globSync(['**/*', '**/.*'], { cwd: at() })
+        .flatMap((name) => (statSync(at(name), { throwIfNoEntry: false })?.isFile() ? textAt(at(name)) : []))
+        .join()
+    const status = () => starling().ops<StatusView>('status')
+    const cleanup = () =>
+      runOrFail(process.execPath, [starlingBin, 'cleanup', '--config', starling().configFile])
+
+    /** Like Ansible or `sed -i`. */
+    async function replace(text: string): Promise<void> {
+      await mkdir(at(registry), { recursive: true })
+      await writeFile(`${file()}.new`, text)
+      await rename(`${file()}.new`, file())
+    }
+    const sed = (from: string, to: string) => replace(textAt(file()).replaceAll(from, to))
+
+    async function pushNew(): Promise<string> {
+      const tag = ++images
+      await lab.push(
+        `team/app:${tag}`,
+        await buildImage({ seed: `op-${tag}`, layers: [{ sizeBytes: 1_000 }] }),
+      )
+      return `${registry}/team/app:${tag}`
+    }
+
+    /** Pulls a new image, and returns the passwords that the cache has received. */
+    async function passwordsOfPull(): Promise<unknown[]> {
+      const name = await pushNew()
+      cacheRequests.length = 0
+      await pull(lab.node(0), name)
+      return [...new Set(cacheRequests.map((headers) => headers['x-token']))]
+    }
+
+    async function pullFromPeer(): Promise<void> {
+      const name = `${madeUp}/team/app:${++images}`
+      await lab.import(1, name, await buildImage({ seed: name, layers: [{ sizeBytes: 1_000 }] }))
+      await waitHolders(starling(), name, [lab.node(1).starling.name])
+      await eventually(() => pull(lab.node(0), name).then(() => true), waits)
+    }
+
+    /** Every pull during `act` must succeed. */
+    async function whilePulling(act: () => Promise<void>): Promise<number> {
+      const name = await pushNew()
+      const failures: string[] = []
+      let [count, isDone] = [0, false]
+      const loop = async () => {
+        for (; !isDone; count++) await pull(lab.node(0), name).catch((error) => failures.push(String(error)))
+      }
+      const loops = Promise.all([loop(), loop()])
+      await act().finally(() => {
+        isDone = true
+        return loops
+      })
+      assert.deepEqual(failures, [])
+      assert.ok(count > 0)
+      return count
+    }
+
+    before(async () => {
+      await once(cache.listen(0, '127.0.0.1'), 'listening')
+      cacheUrl = `http://127.0.0.1:${(cache.address() as AddressInfo).port}`
+      lab = await startLab({
+        nodes: 2,
+        cri: true,
+        releaseOf: () => release,
+        configure: (config, { dir }) => ({
+          ...config,
+          ...installedSettings,
+          ...managedHosts,
+          public: { ...installedSettings.public, repositories: [madeUp] },
+          trust: { authority: join(dir, '..', 'trust', 'ca') },
+        }),
+      })
+    })
+    after(async () => {
+      cache.close().closeAllConnections()
+      await lab?.[Symbol.asyncDispose]()
+    })
+    beforeEach(async () => {
+      await starling().stop()
+      await rm(at(), { recursive: true, force: true })
+      await replace(ownFile('password-0'))
+      starling().bin = starlingBin
+      await starling().start()
+      await eventually(hasMirror, waits)
+    })
+
+    it('pulls work from a backup of only the hosts.toml files, and from a copy of one', async () => {
+      await pullFromPeer()
+      await starling().kill()
+      const backup = join(starling().dir, 'backup')
+      await rename(at(), backup)
+      for (const name of globSync('*/hosts.toml', { cwd: backup })) await cp(join(backup, name), at(name))
+      await rm(backup, { recursive: true })
+      assert.deepEqual(await passwordsOfPull(), ['password-0'])
+      await cp(file(), join(backup, registry, 'hosts.toml'))
+      await lab.node(0).containerd.ctr('content', 'fetch', '--hosts-dir', backup, await pushNew())
+      await rm(backup, { recursive: true })
+      await cleanup()
+      assert.equal(textAt(file()), ownFile('password-0'))
+    })
+
+    it('an immutable directory does not stop the others', async (t) => {
+      const chattr = (flag: string) => runOrFail('chattr', [flag, at(registry)])
+      await starling().kill()
+      if ((await chattr('+i').catch(() => undefined)) === undefined)
+        return t.skip('the file system has no such flag')
+      try {
+        await rm(join(starling().dir, 'data', 'issued'), { recursive: true })
+        await starling().start()
+        await pullFromPeer()
+        await eventually(async () => hasProblem(await status(), 'HOSTS_BROKEN', registry), waits)
+        assert.deepEqual(await passwordsOfPull(), ['password-0'])
+      } finally {
+        await chattr('-i')
+      }
+    })
+
+    it('a deleted file stays deleted', async () => {
+      await rm(file())
+      await eventually(hasMirror, waits)
+      assert.deepEqual(await passwordsOfPull(), [])
+      await starling().stop()
+      await cleanup()
+      assert.equal(existsSync(file()), false)
+      assert.doesNotMatch(allText(), /password/)
+    })
+
+    it('edits and rewrites apply, are no error, and leave no old password', async () => {
+      for (const round of [1, 2, 3, 4]) {
+        await replace(ownFile(`password-${round}`))
+        await eventually(hasMirror, waits)
+      }
+      await sed('password-4', 'password-5')
+      await eventually(() => !/password-[0-4]/.test(allText()), waits)
+      assert.deepEqual(await passwordsOfPull(), ['password-5'])
+      assert.deepEqual(
+        problemCodesOf(await status()).filter((code) => code.startsWith('HOSTS')),
+        [],
+      )
+      await starling().kill()
+      await sed('password-5', 'password-6')
+      await cleanup()
+      assert.equal(allText(), ownFile('password-6'))
+    })
+
+    it("a linked directory does not get its target's credentials", async () => {
+      const settings = await readFile(starling().registriesFile, 'utf8')
+      const other = new URL(cacheUrl).host
+      await starling().stop()
+      await rm(at(), { recursive: true })
+      await mkdir(at('hub.test'), { recursive: true })
+      await writeFile(at('hub.test', 'hosts.toml'), 'skip_verify = true\n[host]\n')
+      for (const name of [registry, other]) await symlink('hub.test', at(name))
+      const configs = { 'hub.test': { auth: { username: 'hub', password: 'secret' } } }
+      const mirrors = { ...parse(settings).mirrors, 'hub.test': {} }
+      await writeFile(starling().registriesFile, stringify({ mirrors, configs }))
+      try {
+        await starling().start()
+        await eventually(
+          () => hasMirror() && textAt(at('hub.test', 'hosts.toml')).includes(btoa('hub:secret')),
+          waits,
+        )
+        await passwordsOfPull()
+        await assert.rejects(pull(lab.node(0), `${other}/team/app:1`))
+        assert.deepEqual([...new Set(cacheRequests.map(({ authorization }) => authorization))], [undefined])
+        await starling().stop()
+        await cleanup()
+        assert.equal(readlinkSync(at(registry)), 'hub.test')
+      } finally {
+        await writeFile(starling().registriesFile, settings)
+      }
+    })
+
+    it('two nodes on one directory fail no pull, and report the conflict', async (t) => {
+      const other = lab.node(1).starling
+      const settings = await readFile(other.configFile, 'utf8')
+      await Promise.all([starling().stop(), other.stop()])
+      await writeFile(other.configFile, stringify({ ...parse(settings), certsDir: at() }))
+      try {
+        const count = await whilePulling(async () => {
+          await Promise.all([starling().start(), other.start()])
+          await eventually(async () => hasProblem(await status(), 'HOSTS_BROKEN', other.name), waits)
+          await Promise.all([starling().stop(), other.stop()])
+        })
+        t.diagnostic(`${count} pulls`)
+        assert.deepEqual(await passwordsOfPull(), ['password-0'])
+        assert.equal(allText(), ownFile('password-0'))
+      } finally {
+        await other.stop()
+        await writeFile(other.configFile, settings)
+        await other.start()
+      }
+    })
+
+    it('a host with only the referrers capability receives no pull', async () => {
+      await replace(ownFile('password-0').replace('"pull", "resolve"', '"referrers"'))
+      await eventually(hasMirror, waits)
+      await passwordsOfPull()
+      if (Number(release.series) < 2.2) assert.deepEqual(cacheRequests, [])
+    })
+
+    for (const end of ['stop', 'kill'] as const)
+      for (const isEdited of [false, true])
+        it(`an upgrade and a rollback after a ${end} fail no pull${isEdited ? ', with an edited file' : ''}`, {
+          skip: skipWithoutReleased(release0120),
+        }, async (t) => {
+          let round = 0
+          const change = async (bin: string) => {
+            if (isEdited) await sed(`password-${round}`, `password-${++round}`)
+            if (isEdited) await appendFile(file(), `# Note ${round}\n`)
+            await starling()[end]()
+            starling().bin = bin
+            await starling().start()
+            await pullFromPeer()
+            assert.deepEqual(await passwordsOfPull(), [`password-${round}`])
+          }
+          const old = await releasedBin(release0120)
+          await starling().stop()
+          starling().bin = old
+          await starling().start()
+          await eventually(hasMirror, waits)
+          const count = await whilePulling(async () => {
+            await change(starlingBin)
+            await change(old)
+            await change(starlingBin)
+            await starling().stop()
+          })
+          t.diagnostic(`${count} pulls`)
+          assert.deepEqual(new Set(allText().match(/password-\d/g)), new Set([`password-${round}`]))
+          assert.doesNotMatch(allText(), /PRIVATE KEY|starling/)
+        })
+
+    it('a rollback to 0.11.0 fails no pull, with a comment in a generated file', {
+      skip: skipWithoutReleased(release0110),
+    }, async () => {
+      const settings = await readFile(starling().configFile, 'utf8')
+      const old = await releasedBin(release0110)
+      await whilePulling(async () => {
+        await starling().kill()
+        await appendFile(file(), '# Note\n')
+        await writeFile(starling().configFile, stringify({ ...parse(settings), retainLayers: undefined }))
+        starling().bin = old
+        await starling().start()
+        await pullFromPeer()
+        await starling().stop()
+      }).finally(() => writeFile(starling().configFile, settings))
+      assert.deepEqual(await passwordsOfPull(), ['password-0'])
+    })
+  })
+}
