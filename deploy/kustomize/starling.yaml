@@ -190,6 +190,7 @@ spec:
                 operator: NotIn
                 values:
                 - fargate
+                - auto
               - key: type
                 operator: NotIn
                 values:

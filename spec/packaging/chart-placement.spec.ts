@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { parseAllDocuments } from 'yaml'
 import { readNode } from '../../lib/tools/cluster-installer/plan/distribution.ts'
-import { isVirtual } from '../../lib/tools/cluster-installer/plan/node-selection.ts'
+import { isExcludedByLabel } from '../../lib/tools/cluster-installer/plan/node-support.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { chart } from '../support/kube/chart.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -27,7 +27,12 @@ it("the chart's pods avoid virtual and skipped nodes in each term of the operato
       const [first, ...added] = terms[index].matchExpressions
       assert.deepEqual([first, added.length], [expression, 2])
       for (const { key, values } of added)
-        assert.ok(isVirtual(readNode({ metadata: { name: 'n', labels: { [key]: values[0] } } })), key)
+        for (const value of values)
+          assert.ok(
+            isExcludedByLabel(readNode({ metadata: { name: 'n', labels: { [key]: value } } }), {}),
+            key,
+          )
+      assert.deepEqual(added[0].values, ['fargate', 'auto'])
       assert.deepEqual(
         terms[index].matchFields,
         ['pi', '1'].map((name) => ({ key: 'metadata.name', operator: 'NotIn', values: [name] })),

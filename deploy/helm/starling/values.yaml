@@ -119,7 +119,7 @@ seLinuxOptions: {type: spc_t, level: s0}
 # By default, Starling runs on every Linux node regardless of taints.
 tolerations: [{operator: Exists}]
 nodeSelector: {kubernetes.io/os: linux}
-# The chart also excludes virtual nodes, such as Fargate's, and the nodes in skippedNodes.
+# The chart also excludes virtual nodes, such as Fargate's, the nodes in skippedNodes, and with manageHosts those of EKS Auto Mode.
 affinity: {}
 # Names of nodes that cannot run Starling. Each run of "kubectl starling install" inspects them again, and replaces this list.
 skippedNodes: []

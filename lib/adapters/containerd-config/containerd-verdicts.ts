@@ -91,9 +91,13 @@ function lazyLayers(name: string, lazyPulls: boolean): Verdict {
   if (/^(?:nydus|overlaybd)/.test(name)) return warning('LAZY_SNAPSHOTTER', unshared, 'not-shared')
   if (lazyPulls)
     return ok(`${name} may mount layers from peers, and its containers then need Starling for their reads`)
+  // An agent's pod cannot read SOCI's own file, which selects the mode.
+  const parallel = name.startsWith('soci')
+    ? "if it pulls in parallel, as with EKS's FastImagePull, turn that off; otherwise, "
+    : ''
   return warning(
     'LAZY_SNAPSHOTTER',
-    `${unshared}; to mount layers from peers, which makes running containers depend on Starling, ${advice.set({ 'transfer.lazyPulls': true })}`,
+    `${unshared}; ${parallel}to mount layers from peers, which makes running containers depend on Starling, ${advice.set({ 'transfer.lazyPulls': true })}`,
     'not-shared',
   )
 }

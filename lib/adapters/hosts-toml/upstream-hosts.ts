@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { parse } from 'smol-toml'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
@@ -15,6 +15,8 @@ import { findHostsToml, registryUrl, upstreamEntries } from './configured-hosts.
 import { addressOf, type HostEntry, hasCredentials } from './host-entry.ts'
 import { mirrorAccess } from './mirror-access.ts'
 import { blockSettingsOf, desiredHosts, settingsOf } from './registry-hosts.ts'
+
+const maxConfigFiles = 64
 
 /**
  * The hosts that containerd tries for a registry, in order and without the cluster's mirrors. They come from its hosts.toml. If Starling
@@ -84,11 +86,21 @@ function declaredHosts(config: NodeConfig, plan: RegistriesPlan, registry: strin
   return all.filter((host) => host.url !== undefined && (isListed || addressOf(host) !== standard))
 }
 
-/** The hosts with `registry.configs.*.auth` in the config.toml next to `certs.d`. K3s and RKE2 write their credentials there. */
+/**
+ * The hosts with `registry.configs.*.auth` in containerd's files next to `certs.d`. Their names differ: K3s and RKE2 write credentials to
+ * config.toml, Talos to cri.toml, and k0s has drop-ins.
+ */
 async function hostsWithCriCredentials(certsDir: string): Promise<string[]> {
+  const dir = dirname(certsDir)
+  const names = (await readdir(dir).catch(() => [])).filter((name) => name.endsWith('.toml'))
+  const files = names.sort().slice(0, maxConfigFiles)
+  return (await Promise.all(files.map((name) => hostsWithCredentialsIn(join(dir, name))))).flat()
+}
+
+async function hostsWithCredentialsIn(file: string): Promise<string[]> {
   const tableOf = (value: unknown) => (isObject(value) ? value : {})
   try {
-    const { plugins } = parse(await readFile(join(dirname(certsDir), 'config.toml'), 'utf8'))
+    const { plugins } = parse(await readFile(file, 'utf8'))
     return Object.values(tableOf(plugins))
       .flatMap((plugin) => Object.entries(tableOf(tableOf(tableOf(plugin).registry).configs)))
       .flatMap(([host, settings]) => (tableOf(settings).auth === undefined ? [] : [host]))

@@ -95,6 +95,7 @@ export async function inspectAndPlan(
   const { tools } = session
   const { release } = facts
   const draft = planInstall(facts)
+  if (draft.problems.length > 0) throw new InstallProblems(draft.problems)
   const { objects, agent } = await renderRelease(tools, release, draft.values)
   const running = await findAgent(tools)
   const podsOf = async (planned: DaemonSetObject): Promise<PlannedPods> => {
@@ -240,5 +241,5 @@ async function verifyRollout(
   // A kubelet under pressure deletes unused images, such as the one for this test.
   const calm = ready.filter(({ node }) => nodes.find(({ name }) => name === node)?.pressure === undefined)
   await verifyTransfer(session, calm.length > 1 ? calm : ready, peerPortsText(plan.effective))
-  if (retainLayersOf(plan.effective) === true) await reportMissingLayers(session)
+  if (retainLayersOf(plan.effective) === true) await reportMissingLayers(session, plan.effective)
 }

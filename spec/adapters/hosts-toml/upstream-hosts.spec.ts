@@ -18,14 +18,15 @@ interface Node {
   readonly config?: string
   readonly hostsToml?: string
   readonly configToml?: string
+  readonly configName?: string
 }
 
-async function hostsOf({ entry = '', configs = '', config = '', hostsToml, configToml }: Node) {
+async function hostsOf({ entry = '', configs = '', config = '', hostsToml, configToml, configName }: Node) {
   await using folder = await tempFolder('hosts')
   const certsDir = join(folder.path, 'certs.d')
   await mkdir(join(certsDir, 'r.test'), { recursive: true })
   if (hostsToml !== undefined) await writeFile(join(certsDir, 'r.test', 'hosts.toml'), hostsToml)
-  if (configToml !== undefined) await writeFile(join(folder.path, 'config.toml'), configToml)
+  if (configToml !== undefined) await writeFile(join(folder.path, configName ?? 'config.toml'), configToml)
   const parsed = parseConfig(`certsDir: ${certsDir}\n${config}`, 'c.yaml', { hostname: 'h' })
   const plan = parseRegistries(`mirrors: {r.test: ${entry}}\nconfigs: {${configs}}`, 'r.yaml')
   return await upstreamHosts(parsed, plan, 'r.test')
@@ -94,15 +95,16 @@ describe("containerd's upstream hosts", () => {
     assert.match(host?.ca?.[0] ?? '', /^\/.*\/certs\.d\/r\.test\/ca\.crt$/)
   })
 
-  it("have the node's credentials from hosts.toml, registries.yaml or containerd's config.toml", async () => {
+  it("have the node's credentials from hosts.toml, registries.yaml or containerd's own file, as Talos names it too", async () => {
     const hostsToml = '[host."e.test"]\n'
     for (const node of [
       { hostsToml: `${hostsToml}header = {authorization = "Basic eDp5"}` },
       { hostsToml, configs: 'e.test: {auth: {username: x, password: y}}' },
-      {
+      ...['config.toml', 'cri.toml'].map((configName) => ({
         hostsToml,
+        configName,
         configToml: `[plugins.'io.containerd.cri.v1.images'.registry.configs."e.test".auth]\nusername = "x"`,
-      },
+      })),
     ])
       assert.deepEqual(
         (await hostsOf(node))?.map(({ hasCredentials }) => hasCredentials),

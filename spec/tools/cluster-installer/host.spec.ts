@@ -4,10 +4,11 @@ import { dirname, join } from 'node:path'
 import { it } from 'node:test'
 import { rootCertificates } from 'node:tls'
 import { readContainerdFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
+import { pullsInParallel } from '../../../lib/adapters/containerd-config/soci.ts'
 import { readHostCa } from '../../../lib/base/system/host-ca-files.ts'
 import { copyHostCas } from '../../../lib/tools/cluster-installer/pod/host-cas.ts'
 import { onHost } from '../../../lib/tools/cluster-installer/pod/host-files.ts'
-import { isSharedMount } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
+import { isSharedMount, noContainerd } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
 import { embeddedTable } from '../../adapters/hosts-toml/k3s-model.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
@@ -67,4 +68,25 @@ it('takes the propagation of a directory from its innermost mount', () => {
   assert.equal(isSharedMount(mounts('/ rw', '/run rw master:2', '/run/k rw'), '/run/k3s'), true)
   assert.equal(isSharedMount(mounts('/run rw', '/run rw shared:3'), '/run'), true)
   assert.equal(isSharedMount('', '/run'), true)
+})
+
+it('recognizes the parallel mode of SOCI, if CRI uses that snapshotter', async () => {
+  for (const [text, lazySnapshotter, expected] of [
+    ['[pull_modes.parallel_pull_unpack]\nenable = true', 'soci', true],
+    ['[pull_modes.parallel_pull_unpack]\nenable = true', undefined, false],
+    ['[pull_modes.soci_v2]\nenable = true', 'soci', false],
+    ['[broken', 'soci', false],
+  ] as const) {
+    await using host = await hostWith({ 'etc/soci-snapshotter-grpc/config.toml': text })
+    assert.equal(await pullsInParallel({ lazySnapshotter }, (path) => onHost(host.path, path)), expected)
+  }
+})
+
+it('reports a socket that a policy denies, and advises no other', () => {
+  const denied = new Error('', { cause: Object.assign(new Error(), { code: 'EACCES' }) })
+  const settingOf = (error: Error) =>
+    /seLinuxOptions|containerd\.socket/.exec(
+      noContainerd(['/a', '/b'], new Map([['/b', error]])).format(),
+    )?.[0]
+  assert.deepEqual([settingOf(denied), settingOf(new Error())], ['seLinuxOptions', 'containerd.socket'])
 })

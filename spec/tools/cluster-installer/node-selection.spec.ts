@@ -49,6 +49,7 @@ function plan(inspected: Record<string, Partial<NodeInspection>>, facts: Partial
 
 it('skips the nodes that cannot run Starling before it starts a pod there, however many they are', () => {
   const nodes = [
+    node('a'),
     node('fargate', {}, { 'eks.amazonaws.com/compute-type': 'fargate' }),
     node('pi', { architecture: 'arm' }),
     node('docker', { containerRuntimeVersion: 'docker://28' }),
@@ -64,14 +65,20 @@ it('skips the nodes that cannot run Starling before it starts a pod there, howev
   assert.deepEqual(plan({}, { nodes, given: { image: { repository: 'own' } } }).skipped, ['docker'])
 })
 
-it('skips the nodes with a problem, unless they are the majority', () => {
+it('skips the nodes with a problem, however many they are, and stops if none is left', () => {
   const failures = [{ code: 'IMAGE_UNAVAILABLE', node: 'z', detail: '' }] as const
   const { skipped, problems, warnings } = plan({ a: {}, b: {}, c: portTaken }, { failures })
   assert.deepEqual(
     [skipped, problems, warnings],
     [['c', 'z'], [], ['z IMAGE_UNAVAILABLE', 'c PORT_UNAVAILABLE']],
   )
-  assert.deepEqual(plan({ a: {}, c: portTaken }, { failures }).problems, warnings)
+  assert.deepEqual(plan({ a: {}, c: portTaken }, { failures }), {
+    skipped,
+    problems,
+    warnings,
+    excusedNodes: [],
+  })
+  assert.deepEqual(plan({ c: portTaken }, { failures }).problems, warnings)
 })
 
 it('never removes Starling from a node, and stops an upgrade that would break it', () => {

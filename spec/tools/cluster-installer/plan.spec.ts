@@ -119,7 +119,8 @@ describe('the plan of a new installation', () => {
       { version: '1.2.2' },
       { paths: pathsIn('/srv') },
     ]
-    assert.deepEqual(codes(plan(nodes).problems), [
+    assert.deepEqual(plan(nodes).values.skippedNodes, ['n1', 'n2', 'n3', 'n4'])
+    assert.deepEqual(codes(plan(nodes).warnings), [
       'n1 PORT_UNAVAILABLE',
       'n2 CONTAINERD_RESTART_REQUIRED',
       'n3 IMAGE_VERSION',

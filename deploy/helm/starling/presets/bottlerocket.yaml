@@ -2,6 +2,7 @@
 #   [[settings.container-registry.mirrors]]
 #   registry = "docker.io"
 #   endpoint = ["http://127.0.0.1:5004"]
+# This listener serves no private images. See docs/install/kubernetes.md#platforms-that-configure-containerd.
 # With private: credentials, auto or resolveTags: fresh, also list each registry's endpoints. See docs/reference/registries.md#starlings-own-requests.
 containerd:
   manageHosts: false

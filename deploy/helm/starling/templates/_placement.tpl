@@ -1,10 +1,11 @@
 {{- /*
 The value affinity, narrowed to the nodes that can run Starling. The pods tolerate every taint by default, so they would otherwise
-stay pending on virtual nodes, such as Fargate's. Terms are alternatives, so each one needs the exclusions.
+stay pending on virtual nodes, such as Fargate's. On EKS Auto Mode, they could never write hosts.toml. Terms are alternatives, so each one needs the exclusions.
 */}}
 {{- define "starling.affinity" -}}
+{{- $computeTypes := .Values.containerd.manageHosts | ternary (list "fargate" "auto") (list "fargate") }}
 {{- $expressions := list
-  (dict "key" "eks.amazonaws.com/compute-type" "operator" "NotIn" "values" (list "fargate"))
+  (dict "key" "eks.amazonaws.com/compute-type" "operator" "NotIn" "values" $computeTypes)
   (dict "key" "type" "operator" "NotIn" "values" (list "virtual-kubelet")) }}
 {{- $fields := list }}
 {{- range .Values.skippedNodes }}

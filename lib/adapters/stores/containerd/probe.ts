@@ -20,7 +20,11 @@ export async function probeSocket(socket: string): Promise<void> {
     if (code === 'ENOENT' || code === 'ENOTDIR')
       throw unavailable(`${socket} does not exist`, 'is containerd running?')
     if (code === 'EACCES')
-      throw unavailable(`permission denied on ${socket}`, "run as root or as a member of the socket's group")
+      throw unavailable(
+        `permission denied on ${socket}`,
+        "run as root or as a member of the socket's group",
+        error,
+      )
     if (code === 'ECONNREFUSED') {
       const mounts = await readFile('/proc/self/mountinfo', 'utf8').catch(() => '')
       throw unavailable(`nothing listens on ${socket}`, connectionRefusedHint(socket, mounts))

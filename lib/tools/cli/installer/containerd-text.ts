@@ -1,5 +1,11 @@
 import { someOf } from '../../../base/core/some-of.ts'
-import type { KubeDistribution, NodeInspection } from '../../cluster-installer/plan/facts.ts'
+import type {
+  InstallFacts,
+  InstallPlan,
+  KubeDistribution,
+  NodeInspection,
+} from '../../cluster-installer/plan/facts.ts'
+import { manualSteps } from '../../cluster-installer/plan/manual-mirror.ts'
 import { printable } from '../output.ts'
 
 /** The step after the edit, on the platforms that generate containerd's files. */
@@ -29,4 +35,16 @@ export function containerdEditsText(
   })
   if (blocks.length === 0) return ''
   return `${[...blocks, nextSteps[distribution] ?? usualStep].map((line) => printable(line)).join('\n')}\n`
+}
+
+/** The operator's steps that connect containerd to the mirror. Empty if Starling does that itself. */
+export function manualStepsText(
+  { effective, distribution, usableNodes }: InstallPlan,
+  { nodes }: InstallFacts,
+): string {
+  const usable = nodes.filter(({ name }) => usableNodes.includes(name))
+  const distributions = usable.length === 0 ? [distribution] : usable.map((node) => node.distribution)
+  return manualSteps(effective, distributions)
+    .map((lines) => `${lines.map((line) => printable(line)).join('\n')}\n`)
+    .join('\n')
 }

@@ -91,7 +91,7 @@ function addInstall(program: Command, context: CliContext): void {
       const { runInstaller } = await import('./run.ts')
       const { asComments, planText, valuesText } = await import('./text.ts')
       const { dependentLines } = await import('./pause-text.ts')
-      const { containerdEditsText } = await import('./containerd-text.ts')
+      const { containerdEditsText, manualStepsText } = await import('./containerd-text.ts')
       const { installOnCluster } = await import('../../cluster-installer/install.ts')
       const { writeManifests } = await import('../../cluster-installer/write-manifests.ts')
       const { parseValues } = await import('../../cluster-installer/release.ts')
@@ -113,7 +113,7 @@ function addInstall(program: Command, context: CliContext): void {
             for (const line of pods.dependents ? dependentLines(pods.dependents) : [])
               context.note(`warning: ${printable(line)}`)
             const edits = containerdEditsText(facts.inspections, plan.distribution)
-            if (edits !== '') session.report(edits)
+            for (const steps of [edits, manualStepsText(plan, facts)]) if (steps !== '') session.report(steps)
             if (options.dryRun !== undefined) context.write(valuesText(plan.values))
           },
         }

@@ -28,14 +28,16 @@ export function planText(
   { image, effect }: PlannedPods,
   namespace: string,
 ): string {
-  const { effective, blockedRegistries: blocked } = plan
-  const { release, inspections } = facts
+  const { effective, blockedRegistries: blocked, unusableNodes: unusable } = plan
+  const { release } = facts
+  const inspections = new Map([...facts.inspections].filter(([node]) => !unusable.includes(node)))
   const dataDir = rancherDataDir(effective.containerd?.contentPath)
   return formatFacts([
     ['plan', `${actionText(facts)} in the namespace ${namespace}`],
     ['changes', release === undefined ? [] : changeLines(release, plan.values, image)],
     ['pods', when(release !== undefined || effect !== 'start', podEffectText(effect))],
-    ['nodes', someOf([...inspections.keys()]) || 'not inspected, so this plan is incomplete'],
+    ['nodes', nodesText(plan, facts)],
+    ['cannot use it', when(unusable.length, `${someOf(unusable)}; nothing below applies there`)],
     ['distribution', `${plan.distribution} (${dataDir ?? effective.containerd?.socket})`],
     ['image', image],
     ['registries', registriesText(sharedRegistries(effective)) || 'none'],
@@ -55,6 +57,11 @@ export function planText(
     ['embedded mirror', when(plan.embeddedRegistries.length, 'stays on, after Starling')],
     ['ports', `${peerPortsText(effective)} must be open between the nodes`],
   ])
+}
+
+function nodesText({ usableNodes }: InstallPlan, { inspections }: InstallFacts): string {
+  if (inspections.size === 0) return 'not inspected, so this plan is incomplete'
+  return someOf(usableNodes) || 'none can use the mirror'
 }
 
 function actionText({ release, program }: InstallFacts): string {

@@ -55,6 +55,8 @@ export interface NodeInspection {
   readonly paths: ContainerdPaths
   readonly isSocketMountShared: boolean
   readonly discardsLayers?: boolean
+  /** SOCI downloads all layers itself, and ignores hosts.toml. */
+  readonly pullsWithSoci?: boolean
   /** Containerd also takes registry settings from Docker's `certs.d`, which a `_default` in `certsDir` would hide. */
   readonly readsDockerCerts?: boolean
   /** Such as `TCP 5002`. */
@@ -122,6 +124,10 @@ export interface InstallPlan {
   /** The registries whose default endpoint will be disabled on every node. */
   readonly blockedRegistries: readonly string[]
   readonly caFiles: readonly string[]
+  /** The inspected nodes that can use the mirror. */
+  readonly usableNodes: readonly string[]
+  /** The nodes that are known to be unable to. */
+  readonly unusableNodes: readonly string[]
   /** The nodes that keep their pod despite a problem, so that it may not become ready. */
   readonly excusedNodes: readonly string[]
   /** Any of these prevents the installation. */

@@ -40,6 +40,11 @@ export function nodeProblems(
       'IMAGE_VERSION',
       `the image contains Starling ${version}; pass --image with version ${facts.program.version}, or --node-image docker.io/library/node`,
     )
+  if (inspection.pullsWithSoci)
+    add(
+      'PLATFORM_UNSUPPORTED',
+      "SOCI's parallel pulls download every layer without containerd's mirrors; turn off FastImagePull on EKS, or else parallel_pull_unpack",
+    )
   for (const key of ['socket', 'contentPath', 'certsDir'] as const) {
     if (paths[key] !== effective.containerd?.[key])
       add(

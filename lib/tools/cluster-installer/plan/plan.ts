@@ -1,15 +1,23 @@
 import { distributionOf, mostCommon, presetOf } from './distribution.ts'
-import type { InspectionRequest, InstallFacts, InstallFinding, InstallPlan } from './facts.ts'
+import type {
+  ContainerdPaths,
+  InspectionRequest,
+  InstallFacts,
+  InstallFinding,
+  InstallPlan,
+  NodeInspection,
+} from './facts.ts'
 import { initialKeepValues } from './keep-values.ts'
 import { detectedLayerValues, retainLayersOf } from './layer-values.ts'
 import { initialMirrorValues } from './mirror-values.ts'
 import { overriddenValues, refuseMisplacedValues } from './misplaced-values.ts'
-import { nodeProblems, nodeWarnings } from './node-findings.ts'
+import { nodeProblems, nodeWarnings, preventsSharing } from './node-findings.ts'
 import { selectNodes } from './node-selection.ts'
+import { decidingNodes } from './node-support.ts'
 import { initialOutageValues } from './outage-values.ts'
 import { blockedRegistries, embeddedRegistries, policyWarnings } from './registry-policy.ts'
 import { initialTagValues } from './tag-values.ts'
-import { type ChartValues, hostPortsOf, mergeValues, withoutRemovedKeys } from './values.ts'
+import { type ChartValues, hostPortsOf, managesHosts, mergeValues, withoutRemovedKeys } from './values.ts'
 
 /**
  * Decides the release's values, and finds the problems that they would cause. The operator's values override the release's, which
@@ -21,14 +29,15 @@ export function planInstall(facts: InstallFacts): InstallPlan {
   const { release, inspections } = facts
   refuseMisplacedValues(facts.given, facts.defaults)
   const inspected = [...inspections.values()]
-  const paths = mostCommon(inspected.map((node) => node.paths))
-  const distribution = distributionOf(facts.nodes, paths)
+  const paths = commonPaths(inspected)
   const chosen = chosenValues(facts)
+  const distribution = distributionOf(decidingNodes(facts, mergeValues(facts.defaults, chosen)), paths)
+  const preset = presetOf(facts, distribution, paths)
   const initial = [
-    presetOf(facts, distribution, paths),
+    preset,
     { private: 'credentials' },
     initialTagValues(chosen),
-    initialOutageValues,
+    initialOutageValues(mergeValues(preset, chosen)),
     initialKeepValues,
   ]
   const propagation = inspected.every((node) => node.isSocketMountShared) ? {} : { mountPropagation: 'None' }
@@ -51,6 +60,8 @@ export function planInstall(facts: InstallFacts): InstallPlan {
     embeddedRegistries: embeddedRegistries(inspections),
     blockedRegistries: blockedRegistries(inspections, values),
     caFiles: [...new Set(inspected.flatMap(({ caFiles }) => caFiles))].sort(),
+    usableNodes: selection.usableNodes,
+    unusableNodes: selection.unusableNodes,
     excusedNodes: selection.excusedNodes,
     problems: selection.problems,
     warnings: [
@@ -63,13 +74,19 @@ export function planInstall(facts: InstallFacts): InstallPlan {
   }
 }
 
+/** One DaemonSet has one set of paths. Nodes that are skipped anyway must not outvote the others. */
+function commonPaths(inspected: readonly NodeInspection[]): ContainerdPaths | undefined {
+  const working = inspected.filter((node) => !node.pullsWithSoci && !node.containerd.some(preventsSharing))
+  return mostCommon((working.length > 0 ? working : inspected).map(({ paths }) => paths))
+}
+
 /** The inspection may reveal another distribution, so it tests the ports of every preset. */
 export function inspectionRequest(facts: InstallFacts): InspectionRequest {
   const { effective } = planInstall(facts)
   const ports = [effective, ...Object.values(facts.presets)].flatMap(hostPortsOf).map(({ port }) => port)
   return {
     paths: chosenValues(facts).containerd ?? {},
-    managesHosts: effective.containerd?.manageHosts !== false,
+    managesHosts: managesHosts(effective),
     retainLayers: retainLayersOf({ retainLayers: true, ...chosenValues(facts) }) === true,
     ports: [...new Set(ports)],
   }

@@ -1,6 +1,6 @@
 import type { InstallFinding, KubeNode } from './facts.ts'
 import { excludeNodeHint } from './node-findings.ts'
-import { isVirtual } from './node-selection.ts'
+import { isVirtual } from './node-support.ts'
 import type { DaemonSetObject, KubeContainerStatus, PodObject } from './objects.ts'
 
 export interface NodePod {

@@ -75,3 +75,10 @@ export const blockSettingOf = ({ config }: ChartValues): unknown =>
 /** The ports that must be open between the nodes. */
 export const peerPortsText = ({ ports }: ChartValues): string =>
   `TCP and UDP ${ports?.p2p} and TCP ${ports?.registry}`
+
+/** False if the platform or the operator configures the mirror in containerd. */
+export const managesHosts = ({ containerd }: ChartValues): boolean => containerd?.manageHosts !== false
+
+/** Containerd can reach the TLS listener only with the certificate that Starling adds to hosts.toml, or with one from the operator. */
+export const usesPlainListener = (values: ChartValues): boolean =>
+  !managesHosts(values) && Boolean(values.ports?.plain)

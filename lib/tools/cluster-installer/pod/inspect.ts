@@ -16,11 +16,12 @@ import { containerdLines } from '../../../adapters/containerd-config/containerd-
 import { criSettings } from '../../../adapters/containerd-config/cri-settings.ts'
 import { readsFolder } from '../../../adapters/containerd-config/registry-advice.ts'
 import { askContainerd } from '../../../adapters/containerd-config/running-containerd.ts'
+import { pullsInParallel } from '../../../adapters/containerd-config/soci.ts'
 import { dockerPaths } from '../../../adapters/hosts-toml/docker-daemon.ts'
 import { registryFileOf } from '../../../adapters/hosts-toml/registry-blocks.ts'
 import { ContainerdClient } from '../../../adapters/stores/containerd/client.ts'
 import { isShareable } from '../../../base/core/cluster.ts'
-import { StarlingError } from '../../../base/core/errors.ts'
+import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import { isRegistryHost } from '../../../base/core/reference.ts'
 import { version } from '../../../base/system/version.ts'
 import { bindError } from '../../check/probes.ts'
@@ -63,7 +64,10 @@ async function inspectContainerd(
   root: string,
   { paths: given, managesHosts, retainLayers }: InspectionRequest,
 ): Promise<
-  Pick<NodeInspection, 'paths' | 'containerd' | 'containerdEdits' | 'discardsLayers' | 'readsDockerCerts'>
+  Pick<
+    NodeInspection,
+    'paths' | 'containerd' | 'containerdEdits' | 'discardsLayers' | 'pullsWithSoci' | 'readsDockerCerts'
+  >
 > {
   const locate = (path: string) => onHost(root, path)
   const { socket, running, contentRoot } = await findContainerd(root, given.socket)
@@ -86,10 +90,12 @@ async function inspectContainerd(
     retainLayers,
     isLoaded: changed === undefined,
   })
+  const pullsWithSoci = await pullsInParallel(settings, locate)
   const hasGivenContent = given.contentPath !== undefined && existsSync(locate(given.contentPath))
   return {
     paths: { socket, contentPath: hasGivenContent ? given.contentPath : contentRoot, certsDir },
     discardsLayers: settings.discardsLayers || running.discardsLayers === true,
+    pullsWithSoci,
     readsDockerCerts:
       managesHosts &&
       readsFolder(settings, dockerPaths.certsDir) &&
@@ -97,7 +103,7 @@ async function inspectContainerd(
       existsSync(locate(dockerPaths.certsDir)),
     containerd: lines
       .map((line) => (changed === undefined ? line : withRestart(line, `/${relative(root, changed)}`)))
-      .filter(({ verdict }) => verdict !== 'ok'),
+      .filter(({ verdict, code }) => verdict !== 'ok' && !(pullsWithSoci && code === 'LAZY_SNAPSHOTTER')),
     containerdEdits: lines.some(preventsSharing)
       ? containerdEdits(files, file, running.version, managesHosts ? certsDir : undefined, retainLayers)
       : [],
@@ -116,14 +122,30 @@ export function configFileOf(root: string, socket: string, contentRoot: string):
 
 async function findContainerd(root: string, given: string | undefined) {
   const sockets = given === undefined ? knownSockets : [given]
+  const failures = new Map<string, Error>()
   for (const socket of sockets) {
-    const running = await askContainerd(onHost(root, socket)).catch(() => undefined)
+    const running = await askContainerd(onHost(root, socket)).catch(
+      (error) => void failures.set(socket, error),
+    )
     if (running === undefined) continue
     const client = new ContainerdClient(onHost(root, socket))
     const contentRoot = await client.contentPath().finally(() => client.close())
     if (contentRoot !== undefined) return { socket, running, contentRoot }
   }
-  throw new StarlingError('STORE_UNAVAILABLE', `containerd does not respond at ${sockets.join(', ')}`, {
+  throw noContainerd(sockets, failures)
+}
+
+/** The pod runs as root, which owns the socket, so only a security policy denies it access. */
+export function noContainerd(
+  sockets: readonly string[],
+  failures: ReadonlyMap<string, Error>,
+): StarlingError {
+  const denied = sockets.filter((socket) => systemErrorCode(failures.get(socket)?.cause) === 'EACCES')
+  if (denied.length > 0)
+    return new StarlingError('STORE_UNAVAILABLE', `permission denied on ${denied.join(', ')}`, {
+      hint: 'set the value seLinuxOptions to a type that may connect to containerd; Talos has none, so its SELinux must be permissive',
+    })
+  return new StarlingError('STORE_UNAVAILABLE', `containerd does not respond at ${sockets.join(', ')}`, {
     hint: `pass --set containerd.socket=PATH, or ${excludeNodeHint}`,
   })
 }

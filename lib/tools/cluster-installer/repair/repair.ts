@@ -8,6 +8,7 @@ import { formatReference, parseReference, type Reference } from '../../../base/c
 import { bytesOf, type MissingLayer, type RepairFailure } from '../../../base/core/repair.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import type { PodObject } from '../plan/objects.ts'
+import { type ChartValues, usesPlainListener } from '../plan/values.ts'
 import type { InstallerSession } from '../session.ts'
 import type { ClusterTools } from '../tools.ts'
 import { type Agents, findAgents } from './agents.ts'
@@ -147,7 +148,7 @@ async function incompleteWithoutPod(tools: ClusterTools, agents: Agents, used: r
 }
 
 /** The installer's last lines. Never rejects, because the installation has succeeded. */
-export async function reportMissingLayers(session: InstallerSession): Promise<void> {
+export async function reportMissingLayers(session: InstallerSession, values: ChartValues): Promise<void> {
   const { tools, report } = session
   const survey = await Promise.all([findAgents(tools), listPodImages(tools)])
     .then(([agents, images]) => surveyCluster(session, agents, images))
@@ -155,8 +156,11 @@ export async function reportMissingLayers(session: InstallerSession): Promise<vo
   const count = survey?.incomplete.length ?? 0
   if (count > 0) {
     const images = count === 1 ? '1 image in use lacks' : `${count} images in use lack`
+    const fix = usesPlainListener(values)
+      ? 'Private images cannot be repaired here. To restore the layers of public ones, complete the manual steps, and run'
+      : 'To restore the layers, run'
     report(
-      `${images} layers that containerd has discarded. In an outage, neither these nor later builds on the same bases can start on another node. To restore the layers, run:\n  ${advice.plugin('repair')}`,
+      `${images} layers that containerd has discarded. In an outage, neither these nor later builds on the same bases can start on another node. ${fix}:\n  ${advice.plugin('repair')}`,
     )
   } else if (survey === undefined || survey.unknown.length > 0)
     report(

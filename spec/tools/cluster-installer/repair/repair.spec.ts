@@ -95,7 +95,17 @@ for (const interruptedAt of ['repair-start', 'create', 'repair-wait'] as const)
 
 it("the installer's last lines count the incomplete images, and end with the command", async (t) => {
   const { session, lines, remains } = start(t)
-  await reportMissingLayers(session)
+  await reportMissingLayers(session, {})
   assert.match(lines.join('\n'), /^2 images .*\n +kubectl starling repair$/)
   assert.deepEqual(remains(), [])
+})
+
+it("the installer's last lines exclude private images only if containerd uses the plain listener", async (t) => {
+  const { session, lines } = start(t)
+  for (const manageHosts of [true, false])
+    await reportMissingLayers(session, { containerd: { manageHosts }, ports: { plain: 5004 } })
+  assert.deepEqual(
+    lines.map((line) => /private/i.test(line)),
+    [false, true],
+  )
 })
