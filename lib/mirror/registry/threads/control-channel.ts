@@ -16,6 +16,7 @@ type ResultOf<Name extends Call> = Awaited<ReturnType<RegistryControl[Name]>>
 type Question = { [Name in Call]: Readonly<{ ask: Name; id: number; query: QueryOf<Name> }> }[Call]
 
 type Notice =
+  | { readonly notify: 'stalled' }
   | { readonly notify: 'transferStarted'; readonly value: PeerId }
   | { readonly notify: 'transferred'; readonly value: Parameters<RegistryControl['transferred']>[0] }
   | { readonly notify: 'flight'; readonly value: FlightNote }
@@ -41,7 +42,13 @@ const turnLimits = {
   maxWaiting: 4096,
 } as const
 
+/** Nonzero from a worker's timeout until the main thread runs again. The workers share it, because a pull reaches several. */
+export type StallFlag = Int32Array<SharedArrayBuffer>
+
+export const createStallFlag = (): StallFlag => new Int32Array(new SharedArrayBuffer(4))
+
 export interface ControlClientOptions {
+  readonly stall: StallFlag
   /** After this timeout, a call rejects with StarlingError INTERNAL. */
   readonly timeoutMs: number
   /**
@@ -65,15 +72,17 @@ interface Waiting {
 
 /**
  * A worker's client for the control plane, over a MessagePort. `maxInFlight` limits calls, and acknowledgements limit
- * request reports.
+ * request reports. Calls fail immediately while the main thread is stalled.
  */
 export function createControlClient(port: MessagePort, options: ControlClientOptions): ControlClient {
   const waiting = new Map<number, Waiting>()
   let nextId = 1
   let unread = 0
   let dropped = 0
+  let receivedMs = Number.NEGATIVE_INFINITY
 
   port.on('message', (message: Answer) => {
+    receivedMs = performance.now()
     if ('requestsRead' in message) {
       unread -= message.requestsRead
       return
@@ -87,7 +96,10 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     else entry.resolve(message.answer as never)
   })
 
+  const isStalled = () => Atomics.load(options.stall, 0) !== 0
+
   function ask<Name extends Call>(name: Name, query: QueryOf<Name>, timeoutMs = options.timeoutMs) {
+    if (isStalled()) return Promise.reject(new StarlingError('INTERNAL', "Starling's main thread is stalled"))
     if (waiting.size >= options.maxInFlight) {
       return Promise.reject(
         new StarlingError('INTERNAL', "too many lookups are waiting for Starling's main thread"),
@@ -97,6 +109,11 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     return new Promise<ResultOf<Name>>((resolve, reject) => {
       const timer = setTimeout(() => {
         waiting.delete(id)
+        // If other responses have arrived, only this call is slow.
+        if (performance.now() - receivedMs > timeoutMs / 2) {
+          Atomics.store(options.stall, 0, 1)
+          send({ notify: 'stalled' })
+        }
         const seconds = timeoutMs / 1000
         reject(new StarlingError('INTERNAL', `Starling's main thread did not respond within ${seconds} s`))
       }, timeoutMs)
@@ -142,7 +159,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     isOffline: (query) => ask('isOffline', query),
     list: (query) => ask('list', query),
     async flight(query) {
-      if (query.what === 'ended') outgoing.push({ notify: 'flight', value: query })
+      if (query.what === 'ended' || isStalled()) outgoing.push({ notify: 'flight', value: query })
       else await ask('flight', query)
     },
     transferStarted: (value) => outgoing.push({ notify: 'transferStarted', value }),
@@ -185,6 +202,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
 export function serveControl(
   port: MessagePort,
   control: RegistryControl,
+  stall: StallFlag,
   onDropped: (count: number) => void = () => {},
 ): () => void {
   const running = new Map<PeerId, number>()
@@ -220,6 +238,7 @@ export function serveControl(
 
   function receive(message: Question | Notice): void {
     if ('ask' in message) void answer(message)
+    else if (message.notify === 'stalled') Atomics.store(stall, 0, 0)
     else if (message.notify === 'transferStarted') {
       countRunning(message.value, 1)
       control.transferStarted(message.value)
@@ -250,6 +269,8 @@ export function serveControl(
     closed = true
     incoming.flush()
     port.close()
+    // The worker may have ended before its notice was read.
+    Atomics.store(stall, 0, 0)
     for (const [peerId, count] of running) {
       for (let index = 0; index < count; index++) {
         control.transferred({ peerId, outcome: 'cancelled', bytes: 0, firstByteMs: undefined, durationMs: 0 })

@@ -23,6 +23,7 @@ import {
 } from '../limits.ts'
 import { createRecentBytesMemory, passedBodies } from '../transfer/recent-bytes.ts'
 import { createFlowMemory } from '../transfer/shared-flow.ts'
+import { createStallFlag } from './control-channel.ts'
 import { RegistryThread } from './thread.ts'
 
 export interface RegistryHostOptions {
@@ -74,6 +75,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
   const { credentials, control, log, metrics, memoryIntervalMs = defaultMemoryIntervalMs } = options
   const uploads = createFlowMemory(options.workers)
   const downloads = createFlowMemory(options.workers)
+  const stall = createStallFlag()
   let passing = createRecentBytesMemory()
   let passedBefore: number | undefined
   let isRenewed = false
@@ -99,6 +101,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
         index,
         uploads,
         downloads,
+        stall,
       },
       {
         control,

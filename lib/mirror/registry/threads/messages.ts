@@ -5,6 +5,7 @@ import type { RegistryEndpoint } from '../../../base/core/peer.ts'
 import type { RegistryCredentials, RegistryLimits, RegistryTuning } from '../limits.ts'
 import type { RecentBytesMemory } from '../transfer/recent-bytes.ts'
 import type { SharedFlowMemory } from '../transfer/shared-flow.ts'
+import type { StallFlag } from './control-channel.ts'
 
 /** Start data of a worker thread. */
 export interface RegistryWorkerData {
@@ -18,6 +19,7 @@ export interface RegistryWorkerData {
   readonly index: number
   readonly uploads: SharedFlowMemory
   readonly downloads: SharedFlowMemory
+  readonly stall: StallFlag
   readonly controlPort: MessagePort
 }
 

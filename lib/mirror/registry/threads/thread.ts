@@ -42,7 +42,7 @@ export class RegistryThread {
       name: 'starling-registry',
     })
     this.#worker = worker
-    const endControl = serveControl(port1, hooks.control, (count) =>
+    const endControl = serveControl(port1, hooks.control, data.stall, (count) =>
       hooks.metrics.count('starling_request_reports_dropped_total', {}, count),
     )
     const { promise, resolve, reject } = Promise.withResolvers<void>()

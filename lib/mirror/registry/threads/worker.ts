@@ -82,6 +82,7 @@ const clock: Clock = { ...systemClock, monotonicMs: () => Number(process.hrtime.
 async function main(data: RegistryWorkerData): Promise<void> {
   const { limits } = data
   const control = createControlClient(data.controlPort, {
+    stall: data.stall,
     timeoutMs: limits.lookupTimeoutMs,
     claimTimeoutMs: limits.openBudgetMs,
     maxInFlight: limits.maxConnections,

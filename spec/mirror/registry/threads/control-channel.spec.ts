@@ -9,7 +9,11 @@ import type {
   TransferReport,
 } from '../../../../lib/base/core/lookup.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
-import { createControlClient, serveControl } from '../../../../lib/mirror/registry/threads/control-channel.ts'
+import {
+  createControlClient,
+  createStallFlag,
+  serveControl,
+} from '../../../../lib/mirror/registry/threads/control-channel.ts'
 import { eventually } from '../../../support/eventually.ts'
 import { digestOf, SpecControl } from '../harness.ts'
 
@@ -47,9 +51,10 @@ function channel(
   } = {},
 ) {
   const { port1, port2 } = new MessageChannel()
-  const end = serveControl(port1, control, options.onDropped)
+  const stall = createStallFlag()
+  const end = serveControl(port1, control, stall, options.onDropped)
   const { timeoutMs = 1000, claimTimeoutMs = timeoutMs, maxInFlight = 10 } = options
-  const client = createControlClient(port2, { timeoutMs, claimTimeoutMs, maxInFlight })
+  const client = createControlClient(port2, { stall, timeoutMs, claimTimeoutMs, maxInFlight })
   return {
     client,
     end,
@@ -89,7 +94,42 @@ test('rejects a request if the control plane times out, fails or has too many pe
   await assert.rejects(pair.client.list({ registry: undefined, repository: undefined }), /too many lookups/)
   t.mock.timers.tick(30)
   await assert.rejects(waiting, { code: 'INTERNAL', message: /0\.03 s/ })
-  await assert.rejects(pair.client.list({ registry: undefined, repository: undefined }), /on fire/)
+  t.mock.timers.reset()
+  await eventually(() =>
+    assert
+      .rejects(pair.client.list({ registry: undefined, repository: undefined }), /on fire/)
+      .then(() => true),
+  )
+})
+
+test('after one timeout, every worker declines its calls until the main thread runs again', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const stall = createStallFlag()
+  const workers = [new MessageChannel(), new MessageChannel()].map(({ port1, port2 }) => ({
+    port: port1,
+    client: createControlClient(port2, { stall, timeoutMs: 10_000, maxInFlight: 10 }),
+  }))
+  t.after(() => workers.map(({ client }) => client.close()))
+  const first = workers[0]?.client.lookup(query)
+  t.mock.timers.tick(10_000)
+  await assert.rejects(async () => first, { code: 'INTERNAL' })
+  for (const { client } of workers) await assert.rejects(client.lookup(query), { code: 'INTERNAL' })
+  t.mock.timers.reset()
+  for (const { port } of workers) t.after(serveControl(port, new SpecControl(), stall))
+  for (const { client } of workers) await eventually(() => client.lookup(query))
+})
+
+test('a call that times out while the main thread responds to others declines no further call', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const slow = Object.assign(Object.create(new SpecControl()) as SpecControl, {
+    lookup: () => new Promise<LookupAnswer>(() => {}),
+  })
+  using pair = channel(slow, { timeoutMs: 10_000 })
+  const waiting = pair.client.lookup(query)
+  await pair.client.isOffline('r')
+  t.mock.timers.tick(10_000)
+  await assert.rejects(waiting, { code: 'INTERNAL' })
+  assert.equal(await pair.client.isOffline('r'), false)
 })
 
 test('a lookup that claims a blob has a longer timeout', async () => {
