@@ -181,6 +181,9 @@ export const problemCatalog = {
   IMPORT_OUTDATED: error(() => `Free disk space on that node, or run ${plugin('import --repair')}`),
   IMPORT_UNRECORDED: warning(() => `Run ${plugin('import --repair')}`),
   COPIES_MISSING: warning(() => `Add nodes or disk space, or change ${key('keepUsed')} or ${key('keep')}`),
+  COPYING_FAILED: warning(
+    "Remove the reported cause, and check that node's log; the node retries automatically",
+  ),
   PRIVATE_COPY_EXPOSED: error('Free disk space, or remove the image from that node'),
   CATALOG_LARGE: warning('Raise the memory limit, or keep used images for a shorter period'),
   KEEPING_BEHIND: warning(

@@ -1,11 +1,14 @@
 import { readAtMost } from '../../base/core/bounded.ts'
 import type { BlobReader } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
-import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { StarlingError } from '../../base/core/errors.ts'
 import type { RequestReport } from '../../base/core/lookup.ts'
 import { parseManifest } from '../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
+import type { Problem } from '../../base/core/problems.ts'
+import { FailingTasks } from '../copies/failing-tasks.ts'
+import type { PeerContent } from '../copies/peer-content.ts'
 import { storeContent } from '../copies/store-content.ts'
 import type { LocalImages } from './plan/local-images.ts'
 
@@ -31,11 +34,13 @@ export class CopyCheck {
   readonly #suspects = new Set<Digest>()
   /** The manifests of running pulls, each with the end of the wait for it. */
   readonly #awaited = new Map<Digest, number>()
-  #running: Promise<void> | undefined
+  readonly #tasks: FailingTasks
+  #running: Promise<unknown> | undefined
   #isStopped = false
 
   constructor(options: CopyCheckOptions) {
     this.#options = options
+    this.#tasks = new FailingTasks(options)
   }
 
   suspect(digests: readonly Digest[]): void {
@@ -74,15 +79,18 @@ export class CopyCheck {
   /** Verifies the suspects, one at a time. Never rejects. */
   async run(): Promise<void> {
     if (this.hasWork) {
-      this.#running ??= this.#verifyAll()
-        .catch((error) =>
-          this.#options.log.debug({ error: describeError(error) }, 'cannot verify the kept copies'),
-        )
+      this.#running ??= this.#tasks
+        .run('cannot verify the kept copies', () => this.#verifyAll())
         .finally(() => {
           this.#running = undefined
         })
     }
     await this.#running
+  }
+
+  /** The failures that persist. */
+  problems(): Problem[] {
+    return this.#tasks.problems()
   }
 
   async #verifyAll(): Promise<void> {
@@ -98,25 +106,32 @@ export class CopyCheck {
         if (bytes !== undefined || clock.monotonicMs() > untilMs) this.#awaited.delete(digest)
         this.#mayReuse((bytes && parseManifest(bytes)?.children) ?? [])
       }
+      const unread: unknown[] = []
       for (const digest of this.#suspects) {
-        if (!local.isOwn(digest) && (await this.#isCorrupt(store.read('blobs', digest)))) {
+        // A failed read proves nothing, and must not keep the other blobs from being verified.
+        const isCorrupt =
+          !local.isOwn(digest) &&
+          (await this.#isCorrupt(store, digest).catch((error) => void unread.push(error)))
+        if (isCorrupt) {
           await discard(digest)
           log.warn({ digest }, 'discarded a damaged blob of a kept copy')
         }
         this.#suspects.delete(digest)
       }
+      if (unread.length > 0) throw unread[0]
     } finally {
       await reader.close()
     }
   }
 
-  /** A failed read proves nothing. */
-  async #isCorrupt(chunks: AsyncIterable<Uint8Array>): Promise<boolean> {
+  async #isCorrupt(store: PeerContent, digest: Digest): Promise<boolean> {
     try {
-      for await (const _ of chunks) if (this.#isStopped) break
+      for await (const _ of store.read('blobs', digest)) if (this.#isStopped) break
       return false
     } catch (error) {
-      return error instanceof StarlingError && error.code === 'STORE_INVALID'
+      if (error instanceof StarlingError && error.code === 'STORE_INVALID') return true
+      if (await store.has('blobs', digest).catch(() => true)) throw error
+      return false
     }
   }
 

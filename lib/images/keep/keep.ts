@@ -289,7 +289,10 @@ function keepOnNetwork(
     answering: (report: RequestReport) => maskedPulls.requested(report),
     state(): KeepState | undefined {
       const state = reconciler.state()
-      return state && { ...state, lost: losses.list(), vanished: losses.vanished(), backlog: backlog.state() }
+      // The store reports an outage of containerd.
+      const failures = cluster() ? [...reconciler.problems(), ...check.problems()] : []
+      const reports = { failures, lost: losses.list(), vanished: losses.vanished(), backlog: backlog.state() }
+      return state && { ...state, ...reports }
     },
     /** Several nodes can have noticed one loss, so the peers forget it too. */
     async forget(message: unknown): Promise<boolean> {

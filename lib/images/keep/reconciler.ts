@@ -1,11 +1,12 @@
 import { type Changed, Changes } from '../../base/core/changes.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import { describeError } from '../../base/core/errors.ts'
 import { type KeptImage, keptName, mergeKept, type UseReport } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
+import type { Problem } from '../../base/core/problems.ts'
 import { withoutKept } from '../../base/core/store-view.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
+import { FailingTasks } from '../copies/failing-tasks.ts'
 import { Announcer, type AnnouncerOptions } from './announcer.ts'
 import { expiryCheck } from './expiry.ts'
 import { Keeper } from './keeper.ts'
@@ -65,6 +66,7 @@ export class KeepReconciler {
   readonly #tracked = new Map<string, Tracked>()
   readonly #wanted: WantedImages
   readonly #announcer: Announcer
+  readonly #tasks: FailingTasks
   /** The inputs that have changed since the last plan. */
   readonly #changes = new Changes()
   #reported: Pick<KeepState, 'short' | 'exposed'> = { short: [] }
@@ -87,6 +89,7 @@ export class KeepReconciler {
     this.#options = options
     this.#wanted = new WantedImages(options)
     this.#announcer = new Announcer(options)
+    this.#tasks = new FailingTasks(options)
     this.#mayExpire = expiryCheck(options.isRegistryUp, options.clock, () => this.#planAt(-Infinity))
     this.#keeper = new Keeper(options, {
       cluster: options.cluster,
@@ -191,23 +194,20 @@ export class KeepReconciler {
     if (this.#isStopped || (isUnused && this.#tracked.size === 0)) return
     await this.checkSpace()
     if (!this.#isStopped && clock.monotonicMs() >= this.#dueMs) {
-      this.#stepping ??= this.#plan()
-        .catch((error) => this.#failed(error))
-        .finally(() => {
-          this.#stepping = undefined
-        })
+      this.#stepping ??= this.#attempt('cannot update the kept copies', () => this.#plan()).finally(() => {
+        this.#stepping = undefined
+      })
     }
     await this.#stepping
   }
 
   /** Never rejects. */
   checkSpace(): Promise<void> {
-    this.#checking ??= this.#keeper
-      .checkSpace(this.#revision)
-      .catch((error) => this.#failed(error))
-      .finally(() => {
-        this.#checking = undefined
-      })
+    this.#checking ??= this.#attempt('cannot check the disk space of the kept copies', () =>
+      this.#keeper.checkSpace(this.#revision),
+    ).finally(() => {
+      this.#checking = undefined
+    })
     return this.#checking
   }
 
@@ -215,11 +215,15 @@ export class KeepReconciler {
     return this.#keeper.headroomBytes
   }
 
-  #failed(error: unknown): void {
-    const { clock, log } = this.#options
+  async #attempt(failure: string, task: () => Promise<void>): Promise<void> {
+    if (await this.#tasks.run(failure, task)) return
     this.#changes.add(undefined)
-    this.#planAt(clock.monotonicMs() + pace.maxWaitMs)
-    log.debug({ error: describeError(error) }, 'cannot update the kept copies')
+    this.#planAt(this.#options.clock.monotonicMs() + pace.maxWaitMs)
+  }
+
+  /** The failures that persist. */
+  problems(): Problem[] {
+    return this.#tasks.problems()
   }
 
   async #plan(): Promise<void> {

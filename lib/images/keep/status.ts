@@ -37,6 +37,7 @@ export interface KeepState {
   /** See `Losses.vanished`. */
   readonly vanished?: readonly LostBuild[]
   readonly backlog?: BacklogState
+  readonly failures?: readonly Problem[]
 }
 
 const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
@@ -48,7 +49,7 @@ const shortageTexts = (name: string): Record<Exclude<Shortage, 'other-zones'>, E
     'no further node has space',
     `raise keepUsed.budget or ${advice.key('keepBudget')}, or free disk space`,
   ],
-  incomplete: ['no node has all layers', missingLayersFix(name)],
+  incomplete: ['no node has all layers', `while the registry is up, ${missingLayersFix(name)}`],
   'no-node': ['no further node accepts a copy', `add nodes, or lower the copies in ${advice.key('keep')}`],
 })
 
@@ -87,7 +88,13 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
   }
 }
 
-export function keepProblems({ short, lost = [], exposed = [], backlog }: KeepState = off): Problem[] {
+export function keepProblems({
+  short,
+  lost = [],
+  exposed = [],
+  backlog,
+  failures = [],
+}: KeepState = off): Problem[] {
   const losses = [...Map.groupBy(lost, ({ cause }) => cause)].map(([cause, images]) => {
     // The tag may name a newer build, which still has its copies.
     const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
@@ -107,6 +114,7 @@ export function keepProblems({ short, lost = [], exposed = [], backlog }: KeepSt
   const exposure = `pods on this node can read the private copy of ${names}, because hiding it needs disk space for one layer`
   return [
     ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
+    ...failures,
     ...losses,
     ...shortageProblems(short),
     ...(backlog ? backlogProblems(backlog, short) : []),

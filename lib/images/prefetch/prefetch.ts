@@ -105,9 +105,14 @@ export class NodePrefetch implements Service {
 
   problems(): Problem[] {
     if (this.#config().prefetch === undefined) return []
-    const failure = this.#running?.service.problem
+    const { problem: failure, prefetcher } = this.#running?.service ?? {}
+    // The store reports an outage of containerd.
+    const hasStore = this.#options.network()?.store.status().state === 'connected'
     if (this.#options.listPods && this.#criSocket())
-      return problemsOf('PODS_UNREADABLE', failure && `prefetch cannot read this node's pods: ${failure}`)
+      return [
+        ...problemsOf('PODS_UNREADABLE', failure && `prefetch cannot read this node's pods: ${failure}`),
+        ...(hasStore && prefetcher ? prefetcher.tasks.problems() : []),
+      ]
     return problemsOf(
       'CONFIG_INEFFECTIVE',
       'prefetch.enabled needs the containerd namespace k8s.io, and Starling in a Kubernetes pod with --list-pods',

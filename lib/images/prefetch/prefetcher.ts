@@ -10,6 +10,7 @@ import type { PrefetchView } from '../../base/core/ops-view.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { SerialQueue } from '../../base/system/serial-queue.ts'
 import { within } from '../../base/system/within.ts'
+import { FailingTasks } from '../copies/failing-tasks.ts'
 import { type JobSources, jobIdOf, PrefetchJob } from './job.ts'
 import type { WantedBuild } from './plan/planner.ts'
 
@@ -51,6 +52,7 @@ interface Entry {
 
 /** Runs a node's prefetches one at a time, and releases each when it has served its purpose. */
 export class Prefetcher {
+  readonly tasks: FailingTasks
   readonly #options: PrefetcherOptions
   readonly #entries = new Map<string, Entry>()
   readonly #changes = new SerialQueue()
@@ -65,6 +67,7 @@ export class Prefetcher {
 
   constructor(options: PrefetcherOptions) {
     this.#options = options
+    this.tasks = new FailingTasks(options)
     this.#sweepMs = options.clock.monotonicMs() + abandonedMs
   }
 
@@ -146,10 +149,7 @@ export class Prefetcher {
     return this.#changes.run(async () => {
       if (this.#isStopped) return
       using client = new ContainerdClient(this.#options.socket)
-      await work(client).catch((error) =>
-        // The store reports an outage of containerd.
-        this.#options.log.debug({ error: describeError(error) }, 'cannot update the prefetches'),
-      )
+      await this.tasks.run('cannot update the prefetches', () => work(client))
     })
   }
 

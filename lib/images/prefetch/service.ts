@@ -89,14 +89,17 @@ export class PrefetchService {
   changed(): void {
     if (this.#isStopped) return
     const waitMs = Math.max(0, this.#plannedMs + planGapMs - this.#options.clock.monotonicMs())
-    this.#timer ??= setTimeout(() => this.#plan(), waitMs).unref()
+    this.#timer ??= setTimeout(
+      () => this.prefetcher.tasks.run('cannot plan the prefetches', () => this.#plan()),
+      waitMs,
+    ).unref()
   }
 
   #plan(): void {
     const { cluster, announce, clock } = this.#options
-    const view = cluster()
     this.#timer = undefined
     this.#dueMs = this.#plannedMs = clock.monotonicMs()
+    const view = cluster()
     if (view !== undefined) {
       const { marks, wanted, validMs } = this.#planner.step(this.#pods.current(), view, clock.wallMs())
       announce(marks)

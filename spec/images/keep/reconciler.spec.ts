@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { LocalImages } from '../../../lib/images/keep/plan/local-images.ts'
 import { keepProblems, keepView } from '../../../lib/images/keep/status.ts'
 import { dayMs, minuteMs, type SimulatedCluster } from './histories/simulated-cluster.ts'
 import type { SimulatedNode } from './histories/simulated-node.ts'
@@ -11,6 +12,21 @@ const shortages = ({ nodes }: SimulatedCluster) =>
   nodes
     .flatMap(({ reconciler }) => keepView('', reconciler?.state())?.missing ?? [])
     .map(({ reason }) => reason)
+
+it('reports a plan that keeps failing, until one succeeds', async (t) => {
+  const { cluster, first, copiesOf } = start(2)
+  const codes = () => first.reconciler?.problems().map(({ code }) => code)
+  const broken = t.mock.method(LocalImages.prototype, 'takeChanged', () => assert.fail('a bug'))
+  const image = cluster.build('app:1')
+  first.run(image)
+  await cluster.pass(minuteMs / 2)
+  assert.deepEqual(codes(), [])
+  await cluster.pass(minuteMs)
+  assert.deepEqual(codes(), ['COPYING_FAILED'])
+  broken.mock.restore()
+  await cluster.pass(minuteMs)
+  assert.deepEqual([codes(), copiesOf(image)], [[], [2]])
+})
 
 describe('the placement of kept copies', () => {
   it('needs no transfer for an image that runs on many nodes', async () => {

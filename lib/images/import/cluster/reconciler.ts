@@ -15,6 +15,7 @@ import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { Clock, Logger } from '../../../base/core/ports.ts'
 import type { Problem } from '../../../base/core/problems.ts'
+import { ThrottledLog } from '../../../base/system/throttled-log.ts'
 import { EntryArrivals } from '../desired/arrivals.ts'
 import { type ImportCluster, isCompleteHere, type Mark } from '../desired/copies.ts'
 import { importProblem, recordProblems } from '../desired/health.ts'
@@ -80,6 +81,7 @@ const idOf = (change: Change) =>
 /** Holds a node's entries, and applies the changes of `reconcile` one at a time. It has no timer: its owner calls `step`. */
 export class ImportReconciler {
   readonly #options: ReconcilerOptions
+  readonly #failureLog: ThrottledLog
   #entries: readonly Entry[] = []
   /** The build of each name that this node's pods run. */
   #native = new Map<string, Build | undefined>()
@@ -99,6 +101,7 @@ export class ImportReconciler {
 
   constructor(options: ReconcilerOptions) {
     this.#options = options
+    this.#failureLog = new ThrottledLog(options.log, options.clock)
     this.#blobs = new BuildBlobs(options.readManifest, options.clock)
   }
 
@@ -226,7 +229,9 @@ export class ImportReconciler {
         this.#isStepDue = false
         await this.#step().catch((error) => {
           this.#isListed = false
-          this.#options.log.debug({ error: describeError(error) }, 'cannot list the imported images')
+          this.#failureLog.warn('step', 'cannot list the imported images', () => ({
+            error: describeError(error),
+          }))
         })
       }
       this.#stepping = undefined
