@@ -5,6 +5,7 @@ import { addedBy } from '../base/core/store-view.ts'
 import { every } from '../base/system/ticker.ts'
 import type { ImportRequests } from '../images/import/cluster/import-requests.ts'
 import { EventLog } from '../mirror/activity/event-log.ts'
+import { HeldTraffic } from '../mirror/activity/held-traffic.ts'
 import { ImageEvents } from '../mirror/activity/image-events.ts'
 import type { HealthReport } from '../mirror/activity/load.ts'
 import { memberEvent } from '../mirror/activity/member-events.ts'
@@ -36,7 +37,7 @@ export interface ActivityOptions extends ClusterWatchOptions {
   readonly dataDir: string
   readonly importRequests?: Pick<ImportRequests, 'has'>
   readonly view: () => Pick<NodeView, 'status' | 'ready'>
-  readonly upstream: Pick<UpstreamReach, 'unreachable'>
+  readonly upstream: Pick<UpstreamReach, 'unreachable' | 'health'>
   /** Called with the bytes of every download and upload. */
   readonly moved?: (kind: TrafficKind, bytes: number) => void
 }
@@ -61,11 +62,17 @@ export function createActivity(options: ActivityOptions): Activity {
     history.add(kind, bytes)
     moved?.(kind, bytes)
   }
+  // No client stores its pulls in an image layout.
+  const held = new HeldTraffic(
+    (registry) => options.config().store.type === 'containerd' && upstream.health.isDown(registry),
+    count,
+  )
   const countTraffic = ({ report, newBytes }: TrackedRequest) => {
     if (options.importRequests?.has(report)) return
     const kind = trafficKindOf(report)
     if (kind === undefined || newBytes <= 0) return
-    count(kind, newBytes)
+    const { registry, content, sizeBytes } = report
+    held.add(kind, newBytes, { registry, target: content?.target, sizeBytes })
     if (kind === 'uploaded') rate.add(newBytes)
   }
   const persistence = persistTraffic(history, dataDir, log)
@@ -77,7 +84,7 @@ export function createActivity(options: ActivityOptions): Activity {
   const requests = new PullRequests(clock)
   const watch = createClusterWatch(options, ownLoad, requests)
   const { cluster, rollCaller } = watch
-  const pulled = new PulledContent(clock, count)
+  const pulled = new PulledContent(clock, held.add.bind(held))
   const pulls = new RunningPulls(clock, pullEvents(emit))
   const transfers: Transfers = new Transfers(pulls, (name) => images.has(name))
   const images = new ImageEvents(emit, (image) => transfers.imageStored(image))
@@ -147,6 +154,7 @@ export function createActivity(options: ActivityOptions): Activity {
       stored(change) {
         requests.stored(change)
         pulled.stored(change)
+        held.stored(change)
         images.stored(change)
         transfers.stored(addedBy(change).blobs)
       },

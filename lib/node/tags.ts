@@ -11,7 +11,7 @@ import { HidingImports } from '../mirror/tags/hiding-imports.ts'
 import { notesFile } from '../mirror/tags/notes-file.ts'
 import { OutageHints } from '../mirror/tags/outage-hints.ts'
 import { RegistryPages } from '../mirror/tags/registry-pages.ts'
-import { servedPulls } from '../mirror/tags/served-pulls.ts'
+import { ServedPulls } from '../mirror/tags/served-pulls.ts'
 import { TagNotes } from '../mirror/tags/tag-notes.ts'
 import { TagPulls } from '../mirror/tags/tag-pulls.ts'
 import { TagResolver } from '../mirror/tags/tag-resolver.ts'
@@ -100,6 +100,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
         : builds.held({ registry, repository, tag: reference }).length > 0,
     health: upstream.health,
   })
+  const served = new ServedPulls({ catalog, images, health: upstream.health })
   const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
   return {
     builds,
@@ -109,12 +110,13 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     failures,
     pages,
     pullFailed: (name) => client.pullFailed(name),
-    pullResolved: servedPulls(catalog, images, upstream.health),
+    served,
     hints,
     ...outages,
     storeChanged(change) {
       notes.storeChanged(change)
       failures.storeChanged(change)
+      served.storeChanged(change)
     },
     problems: () => [failures, hiding, withdrawn, outages.declarations].flatMap((part) => part.problems()),
     usedRegistries,

@@ -1,12 +1,15 @@
 import assert from 'node:assert/strict'
+import { rename } from 'node:fs/promises'
 import { after, before, describe, it } from 'node:test'
 import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
+import { mediaTypes } from '../../lib/base/core/media-types.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { release0110, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
+import { blobFile } from './containerd-lab.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
 import { reports } from './private-auto-nodes.ts'
 import { waiting } from './silence-lab.ts'
@@ -41,18 +44,15 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
   })
   after(() => undo.disposeAsync())
 
-  it("a registry that hangs and then is slow decides the pull of a node that has only a peer's hint", async (t) => {
+  it('a registry that hangs and then is slow decides the pull of a node that has only a hint', async (t) => {
     const sites = await Promise.all([setUp(t, 'public'), setUp(t, 'public'), setUp(t, 'private')])
     const [stalled, open, guarded] = sites
+    for (const { reach } of sites) await reach()
     for (const { host } of sites) host.intercept = hangs
     await Promise.all([stalled.gets(/^old/, 29, on(2)), elapse(36_000, 'the outage')])
     for (const { host } of sites)
-      host.intercept = async ({ headers }) =>
-        headers.authorization ? undefined : elapse(2_500, 'latency').then(() => undefined)
-    await Promise.all([
-      open.gets(/^new/, 60, on(1)),
-      guarded.gets(/^Error/, 90, { ...on(1), secret: revoked }),
-    ])
+      host.intercept = async ({ headers }) => (headers.authorization ? undefined : slow())
+    await Promise.all([open.gets(/^new/, 60), guarded.gets(/^Error/, 90, { secret: revoked })])
     for (const { host } of sites) host.intercept = undefined
   })
 
@@ -62,6 +62,7 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
       (['public', 'private', 'public', 'private'] as const).map((kind) => setUp(t, kind)),
     )
     assert.equal((await healthOf(working.registry))?.state, 'unknown')
+    for (const { reach } of sites) await reach()
     const clients: unknown[] = []
     working.host.intercept = async ({ socket }) => void clients.push(socket.remoteAddress)
     await Promise.all(sites.map(({ host }) => host.drop()))
@@ -120,6 +121,7 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
 
   it('a declaration starts the checks, and their evidence outlasts a restart of containerd', async (t) => {
     const sites = [await setUp(t, 'public'), await setUp(t, 'public')] as const
+    for (const { reach } of sites) await reach()
     await Promise.all(sites.map(({ host }) => host.drop()))
     const rounds = async () => lab.node(1).starling.metric('starling_outage_hints_total', 'kind="stall"')
     const before = await rounds()
@@ -132,6 +134,51 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     for (const { gets } of sites) assert.ok((await gets(/^old/, 5)) < 20)
     await Promise.all(sites.map(({ host }) => host.restore()))
     await until('up', sites)
+  })
+
+  it('any successful response that is no manifest is an outage, and withdraws no image', async (t) => {
+    for (const page of [
+      { type: 'text/html', body: '<p>Back soon' },
+      { type: 'text/plain', body: 'Back soon' },
+      { type: 'text/plain', body: '{}' },
+      { type: 'application/vnd.api+json', body: '{"status":"down"}' },
+      { type: mediaTypes.ociIndex, body: '<p>Back soon' },
+      { body: 'Back soon' },
+      { status: 204, body: '' },
+    ]) {
+      const kinds = page.type === 'text/plain' ? (['public', 'private'] as const) : (['public'] as const)
+      for (const kind of kinds) {
+        const { registry, host, gets, pullers } = await setUp(t, kind)
+        host.page = () => page
+        await gets(/^old/, 5)
+        await until('down', [{ registry }])
+        for (const node of pullers) assert.ok(!(await reports(node, 'IMAGE_WITHDRAWN', registry)))
+        host.page = (request) => (isStarling(request) ? page : undefined)
+        await gets(/^new/, 5)
+        host.page = undefined
+      }
+    }
+  })
+
+  it('a pull that lacks a layer counts neither as served nor as saved traffic', async (t) => {
+    const { registry, old, host, gets } = await setUp(t, 'private')
+    const figures = async () => {
+      const { upstreams, traffic } = await lab.node(1).starling.ops<ClusterHealthView>('cluster')
+      return [upstreams?.find((one) => one.registry === registry)?.servedPulls, traffic.savedBytes]
+    }
+    const layer = old.layers[0]?.digest ?? assert.fail()
+    const files = lab.nodes.map(({ containerd }) => blobFile(containerd, layer))
+    const move = (from: string, to: string) =>
+      Promise.all(files.map((file) => rename(file + from, file + to).catch(() => {})))
+    await host.block('reject with tcp reset')
+    await move('', '.lost')
+    const [, saved] = await figures()
+    for (let attempt = 0; attempt < 3; attempt++) await gets(/^Error/, 30)
+    assert.deepEqual(await figures(), [0, saved])
+    await move('.lost', '')
+    await host.restore()
+    await gets(/^new/, 5)
+    assert.equal((await figures())[0], 0)
   })
 
   describe('concurrently', { concurrency: true }, () => {

@@ -112,6 +112,7 @@ export async function startTokenRegistry(
   const server = createTlsServer({ cert, key: await readFile(files.keyFile) }, async (incoming, response) => {
     const url = new URL(incoming.url ?? '', `https://${registry}`)
     const status = await intercept?.(url.pathname)
+    response.setHeader('docker-distribution-api-version', 'registry/2.0')
     if (status !== undefined) return void response.writeHead(status).end()
     if (url.pathname === '/token') return void giveToken(incoming, response, url)
     const name = /^\/v2\/(.+)\/(?:manifests|blobs)\//.exec(url.pathname)?.[1]

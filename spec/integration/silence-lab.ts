@@ -24,6 +24,12 @@ import { startKubelets, startPodApis } from './prefetch-lab.ts'
 export const waiting = { timeoutMs: 180_000, intervalMs: 1_000 }
 const login = `Basic ${btoa(`${pullSecret.username}:${pullSecret.password}`)}`
 
+export interface Page {
+  readonly status?: number
+  readonly type?: string
+  readonly body: string
+}
+
 export interface EndpointOptions {
   readonly isPlain?: boolean
   /** `named.test` needs the name server, and `proxied.test` a proxy that only containerd has. Default: an IP address. */
@@ -85,6 +91,12 @@ export async function startSilenceLab(undo: AsyncDisposableStack, releases: read
       const { url = '', headers } = request
       const status = await host.intercept?.(request)
       if (status) return void response.writeHead(status).end()
+      const page = host.page?.(request)
+      if (page) {
+        const { status = 200, type, body } = page
+        response.writeHead(status, { ...(type && { 'content-type': type }), 'content-length': body.length })
+        return void response.end(body)
+      }
       if (url.startsWith('/token'))
         return void response
           .writeHead(request.method === 'GET' ? 200 : 404)
@@ -127,6 +139,8 @@ export async function startSilenceLab(undo: AsyncDisposableStack, releases: read
       settings: isPlain ? '' : `ca = "ca.pem"\n${needsCertificate ? 'client = "client.pem"\n' : ''}`,
       /** May wait, or return the status to send instead. */
       intercept: undefined as ((request: IncomingMessage) => Promise<number | undefined>) | undefined,
+      /** May return a response to send in place of the registry's. */
+      page: undefined as ((request: IncomingMessage) => Page | undefined) | undefined,
       drop: () => block('drop'),
       block,
       /** `add` spares `delete` an error on a node without the table. */

@@ -107,7 +107,14 @@ export async function startSilentSites(undo: AsyncDisposableStack, release: stri
       await gets(/^old/, firstSeconds)
       assert.ok((await gets(/^old/, 4)) < 20)
     }
-    return { registry, name, cache, host, pullers, gets, waitsOnce }
+
+    /** Lets the pulling nodes request the registry once. A hint shortens only the wait at a host that Starling has reached. */
+    async function reach() {
+      for (const node of pullers)
+        if (kind === 'private') await pull(node, { ...pullSecret, password: 'wrong' })
+        else await node.starling.ops(`explain/${name}`)
+    }
+    return { registry, name, old, cache, host, pullers, gets, waitsOnce, reach }
   }
 
   return { lab, setUp }

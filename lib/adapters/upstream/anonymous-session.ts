@@ -46,6 +46,8 @@ export type AnonymousResponse = HttpResponse & {
   readonly url: URL
   /** The HTTP origin of a redirect or token realm that was not followed from HTTPS. Containerd follows both. */
   readonly downgrade?: string | undefined
+  /** The token service's response to this challenge, if it has issued no token. */
+  readonly denial?: HttpResponse
 }
 
 type Send = (
@@ -117,7 +119,7 @@ export class AnonymousSession {
       )
       if (outcomeOf(grant) === 'outage') return grant
       const token = tokenOf(grant)
-      if (token === undefined) return { ...response, downgrade: grant.downgrade }
+      if (token === undefined) return { ...response, downgrade: grant.downgrade, denial: grant }
       issued.set(origin, token)
       this.#tokens.set(`${origin} ${repository}`, { token, untilMs })
     }

@@ -7,7 +7,7 @@ import type {
   OutgoingHttpHeaders,
 } from 'node:http'
 import { Agent as HttpsAgent, type RequestOptions, request as tlsRequest } from 'node:https'
-import type { LookupFunction } from 'node:net'
+import { isIP, type LookupFunction } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { readAtMost } from '../../base/core/bounded.ts'
 import { connectionProblem, systemErrorCode } from '../../base/core/errors.ts'
@@ -175,6 +175,8 @@ async function complete(outgoing: ClientRequest, request: HttpRequest): Promise<
   outgoing.on('error', reject).once('socket', (socket) => {
     // A tunnel through a proxy, like a reused connection, is complete by now.
     if (!socket.connecting) return connected()
+    // Without a DNS lookup, the attempt has begun already.
+    if (isIP(outgoing.host) !== 0) nextStep(connectTimeoutMs)
     socket.once('connectionAttempt', () => nextStep(connectTimeoutMs)).once('connect', connected)
     socket.once('secureConnect', connected)
   })

@@ -4,11 +4,12 @@ import {
   type EndpointProbe,
   failureOutcome,
   impossibleDigest,
+  type ProbeOutcome,
   type TagCheck,
 } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
-import type { HintSource } from './endpoint-state.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
@@ -25,13 +26,13 @@ export interface EndpointParts {
 }
 
 /** The part of an attempt that Starling's own request fills in. */
-export type OwnAttempt = Pick<Attempt, 'steps' | 'response'> & {
+export type OwnAttempt = Pick<Attempt, 'steps' | 'response' | 'wasChallenged'> & {
   readonly endpoint: ProbedEndpoint
   isConnected?: true
 }
 
 /** The reason for watching an endpoint. After a `last-pull`, containerd does not return to the mirror. */
-export type Purpose = 'pull' | 'last-pull' | HintSource
+export type Purpose = 'pull' | 'last-pull' | 'hint'
 
 type RequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground'> & { onStep?(): void }
 
@@ -64,13 +65,13 @@ export class EndpointRequests {
   }
 
   endpointOf(name: TagName, { url }: UpstreamHost, purpose: Purpose): ProbedEndpoint {
-    const hint = purpose === 'own' || purpose === 'peer' ? purpose : undefined
-    const probed = hint ? { ...name, repository: hintRepository } : name
+    const isHinted = purpose === 'hint'
+    const probed = isHinted ? { ...name, repository: hintRepository } : name
     const findHost = async () => (await this.#hostsOf(name.registry))?.find((one) => one.url === url)
     const requestAt = async (host: UpstreamHost) => {
       const startedMs = this.#clock.monotonicMs()
       const own: OwnAttempt = { endpoint, steps: 0 }
-      await this.request(name, host, own, { isBackground: hint !== undefined })
+      await this.request(name, host, own, { isBackground: isHinted })
       return { own, failure: failureOutcome(this.#clock.monotonicMs() - startedMs) }
     }
     const request = async () => {
@@ -82,7 +83,7 @@ export class EndpointRequests {
     const probe: ProbedEndpoint['probe'] = async ({ failedPull }, signal) => {
       const host = await findHost()
       if (host === undefined) return 'failed'
-      const outcome = (await this.#probe?.(probed, host, signal)) ?? 'unknown'
+      const outcome = await this.#outcomeOf(probed, host, signal)
       const isOutweighed = failedPull?.outweighsProbes === true && outcome !== 'timeout'
       // Starling's own request stands in only to notice a recovery, or if containerd never returns to the mirror.
       const standsIn = isOutweighed || (outcome === 'unknown' && (failedPull || purpose === 'last-pull'))
@@ -97,7 +98,7 @@ export class EndpointRequests {
       const upToThis = hosts.slice(0, hosts.findIndex((one) => one.url === url) + 1)
       return (await this.recheck(name, upToThis)).state === 'down'
     }
-    const endpoint = { registry: name.registry, url, hint, probe, request, isNeeded }
+    const endpoint = { registry: name.registry, url, isHinted, probe, request, isNeeded }
     return endpoint
   }
 
@@ -108,20 +109,31 @@ export class EndpointRequests {
   async recheck(name: TagName, hosts: readonly UpstreamHost[]): Promise<TagCheck> {
     const responses: HostResponse[] = []
     for (const host of hosts) {
-      const own: OwnAttempt = { endpoint: this.endpointOf(name, host, 'own'), steps: 0 }
+      const own: OwnAttempt = { endpoint: this.endpointOf(name, host, 'hint'), steps: 0 }
       if (this.#endpoints.stateOf(own.endpoint) === 'responsive')
         await this.request(name, host, own, { isBackground: true })
       const { response = { host, status: 'timeout', problem: silenceProblem(name.registry) } } = own
       const mayBeOwnFault =
         response.failure === 'tls' || (isUnconnected(own) && !this.#session.hasReached(host))
-      const outcome =
-        (mayBeOwnFault && (await this.#probe?.(name, host, this.#endpoints.signal))) || 'unknown'
+      const outcome = mayBeOwnFault ? await this.#outcomeOf(name, host, this.#endpoints.signal) : 'unknown'
       if (outcome === 'responded')
         return { state: 'undecided', problem: response.problem ?? '', lacksRoute: true }
       responses.push(outcome === 'unknown' ? response : { ...response, failure: 'unreachable' })
       if (responses.some(isFinal)) break
     }
     return resultOf(responses)
+  }
+
+  async #outcomeOf(name: TagName, host: UpstreamHost, signal: AbortSignal): Promise<ProbeOutcome> {
+    const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'
+    return outcome === 'page' ? 'responded' : outcome
+  }
+
+  /** Whether a host responds with success to containerd's request for content that cannot exist. Never rejects. */
+  async sendsPageToContainerd(name: TagName, host: UpstreamHost, timeoutMs: number): Promise<boolean> {
+    const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(timeoutMs)])
+    const outcome = this.#probe && (await within(timeoutMs, this.#probe(name, host, signal)).catch(() => {}))
+    return outcome === 'page'
   }
 
   /** Whether a host responds to Starling's imitation of a probe, which shows that both have a route to it. Never rejects. */
@@ -145,7 +157,9 @@ export class EndpointRequests {
     // Only the first connection is the endpoint's. A later one may lead to its token service.
     let isFirst = true
     const connected = (canConnect: boolean) => {
-      if (isFirst) this.#endpoints.report(endpoint, { type: 'connection', canConnect }, 'responded')
+      const confirmsHint = !canConnect && !endpoint.isHinted && this.#session.hasReached(host)
+      if (isFirst)
+        this.#endpoints.report(endpoint, { type: 'connection', canConnect, confirmsHint }, 'responded')
       isFirst = false
     }
     const responded = (step: number, status: number | string) =>
@@ -167,6 +181,7 @@ export class EndpointRequests {
         sentMs = this.#clock.monotonicMs()
         if (isTimeout) return
         progress.steps += 1
+        if (status === 401) progress.wasChallenged = true
         onStep?.()
         responded(progress.steps, status)
       },

@@ -18,12 +18,6 @@ export const silenceTiming = {
 
 export type SilenceTiming = Readonly<typeof silenceTiming>
 
-/**
- * `own`: a pull on this node has stalled, or an outage is declared. After a `peer`'s hint, silence counts only while no connection
- * opens, because only a new connection shows a pull in time that a slow registry has recovered.
- */
-export type HintSource = 'own' | 'peer'
-
 /** An endpoint from which containerd has had no response since `sinceMs`. A responsive one has no state. */
 export interface EndpointState {
   readonly sinceMs: number
@@ -43,17 +37,23 @@ export interface EndpointState {
     /** The endpoint responds to probes, but not to pulls. */
     readonly outweighsProbes: boolean
   }
-  /** Set while only hints have named the endpoint. */
-  readonly hint?: { readonly source: HintSource; readonly untilMs: number } | undefined
+  /** Set while only hints have named the endpoint. Any connection ends that state. */
+  readonly hint?: { readonly untilMs: number } | undefined
+  /**
+   * The `sinceMs` of the hints before the first pull. It counts only once that pull cannot connect either, because a slow registry
+   * that has just recovered looks like one that still hangs.
+   */
+  readonly hintedMs?: number | undefined
 }
 
 export type EndpointEvent =
   /** A pull begins to wait. */
   | { readonly type: 'pull'; readonly steps: number }
-  | { readonly type: 'hint'; readonly steps: number; readonly source: HintSource }
+  | { readonly type: 'hint'; readonly steps: number }
   /** `step` counts the responses to one request, and is infinite for its last. */
   | { readonly type: 'response'; readonly step: number }
-  | { readonly type: 'connection'; readonly canConnect: boolean }
+  /** `confirmsHint`: a pull's request has failed at a host that Starling has reached before, so that containerd would fail too. */
+  | { readonly type: 'connection'; readonly canConnect: boolean; readonly confirmsHint?: boolean }
   /** Containerd has returned to the second entry. `isWatched`: Starling's own requests would notice a recovery. */
   | {
       readonly type: 'pull-failed'
@@ -85,19 +85,17 @@ export function nextState(
   const probing = (from: Omit<EndpointState, 'probedMs'>) =>
     ({ state: { ...from, probedMs: nowMs }, startsProbe: true }) as const
   const pulled = { pulledMs: nowMs, requestedMs: nowMs, hint: undefined }
-  const isFromPeer = state?.hint?.source === 'peer'
   switch (event.type) {
     case 'pull':
       if (state === undefined) return probing({ sinceMs: nowMs, steps: event.steps, ...pulled })
+      if (state.hint) return probing({ ...state, ...pulled, sinceMs: nowMs, hintedMs: state.sinceMs })
       return nowMs - state.probedMs < timing.briefMs
         ? { state: { ...state, ...pulled } }
         : probing({ ...state, ...pulled })
     case 'hint': {
-      const { steps, source } = event
       const untilMs = nowMs + timing.hintMs
-      if (state !== undefined) return { state: { ...state, hint: state.hint && { ...state.hint, untilMs } } }
-      const unconnected = source === 'peer' && { canConnect: false }
-      return probing({ sinceMs: nowMs, steps, ...pulled, hint: { source, untilMs }, ...unconnected })
+      if (state !== undefined) return { state: { ...state, hint: state.hint && { untilMs } } }
+      return probing({ sinceMs: nowMs, steps: event.steps, ...pulled, hint: { untilMs }, canConnect: false })
     }
     case 'recovery-hint':
       return state ? { ...probing({ ...state, requestedMs: nowMs }), startsRequest: true } : { state }
@@ -107,15 +105,18 @@ export function nextState(
       if (state === undefined || event.step <= state.steps) return { state }
       if (event.step === Infinity || state.failedPull) return { state: undefined }
       // The request may stall again at its next step.
-      return { state: { ...state, sinceMs: nowMs, steps: event.step } }
+      return { state: { ...state, sinceMs: nowMs, steps: event.step, hintedMs: undefined } }
     case 'connection': {
-      const { canConnect } = event
+      const { canConnect, confirmsHint } = event
+      if (confirmsHint && state?.hintedMs !== undefined)
+        return { state: { ...state, sinceMs: state.hintedMs, hintedMs: undefined } }
       if (!canConnect || state?.canConnect !== false) return { state: state && { ...state, canConnect } }
       // The network has recovered, and a response may take longer than a later pull would wait.
-      return { state: state.failedPull || isFromPeer ? undefined : { ...state, canConnect, sinceMs: nowMs } }
+      if (state.failedPull || state.hint) return { state: undefined }
+      return { state: { ...state, canConnect, sinceMs: nowMs, hintedMs: undefined } }
     }
     case 'other-route':
-      if (isFromPeer) return { state: undefined }
+      if (state?.hint) return { state: undefined }
       return !state || state.failedPull || nowMs - state.probedMs < timing.briefMs
         ? { state }
         : probing(state)

@@ -20,6 +20,8 @@ export interface HostResponse extends HostStatus {
   readonly downgrade?: string
   /** See `TagCheck`. It counts as a refusal, because it may be a login page. */
   readonly page?: Digest
+  /** The status refuses or lacks the manifest, and comes from a registry or its token service. */
+  readonly isExplicit?: true
   /** A slow 5xx, with which a gateway reports that the registry behind it has not responded. */
   readonly isTimeout?: boolean
 }

@@ -4,7 +4,7 @@ import { parseManifest } from '../../base/core/manifest.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../../base/core/media-types.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
-import { maxStepTimeoutMs } from './connections.ts'
+import { type HttpResponse, maxStepTimeoutMs } from './connections.ts'
 import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
 import { isBareNotFound, lacksRegistry } from './root-request.ts'
 
@@ -70,11 +70,16 @@ export async function requestManifest(
     if (method === 'HEAD' && status === 405) return await download()
     if (isBareNotFound(response) && (await lacksRegistry(session, host)))
       return unlessLogin({ ...errorResponse(host, status, at), isUnrouted: true })
-    if (status >= 400) return unlessLogin(errorResponse(host, status, at))
-    if (status !== 200 || (type === 'text/html' && !request.readsPages)) return refused
+    const isExplicit = !request.stopsAtLogin && isRegistryRefusal(response.denial ?? response)
+    if (status >= 400)
+      return unlessLogin({ ...errorResponse(host, status, at), ...(isExplicit && { isExplicit }) })
+    const page = request.readsPages && { page: hashOf(body ?? Buffer.alloc(0)) }
+    // Containerd accepts any successful status.
+    if (status !== 200) return { ...refused, ...(status < 300 && page) }
+    if (type === 'text/html' && !request.readsPages) return refused
     if (method === 'HEAD' && !(isManifestMediaType(type) && isDigest(declared))) return await download()
     const digest = method === 'HEAD' ? declared : digestOf(body)
-    if (!isDigest(digest)) return { ...refused, ...(body && request.readsPages && { page: hashOf(body) }) }
+    if (!isDigest(digest)) return { ...refused, ...page }
     if (isDigest(reference) && digest !== reference) return refused
     const sizeBytes = Number(headers['content-length'])
     const hasHead = method === 'HEAD' && sizeBytes > 0 && sizeBytes <= maxManifestSizeBytes
@@ -83,6 +88,15 @@ export async function requestManifest(
   } catch (error) {
     return unlessLogin(noResponse(host, error))
   }
+}
+
+/** Firewalls, gateways and maintenance pages use the same statuses, but have neither a registry's header nor its list of errors. */
+function isRegistryRefusal({ status, headers, body }: HttpResponse): boolean {
+  if (![401, 403, 404, 410].includes(status)) return false
+  if ('docker-distribution-api-version' in headers) return true
+  if (!/^application\/json/i.test(headers['content-type'] ?? '')) return false
+  // A response to HEAD has no body. A gateway's 404 also affects the API root, which the caller has checked.
+  return status === 404 || 'www-authenticate' in headers || /"errors"\s*:\s*\[/.test(String(body))
 }
 
 /** Returns an empty string unless the body is a manifest or an index. */

@@ -90,6 +90,10 @@ export class RegistryHealth implements Disposable {
     return this.#recordOf(registry).last.state !== 'unknown'
   }
 
+  isDown(registry: string): boolean {
+    return this.#records.has(registry) && this.#recordOf(registry).outage !== undefined
+  }
+
   observe(registry: string, seen: HealthObservation, { name, watchMs = 0 }: Origin = {}): void {
     const record = this.#recordOf(registry)
     if (seen.isShallow && record.outage?.name) return void this.recheck(registry)
@@ -102,15 +106,17 @@ export class RegistryHealth implements Disposable {
     this.#schedule(registry, outage)
   }
 
-  /** Call for each pull whose name the cluster resolves. */
-  async served(name: TagName, { isFallback, isPrivate }: ServedPull): Promise<void> {
+  /** Call for each pull whose name the cluster resolves. If the pull counts as served, call the result once it is complete. */
+  async resolved(name: TagName, { isFallback, isPrivate }: ServedPull): Promise<(() => void) | undefined> {
     const { metrics } = this.#options
     const record = this.#recordOf(name.registry)
     if (isFallback) await this.#fellBack(name, record, isPrivate)
-    else if (record.outage === undefined) return
-    record.servedPulls += 1
-    if (isPrivate) record.servedPrivatePulls += 1
-    metrics.count('starling_pulls_without_registry_total', { access: isPrivate ? 'private' : 'public' })
+    else if (record.outage === undefined) return undefined
+    return () => {
+      record.servedPulls += 1
+      if (isPrivate) record.servedPrivatePulls += 1
+      metrics.count('starling_pulls_without_registry_total', { access: isPrivate ? 'private' : 'public' })
+    }
   }
 
   async #fellBack(name: TagName, record: HealthRecord, isPrivate: boolean): Promise<void> {

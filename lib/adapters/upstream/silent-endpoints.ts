@@ -4,7 +4,6 @@ import { within } from '../../base/system/within.ts'
 import {
   type EndpointEvent,
   type EndpointState,
-  type HintSource,
   nextState,
   nextTickMs,
   silenceTiming,
@@ -19,7 +18,7 @@ export interface ProbedEndpoint {
   readonly registry: string
   readonly url: string
   /** Set if a hint has named the endpoint, and no pull. */
-  readonly hint?: HintSource | undefined
+  readonly isHinted?: boolean
   /** Whether the pull would still reach this endpoint, because no earlier one serves it. Never rejects. */
   isNeeded(): Promise<boolean>
   /** Limits its own duration, and never rejects. */
@@ -42,7 +41,7 @@ interface Tracked {
   readonly probes: AbortController
   readonly waiting: Map<
     (finding: Finding) => void,
-    { readonly startedMs: number; readonly timer: NodeJS.Timeout }
+    { readonly startedMs: number; readonly timer: NodeJS.Timeout; readonly resume: () => void }
   >
 }
 
@@ -81,8 +80,7 @@ export class SilentEndpoints implements Disposable {
 
   /** Finds out for a pull whether containerd gets a response. See `EndpointState` for `steps`. */
   watch(endpoint: ProbedEndpoint, steps: number, notify: (finding: Finding) => void): void {
-    const { hint: source } = endpoint
-    const tracked = this.report(endpoint, source ? { type: 'hint', steps, source } : { type: 'pull', steps })
+    const tracked = this.report(endpoint, { type: endpoint.isHinted ? 'hint' : 'pull', steps })
     const startedMs = this.#clock.monotonicMs()
     const { briefMs, silentAfterMs } = this.#timing
     if (tracked === undefined || this.#remainingMs(tracked.state) === Infinity) {
@@ -94,7 +92,8 @@ export class SilentEndpoints implements Disposable {
         Math.max(tracked.state.sinceMs + silentAfterMs, startedMs + briefMs) - this.#clock.monotonicMs()
       // `setImmediate` lets a response be read first, so that a busy event loop causes no silence.
       const resume = () => setImmediate(() => tracked.waiting.has(notify) && wait())
-      if (leftMs > 0) tracked.waiting.set(notify, { startedMs, timer: setTimeout(resume, leftMs) })
+      clearTimeout(tracked.waiting.get(notify)?.timer)
+      if (leftMs > 0) tracked.waiting.set(notify, { startedMs, resume, timer: setTimeout(resume, leftMs) })
       else if (tracked.waiting.delete(notify)) notify('silent')
     }
     wait()
@@ -134,6 +133,7 @@ export class SilentEndpoints implements Disposable {
       waiting: new Map(),
     }
     this.#tracked.set(key, tracked)
+    if (state.sinceMs < tracked.state.sinceMs) for (const { resume } of tracked.waiting.values()) resume()
     tracked.state = state
     if (event.type === 'pull' || event.type === 'pull-failed') tracked.endpoint = endpoint
     clearTimeout(tracked.timer)

@@ -9,11 +9,11 @@ import {
   type OwnAttempt,
   type Purpose,
 } from './endpoint-requests.ts'
-import type { HintSource } from './endpoint-state.ts'
 import type { Finding } from './silent-endpoints.ts'
 import {
   type Attempt,
   hasResponse,
+  hostWithPage,
   isFinal,
   mayServe,
   needsProbe,
@@ -35,8 +35,8 @@ const maxRunning = 1_024
 export interface TagCheckOptions {
   /** Set if a pull depends on the check. Without this or `hint`, the check starts no probe, and ends within `tagCheckMs`. */
   readonly pull?: { readonly hasSecondEntry: boolean } | undefined
-  /** Gathers the same evidence as for a pull, before one needs it. */
-  readonly hint?: HintSource
+  /** Gathers the same evidence as for a pull, before one needs it, but only about hosts that accept no connection. */
+  readonly hint?: true
   /** Containerd has just failed to pull the name. */
   readonly followsPull?: boolean
   /** Only the silence of all hosts matters, so the check ends at the first challenge of a responsive host. */
@@ -48,7 +48,7 @@ type Running = Attempt &
 
 const keyOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
 const purposeOf = ({ pull, hint }: TagCheckOptions): Purpose =>
-  hint ?? (pull?.hasSecondEntry ? 'pull' : 'last-pull')
+  hint ? 'hint' : pull?.hasSecondEntry ? 'pull' : 'last-pull'
 /** A host that has sent a challenge is only slow, as far as the check of a hint could find out. */
 const isNewStall = ({ wasResponsive, steps, finding }: Running) =>
   wasResponsive && steps === 0 && finding !== 'responded' && finding !== 'failed'
@@ -105,7 +105,10 @@ export class TagChecks {
         return this.#run(name, hosts, [], options)
     }
     this.#last.set(keyOf(name), { endedMs, attempts, ...options })
-    return result
+    const host = hostWithPage(attempts)
+    return 'page' in result && host && (await this.#requests.sendsPageToContainerd(name, host, tagCheckMs))
+      ? { ...result, isPageProbed: true }
+      : result
   }
 
   /** Call when containerd requests a name at the second entry. */
@@ -174,7 +177,7 @@ export class TagChecks {
             else attempt.finding = finding === 'own-failure' ? 'failed' : finding
             changed()
           }
-          if (options.hint === 'peer' && attempt.isConnected) found('unknown')
+          if (options.hint && attempt.isConnected) found('unknown')
           else if (hasResponse(attempt)) void endpoints.probeOnce(attempt.endpoint).then(found)
           else endpoints.watch(attempt.endpoint, attempt.steps, found)
         }

@@ -1,6 +1,7 @@
 // Combines the responses of a registry's hosts to one request for a tag. It performs no I/O.
 
 import type { TagCheck } from '../../base/core/tag-check.ts'
+import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { classify } from './classify.ts'
 import { type HostResponse, isRefusal, mayServeContainerd, mirrorOf } from './host-response.ts'
 import type { Finding } from './silent-endpoints.ts'
@@ -45,7 +46,10 @@ export function resultOf(responses: readonly HostResponse[]): TagCheck {
     isLast,
   )
   if (found.outcome === 'outage') return { state: 'down', problem: found.by?.problem ?? 'no host responds' }
-  return found.outcome === 'missing' ? { state: 'missing', hasCredentials } : refused
+  const last = responses.at(-1)
+  const refusedBy = last?.host.namespace === undefined ? 'registry' : 'endpoint'
+  const explicit = last?.isExplicit && page === undefined && ({ refusedBy } as const)
+  return { ...(found.outcome === 'missing' ? { state: 'missing', hasCredentials } : refused), ...explicit }
 }
 
 /** The facts about one host during a check. */
@@ -54,6 +58,8 @@ export interface Attempt {
   response?: HostResponse
   /** The responses to that request so far, such as challenges, redirects and tokens. */
   steps: number
+  /** One of them has requested credentials. */
+  wasChallenged?: true
   isStalled: boolean
   /** The host has responded to this process at some time. */
   hasRoute: boolean
@@ -63,6 +69,17 @@ export interface Attempt {
 
 export const hasResponse = ({ response }: Pick<Attempt, 'response'>): boolean =>
   (typeof response?.status === 'number' && !response.isTimeout) || response?.failure === 'tls'
+
+/** The host whose page would end any pull, whatever its credentials. */
+export function hostWithPage(attempts: readonly Attempt[]): UpstreamHost | undefined {
+  const isPassed = ({ response }: Attempt) =>
+    response !== undefined &&
+    hasResponse({ response }) &&
+    !mayServe(response) &&
+    !mayServeContainerd(response)
+  const first = attempts.find((attempt) => !isPassed(attempt))
+  return first?.response?.page && !first.wasChallenged ? first.response.host : undefined
+}
 
 const isUnresponsive = ({ response }: Attempt) => response === undefined || response.status === 'timeout'
 /** Starling's own request does not show what containerd would get. */

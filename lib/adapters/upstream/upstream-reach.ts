@@ -37,7 +37,7 @@ export interface UpstreamReach {
   /** Requests a tag now, without a cache. Never rejects. */
   checkTag(name: TagName, options?: TagCheckOptions): Promise<TagCheck>
   /** All of these requests feed it. */
-  readonly health: Pick<RegistryHealth, 'list' | 'served' | typeof Symbol.dispose>
+  readonly health: Pick<RegistryHealth, 'list' | 'isDown' | 'resolved' | typeof Symbol.dispose>
   /** The registries that are down, with the reasons. */
   unreachable(): readonly { readonly registry: string; readonly problem: string }[]
   /** Looks for the recovery of every registry and endpoint that is failing. */

@@ -14,8 +14,12 @@ export type TagCheck =
       readonly mirror?: string
       /** A host after the refusing one serves the tag. */
       readonly isServedLater?: true
-      /** The digest of a document that a host has sent with the status 200 in place of the manifest, such as a maintenance page. */
+      /** Set if the last host has refused the tag in a registry's protocol, unlike a firewall or a login page. A cache may do so in an outage. */
+      readonly refusedBy?: 'registry' | 'endpoint'
+      /** The digest of a successful response that is no manifest, such as a maintenance page. */
       readonly page?: Digest
+      /** A probe has shown that containerd gets such a response too. */
+      readonly isPageProbed?: true
     }
   | { readonly state: 'no-upstream' }
   /** `isSilent`: an endpoint is silent for containerd, and no other one can serve the tag. */
@@ -29,13 +33,18 @@ export type TagCheck =
       readonly lacksRoute?: true
     }
 
-export const pageProblem = (registry: string) => `${registry} sends a web page in place of the manifest`
+export const pageProblem = (registry: string) =>
+  `${registry} sends a web page or other content in place of the manifest`
 
 /** `failed` is a response too, but one that ends any pull: a server error, or a refused connection. `unknown`: no probe is possible. */
 export type ProbeOutcome = 'responded' | 'failed' | 'timeout' | 'unknown'
 
-/** Requests a repository from one host through containerd. Never rejects. */
-export type EndpointProbe = (name: TagName, host: UpstreamHost, signal: AbortSignal) => Promise<ProbeOutcome>
+/** Requests a repository from one host through containerd. `page`: the host has responded with success. Never rejects. */
+export type EndpointProbe = (
+  name: TagName,
+  host: UpstreamHost,
+  signal: AbortSignal,
+) => Promise<ProbeOutcome | 'page'>
 
 /** No content has this digest, so a probe stores nothing, whatever the endpoint sends. */
 export const impossibleDigest = `sha256:${'0'.repeat(64)}`

@@ -70,6 +70,7 @@ export class HidingImports {
     const pulled = [note.replaced ?? [], notes.of(note)]
       .flat()
       .filter(({ kind }) => kind === 'served' || kind === 'found')
-    return result?.state === 'refused' && pulled.some(({ digest }) => digest !== note.digest)
+    const isPrivate = result?.state === 'refused' && result.refusedBy !== undefined
+    return isPrivate && pulled.some(({ digest }) => digest !== note.digest)
   }
 }

@@ -47,7 +47,6 @@ export class OutageHints implements Service {
   readonly #subscriptions = new DisposableStack()
   /** Earlier marks start no check, because a node that has stopped cannot withdraw its own. */
   readonly #sinceMs: number
-  #ownHintMs = -Infinity
 
   constructor(options: OutageHintsOptions) {
     const { membership, upstream, clock, rng, metrics } = options
@@ -72,13 +71,13 @@ export class OutageHints implements Service {
 
   async start(): Promise<void> {
     const { client, catalog } = this.#options
-    const { recovery } = this.#rounds
+    const { stall, recovery } = this.#rounds
     const on = (event: Kind | 'silence', listener: (registry: string) => void) => {
       client.events.on(event, listener)
       this.#subscriptions.defer(() => client.events.off(event, listener))
     }
-    on('stall', (registry) => this.#stalled(registry))
-    on('silence', (registry) => this.#stalled(registry, renewalMs))
+    on('stall', (registry) => stall.request(registry))
+    on('silence', (registry) => stall.request(registry, renewalMs))
     on('recovery', (registry) => recovery.request(registry))
     this.#subscriptions.defer(
       catalog.onChanged((registry, changed) => affects(changed, [repository]) && this.#read(registry)),
@@ -96,12 +95,7 @@ export class OutageHints implements Service {
 
   /** Call regularly while an outage is declared. Every node has the declaration, so none announces it. */
   declared(isNew: boolean): void {
-    this.#stalled(undefined, isNew ? undefined : renewalMs)
-  }
-
-  #stalled(source: string | undefined, maxAgeMs?: number): void {
-    this.#ownHintMs = this.#options.clock.monotonicMs()
-    this.#rounds.stall.request(source, maxAgeMs)
+    this.#rounds.stall.request(undefined, isNew ? undefined : renewalMs)
   }
 
   #announce(kind: Kind, registry: string): void {
@@ -127,10 +121,8 @@ export class OutageHints implements Service {
   }
 
   async #check(registry: string): Promise<void> {
-    const { upstream, clock } = this.#options
     const name = this.#nameIn(registry)
-    const hint = clock.monotonicMs() - this.#ownHintMs < renewalMs ? 'own' : 'peer'
-    if (name !== undefined) await upstream.checkTag(name, { hint, stopsAtLogin: true })
+    if (name !== undefined) await this.#options.upstream.checkTag(name, { hint: true, stopsAtLogin: true })
   }
 
   /** The name of a held image leads to the same endpoints as a pull. A tag that an import defines needs none. */

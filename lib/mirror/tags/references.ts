@@ -19,7 +19,7 @@ import { ExcludedPulls } from './excluded-pulls.ts'
 import type { FailedPulls } from './failed-pulls.ts'
 import { originalNamesIn } from './original-names.ts'
 import type { RegistryPages } from './registry-pages.ts'
-import type { ServedBy } from './served-pulls.ts'
+import type { ServedPulls } from './served-pulls.ts'
 import type { TagPulls } from './tag-pulls.ts'
 import type { TagResolution, TagResolver } from './tag-resolver.ts'
 import type { TagSource } from './tag-source.ts'
@@ -47,8 +47,7 @@ export interface TagServices {
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
   /** Observes each request for a tag or a digest at the second entry. */
   readonly pullFailed?: (name: TagName) => void
-  /** Observes each pull whose tag or digest the cluster resolves. */
-  readonly pullResolved?: (name: TagName, digest: Digest, by: ServedBy) => void
+  readonly served?: Pick<ServedPulls, 'resolved' | 'declined'>
 }
 
 export interface ReferencesOptions {
@@ -104,11 +103,19 @@ export function createReferences(options: ReferencesOptions) {
       return deciding
     }
 
-    function report({ digest, unchecked }: Resolved): void {
-      const repository = soleOriginal(registry, target.repository) ?? target.repository
+    /** @param resolved undefined if the registry gets the pull */
+    function report(resolved?: Resolved): void {
+      if (!query.head || query.fromPeer || query.exact) return
+      const name = {
+        registry,
+        repository: soleOriginal(registry, target.repository) ?? target.repository,
+        tag,
+      }
+      if (resolved === undefined) return void options.tags.served?.declined(name)
+      const { digest, unchecked } = resolved
       const isFresh = target.kind === 'tag' && options.tagRules(registry).resolve === 'fresh'
       const by = unchecked !== undefined || isFresh ? 'fallback' : 'rule'
-      options.tags.pullResolved?.({ registry, repository, tag }, digest, granted ? 'record' : by)
+      options.tags.served?.resolved(name, digest, granted ? 'record' : by)
     }
 
     return {
@@ -120,6 +127,7 @@ export function createReferences(options: ReferencesOptions) {
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
         if (current !== undefined) resolver.record(current.name, entry, decision)
+        if (!granted) report()
         return granted ? undefined : { ...declined, obstacle }
       },
       async resolve(): Promise<Resolved | Miss> {
@@ -128,7 +136,7 @@ export function createReferences(options: ReferencesOptions) {
           (target.kind === 'digest'
             ? { digest: target.digest }
             : await findTag(registry, target.repository, tag, query, current))
-        if (query.head && !query.fromPeer && !query.exact && !('miss' in resolved)) report(resolved)
+        report('miss' in resolved ? undefined : resolved)
         return resolved
       },
     }

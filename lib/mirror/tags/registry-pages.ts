@@ -26,13 +26,14 @@ export class RegistryPages {
     this.#known.set(registry, { requestedMs: this.#clock.monotonicMs() })
   }
 
-  /** Records a check, and returns whether containerd has met its page. The first pull after a page appears is left to containerd. */
+  /** Records a check, and returns whether containerd has met its page. Without a probe, the first pull after a page appears is left to containerd. */
   checked(registry: string, check: TagCheck): boolean {
     const known = this.#known.get(registry)
     this.#known.set(
       registry,
       'page' in check ? (known ?? { requestedMs: Number.NEGATIVE_INFINITY }) : undefined,
     )
+    if ('isPageProbed' in check) return true
     if (known === undefined || !('page' in check)) return false
     // Containerd does not download a page again that it has stored.
     return this.#clock.monotonicMs() - known.requestedMs < retryMs || this.#isStored(registry, check.page)

@@ -1,22 +1,67 @@
 import type { RegistryHealth } from '../../adapters/upstream/registry-health.ts'
 import { type CatalogService, isInCluster, type TagName } from '../../base/core/cluster.ts'
+import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
+import { createLru } from '../../base/core/lru.ts'
+import { addedBy, imageKey } from '../../base/core/store-view.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import { byDigest } from '../access/verdict.ts'
+import { nameOf } from './tag-pulls.ts'
+
+const maxPending = 1_024
 
 /** Why the cluster has resolved a name: by a namespace's record, because the registry has failed, or as it always would. */
 export type ServedBy = 'record' | 'fallback' | 'rule'
 
-/** Returns the function that reports each resolved pull to its registry's health. */
-export function servedPulls(
-  catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>,
-  images: Pick<OpenImages, 'accessOf'>,
-  health: Pick<RegistryHealth, 'served'>,
-) {
-  return (name: TagName, digest: Digest, by: ServedBy): void => {
+export interface ServedPullsOptions {
+  readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>
+  readonly images: Pick<OpenImages, 'accessOf'>
+  readonly health: Pick<RegistryHealth, 'resolved'>
+}
+
+/** Reports each resolved pull to its registry's health, and counts it once the node has the image. */
+export class ServedPulls {
+  readonly #options: ServedPullsOptions
+  /** The builds of the node's images, except kept copies, by `imageKey`. */
+  readonly #stored = new Map<string, Digest>()
+  /** The last pull of each name. A retry replaces it. */
+  readonly #pending = createLru<string, { readonly digest: Digest; complete(): void }>(maxPending)
+
+  constructor(options: ServedPullsOptions) {
+    this.#options = options
+  }
+
+  resolved(name: TagName, digest: Digest, by: ServedBy): void {
+    const { catalog, images, health } = this.#options
     if (!isInCluster(catalog, name.registry, digest)) return
     const isPrivate =
       by === 'record' || images.accessOf(byDigest(name, digest), 'down').reason === 'public-during-outage'
-    void health.served(name, { isPrivate, isFallback: isPrivate || by === 'fallback' })
+    const counting = health.resolved(name, { isPrivate, isFallback: isPrivate || by === 'fallback' })
+    const complete = () => void counting.then((count) => count?.())
+    // The store reports no change for a pull of an image that the node has.
+    if (this.#stored.values().some((stored) => stored === digest)) complete()
+    else this.#pending.set(nameOf(name), { digest, complete })
+  }
+
+  /** Call when a pull is left to the registry, so that its image does not complete an earlier attempt. */
+  declined(name: TagName): void {
+    this.#pending.delete(nameOf(name))
+  }
+
+  storeChanged(change: StoreChange): void {
+    if (change.type === 'snapshot') this.#stored.clear()
+    if (change.type === 'image-deleted') this.#stored.delete(imageKey(change.namespace, change.name))
+    const targets = new Set<Digest>()
+    for (const { namespace, name, target, kept } of addedBy(change).images) {
+      if (kept) continue
+      this.#stored.set(imageKey(namespace, name), target)
+      targets.add(target)
+    }
+    if (targets.size === 0) return
+    for (const [key, { digest, complete }] of [...this.#pending]) {
+      if (!targets.has(digest)) continue
+      this.#pending.delete(key)
+      complete()
+    }
   }
 }

@@ -24,7 +24,9 @@ export class WithdrawnTags {
 
   /** @param wasPublic the registry has served the chosen build without credentials, so a refusal is news */
   decided(name: TagName, { basis, build, check }: RecordedTag, wasPublic: boolean): void {
-    const isWithdrawn = check?.state === 'missing' || (check?.state === 'refused' && wasPublic)
+    // The fix removes what may be the only copies, so no proxy's or cache's response suffices.
+    const isRefused = check !== undefined && 'refusedBy' in check && check.refusedBy === 'registry'
+    const isWithdrawn = isRefused && (check.state === 'missing' || wasPublic)
     if (check?.state === 'served') this.#served.delete(nameOf(name))
     else if (isWithdrawn && basis === 'unchecked' && build?.digest !== undefined)
       this.#served.set(nameOf(name), { name, atMs: this.#clock.monotonicMs() })

@@ -53,7 +53,7 @@ export async function setUp(
     hosts.push({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v2`, ...more })
   }
   /** The result of a probe of each host. By default it never ends. */
-  const containerd: (ProbeOutcome | Promise<ProbeOutcome>)[] = []
+  const containerd: (ProbeOutcome | 'page' | Promise<ProbeOutcome>)[] = []
   const probes: number[] = []
   const probed = new Set<string>()
   let skippedMs = 0

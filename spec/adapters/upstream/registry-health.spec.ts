@@ -3,6 +3,7 @@ import { it, type TestContext } from 'node:test'
 import {
   type HealthObservation,
   RegistryHealth,
+  type ServedPull,
   watchMs,
 } from '../../../lib/adapters/upstream/registry-health.ts'
 import { recordingLog, recordingMetrics } from '../../support/fake-cluster.ts'
@@ -11,6 +12,8 @@ import { virtualTime } from '../../support/virtual-seconds.ts'
 const name = { registry: 'r.test', repository: 'app', tag: '1' }
 const down: HealthObservation = { state: 'down', reason: '503' }
 const up: HealthObservation = { state: 'up' }
+
+const serve = async (health: RegistryHealth, pull: ServedPull) => (await health.resolved(name, pull))?.()
 
 function setUp(t: TestContext, response: HealthObservation) {
   const { clock, pass } = virtualTime(t)
@@ -30,8 +33,8 @@ function setUp(t: TestContext, response: HealthObservation) {
 
 it('reports an outage that the cluster has covered once until the registry recovers', async (t) => {
   const { health, facts, stateAfter } = setUp(t, down)
-  await health.served(name, { isFallback: true, isPrivate: true })
-  await health.served(name, { isFallback: false, isPrivate: false })
+  await serve(health, { isFallback: true, isPrivate: true })
+  await serve(health, { isFallback: false, isPrivate: false })
   for (let round = 0; round < 360; round++) assert.equal(await stateAfter(10), 'down')
   assert.partialDeepStrictEqual(health.list(), [
     { ...down, since: new Date(0).toISOString(), servedPulls: 2, servedPrivatePulls: 1 },
@@ -46,7 +49,7 @@ it('reports an outage that the cluster has covered once until the registry recov
 it('counts the pulls of each outage separately', async (t) => {
   const { health } = setUp(t, down)
   for (let outage = 0; outage < 2; outage++) {
-    await health.served(name, { isFallback: true, isPrivate: true })
+    await serve(health, { isFallback: true, isPrivate: true })
     health.observe(name.registry, up)
     assert.partialDeepStrictEqual(health.list(), [{ servedPulls: 1, servedPrivatePulls: 1 }])
   }
@@ -70,14 +73,14 @@ it('does not take a challenge for the recovery of a tag', async (t) => {
 
 it('counts no ordinary pull, and takes no deleted tag for an outage', async (t) => {
   const { health } = setUp(t, up)
-  for (const isFallback of [false, true]) await health.served(name, { isFallback, isPrivate: false })
+  for (const isFallback of [false, true]) await serve(health, { isFallback, isPrivate: false })
   assert.partialDeepStrictEqual(health.list(), [{ ...up, servedPulls: 1 }])
 })
 
 it('reports a failure behind the login for a minute after each private pull', async (t) => {
   const { health, stateAfter } = setUp(t, { ...up, isShallow: true })
   for (let pull = 0; pull < 2; pull++) {
-    await health.served(name, { isFallback: true, isPrivate: true })
+    await serve(health, { isFallback: true, isPrivate: true })
     assert.equal(await stateAfter(55), 'down')
   }
   assert.equal(await stateAfter(10), 'up')

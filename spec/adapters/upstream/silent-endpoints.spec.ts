@@ -163,10 +163,10 @@ function watched(t: TestContext) {
 
 it('a hint needs the full wait, and its probes end five minutes after the last one', async (t) => {
   const { watch, stateAfter, facts } = watched(t)
-  watch({ hint: 'peer' })
+  watch({ isHinted: true })
   assert.deepEqual([await stateAfter(23), await stateAfter(1)], ['suspected', 'silent'])
   await stateAfter(200)
-  watch({ hint: 'peer' })
+  watch({ isHinted: true })
   assert.deepEqual([await stateAfter(290), await stateAfter(20)], ['silent', 'responsive'])
   const { probes } = facts
   await stateAfter(120)
@@ -175,9 +175,24 @@ it('a hint needs the full wait, and its probes end five minutes after the last o
 
 it("hints do not limit the watch of a pull's endpoint", async (t) => {
   const { watch, stateAfter } = watched(t)
-  for (const hint of ['own', undefined, 'peer'] as const) watch({ hint })
+  for (const isHinted of [true, false, true]) watch({ isHinted })
   assert.equal(await stateAfter(600), 'silent')
 })
+
+for (const confirmsHint of [true, false])
+  it(`after a hint, a pull waits ${confirmsHint ? 'until its own connection fails' : 'the full time without that evidence'}`, async (t) => {
+    const { watch, stateAfter, endpoints, endpoint } = watched(t)
+    watch({ isHinted: true })
+    await stateAfter(30)
+    const found: Finding[] = []
+    endpoints.watch(endpoint, 0, (finding) => finding === 'timeout' || found.push(finding))
+    assert.equal(await stateAfter(3), 'suspected')
+    endpoints.report(endpoint, { type: 'connection', canConnect: false, confirmsHint })
+    await stateAfter(1)
+    assert.deepEqual(found, confirmsHint ? ['silent'] : [])
+    await stateAfter(21)
+    assert.deepEqual(found, ['silent'])
+  })
 
 for (const hasDecided of [false, true])
   it(`an endpoint behind a working cache is ${hasDecided ? 'watched for a pull that the cache lacks' : 'not watched for long'}`, async (t) => {
@@ -209,18 +224,18 @@ it('an impossible probe ends the silence only if a pull depends on it', async (t
 })
 
 for (const event of [{ type: 'connection', canConnect: true }, { type: 'other-route' }] as const)
-  it(`the event ${event.type} ends the evidence from a peer's hint`, async (t) => {
+  it(`the event ${event.type} ends the evidence from a hint`, async (t) => {
     const { watch, stateAfter, endpoints, endpoint } = watched(t)
-    watch({ hint: 'peer' })
+    watch({ isHinted: true })
     await stateAfter(30)
     endpoints.report(endpoint, event)
     assert.equal(await stateAfter(1), 'responsive')
   })
 
-for (const hint of ['own', undefined] as const)
+for (const hint of [true, false])
   it(`a stalled thread ${hint ? "discards a hint's" : "keeps a pull's"} evidence`, async (t) => {
     const { watch, stateAfter } = watched(t)
-    watch({ hint })
+    watch({ isHinted: hint })
     t.mock.timers.tick(7_000)
     assert.equal(await stateAfter(20), hint ? 'responsive' : 'silent')
   })

@@ -9,8 +9,7 @@ import { eventually } from '../../support/eventually.ts'
 import { digest, forPull, hangs, head, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
 
 const upToLogin = { ...forPull, stopsAtLogin: true }
-const forHint = { hint: 'own', stopsAtLogin: true }
-const forPeer = { ...forHint, hint: 'peer' }
+const forHint = { hint: true, stopsAtLogin: true }
 const silent = { state: 'down', isSilent: true }
 
 it('sends one HEAD request for each check, only to the first host that serves the tag', async (t) => {
@@ -55,7 +54,7 @@ it('attributes a refusal to the cache that has sent it', async (t) => {
 
 it('notes that a 404 may hide an image for which the node has credentials', async (t) => {
   const { check } = await setUp(t, [status(404)], { hasCredentials: true })
-  assert.deepEqual(await check(), { state: 'missing', hasCredentials: true })
+  assert.deepEqual(await check(), { state: 'missing', hasCredentials: true, refusedBy: 'registry' })
 })
 
 it('leaves the tag to containerd if the hosts are unknown', async () => {
@@ -270,15 +269,16 @@ describe('with an unresponsive host', { concurrency: true }, () => {
 
   it("a hint probes another repository than it requests, and only a pull's stall is a hint", async (t) => {
     const play = async (options: object) => {
-      const { check, client, probed } = await setUp(t, [hangs])
+      const { check, client, probed, servers } = await setUp(t, [hangs])
+      if (options === forHint) servers[0]?.close()
       const stalls: string[] = []
       client.events.on('stall', (registry) => stalls.push(registry))
-      assert.partialDeepStrictEqual(await check(options), silent)
-      return [probed.has(name.repository), stalls]
+      assert.partialDeepStrictEqual(await check(options), options === forHint ? { state: 'down' } : silent)
+      return [[...probed], stalls]
     }
     assert.deepEqual(await Promise.all([forHint, forPull].map(play)), [
-      [false, []],
-      [true, [name.registry]],
+      [['starling/probe'], []],
+      [[name.repository], [name.registry]],
     ])
   })
 
@@ -291,12 +291,12 @@ describe('with an unresponsive host', { concurrency: true }, () => {
   })
 
   for (const isReused of [false, true])
-    it(`a peer's hint shortens no wait at a host that hangs on a ${isReused ? 'reused' : 'new'} connection, and then is slow`, async (t) => {
+    it(`a hint shortens no wait at a host that hangs on a ${isReused ? 'reused' : 'new'} connection, and then is slow`, async (t) => {
       let respond = serves
       const { check } = await setUp(t, [(...request) => respond(...request)])
       if (isReused) await check()
       respond = hangs
-      await check(forPeer)
+      await check(forHint)
       respond = (...request) => setTimeout(serves, 2_500, ...request)
       assert.equal((await check()).state, 'served')
     })
@@ -330,8 +330,9 @@ it('fetches no token if only a sign of life is needed', async (t) => {
 
 for (const type of ['text/html', 'application/json'])
   it(`identifies a page of the type ${type} in place of a manifest`, async (t) => {
-    const { check } = await setUp(t, [
+    const { check, containerd } = await setUp(t, [
       (response) => response.writeHead(200, { 'content-type': type }).end('{}'),
     ])
+    containerd[0] = 'responded'
     assert.partialDeepStrictEqual(await check(), { state: 'refused', page: `sha256:${hash('sha256', '{}')}` })
   })

@@ -122,7 +122,7 @@ describe('upstream reachability', () => {
           ({ state: 'down', problem: 'down', ...(isSilent && { isSilent }) }) as const
         const { reach } = setUp({ 'a.io': undefined }, { checkTag })
         if (wasUp) await reach.isReachable('a.io')
-        await reach.checkTag({ registry: 'a.io', repository: 'app', tag: '1' }, { hint: 'peer' })
+        await reach.checkTag({ registry: 'a.io', repository: 'app', tag: '1' }, { hint: true })
         assert.equal(reach.unreachable().length, Number(wasUp && isSilent))
       }
   })

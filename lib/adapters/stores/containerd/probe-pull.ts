@@ -4,6 +4,9 @@ import { ContainerdClient } from './client.ts'
 
 /** Containerd before 2.3 waits for a response for ever. */
 const timeoutMs = 29_000
+/** Containerd has accepted a response for the impossible digest. It takes plain text for a manifest of schema 1. */
+const acceptedContent =
+  /failed commit on ref|failed to copy|content size of zero|schema 1 image|v1\+prettyjws|missing signature key|no signatures|(?<!token response: )invalid character/
 
 /** Finds out through CRI whether containerd gets a response from a registry's only host. Never rejects. */
 export async function probePull(
@@ -11,7 +14,7 @@ export async function probePull(
   registry: string,
   repository: string,
   signal: AbortSignal,
-): Promise<ProbeOutcome> {
+): Promise<ProbeOutcome | 'page'> {
   if (signal.aborted) return 'unknown'
   const client = new ContainerdClient(socket)
   const [timeout, startedMs] = [AbortSignal.timeout(timeoutMs), performance.now()]
@@ -25,10 +28,11 @@ export async function probePull(
 }
 
 /** The text of a timeout differs between versions and causes, so the duration of a failed request decides. */
-export function outcomeOfError(text: string, registry: string, durationMs: number): ProbeOutcome {
+export function outcomeOfError(text: string, registry: string, durationMs: number): ProbeOutcome | 'page' {
   // A request to the name itself shows that containerd has not read the probe's hosts.toml.
   if (!text.includes(registry) || text.includes(`//${registry}/`)) return 'unknown'
   if (/ status.*: 429\b|connect: connection refused|tls: |x509: /.test(text)) return 'failed'
   // Go's HTTP client reports each request without a response in the first form.
-  return /\b(?:Head|Get|Post) "http| status.*: 5\d\d\b/.test(text) ? failureOutcome(durationMs) : 'responded'
+  if (/\b(?:Head|Get|Post) "http| status.*: 5\d\d\b/.test(text)) return failureOutcome(durationMs)
+  return acceptedContent.test(text) ? 'page' : 'responded'
 }

@@ -9,6 +9,15 @@ const request = `failed to do request: Head "${url}"`
 for (const [cause, durationMs, expected] of [
   ['pulling from host r.test failed with status code [manifests sha256:0]: 503', 10, 'failed'],
   ['not found', 20_000, 'responded'],
+  ["invalid character 'd' looking for beginning of value", 10, 'page'],
+  ['schema 1 image manifests are no longer supported: invalid argument', 10, 'page'],
+  ['failed commit on ref "unknown-sha256:0": unexpected commit size 4, expected 3', 10, 'page'],
+  ['unable to fetch descriptor (sha256:0) which reports content size of zero', 10, 'page'],
+  [
+    "failed to fetch anonymous token: unable to decode token response: invalid character '<'",
+    10,
+    'responded',
+  ],
   ['pull access denied, repository does not exist or may require authorization', 10, 'responded'],
   [`unexpected status from HEAD request to ${url}: 403 Forbidden`, 10, 'responded'],
   [`unexpected status from HEAD request to ${url}: 504 Gateway Time-out`, 20_000, 'timeout'],

@@ -1,0 +1,72 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { systemClock } from '../../../lib/base/system/clock.ts'
+import { RegistryPages } from '../../../lib/mirror/tags/registry-pages.ts'
+import { WithdrawnTags } from '../../../lib/mirror/tags/withdrawn-tags.ts'
+import { digest, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
+
+const sends =
+  (code: number, type: string, body = 'Back soon'): Respond =>
+  (response) =>
+    response.writeHead(code, { 'content-type': type }).end(body)
+const text = sends(200, 'text/plain')
+const json = 'application/json'
+const forbids = sends(403, json, '{"message":"Forbidden"}')
+const withTokens =
+  (tokenService: Respond, registry: Respond): Respond =>
+  (response, request) => {
+    if (request.url?.startsWith('/token')) return tokenService(response, request)
+    if (request.headers.authorization) return registry(response, request)
+    response.setHeader('www-authenticate', `Bearer realm="http://${request.headers.host}/token"`)
+    status(401)(response, request)
+  }
+const token = sends(200, json, '{"token":"t"}')
+const toLogin: Respond = (response, request) =>
+  request.url === '/login'
+    ? status(401)(response, request)
+    : response.writeHead(302, { location: '/login' }).end()
+
+for (const [title, hosts, isWithdrawn, more] of [
+  ["a registry's 404", [status(404)], true],
+  ["a registry's 401 for an anonymous token", [withTokens(token, status(401))], true],
+  ["a token service's 403", [withTokens(sends(403, json, '{"errors":[{"code":"DENIED"}]}'), serves)], true],
+  ["a gateway's 403 in JSON", [forbids], false],
+  ["a gateway's 403 in front of the token service", [withTokens(forbids, serves)], false],
+  ['a maintenance page', [sends(200, 'text/html')], false],
+  ["a token service's maintenance page", [withTokens(sends(200, 'text/html'), serves)], false],
+  ["a firewall's 403", [sends(403, 'text/html')], false],
+  ['a redirect to a login', [toLogin], false],
+  ['a 400', [status(400)], false],
+  ["a cache's 401 before a failing registry", [status(401), status(503)], false],
+  ["a cache's 401 before a working registry", [status(401), serves], false],
+  ['the 404 of a cache without a fallback', [status(404)], false, { namespace: name.registry }],
+] as const)
+  it(`${title} ${isWithdrawn ? 'suggests' : 'does not suggest'} removing an image`, async (t) => {
+    const { check } = await setUp(t, hosts, more)
+    const withdrawn = new WithdrawnTags(() => [digest], systemClock)
+    withdrawn.decided(
+      name,
+      { basis: 'unchecked', detail: '', build: { digest }, check: await check({}) },
+      true,
+    )
+    assert.deepEqual(
+      withdrawn.problems().map(({ code }) => code),
+      isWithdrawn ? ['IMAGE_WITHDRAWN'] : [],
+    )
+  })
+
+for (const [title, hosts, outcome, expected] of [
+  ['plain text', [text], 'page', true],
+  ['a 204', [status(204)], 'page', true],
+  ['plain text behind a cache that lacks the tag', [status(404), text], 'page', true],
+  ['plain text that only Starling gets', [text], 'responded', false],
+  ['plain text without a probe', [text], 'unknown', false],
+  ['plain text for an anonymous token', [withTokens(token, text)], 'page', false],
+  ['plain text behind a cache that needs credentials', [status(401), text], 'page', false],
+] as const)
+  it(`${title} ${expected ? 'counts' : 'does not count'} as containerd's page`, async (t) => {
+    const { check, containerd } = await setUp(t, hosts)
+    containerd.push(outcome, outcome)
+    const pages = new RegistryPages(() => false, systemClock)
+    for (let pull = 0; pull < 2; pull++) assert.equal(pages.checked(name.registry, await check()), expected)
+  })

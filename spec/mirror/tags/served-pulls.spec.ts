@@ -1,0 +1,77 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import type { StoreChange } from '../../../lib/base/core/content-store.ts'
+import { HeldTraffic } from '../../../lib/mirror/activity/held-traffic.ts'
+import { ServedPulls } from '../../../lib/mirror/tags/served-pulls.ts'
+import { fakeCatalog } from '../../support/fake-cluster.ts'
+import { keptCopy } from '../../support/fixtures.ts'
+import { a as build, b as layer, name } from './tag-cluster.ts'
+
+const image = { namespace: 'k8s.io', name: 'registry.test/web:main', target: build }
+const blobs = [{ digest: build, sizeBytes: 1, children: [layer], sources: [] }]
+const pulled: StoreChange = { type: 'image-put', image, blobs }
+const kept: StoreChange = { ...pulled, image: { ...image, namespace: 'kept', kept: keptCopy() } }
+
+it('counts a pull once its image is stored, and no failed attempt', async () => {
+  let count = 0
+  const pulls = new ServedPulls({
+    catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
+    images: { accessOf: () => ({ isOpen: true, reason: 'public' }) },
+    health: { resolved: async () => () => count++ },
+  })
+  const resolve = () => pulls.resolved(name, build, 'record')
+  const store = () => pulls.storeChanged(pulled)
+  const remove = () => pulls.storeChanged({ type: 'image-deleted', ...image })
+  for (const [steps, expected] of [
+    [[resolve, resolve, () => pulls.storeChanged(kept)], 0],
+    [[resolve, store, store], 1],
+    [[resolve], 2],
+    [[remove, resolve, () => pulls.declined(name), store], 2],
+  ] as const) {
+    for (const step of steps) step()
+    await new Promise(setImmediate)
+    assert.equal(count, expected)
+  }
+})
+
+function traffic() {
+  const state = { isDown: true, peers: 0 }
+  const held = new HeldTraffic(
+    () => state.isDown,
+    (kind, bytes) => {
+      if (kind === 'peers') state.peers += bytes
+    },
+  )
+  const download = (kind: 'peers' | 'registry' = 'peers') =>
+    held.add(kind, 100, { registry: name.registry, target: layer, sizeBytes: 100 })
+  return { state, held, download }
+}
+
+it('counts the layers of retried pulls in an outage once, when their image is stored', () => {
+  const { state, held, download } = traffic()
+  for (let attempt = 0; attempt < 3; attempt++) download()
+  held.stored(kept)
+  state.isDown = false
+  download()
+  assert.equal(state.peers, 0)
+  held.stored(pulled)
+  assert.equal(state.peers, 100)
+})
+
+it('counts no saving for a layer that has come from the registry in the end', () => {
+  const { state, held, download } = traffic()
+  download()
+  download('registry')
+  held.stored(pulled)
+  assert.equal(state.peers, 0)
+})
+
+it('counts immediately while the registry works, or if the report follows its image', () => {
+  const { state, held, download } = traffic()
+  state.isDown = false
+  download()
+  state.isDown = true
+  held.stored(pulled)
+  download()
+  assert.equal(state.peers, 200)
+})
