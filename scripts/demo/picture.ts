@@ -9,14 +9,15 @@ const look = { width: 1200, height: 900 }
 /** The image must be large enough to capture its pull in progress. */
 const layersMib = [6, 34, 12]
 
-/** Saves a PNG of the top of the dashboard while the live nodes pull a new image. */
+/** Saves a PNG of the top of the dashboard while all nodes pull a new image. */
 export async function takePicture(scene: Scene, file: string): Promise<void> {
   const { registry, registryName, stores, cluster } = scene
-  const live = cluster.nodes.filter((node) => node.running)
+  for (const node of cluster.nodes) if (!node.running) await node.start()
+  await cluster.waitWhole()
   const model = await publish(registry, registryName, 'team/model:7', layersMib)
   await using browser = await Browser.start()
   await browser.look(look)
-  const pulls = Promise.all(live.map((node) => stores.pull(node, model.name, 'starling')))
+  const pulls = Promise.all(cluster.nodes.map((node) => stores.pull(node, model.name, 'starling')))
   // It is awaited below.
   pulls.catch(() => {})
   const page = await forwardPage(cluster.node(1).opsSocket, 0)

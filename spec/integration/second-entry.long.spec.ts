@@ -2,8 +2,10 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
+import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import { secondEntryHeader } from '../../lib/base/core/mirror-header.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import { causesOf } from '../../lib/node/ops/page/causes.js'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { createContainer } from '../support/containers.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
@@ -19,6 +21,8 @@ import { type PasswordRegistry, setPrivate, startTokenRegistry } from './private
 
 /** Version 0.8.0, the last one without the second entry. */
 const release = '578d074b'
+/** Version 0.12.0, the last one whose health reports never exceed a datagram. */
+const shortening = 'a73cf0fb'
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 
 describe('a new installation that mirrors "*", on three versions of containerd', { skip: skipLab }, () => {
@@ -45,10 +49,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     for (const user of ['starling', ...lab.nodes.map(({ starling }) => starling.name)])
       lab.proxy.redirect(user, front.host)
     await held('open/first')
-    for (const { starling } of lab.nodes) {
-      const file = join(starling.dir, 'certs.d', registry, 'hosts.toml')
-      await eventually(async () => (await readFile(file, 'utf8')).includes(secondEntryHeader), waiting)
-    }
+    for (const node of lab.nodes) await getsSecondEntry(node)
   })
   afterEach(() => {
     intercept = undefined
@@ -56,6 +57,11 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     lab.proxy.redirect('starling', front.host)
   })
   after(() => cleanup.disposeAsync())
+
+  function getsSecondEntry({ starling }: LabNode) {
+    const file = join(starling.dir, 'certs.d', registry, 'hosts.toml')
+    return eventually(async () => (await readFile(file, 'utf8')).includes(secondEntryHeader), waiting)
+  }
 
   const nameOf = (repository: string) => `${registry}/${repository}:1`
 
@@ -192,6 +198,55 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     intercept = async () => 401
     await eventually(async () => (await pull(second, 'open/host')) === id, waiting)
     assert.match(await pull(second, 'team/host'), /^Error/)
+  })
+
+  describe('with more failing images than a datagram holds', () => {
+    const names = Array.from({ length: 12 }, (_, index) => `open/absent-${'x'.repeat(60)}-${index}`)
+    const viewOf = ({ starling }: LabNode) => starling.ops<ClusterHealthView>('cluster')
+
+    async function failOn(node: LabNode): Promise<void> {
+      const closed = `${front.host.split(':')[0]}:9`
+      for (const user of ['starling', node.starling.name]) lab.proxy.redirect(user, closed)
+      for (const error of await Promise.all(names.map((name) => pull(node, name))))
+        assert.match(error, /^Error/)
+    }
+    afterEach(() => {
+      for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
+    })
+
+    it('every node lists them all under the outage, and advises no proxy', async () => {
+      await failOn(second)
+      await eventually(async () => {
+        const [causes, ...others] = (await Promise.all(lab.nodes.map(viewOf))).map((view) =>
+          causesOf(view, String),
+        )
+        assert.deepEqual(others, [causes, causes])
+        const outage = causes?.find((cause) => cause.registry === registry)
+        const images = outage?.failures.flatMap(({ images }) => images) ?? []
+        assert.doesNotMatch(JSON.stringify(outage), /PROXY|…/)
+        return names.every((name) => images.includes(nameOf(name)))
+      }, waiting)
+    })
+
+    it('the report of an older node is shown without cut texts, and that node reads the new ones', {
+      skip: beyondGate || skipWithoutReleased(shortening),
+    }, async () => {
+      await third.starling.stop()
+      third.starling.bin = await releasedBin(shortening)
+      await third.starling.start()
+      await lab.cluster.waitWhole()
+      await getsSecondEntry(third)
+      for (const node of [second, third]) await failOn(node)
+      const failingOn = (view: ClusterHealthView, { starling }: LabNode) =>
+        view.nodes
+          .find(({ name }) => name === starling.name)
+          ?.problems.find(({ code }) => code === 'PULL_FAILING')
+      await eventually(async () => {
+        const view = await viewOf(first)
+        assert.doesNotMatch(JSON.stringify(view), /…/)
+        return failingOn(view, third)?.omitted && failingOn(await viewOf(third), second)
+      }, waiting)
+    })
   })
 
   it('breaks no pull after a crash, or a rollback that keeps the files', {

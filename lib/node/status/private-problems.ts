@@ -63,10 +63,10 @@ function unverifiedProblems(unverified: Unverified, upstreams: readonly Upstream
     const { reason, problem } = found('unverified-registry', finding, 'wait for the registry')
     return { reason, problem: { ...problem, registry } }
   })
-  return [...obstructedProblems(others), ...inOutage]
+  return [...obstructedProblems(others, upstreams), ...inOutage]
 }
 
-function obstructedProblems(unverified: Unverified): Misconfiguration[] {
+function obstructedProblems(unverified: Unverified, upstreams: readonly UpstreamView[]): Misconfiguration[] {
   const example = unverified.find(({ isUpForContainerd }) => isUpForContainerd) ?? unverified[0]
   if (example === undefined) return []
   const names = someOf(unverified.map(({ registry }) => registry))
@@ -75,7 +75,15 @@ function obstructedProblems(unverified: Unverified): Misconfiguration[] {
     ? `containerd reaches ${example.registry}, so`
     : 'unless this is an outage,'
   const finding = `cannot determine which images of ${names} are public${cause}, so pulls of them need the registry`
-  return [found('unverified-registry', finding, `${condition} ${obstructionAdvice(example.problem)}`)]
+  const fix = obstructionAdvice(example.problem)
+  // The finding outlasts an outage by up to a minute, and no proxy helps with a registry that responds to Starling.
+  const responds = ({ registry, isUpForContainerd }: Unverified[number]) =>
+    !isUpForContainerd && upstreams.some((view) => view.registry === registry && view.state === 'up')
+  if (fix === obstructionAdvice() && unverified.every(responds))
+    return [
+      found('unverified-registry', finding, 'wait for the next attempt, because the registry responds now'),
+    ]
+  return [found('unverified-registry', finding, `${condition} ${fix}`)]
 }
 
 /**

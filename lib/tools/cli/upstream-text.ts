@@ -22,7 +22,8 @@ export function upstreamLines(
     const details = [
       view.reason && `reason: ${reasonOf(view)}`,
       state !== 'up' && upNodes > 0 && `nodes that last saw it up: ${upNodes}`,
-      servedPulls > 0 && `pulls served without it: ${servedPulls}, of which ${servedPrivatePulls} private`,
+      servedPulls > 0 &&
+        `pulls served ${state === 'down' ? 'without it' : 'in recent outages'}: ${servedPulls}, of which ${servedPrivatePulls} private`,
       state === 'down' && failingPulls.length > 0 && `failing: ${listSome(failingPulls)}`,
     ]
     return [

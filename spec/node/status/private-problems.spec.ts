@@ -41,7 +41,7 @@ describe('misconfiguration of private images', () => {
     assert.deepEqual([reasons([], 'auto'), reasons('auto', [])], [['node-differs'], ['peer-differs']])
   })
 
-  it('advises a proxy unless containerd has failed at the registry too', () => {
+  it('advises a proxy unless containerd has failed at the registry too, or the registry responds', () => {
     const registry = 'r.test'
     const network = {
       membership: { members: () => [] },
@@ -52,16 +52,10 @@ describe('misconfiguration of private images', () => {
       },
     }
     const settings = { config: { private: 'auto' } as NodeConfig, mirrors: { names: [], wildcard: true } }
-    const found = [false, true].flatMap((failsForContainerd) =>
+    const states = [{ state: 'down' }, { state: 'down', failsForContainerd: true }, { state: 'up' }] as const
+    const found = states.flatMap((state) =>
       privateProblems(settings, network, [
-        {
-          registry,
-          state: 'down',
-          failsForContainerd,
-          servedPulls: 0,
-          servedPrivatePulls: 0,
-          failingPulls: [],
-        },
+        { registry, servedPulls: 0, servedPrivatePulls: 0, failingPulls: [], ...state },
       ]),
     )
     assert.deepEqual(
@@ -69,6 +63,7 @@ describe('misconfiguration of private images', () => {
       [
         [undefined, true],
         [registry, false],
+        [undefined, false],
       ],
     )
   })

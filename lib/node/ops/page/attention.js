@@ -67,6 +67,6 @@ function imageList(images, where) {
     {},
     others.map((image) => h('li', {}, image)),
   )
-  const summary = h('summary', {}, `and ${others.length.toLocaleString('en')} more `, where)
+  const summary = h('summary', {}, `${counted(images.length, 'image')} in total `, where)
   return h('div', {}, h('b.images', {}, first), h('details', {}, summary, list))
 }

@@ -32,6 +32,9 @@ import { counted, someOf } from './words.js'
 /** An outage's entry states these in its own words. */
 const impliedCodes = ['REGISTRY_UNREACHABLE', 'PRIVATE_UNVERIFIED', 'PULL_FAILING']
 
+/** A longer message is split after its summary. */
+const maxTitleLength = 110
+
 const unknownTexts = {
   'no-response': ['no response to the health query', 'Check the CPU load and the Starling log there'],
   unsupported: ['this version does not report its health', 'Upgrade Starling there'],
@@ -200,11 +203,12 @@ function causesOfCode(reports) {
   const { code = '', severity = 'warning' } = reports[0] ?? {}
   const { groups, others } = groupProblems(reports)
   const causes = groups.map(({ all, rest, cases, others }) => {
-    const [title = '', ...summaries] = cases.map(({ what, reports }) =>
-      cases.length === 1 ? withoutColon(what) : `${withoutColon(what)} (${someOf(namesOf(reports))})`,
-    )
+    const summaries = cases.map(({ what, reports }) => `${withoutColon(what)} (${someOf(namesOf(reports))})`)
     const similar = others.length > 0 ? [`${others.length} more on ${someOf(namesOf(others))}`] : []
-    const details = [...summaries, ...similar, ...(rest === '' ? [] : [rest.trim()])]
+    const message = all[0]?.message ?? ''
+    const parts = cases.length > 1 ? [...summaries, ...similar, rest.trim()] : [cases[0]?.what, rest.trim()]
+    const isShort = cases.length === 1 && message.length <= maxTitleLength
+    const [title = '', ...details] = isShort ? [message] : parts.flatMap((part) => part || [])
     return cause({ code, severity, title, nodes: namesOf(all), details, fixes: fixesOf(cases) })
   })
   if (others.length === 0) return causes

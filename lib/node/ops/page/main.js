@@ -88,7 +88,7 @@ function showEvents({ events, status }) {
   })
   update(
     byId('events'),
-    lines.length === 0 ? h('p.empty', {}, 'No recent events.') : h('ul.events', {}, lines),
+    lines.length === 0 ? h('p.empty', {}, 'No events received yet.') : h('ul.events', {}, lines),
   )
 }
 
