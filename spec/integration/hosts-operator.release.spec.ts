@@ -28,10 +28,10 @@ for (const release of skipLab === false ? await testedReleases() : []) {
     let lab: Lab
     let images = 0
     let cacheUrl = ''
-    /** A cache without images, so every pull continues to the registry. */
+    /** A cache without images, so every pull continues to the registry. Starling's own anonymous requests do not count. */
     const cacheRequests: IncomingHttpHeaders[] = []
     const cache = createServer(({ headers }, response) => {
-      cacheRequests.push(headers)
+      if (headers['user-agent']?.startsWith('containerd/')) cacheRequests.push(headers)
       response.writeHead(404).end()
     })
     const starling = () => lab.node(0).starling
