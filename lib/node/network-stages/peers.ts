@@ -1,0 +1,66 @@
+import { X509Certificate } from 'node:crypto'
+import { readsPairedDatagrams } from '../../base/core/peer.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
+import { splitDatagrams } from '../../base/core/split-datagrams.ts'
+import { othersIn } from '../../cluster/network/addresses.ts'
+import { ConnectionFailures } from '../../cluster/network/connection-failures.ts'
+import { createHost } from '../../cluster/network/host.ts'
+import { LinkWatch } from '../../cluster/network/link-watch.ts'
+import { PeerAddresses } from '../../cluster/network/peer-addresses.ts'
+import { allowForDistance } from '../../cluster/network/rpc-distance.ts'
+import { createUdpTransport } from '../../cluster/network/udp-transport.ts'
+import { AttestationStore } from '../../cluster/trust/attestation-store.ts'
+import { loadVersion } from '../../mirror/activity/load.ts'
+import { flightsVersion } from '../../mirror/flights/planner/messages.ts'
+import { LastSeen } from '../../mirror/routing/last-seen.ts'
+import { createNodeMembership } from '../node-membership.ts'
+import type { NetworkContext } from './context.ts'
+
+const datagramVersions = { flights: flightsVersion, activity: loadVersion }
+
+function createTransport({ options, identity, late }: NetworkContext) {
+  const { config, credentials, clock, rng, log, metrics } = options
+  const connectionFailures = new ConnectionFailures(clock)
+  const common = { clock, metrics, rng, credentials, connectionFailures, listen: config.p2p.listen }
+  const certificate = new X509Certificate(identity.serving.certPem)
+  const addresses = new PeerAddresses({
+    ...config.p2p,
+    hints: { others: othersIn(config), isNamed: (host) => certificate.checkIP(host) !== undefined },
+  })
+  const link = new LinkWatch({ host: () => addresses.own[0]?.host, clock })
+  const attestations = new AttestationStore({ ...common, logger: log, dataDir: config.dataDir })
+  const host = createHost({ ...common, attestations, logger: log.child({ part: 'network' }) })
+  const roundTripMs = (peerId: PeerId): number => late.selector.get().roundTripMs(peerId)
+  const rpc = allowForDistance(host, roundTripMs)
+  const memberOf = (peerId: PeerId) => late.membership.get().get(peerId)
+  const udp = createUdpTransport({
+    ...common,
+    attestations,
+    enabled: config.p2p.udp,
+    readsPaired: (peerId) => readsPairedDatagrams(memberOf(peerId)),
+    logger: log.child({ part: 'datagrams' }),
+  })
+  const heard = new LastSeen(clock)
+  const observed = addresses.listenTo(heard.listenTo(udp), (peerId) => memberOf(peerId)?.record)
+  const datagrams = splitDatagrams(observed, datagramVersions)
+  return { addresses, link, attestations, host, roundTripMs, rpc, udp, heard, datagrams }
+}
+
+/** Creates the connections to peers, and the membership that runs over them. */
+export async function createPeers(context: NetworkContext) {
+  const { options, late } = context
+  const transport = createTransport(context)
+  const { host, rpc, attestations, addresses, datagrams } = transport
+  const membership = await createNodeMembership(options, {
+    host,
+    rpc,
+    attestations,
+    addresses,
+    datagrams: datagrams.membership,
+  })
+  late.membership.provide(membership)
+  options.observer.connected({ membership, datagrams: datagrams.activity, rpc })
+  return { ...transport, membership }
+}
+
+export type PeersStage = Awaited<ReturnType<typeof createPeers>>

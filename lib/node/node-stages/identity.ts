@@ -1,0 +1,56 @@
+import type { NodeConfig } from '../../base/core/config.ts'
+import { createValue } from '../../base/core/value.ts'
+import { createCopyGuard } from '../../cluster/peers/copy-guard.ts'
+import { loadCredentials } from '../../cluster/trust/files.ts'
+import { keepIssuedFiles, listsItself, presenceIn } from '../node-trust.ts'
+import type { NodeContext } from './context.ts'
+
+async function startServer({ common, options, running, late, network }: NodeContext) {
+  if (options.role !== 'server') return undefined
+  const { openClusterServer } = await import('../../cluster/supervisor/cluster-server.ts')
+  const server = await openClusterServer({
+    ...common,
+    metricsText: () => late.view.get().metrics(),
+    presence: () => presenceIn(network()),
+    signal: options.signal,
+  })
+  await running.start(server)
+  return server
+}
+
+/** A server joins itself. The agent's background work starts last, in `startNode`. */
+async function joinServer(context: NodeContext, server: Awaited<ReturnType<typeof startServer>>) {
+  const { common, options, running } = context
+  if (server === undefined && common.config.join === undefined) return undefined
+  const { openClusterAgent } = await import('../../cluster/supervisor/cluster-agent.ts')
+  const agent = await openClusterAgent({ ...common, connection: server?.connection, signal: options.signal })
+  running.add(agent)
+  return agent
+}
+
+/** Obtains the node's credentials: from a server, from its own issuer, or from the trust files. */
+export async function obtainIdentity(context: NodeContext) {
+  const { common, options, running, late } = context
+  const { config, clock } = common
+  const server = await startServer(context)
+  const agent = await joinServer(context, server)
+  const issued = await keepIssuedFiles({
+    ...common,
+    signal: options.signal,
+    changed: () => void late.settings.get().reload(),
+  })
+  if (issued !== undefined) running.add(issued)
+
+  const copyGuard = createCopyGuard(common)
+  const loadTrust = async ({ trust, node }: NodeConfig) => ({
+    ...(issued?.unsaved?.() ?? (await loadCredentials(trust, node.name, clock.wallMs()))),
+    // A reload that removes trust.kubelet leaves the Kubernetes CAs in place, so it must not lift this restriction.
+    ...(config.trustKubelet !== undefined && { kubeletsOnly: true }),
+  })
+  const credentials = agent?.credentials ?? createValue(await loadTrust(config))
+  const isSelfRevoked = () =>
+    [agent, server].some((part) => part?.isRevokedByServer()) || listsItself(credentials.current())
+  return { server, agent, issued, copyGuard, loadTrust, credentials, isSelfRevoked }
+}
+
+export type IdentityStage = Awaited<ReturnType<typeof obtainIdentity>>

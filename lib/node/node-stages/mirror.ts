@@ -1,0 +1,70 @@
+import type { NetworkObserver } from '../../mirror/wiring/peer-network-parts.ts'
+import { Mirror } from '../mirror.ts'
+import { combineObservers } from '../observer.ts'
+import type { NodeContext } from './context.ts'
+import type { CopiersStage } from './copiers.ts'
+import type { IdentityStage } from './identity.ts'
+import type { ImportsStage } from './imports.ts'
+import type { MonitorsStage } from './monitors.ts'
+import type { SettingsStage } from './settings.ts'
+
+/** The results of all stages before the mirror. */
+export type NodeParts = IdentityStage & SettingsStage & ImportsStage & MonitorsStage & CopiersStage
+
+/** Passes the events of each peer network to the features. */
+function createObserver({ exporter }: NodeContext, parts: NodeParts): NetworkObserver {
+  const { clusterImports } = parts
+  const others: Partial<NetworkObserver> = {
+    stored(change) {
+      clusterImports.stored(change)
+      parts.pod.stored(change)
+      // Containerd may have restarted with a different configuration.
+      if (change.type === 'snapshot') void parts.containerd.look()
+    },
+    connected(loadNetwork) {
+      parts.spread.use(loadNetwork)
+      clusterImports.connected(loadNetwork.rpc)
+    },
+    requested(report) {
+      parts.requests.add(report)
+      exporter.requested(report)
+      const { fromPeer, status, registry, path } = report
+      if (!fromPeer && status === 404 && registry !== undefined) parts.upstream.missed(registry, path)
+    },
+  }
+  return combineObservers(
+    [parts.priority, parts.kept.observer, parts.prefetch],
+    [parts.activity.observer, parts.pulls, parts.lazyCopies, others],
+  )
+}
+
+/** Creates the mirror, which runs the registry API and a peer network. */
+export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
+  const { role, discoverPeers, listPods } = context.options
+  const { settings, agent } = parts
+  const mirror = new Mirror({
+    settings: settings.current(),
+    updateHostsToml: (wanted) => parts.hosts.write(wanted),
+    parts: {
+      ...context.common,
+      role,
+      addPeers: async (resolved) =>
+        resolved.concat(agent?.peers() ?? (await discoverPeers?.(resolved)) ?? []),
+      credentials: parts.credentials,
+      settings,
+      upstream: parts.upstream,
+      registryClient: parts.registryClient,
+      listPods,
+      isSelfRevoked: parts.isSelfRevoked,
+      copies: parts.copyGuard,
+      importedBuild: (name) => parts.clusterImports.reconciler.buildOf(name),
+      trustChanged: () => settings.reload(),
+      keepsLayers: parts.containerd.keepsLayers,
+      carriers: parts.repair.carriers,
+      unfinished: () => parts.prefetch.unfinished(),
+      observer: createObserver(context, parts),
+    },
+  })
+  context.late.mirror.provide(mirror)
+  return mirror
+}

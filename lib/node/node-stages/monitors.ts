@@ -1,0 +1,51 @@
+import { createContainerdWatch } from '../../adapters/containerd-config/containerd-watch.ts'
+import { createDiskWatch, watchedDisks } from '../../images/copies/disk-watch.ts'
+import { ImportRequests } from '../../images/import/cluster/import-requests.ts'
+import { RecentRequests } from '../../mirror/routing/recent-requests.ts'
+import { createActivity } from '../activity.ts'
+import { createCpuWatch } from '../cpu-watch.ts'
+import { createPodWatch } from '../pod-watch.ts'
+import { PullDiagnostics } from '../status/pull-diagnostics.ts'
+import { unlistedImages } from '../status/unlisted-images.ts'
+import type { NodeContext } from './context.ts'
+import type { IdentityStage } from './identity.ts'
+import type { ImportsStage } from './imports.ts'
+import type { SettingsStage } from './settings.ts'
+
+/** Creates the parts that observe requests, containerd and the machine. */
+export function createMonitors(
+  { common, options, exporter, late, network }: NodeContext,
+  parts: IdentityStage & SettingsStage & ImportsStage,
+) {
+  const { config, clock, log } = common
+  const { settings, currentConfig } = parts
+  return {
+    requests: new RecentRequests(),
+    activity: createActivity({
+      importRequests: new ImportRequests(parts.clusterImports.reconciler),
+      clock,
+      log,
+      dataDir: config.dataDir,
+      config: currentConfig,
+      view: () => late.view.get(),
+      network,
+      credentials: parts.credentials,
+      expectedNodes: options.expectedNodes,
+      unlistedImages: () => unlistedImages(late.kept.get().state() ?? {}, settings.current(), clock.wallMs()),
+      upstream: parts.upstream,
+      moved: exporter.moved,
+    }),
+    containerd: createContainerdWatch(currentConfig),
+    pod: createPodWatch({ store: config.store, env: process.env, log }),
+    pulls: new PullDiagnostics({
+      clock,
+      mirrors: () => settings.current().mirrors,
+      retainsLayers: () => currentConfig().retainLayers === true,
+      connectedMs: () => network()?.store.status().sinceMs,
+    }),
+    disks: createDiskWatch(() => watchedDisks(currentConfig(), network()?.store.source())),
+    cpu: createCpuWatch({ clock, starvedAtMs: () => network()?.starvedAtMs() }),
+  }
+}
+
+export type MonitorsStage = ReturnType<typeof createMonitors>
