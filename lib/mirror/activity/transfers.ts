@@ -95,7 +95,8 @@ export class Transfers {
   }
 }
 
-const endMs = ({ startedAtMs, durationMs }: RequestReport) => startedAtMs + durationMs
+/** The start has only whole milliseconds, so a fraction could swap two consecutive requests. */
+const endMs = ({ startedAtMs, durationMs }: RequestReport) => Math.floor(startedAtMs + durationMs)
 const newestFirst = (a: Kept, b: Kept) => endMs(b.report) - endMs(a.report) || b.id - a.id
 
 /** The image name in a manifest request of containerd. Starling's own commands send an ID, and may store nothing. */

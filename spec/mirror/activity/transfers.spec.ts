@@ -80,6 +80,13 @@ describe('transfers', () => {
     )
   })
 
+  it('keep their order if they start within one millisecond', () => {
+    const { transfers, pulls } = observed()
+    for (const durationMs of [0.6, 0.3]) transfers.ended(pulls.ended(reportOf({ durationMs })))
+    const [newest, oldest] = transfers.recent().map(({ id }) => id)
+    assert.equal(newest, (oldest ?? 0) + 1)
+  })
+
   it('end when their thread exits', () => {
     const { transfers, pulls } = observed()
     pulls.progressed('1', [reportOf({ running: '1-1' })])
