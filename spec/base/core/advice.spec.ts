@@ -19,7 +19,7 @@ const configOf = (document: unknown) =>
 const ajv = new Ajv({ strict: false, unicodeRegExp: false, allErrors: true, code: { optimize: false } })
 const validateValues = ajv.compile(JSON.parse(read('deploy/helm/starling/values.schema.json')))
 const pluginCommands = read('bin/kubectl-starling').match(/(?<=^ {2})[a-z-]+(?= {2,}[A-Z])/gm)
-const installerCommands = ['install', 'uninstall', 'pause', 'resume', 'rollback']
+const installerCommands = ['install', 'uninstall', 'pause', 'resume', 'rollback', 'repair']
 const sources = globSync('lib/**/*.ts', { cwd: projectDir }).map((path) => ({ path, text: read(path) }))
 
 const nested = (path: string, value: unknown) =>

@@ -154,7 +154,10 @@ export async function startNodes(
       {
         config: { ...config(), dataDir },
         registryClient: client,
-        upstream: { checkTag: client.checkTag.bind(client), health: { async resolved() {}, list: () => [] } } as never,
+        upstream: {
+          checkTag: client.checkTag.bind(client),
+          health: { async resolved() {}, list: () => [] },
+        } as never,
         rng,
         listPods: async () => store.pods,
         clock,
