@@ -140,10 +140,13 @@ async function updateBackup(
   const scratch = scratchIn(dir)
   await disk.link(join(dir, fileName), scratch)
   // Another node may have replaced the file just now.
-  if (link !== undefined || (await isBackup(scratch, original))) await disk.rename(scratch, path)
+  const isSame = link ? (await linkAt(scratch)) === link.text : await isBackup(scratch, original)
+  if (isSame) await disk.rename(scratch, path)
   // A rename does nothing if both names are links to one inode.
   await disk.removeTree(scratch)
 }
+
+const linkAt = (path: string) => readlink(path).catch(() => undefined)
 
 async function isBackup(path: string, original: HostsText): Promise<boolean> {
   const file = (await statOf(path))?.isFile() ? await readHostsFile(path) : undefined
@@ -167,16 +170,19 @@ async function restore(certsDir: string, state: FoundFolder, disk: HostsDisk): P
 }
 
 /** @throws ChangedError */
-async function assertUnchanged(
+async function assertUnchanged(dir: string, state: FoundFolder): Promise<void> {
+  if (!(await isUnchanged(dir, state))) throw new ChangedError()
+}
+
+/** Whether the directory still has the file or link that was read. */
+export async function isUnchanged(
   dir: string,
   { hosts, link, liveLink, isReplaced }: FoundFolder,
-): Promise<void> {
+): Promise<boolean> {
   const path = join(dir, fileName)
-  const linkNow = await readlink(link?.isDirectory ? dir : path).catch(() => undefined)
-  if (linkNow !== liveLink) throw new ChangedError()
+  if ((await linkAt(link?.isDirectory ? dir : path)) !== liveLink) return false
   // A link shows another directory's file, which this plan may have changed.
-  if (liveLink !== undefined && !isReplaced) return
-  const now = await readHostsFile(path)
+  if (liveLink !== undefined && !isReplaced) return true
   const textOf = (file: FoundFolder['hosts']) => (typeof file === 'object' ? file.text : undefined)
-  if (textOf(now) !== textOf(hosts)) throw new ChangedError()
+  return textOf(await readHostsFile(path)) === textOf(hosts)
 }

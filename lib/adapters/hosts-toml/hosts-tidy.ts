@@ -4,6 +4,7 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissing, type StarlingError } from '../../base/core/errors.ts'
 import { isProbeName } from '../../base/core/probe-name.ts'
+import { isUnchanged } from './hosts-apply.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
 import { folderMarkerName, keptName, readHosts } from './hosts-folder.ts'
 import type { FoundFolder } from './hosts-lookup.ts'
@@ -71,7 +72,10 @@ export async function tidyHosts(
     const names = await readdir(dir)
     // Another process is between its backup and its rename.
     if (names.some((name) => scratchOwner(name) !== undefined)) return
-    for (const name of names.filter((name) => isUnused(name, state))) await disk.removeFile(join(dir, name))
+    const unused = names.filter((name) => isUnused(name, state))
+    // That process may also have finished since `found` was read.
+    if (unused.length > 0 && !(await isUnchanged(dir, state))) return
+    for (const name of unused) await disk.removeFile(join(dir, name))
     if (state.isCreated && !names.includes(folderMarkerName))
       await disk.writeNew(join(dir, folderMarkerName), '', 0o600)
     if (!mentions(state, oldLinkNames))

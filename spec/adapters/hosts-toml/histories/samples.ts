@@ -41,4 +41,10 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     update,
   ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
+  'a second node replaces a linked file just before its backup': [
+    cache,
+    mirrorAll,
+    { do: 'link the file', from: 'a.test', in: 'c.test' },
+    { do: 'update on both nodes at once', stallAt: 2 },
+  ],
 }

@@ -44,7 +44,8 @@ export type StarlingStep =
   /** `killAt` is the number of the write before which the process dies. */
   | { do: 'update' | 'pause' | 'clean up'; node: 0 | 1; killAt: number | undefined }
   | { do: 'renew'; node: 0 | 1 }
-  | { do: 'update on both nodes at once' }
+  /** With `stallAt`, the second node does all of its work before that write of the first. */
+  | { do: 'update on both nodes at once'; stallAt?: number | undefined }
 
 export type Step = OperatorStep | StarlingStep
 
@@ -91,7 +92,13 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     }),
   ),
   weighted(1, fc.record({ do: one('renew'), node })),
-  weighted(1, fc.record({ do: one('update on both nodes at once') })),
+  weighted(
+    2,
+    fc.record({
+      do: one('update on both nodes at once'),
+      stallAt: fc.option(fc.integer({ min: 1, max: 12 }), { nil: undefined, freq: 3 }),
+    }),
+  ),
 )
 
 /** Begins with files from before Starling. */

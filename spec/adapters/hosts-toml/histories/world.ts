@@ -18,6 +18,12 @@ export interface Directories {
   readonly managed: string
 }
 
+/** A process waits before its write with this number, while another one runs. */
+interface Stall {
+  readonly at: number
+  during(): Promise<unknown>
+}
+
 export const credentialsOfA = `Basic ${btoa('only:a')}`
 
 export async function startHistories() {
@@ -50,6 +56,8 @@ export async function startHistories() {
     let setting: keyof typeof settings = 'none'
     let readOnly: string | undefined
     let isSeen = true
+    /** `sed` on all files has edited the copies of `_default`. If that changes again unseen, the edits count as the operator's. */
+    let hasEditedCopies = false
     const renewals = [0, 0]
     /** The files that a running pull may still read TLS material from. */
     const inUse = new Map<string, boolean>()
@@ -62,12 +70,13 @@ export async function startHistories() {
     }
 
     /** Checks the directory after each write, and dies before the given one. */
-    function diskOf(killAt: number | undefined, faults: unknown[]): HostsDisk {
+    function diskOf(killAt: number | undefined, faults: unknown[], stall?: Stall): HostsDisk {
       let count = 0
       const guard =
         <A extends [string, ...unknown[]]>(act: (...args: A) => unknown) =>
         async (...args: A) => {
           if (++count >= (killAt ?? Number.POSITIVE_INFINITY)) throw new Error('killed')
+          if (count === stall?.at) await stall.during()
           const isDenied = args.some((path) => `${path}/`.startsWith(`${managed}/${readOnly}/`))
           if (isDenied) throw Object.assign(new Error('read-only'), { code: 'EROFS' })
           await act(...args)
@@ -96,9 +105,10 @@ export async function startHistories() {
       kind: 'update' | 'pause' | 'clean up',
       node: number,
       killAt?: number,
+      stall?: Stall,
     ): Promise<boolean> {
       const faults: unknown[] = []
-      const disk = diskOf(killAt, faults)
+      const disk = diskOf(killAt, faults, stall)
       const config = { ...configs.get(`${node}-${renewals[node]}`), certsDir: managed } as ReturnType<
         typeof configOf
       >
@@ -130,7 +140,10 @@ export async function startHistories() {
         return
       }
       if (step.do === 'update on both nodes at once') {
-        await Promise.all([run('update', 0, 1e9), run('update', 1, 1e9)])
+        const other = () => run('update', 1, 1e9)
+        await (step.stallAt === undefined
+          ? Promise.all([run('update', 0, 1e9), other()])
+          : run('update', 0, 1e9, { at: step.stallAt, during: other }))
         return starling({ do: 'update', node: 0, killAt: undefined })
       }
       const isFinished = await run(step.do, step.node, step.killAt)
@@ -174,12 +187,14 @@ export async function startHistories() {
         hasLinks(managed) ||
         'from' in step ||
         step.do === 'back up' ||
+        ('in' in step && step.in === '_default' && hasEditedCopies) ||
         ('in' in step && step.in === 'all')
       if (readsCopies && !isSeen) {
         readOnly = undefined
         await starling({ do: 'update', node: 0, killAt: undefined })
       }
       for (const dir of [control, managed]) operate(dir, step, number, caPem)
+      hasEditedCopies = (hasEditedCopies && !isSeen) || ('in' in step && step.in === 'all')
       isSeen = false
     }
 
