@@ -57,8 +57,11 @@ export interface LookupQuery {
   /** A peer's request is served only from local content. */
   readonly fromPeer: boolean
   readonly entry?: MirrorEntry
-  /** The repository name has not been rewritten. */
-  readonly exact?: boolean
+  /**
+   * Starling itself sent the request, for a command or a background copy. It belongs to no pull of containerd, and no rewrite has
+   * changed its repository name.
+   */
+  readonly fromStarling?: boolean
   /** A HEAD request, with which containerd starts a pull and has it authorized. */
   readonly head?: boolean
   /** The client presented no certificate. */

@@ -7,8 +7,8 @@ export const secondEntryPath = '/after'
 /** A request header from hosts.toml. It marks a client whose file has that second entry. */
 export const secondEntryHeader = 'starling-second-entry'
 
-/** Starling's own commands set this header to mark repository names as not rewritten. */
-export const exactHeader = 'starling-exact'
+/** Identifies Starling's own requests. See `LookupQuery.fromStarling`. */
+export const fromStarlingHeader = 'starling-exact'
 
-/** Beside `exactHeader`, this replaces the `ns` that containerd derives from a probe's name. */
+/** Beside `fromStarlingHeader`, this replaces the `ns` that containerd derives from a probe's name. */
 export const registryHeader = 'starling-registry'

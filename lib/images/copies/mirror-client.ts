@@ -4,7 +4,7 @@ import { Agent } from 'node:https'
 import type { Readable } from 'node:stream'
 import { readAtMost } from '../../base/core/bounded.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
-import { exactHeader } from '../../base/core/mirror-header.ts'
+import { fromStarlingHeader } from '../../base/core/mirror-header.ts'
 import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
 import { readTrustText } from '../../cluster/trust/text.ts'
@@ -73,7 +73,7 @@ export class MirrorClient {
   async ask({ path, method, id, fromByte = 0, lazyToByte, platform }: MirrorRequest): Promise<MirrorAnswer> {
     const isRange = fromByte > 0 || lazyToByte !== undefined
     const headers = {
-      [exactHeader]: '1',
+      [fromStarlingHeader]: '1',
       ...(platform === undefined ? {} : { 'starling-platform': formatPlatform(platform) }),
       ...(id === undefined ? {} : { 'starling-request': id }),
       ...(isRange ? { range: `bytes=${fromByte}-${lazyToByte ?? ''}` } : {}),

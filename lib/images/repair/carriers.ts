@@ -86,10 +86,10 @@ export class Carriers implements CarrierRules {
 
   lookup(
     registry: string,
-    { target, fromPeer, exact }: LookupQuery,
+    { target, fromPeer, fromStarling }: LookupQuery,
     isTrusted: () => boolean,
   ): Miss | undefined {
-    if (this.#known.size === 0 || target.kind !== 'digest' || fromPeer || exact) return undefined
+    if (this.#known.size === 0 || target.kind !== 'digest' || fromPeer || fromStarling) return undefined
     const { digest } = target
     const open = [...this.#open.values().filter((one) => one.registry === registry)]
     if (open.some(({ layers }) => layers.has(digest)))

@@ -60,10 +60,10 @@ export class LayerRetention {
   /** Call for each lookup, which must wait for the returned promise. Never rejects. */
   requested(
     registry: string,
-    { target, fromPeer, exact, head, claim }: LookupQuery,
+    { target, fromPeer, fromStarling, head, claim }: LookupQuery,
   ): Promise<void> | undefined {
     const { isEnabled, keepsLayers, filter } = this.#options
-    if (!isEnabled || fromPeer || exact || claim?.isSpooled || keepsLayers()) return undefined
+    if (!isEnabled || fromPeer || fromStarling || claim?.isSpooled || keepsLayers()) return undefined
     // A request does not show its tag, so an image with an excluded tag is released after its pull instead.
     if (filter.excludes(registry, target.repository)) return undefined
     const key = `${registry}/${target.repository}`

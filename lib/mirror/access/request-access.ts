@@ -49,8 +49,8 @@ export class RequestAccess {
     query: LookupQuery,
     builds?: ManifestName['builds'],
   ): Promise<string | undefined> {
-    const { target, fromPeer, exact = false, head = false, anonymous = false } = query
-    const asksFirst = !fromPeer && !exact && (head || target.kind === 'tag')
+    const { target, fromPeer, fromStarling = false, head = false, anonymous = false } = query
+    const asksFirst = !fromPeer && !fromStarling && (head || target.kind === 'tag')
     if (!(asksFirst || anonymous)) return undefined
     const { settings, askOlderHolders } = this.#options
     if (!this.guards(registry) && settings().mode !== 'list') {

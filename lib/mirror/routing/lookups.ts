@@ -53,7 +53,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const lookUp = () => lookupIn(registry, asked)
     const isObserved =
       !asked.fromPeer &&
-      !asked.exact &&
+      !asked.fromStarling &&
       (asked.entry !== undefined || options.tagRules(registry).resolve === 'current')
     return isObserved ? observePull(registry, asked, lookUp, options.tags) : lookUp()
   }
@@ -116,7 +116,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (claim === undefined) {
       const other = held.found || target.kind === 'tag' ? undefined : findInOtherRegistries(blob, options)
       // Starling's own copies read short pieces, which no rule moves to a faster holder.
-      if (!head && query.exact && held.found)
+      if (!head && query.fromStarling && held.found)
         return { ...held, candidates: selector.fastestFirst(held.candidates) }
       if (!head) return other ?? held
       beginPull(blob, other ?? held)

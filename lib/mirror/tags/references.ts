@@ -105,7 +105,7 @@ export function createReferences(options: ReferencesOptions) {
 
     /** @param resolved undefined if the registry gets the pull */
     function report(resolved?: Resolved): void {
-      if (!query.head || query.fromPeer || query.exact) return
+      if (!query.head || query.fromPeer || query.fromStarling) return
       const name = {
         registry,
         repository: soleOriginal(registry, target.repository) ?? target.repository,
@@ -172,8 +172,8 @@ export function createReferences(options: ReferencesOptions) {
   }
 
   function currentRequestOf(registry: string, query: LookupQuery): CurrentRequest | undefined {
-    const { target, fromPeer, exact } = query
-    if (target.kind !== 'tag' || fromPeer || exact) return undefined
+    const { target, fromPeer, fromStarling } = query
+    if (target.kind !== 'tag' || fromPeer || fromStarling) return undefined
     if (options.tagRules(registry).resolve !== 'current') return undefined
     const repository = soleOriginal(registry, target.repository)
     if (repository === undefined) return undefined
@@ -189,8 +189,8 @@ export function createReferences(options: ReferencesOptions) {
     query: LookupQuery,
     only?: readonly Digest[],
   ): Promise<Miss | undefined> {
-    const { target, fromPeer, exact = false } = query
-    const isLocalTag = target.kind === 'tag' && !fromPeer && !exact
+    const { target, fromPeer, fromStarling = false } = query
+    const isLocalTag = target.kind === 'tag' && !fromPeer && !fromStarling
     // Both checks may wait for the registry, so they run concurrently.
     const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
     const refusal = await access.refusal(registry, query, only)
@@ -221,9 +221,9 @@ export function createReferences(options: ReferencesOptions) {
     query: LookupQuery,
     current: CurrentRequest | undefined,
   ): Promise<Resolved | Miss> {
-    const { fromPeer, exact = false, platform, entry } = query
+    const { fromPeer, fromStarling = false, platform, entry } = query
     const rules = options.tagRules(registry)
-    const [repository, ...others] = fromPeer || exact ? [asked] : originalsOf(registry, asked)
+    const [repository, ...others] = fromPeer || fromStarling ? [asked] : originalsOf(registry, asked)
     if (repository === undefined || others.length > 0) {
       const which =
         repository === undefined ? 'no known image' : `more than one image (${repository}, ${others[0]})`
@@ -251,7 +251,7 @@ export function createReferences(options: ReferencesOptions) {
     if (current === undefined) {
       const chosen = served(name, await builds.choose(name, { platform }))
       // With `fresh`, this point is reached only during an outage of the registry.
-      return exact || rules.resolve === 'fresh' ? chosen : ifServable(chosen)
+      return fromStarling || rules.resolve === 'fresh' ? chosen : ifServable(chosen)
     }
     const decision = await current.decide()
     resolver.record(name, entry, decision)

@@ -52,7 +52,7 @@ it('a carrier goes only to a trusted local client of its registry, and only unti
   const { carrier, lookUp, stored } = start()
   const refused = (digest: Digest) => [
     lookUp(digest, { fromPeer: true }),
-    lookUp(digest, { exact: true }),
+    lookUp(digest, { fromStarling: true }),
     lookUp(digest, { registry: 'other.test' }),
     lookUp(digest, {}, false),
   ]

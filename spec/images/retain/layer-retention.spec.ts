@@ -84,7 +84,7 @@ describe('retainLayers', () => {
 
   it("ignores peers, Starling's own copies and excluded repositories", async () => {
     const { calls, request } = setUp()
-    for (const more of [{ fromPeer: true }, { exact: true }, { claim: { lost: [], isSpooled: true } }])
+    for (const more of [{ fromPeer: true }, { fromStarling: true }, { claim: { lost: [], isSpooled: true } }])
       await request(config, more)
     await request(config, {}, 'secret')
     assert.deepEqual(calls, [])

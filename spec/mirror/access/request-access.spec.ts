@@ -66,8 +66,12 @@ describe('a request', () => {
     ['that resolves an open digest', true, { ...byDigest(openBuild), head: true }],
     ['that downloads by digest', true, byDigest(build)],
     ['from a peer', true, { fromPeer: true }],
-    ["from the node's own command", true, { exact: true }],
-    ['for a digest without a certificate', false, { ...byDigest(build), anonymous: true, exact: true }],
+    ["from the node's own command", true, { fromStarling: true }],
+    [
+      'for a digest without a certificate',
+      false,
+      { ...byDigest(build), anonymous: true, fromStarling: true },
+    ],
     [
       'for a tag that is open only to pods, without a certificate',
       false,

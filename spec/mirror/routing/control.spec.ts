@@ -156,20 +156,20 @@ describe('registry control', () => {
     const left = await control.lookup(one)
     assert.deepEqual([!left.found && left.miss, asked], ['upstream-decides', ['docker.io']])
     assert.ok((await control.lookup(byDigest(there))).found)
-    assert.ok((await control.lookup({ ...one, exact: true })).found)
+    assert.ok((await control.lookup({ ...one, fromStarling: true })).found)
     const other = await control.lookup(byTag('both/both', '2', 'quay.io'))
     assert.deepEqual([!other.found && other.miss, asked.length], ['unknown-tag', 1])
     reachable = false
     assert.ok((await control.lookup(one)).found)
   })
 
-  it('resolves a tag by its K3s-rewritten name, and by its original name for exact lookups', async () => {
+  it('resolves a tag by its K3s-rewritten name, and by its original name for a Starling command', async () => {
     const rewritten = (asked: string) => (asked.startsWith('hub/') ? [asked.slice(4)] : [])
     const { control } = setUp([], () => ({ resolve: true, disputed: 'refuse', originals: rewritten }))
     const answers = [
       await control.lookup(byTag('hub/library/one', '1')),
       await control.lookup(byTag('library/one', '1')),
-      await control.lookup({ ...byTag('library/one', '1'), exact: true }),
+      await control.lookup({ ...byTag('library/one', '1'), fromStarling: true }),
     ]
     assert.deepEqual(
       answers.map(({ found }) => found),

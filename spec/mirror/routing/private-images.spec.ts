@@ -83,10 +83,16 @@ describe('routing of local requests for a private image', () => {
     ['HEAD by digest', 'secret/app', 'elsewhere', { head: true }, 'private'],
     ['GET by digest', 'secret/app', 'elsewhere', {}, 'holders'],
     ['HEAD by tag under a rewritten name', 'p/secret/app', ':1', { head: true }, 'private'],
-    ['exact tag lookup by a Starling command', 'secret/app', ':1', { exact: true }, 'holders'],
+    ['tag lookup by a Starling command', 'secret/app', ':1', { fromStarling: true }, 'holders'],
     ['HEAD by tag of a public image', 'open/app', ':1', { head: true }, 'holders'],
     ['anonymous GET by digest', 'secret/app', 'elsewhere', { anonymous: true }, 'private'],
-    ['anonymous exact tag lookup', 'secret/app', ':1', { anonymous: true, exact: true }, 'private'],
+    [
+      'anonymous tag lookup by a Starling command',
+      'secret/app',
+      ':1',
+      { anonymous: true, fromStarling: true },
+      'private',
+    ],
     [
       'anonymous GET by digest that claims to be from a peer',
       'secret/app',

@@ -76,14 +76,14 @@ export class Exchange {
     target: LookupTarget,
     subject: MissSubject,
   ): Promise<Found | FoundDownload | FoundSpool | undefined> {
-    const { registry, fromPeer, head, exact, anonymous, platform, isListedLayer, entry } = this.request
+    const { registry, fromPeer, head, fromStarling, anonymous, platform, isListedLayer, entry } = this.request
     const wanted = !head && !fromPeer && target.kind === 'digest'
     const answer = await services.control.lookup({
       registry,
       target,
       fromPeer,
       ...(entry && { entry }),
-      ...(exact ? { exact } : {}),
+      ...(fromStarling ? { fromStarling } : {}),
       ...(head ? { head } : {}),
       ...(anonymous ? { anonymous } : {}),
       ...(isListedLayer && { isListedLayer }),

@@ -5,7 +5,7 @@ import { listedLayerParameter, unfinishedParameter } from '../../../base/core/ca
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import type { ContentRequest, MirrorEntry } from '../../../base/core/lookup.ts'
 import {
-  exactHeader,
+  fromStarlingHeader,
   registryHeader,
   secondEntryHeader,
   secondEntryPath,
@@ -47,8 +47,8 @@ export interface RegistryRequest {
   /** A peer sent or redirected the request, so only local content may be served. */
   readonly fromPeer: boolean
   readonly entry?: MirrorEntry
-  /** The repository name is exact, because Starling's own commands apply no rewrites. */
-  readonly exact: boolean
+  /** See `LookupQuery.fromStarling`. */
+  readonly fromStarling: boolean
   /** The client has shown no certificate. */
   readonly anonymous: boolean
   /** See `LookupQuery.isListedLayer`. */
@@ -126,8 +126,8 @@ export function parseRequest(
       },
     }
   }
-  const exact = headers[exactHeader] === '1'
-  if (exact && registryHeader in headers) query.set('ns', String(headers[registryHeader]))
+  const fromStarling = headers[fromStarlingHeader] === '1'
+  if (fromStarling && registryHeader in headers) query.set('ns', String(headers[registryHeader]))
   const registry = parseRegistry(query)
   if ('failure' in registry) return registry
   const route = parseRoute(path, query)
@@ -143,7 +143,7 @@ export function parseRequest(
       route: route.value,
       registry: registry.value,
       fromPeer,
-      exact,
+      fromStarling,
       anonymous,
       back,
       ...(entry && !fromPeer && !anonymous && { entry }),

@@ -8,7 +8,7 @@ import { withProbeName } from '../../../adapters/hosts-toml/probe-hosts.ts'
 import { ContainerdClient } from '../../../adapters/stores/containerd/client.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { describeError } from '../../../base/core/errors.ts'
-import { exactHeader, registryHeader } from '../../../base/core/mirror-header.ts'
+import { fromStarlingHeader, registryHeader } from '../../../base/core/mirror-header.ts'
 import { installCheckRepository } from '../../../mirror/activity/traffic.ts'
 import { fetchTestImage, removeTestImage, testRegistry } from './test-transfer.ts'
 
@@ -30,7 +30,7 @@ export async function pullTestImage(config: NodeConfig, digest: string): Promise
     return { outcome: 'transferred', reason: 'Starling does not share the images of CRI' }
   if (!manageHosts) return { outcome: 'transferred', reason: 'Starling does not manage its hosts.toml files' }
   const registry = await testRegistry(config)
-  const headers = { [exactHeader]: '1', [registryHeader]: registry }
+  const headers = { [fromStarlingHeader]: '1', [registryHeader]: registry }
   const pull = (name: string) => criPull(store.socket, `${name}/${installCheckRepository}@${digest}`)
   try {
     const result = await withProbeName(certsDir, registry, addressOf(mirrorAccess(config)), pull, headers)

@@ -88,7 +88,7 @@ test("by default, a read by Starling's own command joins no flight or trial, and
   const lookup = control.lookup.bind(control)
   const queries: unknown[] = []
   control.lookup = (query) => {
-    queries.push([query.claim, query.exact])
+    queries.push([query.claim, query.fromStarling])
     return lookup(query)
   }
   const { body } = await scene.read(`0-${layer.length - 1}`, 'starling-layer-copy', { 'starling-exact': '1' })
