@@ -2,12 +2,12 @@ import type { MemberRecord } from '../../base/core/peer.ts'
 import { ownIdentity } from '../network/connection-failures.ts'
 import type { ClusterHost } from '../network/host.ts'
 import type { PeerAddresses } from '../network/peer-addresses.ts'
-import type { CopyGuard } from './copy-guard.ts'
+import type { CloneGuard } from './clone-guard.ts'
 
 const connectTimeoutMs = 10_000
 
 export interface CloneCheckParts {
-  readonly copies: Pick<CopyGuard, 'isEarlier' | 'yieldTo'>
+  readonly cloneGuard: Pick<CloneGuard, 'isEarlier' | 'yieldTo'>
   readonly host: Pick<ClusterHost, 'connect' | 'connectionFailures'>
   readonly addresses: Pick<PeerAddresses, 'isOwn'>
 }
@@ -15,14 +15,14 @@ export interface CloneCheckParts {
 /** Checks whether a record with this node's identity belongs to a running clone or to an earlier run at another address. */
 export async function checkForClone(
   record: MemberRecord,
-  { copies, host, addresses }: CloneCheckParts,
+  { cloneGuard, host, addresses }: CloneCheckParts,
 ): Promise<void> {
-  if (!copies.isEarlier(record)) return
+  if (!cloneGuard.isEarlier(record)) return
   for (const endpoint of record.p2p.filter((one) => !addresses.isOwn(one))) {
     await host.connect(endpoint, connectTimeoutMs).catch(() => undefined)
-    const isCopy = host
+    const isClone = host
       .connectionFailures()
       .some((one) => one.reason === ownIdentity && one.host === endpoint.host)
-    if (isCopy) copies.yieldTo(record)
+    if (isClone) cloneGuard.yieldTo(record)
   }
 }

@@ -16,7 +16,7 @@ import type { Settings } from '../../base/core/settings.ts'
 import type { RunningMembership } from '../../cluster/membership/options.ts'
 import type { ClusterHost } from '../../cluster/network/host.ts'
 import type { UdpTransport } from '../../cluster/network/udp-transport.ts'
-import type { CopyGuard } from '../../cluster/peers/copy-guard.ts'
+import type { CloneGuard } from '../../cluster/peers/clone-guard.ts'
 import type { DeclaredOutages } from '../access/declared-outages.ts'
 import type { NamespaceAccess } from '../access/namespace-access.ts'
 import type { ImageAccessService } from '../access/service.ts'
@@ -51,7 +51,7 @@ export interface PeerNetworkOptions {
   readonly metrics: Metrics
   /** Reloads the trust files after one was written. */
   readonly trustChanged: () => Promise<void>
-  readonly copies: Pick<CopyGuard, 'startedMs' | 'isEarlier' | 'yieldTo'>
+  readonly cloneGuard: Pick<CloneGuard, 'startedMs' | 'isEarlier' | 'yieldTo'>
   /** Reports whether upstream registries are reachable. */
   readonly upstream: UpstreamReach
   /** Undefined outside a pod. */

@@ -1,6 +1,6 @@
 import type { NodeConfig } from '../../base/core/config.ts'
 import { createValue } from '../../base/core/value.ts'
-import { createCopyGuard } from '../../cluster/peers/copy-guard.ts'
+import { createCloneGuard } from '../../cluster/peers/clone-guard.ts'
 import { loadCredentials } from '../../cluster/trust/files.ts'
 import { keepIssuedFiles, listsItself, presenceIn } from '../node-trust.ts'
 import type { NodeContext } from './context.ts'
@@ -41,7 +41,7 @@ export async function obtainIdentity(context: NodeContext) {
   })
   if (issued !== undefined) running.add(issued)
 
-  const copyGuard = createCopyGuard(common)
+  const cloneGuard = createCloneGuard(common)
   const loadTrust = async ({ trust, node }: NodeConfig) => ({
     ...(issued?.unsaved?.() ?? (await loadCredentials(trust, node.name, clock.wallMs()))),
     // A reload that removes trust.kubelet leaves the Kubernetes CAs in place, so it must not lift this restriction.
@@ -50,7 +50,7 @@ export async function obtainIdentity(context: NodeContext) {
   const credentials = agent?.credentials ?? createValue(await loadTrust(config))
   const isSelfRevoked = () =>
     [agent, server].some((part) => part?.isRevokedByServer()) || listsItself(credentials.current())
-  return { server, agent, issued, copyGuard, loadTrust, credentials, isSelfRevoked }
+  return { server, agent, issued, cloneGuard, loadTrust, credentials, isSelfRevoked }
 }
 
 export type IdentityStage = Awaited<ReturnType<typeof obtainIdentity>>

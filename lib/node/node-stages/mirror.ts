@@ -56,7 +56,7 @@ export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
       registryClient: parts.registryClient,
       listPods,
       isSelfRevoked: parts.isSelfRevoked,
-      copies: parts.copyGuard,
+      cloneGuard: parts.cloneGuard,
       importedBuild: (name) => parts.clusterImports.reconciler.buildOf(name),
       trustChanged: () => settings.reload(),
       keepsLayers: parts.containerd.keepsLayers,

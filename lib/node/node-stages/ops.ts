@@ -41,7 +41,7 @@ export function createView(
     pulls: parts.pulls,
     cpu: parts.cpu,
     cluster: agent,
-    copies: parts.copyGuard,
+    cloneGuard: parts.cloneGuard,
     kept: parts.kept,
     prefetch: parts.prefetch,
     isSelfRevoked: parts.isSelfRevoked,

@@ -12,7 +12,7 @@ import type { IdentityStage } from './identity.ts'
  */
 export async function loadSettings(
   { common, options, running, late, network }: NodeContext,
-  { agent, copyGuard, credentials, loadTrust }: IdentityStage,
+  { agent, cloneGuard, credentials, loadTrust }: IdentityStage,
   savedConfig: NodeConfig | undefined,
 ) {
   const hosts = createHostsTomlSync({
@@ -28,7 +28,7 @@ export async function loadSettings(
     configFile: options.configFile,
     savedConfig,
     readConfig: (file) => readConfig(file, options.role),
-    sharingAllowed: copyGuard.sharingAllowed(agent?.sharingAllowed),
+    sharingAllowed: cloneGuard.sharingAllowed(agent?.sharingAllowed),
     credentials,
     loadCredentials: loadTrust,
     hosts: hosts.snapshot,

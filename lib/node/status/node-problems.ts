@@ -54,7 +54,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   const problems: Problem[] = []
   const add = (...found: Parameters<typeof problemsOf>) => problems.push(...problemsOf(...found))
   if (sources.isSelfRevoked()) problems.push(revokedProblem(config.node.name, sources.role))
-  add('NODE_CLONED', sources.copies.problem())
+  add('NODE_CLONED', sources.cloneGuard.problem())
   add('CONFIG_REJECTED', settings.problem())
   add('CONFIG_INEFFECTIVE', ...settings.warnings().slice(0, maxFileWarnings))
   problems.push(...diskProblems(sources.disks.diskSpaces()), ...costProblems(findings.containerd))

@@ -112,7 +112,7 @@ export function readyView(sources: StatusSources): ReadyView {
   const store = network?.store.status()
   const isListing = store?.state === 'connected' && !network?.hasInventory()
   let reason: string | undefined
-  if (store === undefined) reason = sources.copies.problem() ?? sources.mirror.problem()?.message
+  if (store === undefined) reason = sources.cloneGuard.problem() ?? sources.mirror.problem()?.message
   else if (store.state !== 'connected') reason = `the store is not connected: ${store.problem ?? store.state}`
   else if (isListing) reason = 'the store is still being listed'
   if (sources.isStarting()) reason ??= 'the node is still starting'
@@ -128,7 +128,7 @@ export function readyView(sources: StatusSources): ReadyView {
 function sharingReason(sources: StatusSources): string {
   const { config, mirrors } = sources.settings.current()
   const { names, wildcard } = mirrors
-  const reason = sources.copies.problem() ?? sources.mirror.problem()?.message
+  const reason = sources.cloneGuard.problem() ?? sources.mirror.problem()?.message
   if (reason !== undefined) return reason
   if (sources.cluster?.sharingAllowed.current() === false) {
     return 'embedded-registry is off on the servers: nothing is shared and no port is open, regardless of registries.yaml'

@@ -3,7 +3,7 @@ import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
 import type { SettingsWatcher } from '../../base/config/settings-watcher.ts'
 import type { Problem } from '../../base/core/problems.ts'
-import type { CopyGuard } from '../../cluster/peers/copy-guard.ts'
+import type { CloneGuard } from '../../cluster/peers/clone-guard.ts'
 import type { ClusterAgent } from '../../cluster/supervisor/cluster-agent.ts'
 import type { DiskWatch } from '../../images/copies/disk-watch.ts'
 import type { ImagesFolder } from '../../images/import/images-folder.ts'
@@ -29,7 +29,7 @@ export interface StatusSources extends ContainerdSources {
   /** Problems with joining, replication and certificate renewal. */
   readonly clusterProblems: () => readonly Problem[]
   /** Reports whether this node is a clone of another one. */
-  readonly copies: Pick<CopyGuard, 'problem'>
+  readonly cloneGuard: Pick<CloneGuard, 'problem'>
   readonly kept: Pick<KeptImages, 'state'>
   readonly prefetch: Pick<NodePrefetch, 'views' | 'problems'>
   /** Whether a server or the revocation list reports this node as revoked. */

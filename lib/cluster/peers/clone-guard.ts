@@ -8,7 +8,7 @@ const outForMs = 600_000
 /**
  * Detects that two machines use the same keys, as after cloning. The process that started first stays in the cluster.
  */
-export interface CopyGuard {
+export interface CloneGuard {
   /** The start of this process, in Unix milliseconds. */
   readonly startedMs: number
   /** Whether the process that signed this record may have started before this one. */
@@ -21,7 +21,7 @@ export interface CopyGuard {
   problem(): string | undefined
 }
 
-export function createCopyGuard({ log }: { readonly log: Logger }): CopyGuard {
+export function createCloneGuard({ log }: { readonly log: Logger }): CloneGuard {
   const startedMs = Math.floor(performance.timeOrigin)
   const problem = createValue<string | undefined>(undefined)
   return {
